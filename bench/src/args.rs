@@ -13,7 +13,7 @@ use crate::quantity::ByteSize;
 use crate::servers::{Against, Servers};
 use cluster::ClusterArgs;
 
-/// What the shares in the report are shares of.
+/// Help text that defines the ceilings in the report.
 const SHARES: &str = "\
 Ceilings, measured in the same run on the same cores and disk:
   bare loop        receive, CRC-32C, direct write, ack: what a broker could do if partitions,
@@ -39,12 +39,11 @@ for each GB (10^9 bytes) of records.
 
 The exit code is 0 only if every record sent was acknowledged and came back as it was sent.";
 
-/// Measure Corelog: throughput and latency, each as a share of what this
-/// machine can do.
+/// Measure Corelog's throughput and latency against the limits of this machine.
 ///
-/// With no arguments a broker is started inside this process on a temporary
-/// folder, this machine's own limits are measured on the same cores and disk,
-/// and records are produced, read back and checked, in about 30 seconds.
+/// With no arguments, starts an embedded broker in a temporary directory, measures the machine's
+/// limits on the same cores and disk, and then produces, consumes and checks records. Takes about
+/// 30 seconds.
 #[derive(Clone, Debug, Parser)]
 #[command(
     name = "corelog-bench",
@@ -72,13 +71,13 @@ pub(crate) struct Args {
     )]
     pub(crate) workloads: Vec<String>,
 
-    /// Measure these brokers as well, in turn with the first, and show the ratio of each figure: in the
-    /// form of --brokers, or `kafka` for the embedded broker's own port for Kafka's clients
+    /// Also measure these brokers, alternating with the first, and show the ratio of each result.
+    /// Same syntax as --brokers, or `kafka` for the embedded broker's Kafka listener
     #[arg(long, value_name = "LIST", conflicts_with_all = ["verify", "histograms"])]
     pub(crate) against: Option<Against>,
 
-    /// Topic to use. An existing one is added to and left as it is; without
-    /// this flag topics are created and deleted
+    /// Topic to use. An existing topic is appended to and kept; without this flag, temporary topics
+    /// are used
     #[arg(long, value_name = "NAME")]
     pub(crate) topic: Option<String>,
 
@@ -90,12 +89,12 @@ pub(crate) struct Args {
     #[arg(long, value_name = "SIZE")]
     pub(crate) record_size: Option<ByteSize>,
 
-    /// Records of each produce figure, instead of a duration
+    /// Records per produce measurement, instead of a duration
     #[arg(long, value_name = "N", conflicts_with = "duration", value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) records: Option<u64>,
 
-    /// Seconds that the whole run shall take, about (3 to 3600). Default: 30; 120 to measure
-    /// --transactions. With --workload: that each workload is measured
+    /// Approximate length of the run in seconds (3 to 3600). Default: 30; 120 to measure
+    /// --transactions. With --workload: the measured time of each workload
     #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(3..=3600))]
     pub(crate) duration: Option<u64>,
 
@@ -130,15 +129,14 @@ pub(crate) struct Args {
     #[arg(long, value_name = "CODEC")]
     pub(crate) compression: Option<Compression>,
 
-    /// Records a second for the latency part, sent whether or not earlier ones
-    /// returned and counted from the time each was due. Default: one record at
-    /// a time. With --verify: of all producers together, 10,000 by default, 2,000 for a cluster
+    /// Records per second for the latency test, sent open-loop and timed from their scheduled send
+    /// time. Default: one record at a time. With --verify: the total rate of all producers, by
+    /// default 10,000, or 2,000 for a cluster
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=10_000_000))]
     pub(crate) rate: Option<u64>,
 
-    /// Find the highest rate at which the p99 stays within so many milliseconds as well (1 to 10000):
-    /// records are sent when they are due, and count from then. Takes half as much time again, and a
-    /// second at least for each rate that is tried
+    /// Also find the highest open-loop rate whose p99 stays within MS milliseconds (1 to 10000).
+    /// Adds 50% to the run time, and at least one second per rate tried
     #[arg(long, value_name = "MS", conflicts_with = "verify", value_parser = clap::value_parser!(u64).range(1..=10_000))]
     pub(crate) knee: Option<u64>,
 
@@ -151,24 +149,22 @@ pub(crate) struct Args {
     #[arg(long, value_name = "CORES")]
     pub(crate) client_cores: Option<CoreChoice>,
 
-    /// Verify instead of measuring: produce, read along in two groups, and prove
-    /// that no acknowledged record is lost or doubled, that those of a key keep
-    /// their order, and that groups process each at least once, and exactly once
-    /// where they store offsets with their results
+    /// Verify instead of measuring: produce while two groups consume, and check that no
+    /// acknowledged record is lost or duplicated, that order per key is kept, and that processing
+    /// is at least once, or exactly once when offsets are stored with the results
     #[arg(long, conflicts_with_all = ["topic", "records", "consumers", "batch_size", "linger_ms", "compression"])]
     pub(crate) verify: bool,
 
-    /// Measure transactions instead, each figure in turn with the same work without them; about two
-    /// minutes. With --verify: prove that they are whole and that jobs write each output exactly
-    /// once, under kills (every 3 s), zombies and late requests; --producers (4) append, at --rate
-    /// (2,000), and --group (3) is the number of jobs
+    /// Measure the cost of transactions against the same work without them; about two minutes. With
+    /// --verify: check atomicity and exactly-once output under kills (every 3 s), zombies and
+    /// delayed requests; --producers (4) append at --rate (2,000), and --group (3) is the number of
+    /// jobs
     #[arg(long, conflicts_with_all = ["workloads", "against", "topic", "records", "consumers", "batch_size", "linger_ms", "acks", "compression", "knee", "keys", "html", "histograms"])]
     pub(crate) transactions: bool,
 
-    /// Measure a consumer group of so many members as well (1 to 100): how fast it reads, beside
-    /// consumers that need no group, and what one more member costs that joins and leaves. Needs
-    /// more partitions than members, and half as much time again. With --verify: members of each
-    /// group at the start, 4 by default
+    /// Also measure a consumer group of N members (1 to 100): its throughput against standalone
+    /// consumers, and the cost of a member joining and leaving. Needs more partitions than members,
+    /// and adds 50% to the run time. With --verify: the initial size of each group, 4 by default
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=100))]
     pub(crate) group: Option<u16>,
 
@@ -177,25 +173,25 @@ pub(crate) struct Args {
     #[arg(long, requires = "brokers", conflicts_with_all = ["verify", "transactions", "workloads", "against", "topic", "records", "producers", "consumers", "group", "batch_size", "linger_ms", "rate", "knee", "format", "output", "html", "histograms"])]
     pub(crate) probe: bool,
 
-    /// Keys of the records
+    /// Number of distinct record keys
     #[arg(long, requires = "verify", default_value_t = 1000, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     pub(crate) keys: u32,
 
-    /// Kill the broker (SIGKILL) and start it again, about every so many seconds. Of a cluster: any
-    /// broker, and now and then all
+    /// Kill (SIGKILL) and restart the broker at about this interval. In a cluster: a random broker,
+    /// and occasionally all
     #[arg(long, requires = "verify", conflicts_with = "brokers", value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=3600))]
     pub(crate) kill_every: Option<u64>,
 
-    /// Have a consumer join, leave, crash or stall, about every so many seconds. With --transactions:
-    /// have a client crash, stall or become a zombie; every second by default
+    /// Make a consumer join, leave, crash or stall at about this interval. With --transactions:
+    /// make a client crash, stall or become a zombie, by default every second
     #[arg(long, requires = "verify", value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=3600))]
     pub(crate) churn_every: Option<u64>,
 
-    /// What the moments of kills and churn come from. Default: drawn, and named in the report
+    /// Seed for the timing of kills and churn. Default: random, printed in the report
     #[arg(long, requires = "verify", value_name = "N")]
     pub(crate) seed: Option<u64>,
 
-    /// Form of the report
+    /// Report format
     #[arg(long, default_value = "text", value_name = "FORMAT")]
     pub(crate) format: Format,
 
@@ -203,7 +199,7 @@ pub(crate) struct Args {
     #[arg(long, value_name = "FILE")]
     pub(crate) output: Option<PathBuf>,
 
-    /// Write the report to this file as well, as a page to send around: HTML that needs nothing else
+    /// Also write the report to this file as a self-contained HTML page
     #[arg(long, value_name = "FILE", conflicts_with = "verify")]
     pub(crate) html: Option<PathBuf>,
 
@@ -211,7 +207,8 @@ pub(crate) struct Args {
     #[arg(long, value_name = "FILE", conflicts_with = "verify")]
     pub(crate) histograms: Option<PathBuf>,
 
-    /// Folder for the run's temporary folder: on the disk to be measured. Default: this one
+    /// Parent of the run's temporary directory, on the disk to be measured. Default: the current
+    /// directory
     #[arg(
         long,
         default_value = ".",
@@ -227,18 +224,18 @@ pub(crate) struct Args {
 
 #[derive(Clone, Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Compare reports that were written with --format json or --html: every figure
-    /// beside each other, and as a ratio to the first
+    /// Compare reports written with --format json or --html, side by side and as ratios to the
+    /// first
     Compare {
-        /// The reports, that to compare with first
+        /// The reports, baseline first
         #[arg(required = true, num_args = 2.., value_name = "FILE")]
         reports: Vec<PathBuf>,
 
-        /// Write the comparison to this file as well, as a page like that of a run
+        /// Also write the comparison to this file as an HTML page
         #[arg(long, value_name = "FILE")]
         html: Option<PathBuf>,
     },
-    /// List the workloads that are built in, or print one: a file for --workload, to be changed
+    /// List the built-in workloads, or print one as a template for --workload
     Workloads {
         #[arg(value_name = "NAME")]
         name: Option<String>,
@@ -246,7 +243,7 @@ pub(crate) enum Command {
 }
 
 impl Args {
-    /// Refuses what contradicts itself by a value, which the attributes above cannot say.
+    /// Rejects conflicts that depend on values, which clap's attributes cannot express.
     pub(crate) fn checked(self) -> Result<Self, clap::Error> {
         let acks = self.acks.unwrap_or(Acks::All);
         let is_cluster = self.of_cluster.cluster.is_some();

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
-/// A page larger than this is cut, which is an error.
+/// A larger response is an error.
 const LARGEST_PAGE: u64 = 16 << 20;
 
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -15,13 +15,13 @@ const PATIENCE: Duration = Duration::from_secs(5);
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Sample {
     pub(crate) name: String,
-    /// Labels as they stand between the braces.
+    /// The raw text between the braces.
     labels: String,
     pub(crate) value: f64,
 }
 
 impl Sample {
-    /// The value of a label. Values with quotes in them are not looked for.
+    /// The value of a label. Values that contain quotes are not supported.
     pub(crate) fn label(&self, name: &str) -> Option<&str> {
         self.labels.split(',').find_map(|label| {
             let (key, value) = label.split_once('=')?;

@@ -49,12 +49,12 @@ impl FromStr for CoreChoice {
     }
 }
 
-/// Who runs where. An empty list means not pinned.
+/// The cores of broker and clients. An empty list means unpinned.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct CoreLayout {
     pub(crate) broker: Vec<usize>,
     pub(crate) clients: Vec<usize>,
-    /// Broker and clients may get in each other's way.
+    /// Whether broker and clients may compete for a core.
     pub(crate) shared: bool,
 }
 
@@ -163,7 +163,7 @@ pub(crate) fn available() -> Vec<usize> {
 /// Keeps the calling thread on one core; does nothing for `None`.
 pub(crate) fn pin_this_thread(core: Option<usize>) {
     if let Some(id) = core {
-        // A refusal leaves the thread floating; the numbers get worse, not wrong.
+        // On failure the thread stays unpinned: results get worse but remain valid.
         let _pinned = core_affinity::set_for_current(CoreId { id });
     }
 }

@@ -1,8 +1,7 @@
-//! CPU time of this process's threads, in user and in kernel mode.
+//! User and kernel CPU time of this process's threads.
 //!
-//! What io_uring does for a thread in workers of the kernel's own (`iou-wrk-` and the thread's number)
-//! counts as that thread's. The kernel tells whole ticks, a hundredth of a second: sums over several
-//! slices mean more than one slice.
+//! io_uring workers (`iou-wrk-TID`) are charged to the thread they work for. The kernel reports 10
+//! ms ticks, so sums over several slices are more accurate than a single slice.
 
 use std::fs;
 use std::iter::Sum;
@@ -20,7 +19,7 @@ pub(crate) struct CpuTime {
 }
 
 impl CpuTime {
-    /// For each GB (10^9 bytes) of so many.
+    /// CPU time per GB (10^9 bytes) of `bytes`.
     pub(crate) fn per_gb(self, bytes: u64) -> Self {
         let gb = (bytes as f64 / 1e9).max(1e-9);
         Self {
@@ -47,7 +46,7 @@ impl Sum for CpuTime {
     }
 }
 
-/// How long some threads had run at one moment, with their workers.
+/// A snapshot of the CPU time of some threads and their io_uring workers.
 pub(crate) struct ThreadTimes(Vec<Thread>);
 
 #[derive(Clone, Debug, PartialEq)]
@@ -59,12 +58,11 @@ struct Thread {
 }
 
 impl ThreadTimes {
-    /// Of the threads with such names.
+    /// Snapshots the threads whose name matches.
     pub(crate) fn of_named(is_meant: impl Fn(&str) -> bool) -> Self {
         Self::select(all_threads(), |thread| is_meant(&thread.name))
     }
 
-    /// Of the calling thread.
     pub(crate) fn of_this_thread() -> Self {
         let this = thread_of("/proc/thread-self/stat").map(|thread| thread.id);
         Self::select(all_threads(), |thread| Some(thread.id) == this)
@@ -84,8 +82,8 @@ impl ThreadTimes {
         Self(threads.into_iter().filter(counts).collect())
     }
 
-    /// What they used since `earlier`, which told of the same threads. A worker that has ended meanwhile
-    /// is missed, and workers end when they were idle for seconds.
+    /// CPU time used since `earlier`, a snapshot of the same threads. Misses workers that exited in
+    /// between, as they do after seconds of idleness.
     pub(crate) fn since(&self, earlier: &Self) -> CpuTime {
         let ticks_per_s = rustix::param::clock_ticks_per_second() as f64;
         let used = self.0.iter().map(|now| {
@@ -103,7 +101,7 @@ impl ThreadTimes {
     }
 }
 
-/// None where `/proc` tells nothing.
+/// Empty if `/proc` is unreadable.
 fn all_threads() -> Vec<Thread> {
     let Ok(tasks) = fs::read_dir("/proc/self/task") else {
         return Vec::new();
@@ -113,7 +111,7 @@ fn all_threads() -> Vec<Thread> {
         .collect()
 }
 
-/// `None` of a thread that has just ended.
+/// `None` if the thread has exited.
 fn thread_of(stat: &str) -> Option<Thread> {
     parse(&fs::read_to_string(stat).ok()?)
 }

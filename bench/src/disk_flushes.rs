@@ -1,11 +1,11 @@
-//! How long a disk has been emptying its own cache, by the kernel's count.
+//! Time that a disk spent on cache flushes, from the kernel's block statistics.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// The disk beneath a folder.
+/// The flush counter of the disk that holds a directory.
 pub(crate) struct DiskFlushes {
     counters: PathBuf,
 }
@@ -25,7 +25,7 @@ impl DiskFlushes {
         disk.so_far().is_some().then_some(disk)
     }
 
-    /// All flushes that have ended, since the machine started.
+    /// Total duration of completed flushes since boot.
     pub(crate) fn so_far(&self) -> Option<Duration> {
         parse(&fs::read_to_string(&self.counters).ok()?)
     }

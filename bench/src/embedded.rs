@@ -12,10 +12,9 @@ use corelog_broker::config::{BrokerConfig, ByteSize, ConfigLayers, Cores, Listen
 use crate::broker_metrics::Samples;
 use crate::report::BrokerFigures;
 
-/// Batches from this size on go straight to the segment, smaller ones through
-/// the journal. Several small ones of one group may bypass it as well, which
-/// the bare loop leaves out to its own advantage; where many partitions wait
-/// the broker asks for more, and the bare loop pays for the segment alone.
+/// Batches of at least this size bypass the journal and go straight to the segment. The bare loop
+/// uses only this threshold. The broker may also bypass for several small batches in one group, and
+/// raises the threshold when many partitions are waiting.
 pub(crate) fn journal_bypass_bytes() -> usize {
     BrokerConfig::default().journal_bypass_bytes.as_usize()
 }
@@ -25,7 +24,7 @@ pub(crate) fn is_broker_thread(name: &str) -> bool {
     name.starts_with("shard-") || name == "control"
 }
 
-/// Is the broker of a configuration file until it is told to stop, and logs as `corelog-broker` does.
+/// Runs a broker from a configuration file until `stop`, logging as `corelog-broker` does.
 pub(crate) fn serve_node<T>(file: &Path, stop: &Receiver<T>) -> Result<()> {
     let name = file.display().to_string();
     let text = std::fs::read_to_string(file).with_context(|| format!("cannot read {name}"))?;
@@ -43,15 +42,15 @@ pub(crate) fn serve_node<T>(file: &Path, stop: &Receiver<T>) -> Result<()> {
 pub(crate) struct Options {
     pub(crate) data_dir: PathBuf,
     pub(crate) cores: Vec<usize>,
-    /// 0: a free one.
+    /// 0 picks a free port.
     pub(crate) port: u16,
-    /// Kafka's clients can connect, too.
+    /// Enables the Kafka listener.
     pub(crate) serves_kafka: bool,
     /// The port that clients are told to connect to; 0: its own.
     pub(crate) advertised_port: u16,
-    /// After which consumers that fall silent are taken for dead, if not the broker's default.
+    /// Overrides the group session timeout.
     pub(crate) session: Option<Duration>,
-    /// Between two looks for something to compact, if not the broker's default.
+    /// Overrides the log cleaner's backoff.
     pub(crate) cleaner_backoff: Option<Duration>,
 }
 
@@ -88,7 +87,8 @@ impl Embedded {
                 .then(|| ListenAddress::new("127.0.0.1", 0)),
             http_listen: ListenAddress::new("127.0.0.1", 0),
             cores: Cores::List(options.cores),
-            // A slice's topic is gone before the next slice begins, and takes none of the disk from it.
+            // Delete in large steps, so that deleting one slice's topic does not compete with the
+            // next slice.
             log_segment_delete_step_bytes: ByteSize::gib(2),
             ..BrokerConfig::default()
         };
@@ -121,7 +121,7 @@ impl Embedded {
         self.kafka.map(|address| address.to_string())
     }
 
-    /// What the broker counted so far.
+    /// Reads the broker's stats from its metrics.
     pub(crate) fn figures(&self) -> Result<BrokerFigures> {
         let samples = Samples::fetch(self.http).context("cannot read the broker's metrics")?;
         let bytes = samples.by_shard("corelog_produce_bytes_total");

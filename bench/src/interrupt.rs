@@ -17,15 +17,15 @@ static SCRATCH: OnceLock<PathBuf> = OnceLock::new();
 /// How long an interrupted run may take to end by itself.
 const GRACE: Duration = Duration::from_secs(5);
 
-/// The exit code of a run that a signal ended, as shells count it.
+/// The shell's conventional exit code for an interrupt.
 pub(crate) const EXIT_CODE: u8 = 130;
 
-/// Every measuring loop asks this and ends at once when it is true.
+/// Whether a signal arrived. Every measuring loop polls this.
 pub(crate) fn requested() -> bool {
     REQUESTED.load(Ordering::Relaxed)
 }
 
-/// Names the folder that goes even if the run does not end by itself.
+/// Registers the directory to remove on a forced exit.
 pub(crate) fn remove_at_exit(scratch: &Path) {
     // There is one run and one folder in a process.
     let _first = SCRATCH.set(scratch.to_owned());

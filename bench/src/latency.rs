@@ -7,10 +7,10 @@ use std::time::Duration;
 use hdrhistogram::Histogram;
 use serde::{Deserialize, Serialize};
 
-/// Longer latencies than this are recorded as this.
+/// Longer latencies are clamped to this.
 const LONGEST: Duration = Duration::from_secs(120);
 
-/// Points of a distribution from one quantile to the one that is half as far from 1.
+/// Distribution points per halving of the distance to quantile 1.
 const STEPS_PER_HALF: u32 = 4;
 
 /// A histogram with three significant digits.
@@ -37,7 +37,7 @@ impl Latencies {
         &self.0
     }
 
-    /// The whole of it, with ever finer steps towards the largest.
+    /// The full distribution, with finer steps towards the tail.
     pub(crate) fn distribution(&self) -> Distribution {
         let steps = self.0.iter_quantiles(STEPS_PER_HALF);
         let point = |step: hdrhistogram::iterators::IterationValue<u64>| Point {
@@ -59,11 +59,11 @@ impl Latencies {
     }
 }
 
-/// Latencies for a look in passing: many threads count them, each within an eighth of its size.
+/// A coarse, thread-safe histogram for the progress bar, accurate to 12.5%.
 pub(crate) struct RecentLatencies([AtomicU64; Self::BUCKETS]);
 
 impl RecentLatencies {
-    /// Buckets between a number of nanoseconds and its double.
+    /// Buckets per power of two.
     const STEPS: u32 = 8;
     const BUCKETS: usize = 64 * Self::STEPS as usize;
 
@@ -98,7 +98,7 @@ impl RecentLatencies {
     }
 }
 
-/// A histogram as a curve: what share of the latencies is at or below how much.
+/// A cumulative latency distribution.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub(crate) struct Distribution(pub(crate) Vec<Point>);

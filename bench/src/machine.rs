@@ -7,12 +7,11 @@ use std::thread;
 
 use serde::{Deserialize, Serialize};
 
-/// A run during which the hypervisor took more than this share of the CPU is
-/// said to be disturbed.
+/// Share of CPU steal time above which a run is flagged as noisy.
 pub(crate) const STEAL_WORTH_SAYING: f64 = 0.02;
 
-/// So is one during which other processes took more than this share. What the
-/// kernel does on a run's behalf, outside of its threads, is less.
+/// The same threshold for other processes' CPU use. It allows for kernel work done for the run
+/// outside its threads.
 pub(crate) const OTHERS_WORTH_SAYING: f64 = 0.15;
 
 /// What a reader needs to know to compare two reports.
@@ -30,7 +29,7 @@ pub(crate) struct Machine {
 }
 
 impl Machine {
-    /// `folder`: where the run's files were, if they were here.
+    /// `folder` is the run's directory, if the broker is local.
     pub(crate) fn observe(folder: Option<&Path>) -> Self {
         let governor = line_of("/sys/devices/system/cpu/cpu0/cpufreq/scaling_governor");
         Self {
@@ -44,7 +43,7 @@ impl Machine {
     }
 }
 
-/// The most memory that this process has had resident.
+/// Peak RSS of this process.
 pub(crate) fn peak_memory_bytes() -> Option<u64> {
     bytes_of("/proc/self/status", "VmHWM")
 }

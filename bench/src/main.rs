@@ -1,4 +1,4 @@
-//! `corelog-bench`: measures Corelog, and the machine beneath it.
+//! `corelog-bench`: the load test and end-to-end verifier for Corelog.
 
 mod args;
 mod broker_metrics;
@@ -49,7 +49,7 @@ use suite::Suite;
 use verify::VerifyPlan;
 use workload::ledger::RecordsLost;
 
-/// The broker's: it measures the same with a broker in this process as with one of its own.
+/// The broker's allocator, so that an embedded broker performs like a standalone one.
 #[global_allocator]
 static ALLOCATOR: MiMalloc = MiMalloc;
 
@@ -61,7 +61,7 @@ fn main() -> ExitCode {
     let is_cluster = args.of_cluster.cluster.is_some();
     // The embedded broker and the clients log; only what needs attention is shown.
     start_logging(if args.verify && (args.transactions || is_cluster) {
-        // Each of a dozen clients would tell of each kill.
+        // Otherwise every client would log every kill.
         "warn,corelog_client=error"
     } else {
         "warn"
@@ -192,7 +192,7 @@ fn show_report(args: &Args, report: &(impl Display + Serialize)) -> Result<()> {
 }
 
 fn run_against(args: &Args, against: &Against) -> Result<()> {
-    // A typo is told before there is a file.
+    // Validate the arguments before creating any file.
     Plan::new(args, &cores::available())?;
     let html = Extra::create(args.html.as_deref())?;
     interrupt::watch()?;
@@ -201,7 +201,7 @@ fn run_against(args: &Args, against: &Against) -> Result<()> {
         Err(error) => return Err(html.write_failure(error)),
     };
     if measured.is_empty() {
-        // It was interrupted before there was anything to tell.
+        // Interrupted before the first result.
         return Ok(());
     }
     let text = match args.format {
@@ -235,7 +235,7 @@ fn run(args: &Args) -> Result<Report> {
     Ok(report)
 }
 
-/// Measures a broker of this process, which goes with all its files at the end.
+/// Measures an embedded broker, then removes its files.
 fn run_embedded(plan: &Plan) -> Result<Report> {
     let scratch = Scratch::create(&plan.data_dir)?;
     interrupt::remove_at_exit(scratch.path());
@@ -243,7 +243,7 @@ fn run_embedded(plan: &Plan) -> Result<Report> {
     let broker = Embedded::start(options)?;
     let report = Suite::new(plan, Servers::Native(broker.servers()), Some(&scratch)).run();
     let figures = broker.figures();
-    // The broker ends before its folder does, whatever became of the run.
+    // Stop the broker before its directory is removed, even if the run failed.
     let stopped = broker.stop();
     let mut report = report?;
     stopped?;
@@ -254,8 +254,8 @@ fn run_embedded(plan: &Plan) -> Result<Report> {
     Ok(report)
 }
 
-/// A file beside the report, opened before the run: that it cannot be written is no news for its end. What stands in it
-/// stays there until there is something new.
+/// An additional output file. It is opened before the run to fail early, and truncated only once
+/// there is new content.
 struct Extra<'a>(Option<(&'a Path, File)>);
 
 impl<'a> Extra<'a> {
@@ -286,8 +286,7 @@ impl<'a> Extra<'a> {
         replace().with_context(|| format!("cannot write to {}", path.display()))
     }
 
-    /// A page that says why there are no figures, if the broker is at fault. Whatever else ended the run leaves the page as
-    /// it is.
+    /// Writes a failure page if the broker lost records. Other errors leave the file unchanged.
     fn write_failure(self, error: Error) -> Error {
         if !error.is::<RecordsLost>() {
             return error;

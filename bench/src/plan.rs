@@ -1,4 +1,4 @@
-//! What a run will do: the command line checked, the time shared out.
+//! The plan of a run: validated arguments and the time budget of each measurement.
 
 mod group;
 pub(crate) mod workload;
@@ -42,7 +42,7 @@ const SMALL_BATCH: ByteSize = ByteSize(64 << 10);
 /// A checked command line.
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
-    /// What the figures are called, where they are those of a workload.
+    /// The workload's name, which labels its results.
     pub(crate) name: Option<String>,
     pub(crate) brokers: Option<Servers>,
     pub(crate) topic: Option<String>,
@@ -58,9 +58,9 @@ pub(crate) struct Plan {
     pub(crate) data_dir: PathBuf,
     pub(crate) parts: Vec<Part>,
     pub(crate) times: Times,
-    /// Where latencies end.
+    /// The event that ends a latency measurement.
     pub(crate) until: Until,
-    /// Absent unless the highest rate within a bound is looked for.
+    /// Set by `--knee`.
     pub(crate) knee: Option<KneePlan>,
     /// Absent unless a consumer group is to be measured.
     pub(crate) group: Option<GroupPlan>,
@@ -68,7 +68,7 @@ pub(crate) struct Plan {
     pub(crate) workloads: Vec<Workload>,
 }
 
-/// One produce figure: the median of its slices, each beside one of the bare loop.
+/// One produce measurement: the median of several slices, each paired with a bare loop slice.
 #[derive(Clone, Debug)]
 pub(crate) struct Part {
     pub(crate) durability: Durability,
@@ -77,17 +77,18 @@ pub(crate) struct Part {
     pub(crate) slice: Slice,
     /// How long the same load goes on before each slice.
     pub(crate) warm_up: Duration,
-    /// Records go to the partitions in turn, and the same load on one partition takes the place of the bare loop.
+    /// If set, records are sent round-robin, and the baseline is the same load on one partition
+    /// instead of the bare loop.
     pub(crate) against_one: Option<OnePartition>,
 }
 
-/// How one partition gets what else many get.
+/// Settings of the single-partition baseline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct OnePartition {
     pub(crate) batch_size: ByteSize,
 }
 
-/// When a slice ends; at [`SLICE_BYTES`] at the latest.
+/// The limits of a slice, which is one sample of a measurement. It never exceeds [`SLICE_BYTES`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Slice {
     pub(crate) time: Option<Duration>,
@@ -95,12 +96,12 @@ pub(crate) struct Slice {
 }
 
 impl Slice {
-    /// For a plan of the time; a slice of so many records takes as long as it takes.
+    /// The estimated duration; a guess if the slice is limited by record count.
     pub(crate) fn expected(&self) -> Duration {
         self.time.unwrap_or(Duration::from_secs(1))
     }
 
-    /// When the bare loop ends at the latest.
+    /// The bare loop's time limit.
     pub(crate) fn longest(&self) -> Duration {
         self.time.unwrap_or(Duration::from_secs(60))
     }
@@ -128,7 +129,7 @@ impl KneePlan {
         }
     }
 
-    /// For a plan of the time.
+    /// The estimated duration of one search.
     pub(crate) fn expected(&self) -> Duration {
         self.step * Self::STEPS
     }
@@ -137,13 +138,13 @@ impl KneePlan {
 /// How long the rest of a run takes.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Times {
-    /// Each of the seven figures of the machine.
+    /// Time for each of the seven ceilings.
     pub(crate) ceiling: Duration,
     /// All slices of consuming from the tail; those of its ceiling take as long.
     pub(crate) tail: Duration,
     /// Each latency figure.
     pub(crate) latency: Duration,
-    /// The part of that in which nothing is measured yet.
+    /// The unmeasured start of `latency`.
     pub(crate) warm_up: Duration,
 }
 
@@ -214,8 +215,8 @@ impl Plan {
         Ok(plan)
     }
 
-    /// The parts to run on a topic whose durability is given: those that
-    /// differ in nothing else run once.
+    /// The parts to run on a topic with a fixed durability. Parts that differ only in durability
+    /// run once.
     pub(crate) fn parts_at(&self, durability: Option<Durability>) -> Vec<Part> {
         let mut parts = self.parts.clone();
         if let Some(durability) = durability {

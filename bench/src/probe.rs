@@ -1,5 +1,5 @@
-//! `--probe`: one record at a time, and when each was acknowledged. Whoever disturbs the brokers meanwhile reads off how
-//! long they took to come back.
+//! `--probe`: sends one record at a time and prints when each was acknowledged, so that an external
+//! fault injector can measure failover time.
 
 use std::io::{self, Write};
 use std::sync::atomic::AtomicU64;
@@ -15,7 +15,7 @@ use crate::workload::session::{Session, Topic};
 use crate::{cores, interrupt};
 
 const BATCH_BYTES: usize = 16 << 10;
-/// After each acknowledgement.
+/// Pause after each acknowledgement.
 const REST: Duration = Duration::from_millis(1);
 
 pub(crate) fn run(args: &Args) -> Result<()> {
@@ -61,7 +61,7 @@ async fn probe(
     sender.close().await.map(drop)
 }
 
-/// Since 1970.
+/// Unix time in seconds.
 fn seconds() -> Result<f64> {
     Ok(SystemTime::UNIX_EPOCH.elapsed()?.as_secs_f64())
 }

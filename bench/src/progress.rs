@@ -65,12 +65,12 @@ impl Progress {
         }
     }
 
-    /// Bytes moved, to be counted up by whoever moves them.
+    /// The byte counter that clients increment.
     pub(crate) fn bytes(&self) -> &AtomicU64 {
         &self.bytes
     }
 
-    /// Latencies, to be counted by whoever measures them.
+    /// The histogram that clients record latencies in.
     pub(crate) fn latencies(&self) -> &RecentLatencies {
         &self.latencies
     }

@@ -1,4 +1,4 @@
-//! Sizes as people write them, and numbers as people read them.
+//! Parses and formats byte sizes and large numbers.
 
 use std::fmt;
 use std::str::FromStr;

@@ -1,5 +1,5 @@
-//! The folder of one run: the broker's data and the ceilings' files, on the
-//! file system under test, gone when the run ends.
+//! A run's temporary directory on the file system under test, for the broker's data and the
+//! ceilings' files.
 
 use std::fs;
 use std::io;
@@ -12,9 +12,8 @@ use anyhow::{Context, Result, ensure};
 
 use crate::ceilings::ring::Handle;
 
-/// A run refuses to start with less free space than this. It holds at most
-/// one slice of the workload, the broker's journal, and of the ceilings a file
-/// of zeros and one as long as a slice at a time, which is less.
+/// Minimum free space for a run. It covers one slice, the broker's journal, and the ceilings'
+/// zero-filled and slice-sized files.
 pub(crate) const FREE_SPACE_NEEDED: u64 = 4 << 30;
 
 /// A temporary folder; deleted on drop.
@@ -37,7 +36,7 @@ impl Scratch {
         self.folder.path()
     }
 
-    /// Leaves the folder of a run that has found a fault, and says so. That of an interrupted run goes.
+    /// Keeps the directory of a failed run and prints its path, unless the run was interrupted.
     pub(crate) fn keep_as_evidence(self) {
         let is_empty = fs::read_dir(self.path()).is_ok_and(|mut files| files.next().is_none());
         if !is_empty && !crate::interrupt::requested() {

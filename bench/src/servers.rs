@@ -3,7 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-/// Bootstrap servers, `HOST:PORT,...`; what stands before them names their protocol.
+/// Bootstrap servers, `HOST:PORT,...`, with an optional scheme that selects the protocol.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Servers {
     Native(String),
@@ -20,7 +20,7 @@ pub(crate) enum Servers {
 
 const KAFKA: &str = "kafka://";
 
-/// What can be built in, and what the build needs.
+/// The optional protocols and their build requirements.
 const PROTOCOLS: [(&str, &str); 3] = [
     ("kafka", ", which needs gcc and make"),
     ("nats", ""),
@@ -80,7 +80,7 @@ impl Servers {
         matches!(self, Self::Native(_))
     }
 
-    /// The name of what acknowledges each record and packs none, if they are that.
+    /// The system's name, if it always acknowledges records and has no compression.
     pub(crate) fn plain_streams(&self) -> Option<&'static str> {
         match self {
             Self::Native(_) => None,

@@ -1,7 +1,7 @@
-//! Two targets in turn: round after round, each with every figure once.
+//! `--against`: measures two targets in alternating rounds.
 //!
-//! What disturbs a machine lasts longer than a slice. Figures that were taken one right after the other met about the same
-//! machine, so their ratio says more than they do.
+//! Machine noise lasts longer than a slice, so the ratio of back-to-back measurements is more
+//! reliable than either value.
 
 use anyhow::{Context, Error, Result, bail, ensure};
 
@@ -17,16 +17,16 @@ use crate::scratch::Scratch;
 use crate::servers::{Against, Servers, own_kafka_port};
 use crate::suite::Suite;
 
-/// Rounds, if the time allows: the median of five is hard to disturb.
+/// Rounds, if time allows. A median of five is robust to noise.
 const ROUNDS: u64 = 5;
 
-/// Seconds of a round, at least: shorter slices would measure how clients start.
+/// Minimum seconds per round. Shorter slices would measure client startup.
 const ROUND: u64 = 10;
 
 /// The shortest run that a plan is made for.
 const RUN: u64 = 3;
 
-/// One of the two.
+/// One of the two targets.
 struct Side {
     name: String,
     servers: Servers,
@@ -34,7 +34,7 @@ struct Side {
     is_embedded: bool,
 }
 
-/// Measures both. An interrupted run tells of the rounds before.
+/// Measures both targets. After an interrupt, reports the completed rounds.
 pub(crate) fn run(args: &Args, against: &Against) -> Result<SideBySide> {
     let rounds = match args.records {
         Some(records) => ROUNDS.min(records),
@@ -67,7 +67,7 @@ pub(crate) fn run(args: &Args, against: &Against) -> Result<SideBySide> {
             options.serves_kafka = *against == Against::OwnKafkaPort;
             let broker = Embedded::start(options)?;
             let measured = against_embedded(args, plan, against, &broker, rounds, &scratch);
-            // The broker ends before its folder does, whatever became of the run.
+            // Stop the broker before its directory is removed, even if the run failed.
             let stopped = broker.stop();
             let measured = measured?;
             stopped?;
@@ -151,7 +151,7 @@ fn in_turn(sides: [Side; 2], rounds: u64, scratch: Option<&Scratch>) -> Result<S
     let [first, second] = &sides;
     let mut measured = Vec::new();
     for round in 0..rounds {
-        // A B, B A, …: what one leaves behind meets both alike.
+        // Alternate the order (A B, B A, …), so that carry-over effects hit both equally.
         let pair = match round % 2 {
             0 => {
                 let report = first.measure(scratch)?;

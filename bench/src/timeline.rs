@@ -1,4 +1,4 @@
-//! How much was moved, step by step: what a mean hides.
+//! Samples throughput over time, to expose stalls that a mean hides.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError};
@@ -14,7 +14,7 @@ pub(crate) const STEP: Duration = Duration::from_millis(100);
 
 const BLOCKS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
 
-/// What happened while something else was done, in whole steps.
+/// Throughput and disk flush time per step.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Course {
     pub(crate) mb_per_s: Timeline,
@@ -23,7 +23,7 @@ pub(crate) struct Course {
 }
 
 impl Course {
-    /// Does `work`, and looks meanwhile at how far the counter of bytes has got, and at the disk.
+    /// Runs `work` while sampling the byte counter and the disk.
     pub(crate) fn of<T>(
         bytes: &AtomicU64,
         disk: Option<&DiskFlushes>,
@@ -39,7 +39,7 @@ impl Course {
         })
     }
 
-    /// Without the steps that were over after so much time.
+    /// Drops the steps before `start`.
     pub(crate) fn since(self, start: Duration) -> Self {
         Self {
             mb_per_s: self.mb_per_s.since(start),
@@ -54,7 +54,7 @@ impl Course {
 pub(crate) struct Timeline(pub(crate) Vec<f64>);
 
 impl Timeline {
-    /// Without the steps that were over after so much time.
+    /// Drops the steps before `start`.
     fn since(mut self, start: Duration) -> Self {
         let steps = (start.as_secs_f64() / STEP.as_secs_f64()).round() as usize;
         self.0.drain(..steps.min(self.0.len()));
@@ -65,13 +65,13 @@ impl Timeline {
         self.0.is_empty()
     }
 
-    /// The steps of both, one after the other.
+    /// Concatenates timelines.
     pub(crate) fn join<'a>(parts: impl IntoIterator<Item = &'a Self>) -> Self {
         let parts = parts.into_iter();
         Self(parts.flat_map(|part| part.0.iter().copied()).collect())
     }
 
-    /// At most `width` blocks, each as high as the mean of what it stands for; the highest is whole.
+    /// At most `width` blocks, each the mean of its steps, scaled to the highest.
     pub(crate) fn sparkline(&self, width: usize) -> String {
         let each = self.0.len().div_ceil(width.max(1)).max(1);
         let means: Vec<f64> = self
@@ -101,7 +101,8 @@ impl Timeline {
     }
 }
 
-/// Until the other side of `done` is dropped. What remains of a step at the end is left out: its rate would be a guess.
+/// Samples until the sender of `done` is dropped. The final partial step is discarded as
+/// inaccurate.
 fn watch(bytes: &AtomicU64, disk: Option<&DiskFlushes>, done: &mpsc::Receiver<()>) -> Course {
     let mut course = Course::default();
     let flushed = || disk.and_then(DiskFlushes::so_far);

@@ -1,5 +1,5 @@
-//! Creates and deletes the topics of a run. A load that fills the brokers' disks with work can cost their controller its
-//! role, and a change its answer.
+//! Creates and deletes a run's topics, with retries: heavy disk load can cause a controller
+//! failover and lose the response.
 
 use std::slice;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use anyhow::Result;
 use corelog_client::{Admin, AdminError, ErrorCode, NewTopic};
 use tokio::time::{Instant, sleep, timeout_at};
 
-/// How long a change is asked for again.
+/// Retry timeout.
 const PATIENCE: Duration = Duration::from_secs(20);
 const PAUSE: Duration = Duration::from_millis(20);
 
@@ -44,13 +44,15 @@ fn code_of(error: &AdminError) -> Option<ErrorCode> {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Change {
     Create,
-    /// Of a name that somebody else's topic has. Asked for once: the run would take that topic for its own.
+    /// Creates a topic whose name is already taken. Never retried, since the run would mistake that
+    /// topic for its own.
     CreateTaken,
     Delete,
 }
 
 impl Change {
-    /// Asks again while the outcome is open. From then on, a refusal because it is done already counts as success.
+    /// Retries while the outcome is unknown. On a retry, an error that the change is already done
+    /// counts as success.
     pub(crate) async fn carry_out<E, F: Future<Output = Result<(), E>>>(
         self,
         ask: impl Fn() -> F,
@@ -93,7 +95,7 @@ mod tests {
 
     use super::*;
 
-    /// Behind the refusals comes a success.
+    /// Runs `change` against these errors, followed by a success.
     async fn after(
         change: Change,
         refusals: impl IntoIterator<Item = ErrorCode>,

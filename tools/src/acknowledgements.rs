@@ -1,4 +1,4 @@
-//! What became of the lines sent, reported in their order.
+//! Reports the delivery result of each produced line, in input order.
 
 use std::collections::VecDeque;
 use std::io::{self, BufWriter, Write};
@@ -11,7 +11,7 @@ use serde::Serialize;
 
 use crate::args::Format;
 
-/// Failed lines that are named one by one.
+/// Maximum number of failed lines reported individually.
 const MAX_NAMED_FAILURES: u64 = 20;
 
 pub(crate) struct Acknowledgements {
@@ -126,7 +126,7 @@ impl Acknowledgements {
         Ok(())
     }
 
-    /// Sums up; a success only if every line was acknowledged.
+    /// Prints the summary. Succeeds only if every line was acknowledged.
     pub(crate) fn end(&mut self) -> anyhow::Result<ExitCode> {
         self.out.flush()?;
         let unknown = self.sent.len();

@@ -1,4 +1,4 @@
-//! How long the commands that manage the cluster wait: little for a broker to be found, long for what it does then.
+//! Timeouts of the admin commands: short for connecting, long for the operation itself.
 
 use std::future::Future;
 use std::io::{IsTerminal, stderr};
@@ -12,18 +12,18 @@ use crate::output;
 
 const SETTING: &str = "default.api.timeout.ms";
 
-/// A broker that is there can be connected to sooner.
+/// Timeout for the first connection to a broker.
 const FOUND_WITHIN_MS: u64 = 5_000;
-/// Whoever watches a command for so long is told that it goes on.
+/// Delay before an interactive command reports that it is still waiting.
 const SILENCE: Duration = Duration::from_secs(3);
 
-/// How long a command tries, and waits for what the broker looks up.
+/// Timeout for retries and for read-only requests.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(15);
-/// How long the broker may work on a change. It answers when that is done on every core: thousands of partitions on a slow
-/// disk take minutes.
+/// Timeout for changes. The broker responds once every shard has applied the change, which takes
+/// minutes for thousands of partitions on a slow disk.
 const DONE_WITHIN: Duration = Duration::from_secs(600);
 
-/// A client for commands that manage. What the command line says of its time-outs holds.
+/// Connects an admin client. Timeouts set on the command line take precedence.
 pub(crate) async fn connect(global: &Global) -> Result<Admin, ConnectError> {
     let config = global.config(&[(SETTING, FOUND_WITHIN_MS.to_string())]);
     let admin = Admin::new(&config).await?;
@@ -33,7 +33,7 @@ pub(crate) async fn connect(global: &Global) -> Result<Admin, ConnectError> {
     })
 }
 
-/// Waits for a command's work. Where somebody watches, it does not stand still without a word.
+/// Awaits `work`, printing a notice if it is slow and stderr is a terminal.
 pub(crate) async fn watched<T>(work: impl Future<Output = T>) -> T {
     let mut work = pin!(work);
     if stderr().is_terminal() {

@@ -31,14 +31,14 @@ pub(crate) struct Cli {
     pub(crate) command: Command,
 }
 
-/// Arguments that exclude each other in a way that the parser cannot see.
+/// Conflicting arguments that clap cannot detect.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(crate) struct Contradiction(pub(crate) String);
 
 #[derive(Debug, Args)]
 pub(crate) struct Global {
-    /// Brokers to find the cluster by: host:port, several separated by commas.
+    /// Bootstrap servers: a comma-separated list of host:port.
     #[arg(
         short,
         long,
@@ -48,7 +48,7 @@ pub(crate) struct Global {
         value_name = "HOST:PORT"
     )]
     pub(crate) brokers: String,
-    /// How results are printed.
+    /// Output format.
     #[arg(long, global = true, value_enum, default_value_t = Format::Text)]
     pub(crate) format: Format,
     /// A client setting by Kafka's name, for example `request.timeout.ms=5000`. May be repeated.
@@ -62,7 +62,7 @@ pub(crate) struct Global {
 }
 
 impl Global {
-    /// The client's settings: those of a command, then those of the command line.
+    /// The client configuration: the command's `defaults`, overridden by the command line.
     pub(crate) fn config(&self, defaults: &[(&str, String)]) -> ClientConfig {
         let mut config = ClientConfig::new()
             .set("bootstrap.servers", &self.brokers)
@@ -84,25 +84,26 @@ impl Global {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Format {
-    /// For people.
+    /// Human-readable text.
     Text,
-    /// For programs: one JSON document, or one per line where results keep coming.
+    /// One JSON document, or one per line for streaming results.
     Json,
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Show the brokers and what they hold, change the voters, end an upgrade, and run a cluster on this machine.
+    /// Describe the cluster, change its voters, finalize an upgrade, or run a local cluster.
     Cluster {
         #[command(subcommand)]
         command: ClusterCommand,
     },
-    /// Drain a broker, or remove one that is gone for good.
+    /// Drain a broker, or remove one permanently.
     Broker {
         #[command(subcommand)]
         command: BrokerCommand,
     },
-    /// Create, list, describe, delete and enlarge topics, and move their replicas and leaders.
+    /// Create, list, describe and delete topics, add partitions, reassign replicas and elect
+    /// leaders.
     Topic {
         #[command(subcommand)]
         command: TopicCommand,
@@ -112,7 +113,7 @@ pub(crate) enum Command {
         #[command(subcommand)]
         command: ConfigCommand,
     },
-    /// List, describe and delete consumer groups, and let them go on elsewhere.
+    /// List, describe and delete consumer groups, and reset their offsets.
     Group {
         #[command(subcommand)]
         command: GroupCommand,
@@ -122,39 +123,39 @@ pub(crate) enum Command {
         #[command(subcommand)]
         command: TransactionCommand,
     },
-    /// Write the lines of stdin to a topic, one record a line.
+    /// Write the lines of stdin to a topic, one record per line.
     ///
-    /// Prints partition and offset of each line as it is acknowledged, in the order of the lines. Goes on when a broker is
-    /// lost and comes back: a line whose acknowledgement was lost may then stand in the topic twice. Ctrl-C stops reading,
-    /// and waits for what was sent.
+    /// Prints the partition and offset of each acknowledged line, in input order. Retries across
+    /// broker failures, so a line whose acknowledgement was lost may be written twice. Ctrl-C stops
+    /// reading and waits for records in flight.
     Produce(ProduceArguments),
-    /// Print the records of topics, one value a line.
+    /// Print the records of topics, one value per line.
     ///
-    /// Within a partition records come in order. Ctrl-C ends it. As a member of a group, it shares the topic with the others
-    /// and commits what it has printed.
+    /// Records are ordered within a partition. Ctrl-C exits. With --group, it joins a consumer
+    /// group and commits the offsets of the records it has printed.
     Consume(ConsumeArguments),
-    /// Read and check the files of a log, without a broker; Kafka's files too.
+    /// Dump, verify and repair Corelog or Kafka log files without a broker.
     Log {
         #[command(subcommand)]
         command: LogCommand,
     },
-    /// Say what this machine lacks to run a broker, and how to mend it.
+    /// Check whether this machine can run a broker, and suggest fixes.
     ///
     /// Exits with 1 if a broker cannot run here.
     Doctor(DoctorArguments),
-    /// Print what a shell needs to complete this command line.
+    /// Print a shell completion script.
     ///
     /// For bash: source <(corelog completion bash)
     Completion {
         /// The shell.
         shell: Shell,
     },
-    /// Print a page for `man`, or write the pages of all commands to a folder.
+    /// Print a man page, or write the pages of all commands to a directory.
     ///
     /// To read one: corelog man consume | man -l -
     Man {
-        /// The command whose page to print, or a folder for all pages (`./man` makes one) [default: the page
-        /// of the whole program].
+        /// The command whose page to print, or a directory for all pages (`./man` creates one)
+        /// [default: the top-level page].
         #[arg(value_name = "COMMAND|FOLDER")]
         what: Option<PathBuf>,
     },
@@ -169,7 +170,7 @@ pub(crate) enum TopicCommand {
         /// How many partitions [default: the broker's `num.partitions`].
         #[arg(short, long, value_parser = clap::value_parser!(i32).range(1..))]
         partitions: Option<i32>,
-        /// How many brokers hold a copy [default: the broker's `default.replication.factor`].
+        /// Replicas per partition [default: the broker's `default.replication.factor`].
         #[arg(long, value_parser = clap::value_parser!(i16).range(1..))]
         replication_factor: Option<i16>,
         /// A setting of the topic, for example `durability=written`. May be repeated.
@@ -186,7 +187,7 @@ pub(crate) enum TopicCommand {
         /// The topics' names [default: all].
         names: Vec<String>,
     },
-    /// Show where partitions begin and end, and their first records since a time.
+    /// Show the start and end offsets of partitions, or look up offsets by timestamp.
     Offsets {
         /// The topics' names.
         #[arg(required = true)]
@@ -201,11 +202,11 @@ pub(crate) enum TopicCommand {
         #[arg(required = true)]
         names: Vec<String>,
     },
-    /// Delete the oldest records of partitions, for good.
+    /// Permanently delete the oldest records of partitions.
     DeleteRecords {
         /// The topic's name.
         name: String,
-        /// The first offset to keep, or `end`: everything that can be read now goes.
+        /// The first offset to keep, or `end` to delete all currently readable records.
         #[arg(long, value_name = "OFFSET")]
         before: Before,
         /// Only this partition. May be repeated [default: all].
@@ -216,38 +217,40 @@ pub(crate) enum TopicCommand {
     AddPartitions {
         /// The topic's name.
         name: String,
-        /// How many partitions it shall have in all.
+        /// The new total number of partitions.
         #[arg(long, value_parser = clap::value_parser!(i32).range(1..))]
         count: i32,
-        /// Only say whether it can be done.
+        /// Only validate the request.
         #[arg(long)]
         dry_run: bool,
     },
-    /// Move replicas to other brokers, or change their number.
+    /// Move replicas to other brokers, or change the replication factor.
     ///
-    /// Shows the plan, and has the controller carry it out: new replicas copy the log, and when they are in sync the old ones
-    /// go. Clients go on meanwhile. Without an option that says where to, it lists the moves under way.
+    /// Shows the plan and submits it to the controller. New replicas copy the log, and the old ones
+    /// are removed once the new ones are in the ISR. Partitions stay available. Without a target
+    /// option, lists the reassignments in progress.
     Reassign(ReassignArguments),
-    /// Have partitions led by their preferred replicas, the first of each. Nothing is lost by that.
+    /// Elect the preferred (first) replica of each partition as its leader, without data loss.
     ///
-    /// With --unclean: give a leader to partitions that have none, and lose what it lacks. That says what is lost, and asks.
+    /// With --unclean: elect leaders for offline partitions, losing the records that the new leader
+    /// lacks. Shows the loss and asks for confirmation.
     Elect(ElectArguments),
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ConfigCommand {
-    /// Show settings that somebody has changed, and who.
+    /// Show non-default settings and their sources.
     Describe {
         #[command(flatten)]
         owner: ConfigOwner,
-        /// Also the settings that have their default.
+        /// Include settings at their default value.
         #[arg(long)]
         all: bool,
         /// Say what each setting does.
         #[arg(long, short)]
         verbose: bool,
     },
-    /// Set settings of a topic: all of them, or none.
+    /// Change topic settings atomically.
     Set {
         /// The topic's name.
         #[arg(long)]
@@ -256,7 +259,7 @@ pub(crate) enum ConfigCommand {
         #[arg(required = true, value_name = "NAME=VALUE")]
         settings: Vec<Setting>,
     },
-    /// Return settings of a topic to what the broker gives it: all of them, or none.
+    /// Reset topic settings to the broker's defaults, atomically.
     Unset {
         /// The topic's name.
         #[arg(long)]
@@ -267,7 +270,7 @@ pub(crate) enum ConfigCommand {
     },
 }
 
-/// Whose settings.
+/// The resource to describe.
 #[derive(Debug, Args)]
 #[group(required = true, multiple = false)]
 pub(crate) struct ConfigOwner {
@@ -302,7 +305,7 @@ impl FromStr for Before {
 
 #[derive(Debug, Args)]
 pub(crate) struct DoctorArguments {
-    /// The folder that the broker's data will lie in, or the nearest one above it that exists.
+    /// The broker's data directory. If it does not exist, its nearest existing parent is checked.
     #[arg(long, default_value = ".", value_name = "DIR")]
     pub(crate) data_dir: PathBuf,
 }

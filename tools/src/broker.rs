@@ -1,4 +1,4 @@
-//! `corelog broker`: a broker is relieved of its work, or forgotten.
+//! `corelog broker`: drains, undrains and removes brokers.
 
 mod drain;
 
@@ -16,30 +16,31 @@ const TRANSACTION_STATE: &str = "__transaction_state";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum BrokerCommand {
-    /// Have a broker hand over what it leads, and wait for that. Nothing is lost, at any acks.
+    /// Move all leadership off a broker and wait until that is done. No data is lost at any acks.
     ///
-    /// It goes on following, and gets no new partitions, until it is undrained: through its restarts too. A broker that is
-    /// stopped with SIGTERM hands over by itself.
+    /// Until it is undrained, even across restarts, the broker remains a follower and gets no new
+    /// partitions. SIGTERM transfers leadership without this command (controlled shutdown).
     Drain(drain::DrainArguments),
-    /// Let a drained broker lead, and get partitions, again.
+    /// Make a drained broker eligible for leadership and new partitions again.
     Undrain {
         /// The broker's id.
         #[arg(value_parser = clap::value_parser!(i32).range(0..))]
         id: i32,
     },
-    /// Have the cluster forget a broker that does not run any more.
+    /// Unregister a broker that is no longer running.
     ///
-    /// Its id is free again, and other brokers take its replicas. A broker that has the only complete replica of some
-    /// partition is not removed, unless that is given up.
-    /// A voter keeps its place in the quorum, which a new broker under its id takes over.
+    /// Frees its id and reassigns its replicas. Fails if the broker has the only complete replica
+    /// of a partition, unless --abandon-partitions is given. A voter stays in the quorum, and a new
+    /// broker with the same id takes its place.
     Remove {
         /// The broker's id.
         #[arg(value_parser = clap::value_parser!(i32).range(0..))]
         id: i32,
-        /// Give up what only this broker holds: such partitions go on with what another replica has, or begin anew, empty.
-        /// Their other records are lost, and so are offsets of the groups and the transactions that it coordinated. A
-        /// commit that was under way may be torn: kept in some partitions, and aborted in others. Where no broker is left
-        /// to take a replica, the partition has one fewer.
+        /// Abandon data that only this broker holds: affected partitions continue from another
+        /// replica, or restart empty. Their other records are lost, as are the group offsets and
+        /// transactions that it coordinated. A commit in progress may be torn: committed in some
+        /// partitions and aborted in others. If no broker can take a replica, the replication
+        /// factor drops by one.
         #[arg(long)]
         abandon_partitions: bool,
     },
@@ -92,7 +93,8 @@ async fn remove(
     Ok(ExitCode::SUCCESS)
 }
 
-/// The controller does not know how far replicas reach. It might choose an empty one, and the others would delete what they have.
+/// The controller does not know the replicas' log end offsets. It might elect an empty replica, and
+/// the others would then truncate their logs.
 async fn check_none_can_be_elected(admin: &Admin, broker: BrokerId) -> anyhow::Result<()> {
     let found = match watched(admin.describe_replica_logs(None)).await {
         Ok(found) => found,
@@ -115,15 +117,16 @@ async fn check_none_can_be_elected(admin: &Admin, broker: BrokerId) -> anyhow::R
     Ok(())
 }
 
-/// Returns how many partitions were given up.
+/// Returns the number of abandoned partitions.
 async fn abandon(admin: &Admin, broker: BrokerId) -> anyhow::Result<u32> {
     check_none_can_be_elected(admin, broker).await?;
-    // Afterwards nothing says where they were. The topic is not there before the first transaction.
+    // Look up the coordinators first: the removal erases their assignment. The topic does not exist
+    // before the first transaction.
     let coordinators = match watched(admin.describe_replicas(Some(&[TRANSACTION_STATE]))).await {
         Ok(found) => replicas::partitions(&found)
             .filter(|it| it.is_only_held_by(broker))
             .count(),
-        // Brokers that do not know the question have one replica of each partition.
+        // Brokers too old for this API have one replica per partition.
         Err(_) => {
             let listed = watched(admin.list_partitions(&[TRANSACTION_STATE])).await?;
             let partitions = listed.iter().flatten().flatten();

@@ -1,4 +1,4 @@
-//! `corelog config`: what topics and brokers are set to, and changes of what topics are.
+//! `corelog config`: describes topic and broker settings, and alters topic settings.
 
 use std::io::{self, Write};
 use std::process::ExitCode;

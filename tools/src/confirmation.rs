@@ -1,4 +1,4 @@
-//! Asking before something is done that cannot be undone.
+//! The confirmation prompt for irreversible operations.
 
 use std::io::{self, BufRead, Read};
 

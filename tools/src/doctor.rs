@@ -1,4 +1,4 @@
-//! `corelog doctor`: what this machine lacks to run a broker.
+//! `corelog doctor`: checks whether this machine can run a broker.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;

@@ -1,4 +1,4 @@
-//! Backslashes in what the command line is given, as kcat reads them.
+//! kcat-compatible backslash escapes in arguments.
 
 use std::str::{Chars, FromStr};
 
@@ -31,11 +31,11 @@ impl FromStr for Escapable {
 
 pub(crate) enum Escaped {
     Byte(u8),
-    /// One that stands for itself.
+    /// A literal character.
     Letter(char),
 }
 
-/// What stands behind a backslash.
+/// Parses the escape sequence after a backslash.
 pub(crate) fn escaped(rest: &mut Chars<'_>) -> Result<Escaped, String> {
     Ok(Escaped::Byte(match rest.next() {
         Some('n') => b'\n',

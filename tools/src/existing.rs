@@ -1,4 +1,5 @@
-//! Finding the topics and groups that a command names, and saying what may have been meant where there is none.
+//! Looks up the topics and groups named on the command line, and suggests similar names for missing
+//! ones.
 
 use std::future::Future;
 use std::process::ExitCode;
@@ -12,10 +13,10 @@ use crate::admin::watched;
 use crate::args::Format;
 use crate::output;
 
-/// A topic that was made a moment ago may not be known everywhere: one that is missing is looked for so often, with a pause.
+/// Lookup attempts for a missing topic: a new topic may not have reached every broker yet.
 const LOOKS: usize = 3;
 const PAUSE: Duration = Duration::from_millis(150);
-/// How long a broker is asked again that is behind with the metadata, and cannot tell whether a topic exists.
+/// How long to retry a broker whose metadata is too stale to tell whether a topic exists.
 const CATCH_UP_PATIENCE: Duration = Duration::from_secs(30);
 
 /// Describes topics, in their order.
@@ -26,7 +27,7 @@ pub(crate) async fn describe(
     look_for(admin, async || admin.describe_topics(names).await).await
 }
 
-/// The partitions of topics, in their order. It waits for no broker that is away.
+/// The partitions of `names`, in order. Does not wait for brokers that are down.
 pub(crate) async fn partitions<'a>(
     admin: &Admin,
     names: &[&'a str],
@@ -75,7 +76,7 @@ async fn missing(admin: &Admin, topic: &str) -> anyhow::Error {
     )
 }
 
-/// The names there are, asked for when the first one is missing, and once for all that are.
+/// All topic and group names, fetched once when the first suggestion is needed.
 struct Known<'a> {
     admin: &'a Admin,
     topics: OnceCell<Vec<String>>,
@@ -93,7 +94,7 @@ impl<'a> Known<'a> {
 
     async fn nearest_topic(&self, topic: &str) -> Option<&str> {
         let list = async || {
-            // Without the list there is still something to say.
+            // If listing fails, report the error without a suggestion.
             let topics = self.admin.list_topics().await.unwrap_or_default();
             topics.into_iter().map(|topic| topic.name).collect()
         };
@@ -110,7 +111,7 @@ impl<'a> Known<'a> {
         nearest_name(group, groups.iter().map(String::as_str))
     }
 
-    /// The error. Where a topic or a group is not there, it asks after the one that may have been meant.
+    /// Adds a suggested name to an unknown-topic or unknown-group error.
     async fn explain(&self, error: anyhow::Error) -> anyhow::Error {
         let meant = match error.downcast_ref::<AdminError>() {
             Some(AdminError::Topic { topic, code, .. })
@@ -134,7 +135,7 @@ impl<'a> Known<'a> {
     }
 }
 
-/// Does the work of a command. Its error names what may have been meant.
+/// Runs a command, adding a suggested name to its error.
 pub(crate) async fn explained<T>(
     admin: &Admin,
     work: impl Future<Output = anyhow::Result<T>>,
@@ -145,7 +146,7 @@ pub(crate) async fn explained<T>(
     }
 }
 
-/// Prints what failed; the rest was done.
+/// Prints the failures of a partly successful command.
 pub(crate) async fn report(admin: &Admin, failures: &[AdminError], format: Format) -> ExitCode {
     let known = Known::of(admin);
     for failure in failures {

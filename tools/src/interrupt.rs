@@ -2,7 +2,7 @@
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// Asks the command to end in order.
+/// The signals that request a graceful exit.
 pub(crate) struct Interrupt {
     interrupt: Signal,
     terminate: Signal,

@@ -15,7 +15,7 @@ pub(crate) struct Printed<'a> {
     offset: i64,
     /// In milliseconds since 1970.
     timestamp: Option<i64>,
-    /// The same, for people.
+    /// `timestamp` in human-readable form.
     time: Option<String>,
     key: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -69,7 +69,7 @@ fn text(bytes: &[u8]) -> Option<&str> {
     std::str::from_utf8(bytes).ok()
 }
 
-/// Only for what is no text.
+/// Hex-encodes `bytes`, unless they are text.
 fn hex(bytes: &[u8]) -> Option<String> {
     if text(bytes).is_some() {
         return None;
@@ -90,7 +90,7 @@ pub(crate) struct Given {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Line {
-    // Where the record was, which says nothing of where it goes.
+    // The record's original location is accepted but ignored.
     #[serde(default, rename = "topic")]
     _topic: IgnoredAny,
     #[serde(default, rename = "partition")]
@@ -101,7 +101,7 @@ struct Line {
     time: Option<String>,
     key: Option<String>,
     key_hex: Option<String>,
-    /// `Some(None)` is a tombstone, and `None` a value that was forgotten.
+    /// `Some(None)` is a tombstone, `None` a missing field.
     #[serde(default, deserialize_with = "present")]
     value: Option<Option<String>>,
     value_hex: Option<String>,
@@ -149,7 +149,7 @@ impl Given {
     }
 }
 
-/// What a text and its hexadecimal form say together.
+/// Decodes a field given either as text or as hex.
 fn bytes(text: Option<String>, hex: Option<String>) -> anyhow::Result<Option<Vec<u8>>> {
     let Some(hex) = hex else {
         return Ok(text.map(String::into_bytes));

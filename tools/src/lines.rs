@@ -7,7 +7,7 @@ use tokio::sync::mpsc;
 
 /// What is read at a time.
 const READ_BYTES: usize = 128 << 10;
-/// Portions waiting: reading stops while the producer is behind.
+/// Channel capacity in chunks. Reading blocks while the producer is behind.
 const PORTIONS: usize = 8;
 /// The longest line: more than any topic's `max.message.bytes` is likely to allow, and a bound on what a file without
 /// line ends makes this process hold.

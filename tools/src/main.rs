@@ -45,7 +45,8 @@ fn main() -> ExitCode {
         EnvFilter::new("error")
     });
     let log = fmt::layer().with_writer(std::io::stderr);
-    // Those that try again for minutes and longer; the others soon say themselves what is amiss.
+    // Only commands that retry for minutes print stall notices. The others soon fail with their own
+    // error.
     let tries_on = match &cli.command {
         Command::Produce(arguments) => !arguments.quiet,
         Command::Consume(arguments) => !arguments.quiet,
@@ -92,13 +93,13 @@ fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
             | Command::Man { .. } => unreachable!("it was run above"),
         }
     });
-    // Lines that nobody takes are not waited for.
+    // Do not wait for a write to a blocked stdout.
     runtime.shutdown_background();
     done
 }
 
-/// A setting given on the command line that the client does not take, arguments that contradict each other, or a path that
-/// no log lies in.
+/// Whether this is a usage error: an invalid client setting, conflicting arguments, or a path
+/// without a log.
 fn is_usage(error: &anyhow::Error) -> bool {
     error.downcast_ref::<ConfigError>().is_some()
         || error.downcast_ref::<Contradiction>().is_some()

@@ -1,4 +1,4 @@
-//! `corelog completion` and `corelog man`: what shells and `man` know of this command line, made from it.
+//! `corelog completion` and `corelog man`, generated from the clap definitions.
 
 use std::io::{self, Write};
 use std::path::Path;
@@ -14,7 +14,7 @@ use crate::args::{Cli, Contradiction};
 const NAME: &str = "corelog";
 
 pub(crate) fn complete(shell: Shell) -> anyhow::Result<ExitCode> {
-    // Not to stdout itself: a reader that has gone would be a panic.
+    // Buffered, because the generator panics if stdout is closed.
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut Cli::command(), NAME, &mut script);
     io::stdout().write_all(&script)?;

@@ -1,4 +1,4 @@
-//! Points in time, as people write and read them.
+//! Parses and formats timestamps.
 
 use std::str::FromStr;
 
@@ -43,8 +43,8 @@ fn read(text: &str) -> Option<i64> {
     time.map(Timestamp::as_millisecond)
 }
 
-/// A record's time as in `2026-12-01T10:00:00.000Z`; the number itself where it is no time that a calendar has, and nothing
-/// where the record has no time.
+/// Formats a timestamp as in `2026-12-01T10:00:00.000Z`, or as a number if it is out of the
+/// calendar's range. `None` if the record has no timestamp.
 pub(crate) fn readable(time: corelog_client::Timestamp) -> Option<String> {
     if time == corelog_client::Timestamp::NONE {
         return None;

@@ -1,4 +1,4 @@
-//! Prints what holds the client up, a line when it begins and a line when it is over.
+//! Prints a line when the client stalls, and another when it recovers.
 
 use std::fmt::{Debug, Write};
 
@@ -14,7 +14,7 @@ use crate::output;
 /// The target of these events: see "Standing still" in the client's documentation.
 const TARGET: &str = "corelog_client::trouble";
 
-/// Listens to the client and to nothing else.
+/// A tracing layer that prints only the client's stall events.
 pub(crate) fn layer<S>() -> impl Layer<S>
 where
     S: Subscriber + for<'a> LookupSpan<'a>,
@@ -38,7 +38,7 @@ struct Sentence(String);
 impl Visit for Sentence {
     fn record_debug(&mut self, field: &Field, value: &dyn Debug) {
         if field.name() == "message" {
-            // A string takes everything.
+            // Writing to a `String` cannot fail.
             let _ = write!(self.0, "{value:?}");
         }
     }

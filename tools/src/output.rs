@@ -35,12 +35,12 @@ pub(crate) fn print_error(format: Format, error: &anyhow::Error) {
     }
 }
 
-/// Writes a line to stderr. Whoever does not read it any more is no reason to end.
+/// Writes a line to stderr, ignoring write errors.
 pub(crate) fn tell(line: impl std::fmt::Display) {
     let _ = writeln!(io::stderr(), "{line}");
 }
 
-/// The exit code of a command that has printed what it did: a reader of its output that has had enough hides no failure.
+/// Returns `code` even after a broken pipe, so that a closed stdout does not hide a failure.
 pub(crate) fn finish(printed: anyhow::Result<()>, code: ExitCode) -> anyhow::Result<ExitCode> {
     match printed {
         Err(error) if !is_broken_pipe(&error) => Err(error),
@@ -48,7 +48,7 @@ pub(crate) fn finish(printed: anyhow::Result<()>, code: ExitCode) -> anyhow::Res
     }
 }
 
-/// Causes that the message before them already tells are left out.
+/// Joins an error and its causes, skipping those already in the message.
 fn chain(error: &anyhow::Error) -> String {
     let mut text = error.to_string();
     for cause in error.chain().skip(1) {
@@ -61,7 +61,7 @@ fn chain(error: &anyhow::Error) -> String {
     text
 }
 
-/// What was done, and what failed.
+/// Separates successes from failures.
 pub(crate) fn split<T>(
     results: impl IntoIterator<Item = Result<T, AdminError>>,
 ) -> (Vec<T>, Vec<AdminError>) {
@@ -76,7 +76,7 @@ pub(crate) fn split<T>(
     (done, failures)
 }
 
-/// Whoever read our output has had enough: `corelog consume t | head`.
+/// Whether stdout was closed, as in `corelog consume t | head`.
 pub(crate) fn is_broken_pipe(error: &anyhow::Error) -> bool {
     error.chain().any(|cause| {
         cause

@@ -1,4 +1,5 @@
-//! What the commands that move leaders and replicas have in common: choosing partitions, naming them, and following a move.
+//! Shared by the commands that move leaders and replicas: selects and formats partitions, and polls
+//! for progress.
 
 use std::time::{Duration, Instant};
 
@@ -8,18 +9,18 @@ use indicatif::HumanBytes;
 
 use crate::output;
 
-/// Most moves of leaders are over at the first look; those of replicas may take hours.
+/// Initial poll interval. Most leader transfers finish at once, while reassignments may take hours.
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
-/// How often a command that waits says for what.
+/// Interval between progress messages.
 const TELL_EVERY: Duration = Duration::from_secs(5);
-/// A hand-over takes half a second at most, and is tried again.
+/// Allows for retries of a leader transfer, each of which takes at most half a second.
 pub(crate) const HAND_OVER_PATIENCE: Duration = Duration::from_secs(30);
-/// The broker that is asked may not have heard of a change for so long.
+/// How long the queried broker's metadata may lag behind a change.
 const NEWS_PATIENCE: Duration = Duration::from_secs(3);
 /// The feature level that has replication.
 const REPLICATION_LEVEL: u16 = 2;
-/// Partitions that a sentence names.
+/// Maximum number of partitions listed in a message.
 const NAMED: usize = 8;
 
 /// A partition, with the name of its topic.
@@ -33,12 +34,12 @@ pub(crate) struct Partition<'a> {
     pub(crate) damaged: &'a [BrokerId],
 }
 
-/// What a look at a move has found.
+/// The state of a reassignment or leader transfer at one poll.
 pub(crate) enum Progress {
     Done,
-    /// For this, in words.
+    /// In progress. The text describes what remains.
     Waits(String),
-    /// Nothing moves, and it is not as it should be either.
+    /// Nothing is in progress, but the goal is not reached.
     Stands,
 }
 
@@ -56,7 +57,7 @@ pub(crate) fn partitions(replicas: &Replicas) -> impl Iterator<Item = Partition<
     })
 }
 
-/// Those with these numbers in each topic; without numbers, all.
+/// The partitions `numbers` of each topic, or all if `numbers` is empty.
 pub(crate) fn chosen<'a>(
     replicas: &'a Replicas,
     numbers: &[i32],
@@ -79,7 +80,7 @@ pub(crate) fn chosen<'a>(
     Ok(partitions(replicas).filter(is_chosen).collect())
 }
 
-/// No names mean all topics.
+/// Describes the replicas of `topics`, or of all topics if it is empty.
 pub(crate) async fn describe(admin: &Admin, topics: &[String]) -> anyhow::Result<Replicas> {
     let mut names: Vec<&str> = topics.iter().map(String::as_str).collect();
     names.sort_unstable();
@@ -89,7 +90,8 @@ pub(crate) async fn describe(admin: &Admin, topics: &[String]) -> anyhow::Result
         .await?)
 }
 
-/// During an upgrade, the broker that is asked may not even know the request.
+/// Checks the feature level here, because a broker that is not yet upgraded may not know the
+/// request.
 pub(crate) fn check_level(replicas: &Replicas) -> anyhow::Result<()> {
     let level = replicas.feature_level;
     ensure!(
@@ -100,7 +102,7 @@ pub(crate) fn check_level(replicas: &Replicas) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Looks again and again, until the move is done, or stands, or `patience` is over. Returns the last look.
+/// Polls until the move completes, stalls or times out. Returns the last state.
 pub(crate) async fn follow(
     admin: &Admin,
     topics: &[String],
@@ -180,7 +182,7 @@ impl<'a> Partition<'a> {
         !self.state.adding.is_empty() || !self.state.removing.is_empty()
     }
 
-    /// Its replicas once the move under way is complete.
+    /// The replicas after the current reassignment.
     pub(crate) fn target(self) -> Vec<BrokerId> {
         let replicas = self.state.replicas.iter().copied();
         replicas
@@ -188,7 +190,7 @@ impl<'a> Partition<'a> {
             .collect()
     }
 
-    /// Its replicas before the move under way.
+    /// The replicas before the current reassignment.
     pub(crate) fn origin(self) -> Vec<BrokerId> {
         let replicas = self.state.replicas.iter().copied();
         replicas
@@ -196,7 +198,7 @@ impl<'a> Partition<'a> {
             .collect()
     }
 
-    /// Replicas that should be in sync and are not. Those that a move adds are not relied on yet.
+    /// Replicas outside the ISR, except those being added by a reassignment.
     pub(crate) fn behind(self) -> impl Iterator<Item = BrokerId> + 'a {
         let state = self.state;
         let replicas = state.replicas.iter().copied();

@@ -132,7 +132,8 @@ async fn create(
     Ok(ExitCode::SUCCESS)
 }
 
-/// What there is in the place of a topic to be created: the same one, if an earlier command was not waited for.
+/// Describes the existing topic of that name, which an earlier, interrupted command may have
+/// created.
 async fn known(admin: &Admin, wanted: &NewTopic) -> Option<String> {
     let topics = admin.list_topics().await.ok()?;
     let count = topics.iter().find(|it| it.name == wanted.name)?.partitions;

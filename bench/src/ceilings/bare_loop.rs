@@ -1,11 +1,9 @@
 //! The bare loop: receive → CRC → direct write → ack, and nothing else.
 //!
-//! It is what a broker could reach on this machine if partitions, protocol,
-//! offsets and recovery cost nothing: one io_uring thread on each of the
-//! broker's cores takes frames as large as the broker's batches, over as many
-//! connections with as many frames in flight, checks a CRC-32C over each and
-//! writes it with direct I/O. Frames arrive in the memory they are written
-//! from, so there is no copy at all.
+//! It bounds what a broker could reach if partitions, protocol, offsets and recovery were free. One
+//! io_uring thread per broker core receives frames, computes their CRC-32C and writes them with
+//! direct I/O, without copying. Frame size, connections and frames in flight match the broker's
+//! load.
 
 use std::collections::VecDeque;
 use std::io;
@@ -36,9 +34,9 @@ pub(super) const ACK: usize = 8;
 /// When the server acknowledges a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum AckAt {
-    /// Its write completed.
+    /// After the write completes.
     Written,
-    /// A flush that was started after its write completed.
+    /// After an fsync that started after the write completed.
     Synced,
 }
 
@@ -168,7 +166,7 @@ struct Connection {
     ack: Option<Buffer>,
 }
 
-/// The frames that one flush covers.
+/// The frames covered by one fsync.
 #[derive(Default)]
 struct Group {
     connections: Vec<usize>,

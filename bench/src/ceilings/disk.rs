@@ -1,4 +1,4 @@
-//! What the disk does for one thread that only writes, reads or syncs.
+//! Disk ceilings: raw write, read and fsync performance from one thread.
 
 use std::io;
 use std::time::{Duration, Instant};
@@ -16,7 +16,7 @@ const CHUNK: usize = 1 << 20;
 /// Sequential writes or reads in flight.
 const IN_FLIGHT: u64 = 4;
 
-/// One 4 KiB write at a time, from front to back and round again.
+/// Sequential 4 KiB writes, one at a time, wrapping at the end of the file.
 pub(crate) struct SmallWrites<'a> {
     file: &'a ZeroFilled,
     position: u64,
@@ -75,12 +75,12 @@ impl ZeroFilled {
         Ok(file)
     }
 
-    /// 1 MiB direct writes from front to back and round again.
+    /// Sequential 1 MiB direct writes, wrapping at the end of the file.
     pub(crate) fn sequential_write(&self, duration: Duration) -> io::Result<Transfer> {
         self.stream_for(duration, Direction::Write)
     }
 
-    /// 1 MiB direct reads from front to back and round again.
+    /// Sequential 1 MiB direct reads, wrapping at the end of the file.
     pub(crate) fn sequential_read(&self, duration: Duration) -> io::Result<Transfer> {
         self.stream_for(duration, Direction::Read)
     }
@@ -152,7 +152,7 @@ enum Direction {
     Read,
 }
 
-/// A direct write or read inside a file is whole, or the disk is full or broken.
+/// Fails on a short direct read or write, which inside a file means a full or failed disk.
 pub(super) fn whole(result: io::Result<usize>, expected: usize) -> io::Result<()> {
     let moved = result?;
     if moved == expected {

@@ -1,6 +1,5 @@
-//! The bare loop's client: one thread per connection that sends the same
-//! frame again and again and does no more with an ack than count it, so that
-//! it is never the slower side.
+//! The bare loop's client. One thread per connection resends the same frame and only counts acks,
+//! so that it is never the bottleneck.
 
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -63,7 +62,7 @@ pub(super) fn generate(
     })
 }
 
-/// A frame of pseudo-random bytes behind its length.
+/// A length-prefixed frame of pseudo-random bytes.
 fn frame_of(length: usize) -> Vec<u8> {
     let mut frame = vec![0; length];
     rand::fill(&mut frame[PREFIX..]);

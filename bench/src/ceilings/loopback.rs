@@ -1,7 +1,7 @@
-//! What TCP over loopback does between the broker's core and the client's.
+//! Network ceilings: loopback TCP between the broker's core and the client's.
 //!
-//! The server side is one io_uring thread, as the broker is; the client side
-//! is a thread of blocking reads and writes, the cheapest peer there is.
+//! Like the broker, the server is one io_uring thread. The client uses blocking reads and writes,
+//! which have the least overhead.
 
 use std::collections::VecDeque;
 use std::io::{self, Read, Write};
@@ -20,14 +20,14 @@ use crate::cores::pin_this_thread;
 use crate::cpu_time::CpuTime;
 use crate::latency::Latencies;
 
-/// What one send of the stream moves.
+/// Bytes per send.
 const SEND: usize = 256 << 10;
 
-/// Sends from different memory, one after the other. They come from as much of it as consuming from the tail
-/// reads at least: what a broker sends has rested meanwhile, and has left the caches as far as that.
+/// Send buffers used in rotation. Their total is the minimum working set of the tail consume test,
+/// so that they are as cache-cold as the broker's data.
 const SENDS: usize = (32 << 20) / SEND;
 
-/// What the receiver of a stream takes at most at a time, always into the same memory.
+/// Size of the receiver's single, reused buffer.
 const RECEIVE: usize = 256 << 10;
 
 /// Bytes of a request, and of its reply, in the round trip.
@@ -80,9 +80,10 @@ pub(super) fn send_to_reader(
     Ok(Served { transfer, cpu })
 }
 
-/// One small request and its reply at a time. With `writes` the server writes before it replies. With `every` requests
-/// are due at that distance and each counts from then, as records do at a fixed rate: the server has rested meanwhile,
-/// and a pause of the disk shows in every request that it held up. Without, the next follows at once.
+/// Measures small round trips, one at a time. With `writes`, the server writes to disk before
+/// responding. With `every`, requests are scheduled at that interval and timed from their due time,
+/// so the server idles between them and a disk stall counts for every request it delays. Otherwise
+/// they run back to back.
 pub(crate) fn round_trip(
     server_core: Option<usize>,
     client_core: Option<usize>,
@@ -124,7 +125,7 @@ pub(crate) fn round_trip(
                     None => due = Instant::now(),
                     Some(distance) => {
                         due += distance;
-                        // A timer would come late.
+                        // Spin, because a timer would fire late.
                         while Instant::now() < due {
                             thread::yield_now();
                         }

@@ -1,20 +1,19 @@
-//! What one core does with bytes that no cache holds: checksum them, and copy them.
+//! Memory ceilings: CRC and copy throughput of one core on cache-cold data.
 //!
-//! A broker checksums and copies what the network has just brought, of which a cache may hold a part: it
-//! can be somewhat faster than this, and never for long.
+//! A broker can briefly exceed them, because freshly received data may still be partly cached.
 
 use std::hint::black_box;
 use std::time::{Duration, Instant};
 
 use super::{Deadline, Transfer};
 
-/// More than caches hold, beside what else they hold.
+/// Large enough not to stay in the CPU caches.
 const BYTES: usize = 128 << 20;
 
-/// What is worked on at a time, as a large batch is.
+/// Bytes per operation: the size of a large batch.
 const CHUNK: usize = 1 << 20;
 
-/// Memory to work on; all of it was touched.
+/// Pre-faulted buffers.
 pub(crate) struct Memory {
     from: Vec<u8>,
     to: Vec<u8>,
@@ -28,7 +27,7 @@ impl Memory {
         }
     }
 
-    /// CRC-32C, as of every batch that comes.
+    /// Measures CRC-32C throughput.
     pub(crate) fn checksum(&self, duration: Duration) -> Transfer {
         let chunks = self.from.chunks(CHUNK).cycle();
         repeated(duration, chunks, |chunk| {

@@ -1,7 +1,7 @@
-//! What this machine can do: the figures that Corelog's are a share of.
+//! Ceilings: the machine's own limits, which the report compares Corelog against.
 //!
-//! All are measured in the same run, on the same cores and the same file
-//! system as the broker, with raw io_uring and nothing of Corelog in between.
+//! They are measured with raw io_uring and no Corelog code, in the same run and on the same cores
+//! and file system as the broker.
 
 pub(crate) mod bare_loop;
 pub(crate) mod disk;
@@ -34,11 +34,11 @@ impl Transfer {
     }
 }
 
-/// One slice of a ceiling that has a server, as the broker is one.
+/// One slice of a client-server ceiling.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Served {
     pub(crate) transfer: Transfer,
-    /// What the server's threads took for it.
+    /// CPU time of the server's threads.
     pub(crate) cpu: CpuTime,
 }
 
@@ -51,7 +51,7 @@ pub(crate) struct Ceilings {
     pub(crate) sequential_read_mb_per_s: f64,
     pub(crate) write_round_trip: LatencySummary,
     pub(crate) synced_write_round_trip: LatencySummary,
-    /// One core, of bytes that no cache holds. Absent from older reports.
+    /// On one core, with cache-cold data. Absent from older reports.
     #[serde(default)]
     pub(crate) checksum_mb_per_s: Option<f64>,
     #[serde(default)]
@@ -72,8 +72,8 @@ impl Deadline {
     }
 }
 
-/// Does `work`, and tells what the calling thread took for it. Rings have to outlive it: their workers end
-/// with them.
+/// Runs `work` and returns the calling thread's CPU time. Rings must outlive the call, because
+/// their kernel workers exit with them.
 fn timed<T>(work: impl FnOnce() -> T) -> (T, CpuTime) {
     let before = ThreadTimes::of_this_thread();
     let done = work();

@@ -1,8 +1,7 @@
 //! The bare loop for reading: direct read → send, and nothing else.
 //!
-//! It is what a broker could reach with records that have left its memory, if finding them cost nothing:
-//! one io_uring thread reads a file ahead and sends what it read, in order, from the memory that it was
-//! read into, over one connection.
+//! It bounds what a broker could reach for reads from disk if lookups were free. One io_uring
+//! thread reads a file ahead and sends it in order over one connection, without copying.
 
 use std::io;
 use std::time::Duration;
@@ -14,7 +13,7 @@ use super::loopback::send_to_reader;
 use super::ring::{Buffer, Handle, Ring};
 use super::{Deadline, Served};
 
-/// What one read takes, and one send gives.
+/// Bytes per read and per send.
 const CHUNK: usize = 1 << 20;
 
 /// Chunks that are being read, were read, or are being sent.
@@ -49,7 +48,7 @@ struct ReadLoop<'a> {
     sending: bool,
 }
 
-/// The token of a send; that of a read is its chunk.
+/// The token of sends. A read's token is its chunk number.
 const SEND: u64 = u64::MAX;
 
 impl<'a> ReadLoop<'a> {

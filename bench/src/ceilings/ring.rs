@@ -1,10 +1,7 @@
-//! One raw io_uring behind a safe face: what the ceilings are measured with.
+//! A minimal safe io_uring wrapper for measuring the ceilings, independent of Corelog's runtime.
 //!
-//! A buffer given to the kernel belongs to its operation until the completion
-//! hands it back, so no caller can touch bytes that the kernel reads or
-//! writes. Descriptors are shared handles that stay open as long as an
-//! operation names them. Nothing here is tuned to Corelog: it is the shortest
-//! way from a thread to the kernel that this machine offers.
+//! An operation owns its buffer until completion, so callers cannot touch memory that the kernel is
+//! using. It also holds a shared handle that keeps its descriptor open.
 
 use std::io;
 use std::ops::Range;
@@ -50,7 +47,7 @@ impl Buffer {
     }
 }
 
-/// What became of one operation.
+/// The result of one operation.
 pub(crate) struct Completion {
     /// The number the caller gave with the operation.
     pub(crate) token: u64,
@@ -75,8 +72,8 @@ pub(crate) struct Ring {
 
 impl Ring {
     pub(crate) fn new(capacity: u32) -> io::Result<Self> {
-        // Completions are worked off only when this thread asks for them
-        // (Linux 6.1); older kernels refuse the flags and get a plain ring.
+        // Defer completion work until this thread waits (Linux 6.1). Older kernels reject the flags
+        // and get a plain ring.
         let uring = IoUring::builder()
             .setup_single_issuer()
             .setup_defer_taskrun()
@@ -178,7 +175,7 @@ impl Ring {
         self.start(entry, file, None, token)
     }
 
-    /// Hands what was started to the kernel and waits for a completion.
+    /// Submits queued operations and waits for a completion.
     pub(crate) fn wait(&mut self) -> io::Result<()> {
         loop {
             match self.uring.submit_and_wait(1) {
@@ -255,8 +252,8 @@ impl Ring {
 
 impl Drop for Ring {
     fn drop(&mut self) {
-        // Closing a ring does not wait for its operations: the kernel may
-        // still use their memory, so it is given up. Only error paths get here.
+        // Closing a ring does not wait for its operations, so leak the memory that the kernel may
+        // still use. Only error paths get here.
         for operation in self.operations.drain(..).flatten() {
             std::mem::forget(operation.buffer);
             std::mem::forget(operation.handle);
@@ -268,7 +265,7 @@ fn fd(handle: &Handle) -> types::Fd {
     types::Fd(handle.as_raw_fd())
 }
 
-/// Where `range` of the bytes lies, for the kernel; panics outside of them.
+/// The pointer and length of `range`. Panics if it is out of bounds.
 fn pointer_to(bytes: &mut [u8], range: Range<usize>) -> (*mut u8, u32) {
     let part = &mut bytes[range];
     let length = u32::try_from(part.len()).expect("one operation moves less than 4 GiB");

@@ -1,8 +1,7 @@
-//! The file that a bare loop writes, in the state in which the broker's is.
+//! The file that a bare loop writes, allocated in the same way as the broker's.
 //!
-//! State matters more than size: a write into a zero-filled block changes
-//! data only, one into an allocated but never written block also changes the
-//! file system's metadata, which a flush then has to write as well.
+//! Allocation matters more than size. Overwriting a zero-filled block changes only data, while
+//! writing an unwritten extent also changes file system metadata, which fsync must then persist.
 
 use std::ops::Range;
 
@@ -31,7 +30,7 @@ enum State {
 }
 
 impl Target {
-    /// Writes go round and round a file that was filled with zeros.
+    /// A zero-filled file, written circularly.
     pub(crate) fn zero_filled(file: &ZeroFilled) -> Self {
         Self {
             handle: Handle::clone(&file.handle),
@@ -42,7 +41,7 @@ impl Target {
         }
     }
 
-    /// Writes go on and on through a new file that grows by `step` bytes.
+    /// A new append-only file, extended by `step` bytes at a time.
     pub(crate) fn extended(scratch: &Scratch, name: &str, step: u64) -> Result<Self> {
         let handle = scratch.direct_file(name)?;
         let mut ring = Ring::new(1)?;
@@ -59,7 +58,7 @@ impl Target {
         })
     }
 
-    /// What was written last lies in the file's first so many bytes.
+    /// The file, and the length of the prefix that holds the latest writes.
     pub(crate) fn written(&self) -> (Handle, u64) {
         let length = match self.state {
             State::ZeroFilled { length } => length,

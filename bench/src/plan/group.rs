@@ -1,4 +1,4 @@
-//! What is measured of a consumer group.
+//! The plan of the consumer group measurement.
 
 use std::time::Duration;
 
@@ -7,8 +7,7 @@ use anyhow::{Result, ensure};
 use super::{SLICE_BYTES, Slice};
 use crate::quantity::ByteSize;
 
-/// Partitions at least, where the command line does not tell: no member is
-/// without one, and a newcomer takes several.
+/// Minimum default partition count, so that every member has one and a new member takes several.
 const LEAST_PARTITIONS: i32 = 16;
 
 /// The load under which a member joins and leaves: well below what one core
@@ -16,20 +15,20 @@ const LEAST_PARTITIONS: i32 = 16;
 const LOAD_RECORDS_PER_S: u64 = 20_000;
 const LOAD_BYTES_PER_S: u64 = 20 << 20;
 
-/// Longer than this a stretch of that load shows nothing new.
+/// Maximum length of one load phase. A longer one adds no information.
 const LONGEST_STRETCH: Duration = Duration::from_secs(2);
 
-/// From here on the time suffices for medians of three.
+/// Minimum run time for a median of three slices.
 const LONG_ENOUGH: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Debug)]
 pub(crate) struct GroupPlan {
     pub(crate) members: usize,
-    /// Of the topic that is created for it: more than members, since one more joins.
+    /// Must exceed `members`, since one more member joins.
     pub(crate) partitions: i32,
     /// What is written once, for the group and for plain consumers to read in turn.
     pub(crate) written: Slice,
-    /// How often each of the two reads it.
+    /// Read passes, for the group and for plain consumers each.
     pub(crate) slices: u32,
     /// Records a second while a member joins and leaves.
     pub(crate) rate: u64,
@@ -39,7 +38,8 @@ pub(crate) struct GroupPlan {
 }
 
 impl GroupPlan {
-    /// `records`: what is written, instead of a share of the time. It all takes about half of `total`.
+    /// `records` replaces the time limit for writing. The whole measurement takes about half of
+    /// `total`.
     pub(super) fn new(
         members: u16,
         partitions: Option<i32>,
@@ -72,7 +72,7 @@ impl GroupPlan {
         })
     }
 
-    /// A topic that stood before the run has the partitions that it has.
+    /// Checks that an existing topic has enough partitions.
     pub(crate) fn check_topic(&self, name: &str, partitions: i32) -> Result<()> {
         let members = self.members;
         ensure!(
@@ -139,7 +139,7 @@ mod tests {
     #[test]
     fn a_default_run_with_a_group_takes_less_than_a_minute() {
         let plan = group(&["--group", "4"]);
-        // Half a minute is left of a minute: twice what is expected fits.
+        // Twice the estimate must fit in the remaining 30 s of a minute.
         assert!(plan.expected() * 2 < Duration::from_secs(30), "{plan:?}");
     }
 

@@ -23,15 +23,15 @@ use crate::report::Until;
 use crate::servers::Servers;
 use settings::{Described, Settings};
 
-/// Slices of which the median is told, unless the file says how many.
+/// Default number of slices per median.
 const SLICES: u32 = 5;
-/// A slice that is much longer writes more than a slice may.
+/// A much longer slice would exceed `SLICE_BYTES`.
 const LONGEST_SLICE: Duration = Duration::from_secs(2);
-/// Half of a producer's memory: so much is in the batches that many partitions are filling.
+/// Total bytes in the open batches of all partitions: half of a producer's buffer.
 const OPEN_BATCHES: usize = 16 << 20;
-/// Milliseconds in which those fill.
+/// Linger time that lets those batches fill.
 const MANY_LINGER_MS: u32 = 100;
-/// What a consumer that catches up reads while others read along.
+/// Time spent producing the backlog for the catch-up consumer.
 const BACKLOG_TIME: Duration = Duration::from_secs(1);
 
 /// What is measured.
@@ -42,9 +42,9 @@ pub(crate) enum Kind {
     Produce,
     /// Consumers at full speed: of what the broker still holds in memory, and of what it has to read from the disk.
     Consume,
-    /// From a producer to a consumer that is sent what comes.
+    /// Latency from a producer to a tailing consumer.
     EndToEnd,
-    /// Producers at a rate, consumers that read along, and one that catches up.
+    /// Fixed-rate producers, tailing consumers, and one catch-up consumer.
     Mixed,
     /// Producers at full speed to many partitions, beside the same load on one.
     ManyPartitions,
@@ -64,7 +64,7 @@ pub(crate) struct Workload {
     pub(crate) plan: Plan,
 }
 
-/// Those that the command line asks for, in its order.
+/// The workloads named on the command line, in order.
 pub(super) fn chosen(args: &Args, base: &Plan) -> Result<Vec<Workload>> {
     let mut names = HashSet::new();
     let mut workloads = Vec::new();
@@ -157,12 +157,12 @@ impl Workload {
     }
 }
 
-/// A figure of the machine that a workload may stand beside.
+/// A ceiling that a workload may be compared against.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Ceiling {
     Stream,
     RoundTrip,
-    /// Files for the bare loop and for all that follows.
+    /// The zero-filled files used by the bare loop and the disk ceilings below.
     ZeroFilled,
     Write,
     Read,
@@ -171,7 +171,7 @@ pub(crate) enum Ceiling {
 }
 
 impl Workload {
-    /// Refuses a topic that stood before the run where it cannot be used.
+    /// Rejects an existing topic if the workload cannot use one.
     pub(crate) fn check_topic(&self, topic: &str) -> Result<()> {
         let name = &self.name;
         ensure!(
@@ -181,7 +181,7 @@ impl Workload {
         Ok(())
     }
 
-    /// What is not shown beside a figure is not measured.
+    /// Whether this workload's report shows `ceiling`. Unused ceilings are not measured.
     pub(crate) fn needs(&self, ceiling: Ceiling) -> bool {
         let kind = self.kind;
         let at = |level| self.plan.parts.iter().any(|part| part.durability == level);
@@ -209,7 +209,7 @@ impl Workload {
 }
 
 impl Kind {
-    /// As files write it.
+    /// The name used in workload files.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Produce => "produce",
@@ -272,7 +272,7 @@ fn parts(settings: &Settings, record_size: ByteSize) -> Vec<Part> {
     let partitions = settings.partitions.unwrap_or(settings.kind.partitions());
     let against_one =
         (settings.kind == Kind::ManyPartitions).then_some(OnePartition { batch_size });
-    // A power of two, as the steps are in which a producer takes memory.
+    // Round down to a power of two, to match the producer's buffer sizes.
     let share = OPEN_BATCHES.checked_div(usize::try_from(partitions).unwrap_or(1));
     let share = 1 << share.unwrap_or(OPEN_BATCHES).max(1).ilog2();
     let part = |durability| Part {

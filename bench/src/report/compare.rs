@@ -1,4 +1,4 @@
-//! Several reports beside each other: what each figure came to in every run, and as a ratio to the first.
+//! Compares reports side by side, with ratios to the first.
 
 use std::borrow::Cow;
 use std::fmt::{self, Write};
@@ -17,7 +17,7 @@ pub(crate) struct Run {
     pub(crate) report: Report,
 }
 
-/// What the runs came to, by the name of the figure, in the order in which they name them.
+/// The runs to compare. Results are matched by name, in order of appearance.
 pub(crate) struct Comparison {
     pub(super) runs: Vec<Run>,
 }
@@ -126,7 +126,7 @@ impl Comparison {
 }
 
 impl Row {
-    /// To the first run, of each other one.
+    /// Each other run's ratio to the first.
     fn ratios(&self) -> impl Iterator<Item = Option<f64>> {
         let first = self.figures[0].filter(|&first| first > 0.0);
         let others = self.figures[1..].iter();
@@ -212,7 +212,7 @@ mod tests {
         };
         let produce: Vec<_> = line("produce, written, 1 MiB").split_whitespace().collect();
         assert_eq!(produce[produce.len() - 3..], ["750", "1,500", "2.00"]);
-        // What one of them does not have is no figure of it.
+        // A missing result is shown as a dash.
         assert!(line("sync, one at a time").trim_end().ends_with("-"));
     }
 

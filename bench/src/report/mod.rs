@@ -1,4 +1,4 @@
-//! What a run found out: plain data, shown as text or JSON.
+//! The results of a run as plain data, rendered as text, JSON or HTML.
 
 pub(crate) mod compare;
 pub(crate) mod histograms;
@@ -19,8 +19,7 @@ use crate::plan::workload::Kind;
 use crate::timeline::{self, Timeline};
 use crate::workload::ledger::Verdict;
 
-/// Everything a reader needs to judge the figures. The names are those of the
-/// JSON form, whose later versions only add to it.
+/// The results and their context. Field names are the JSON format, which may only be extended.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Report {
     pub(crate) version: Cow<'static, str>,
@@ -32,10 +31,10 @@ pub(crate) struct Report {
     pub(crate) started_unix_s: u64,
     pub(crate) machine: Machine,
     pub(crate) settings: Settings,
-    /// Those that were run instead of the whole report.
+    /// The workloads that were run instead of the default suite.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) workloads: Vec<Ran>,
-    /// Absent where the broker's machine may be another one.
+    /// Absent for external brokers, which may be on another machine.
     pub(crate) ceilings: Option<Ceilings>,
     /// Seconds that a step of every timeline takes.
     #[serde(default = "timeline_step")]
@@ -65,7 +64,7 @@ pub(crate) struct Report {
     pub(crate) recordings: Vec<Recording>,
 }
 
-/// What one histogram was filled with, and when.
+/// One latency histogram and the interval it covers.
 #[derive(Debug)]
 pub(crate) struct Recording {
     pub(crate) what: String,
@@ -75,15 +74,16 @@ pub(crate) struct Recording {
     pub(crate) latencies: Latencies,
 }
 
-/// The last records of a measurement fall due at its very end; below this share the rate was too high.
+/// Share of due records that must be sent for a rate to count as sustained. Below 1, because the
+/// last records fall due at the very end.
 pub(crate) const SENT_IN_TIME: f64 = 0.98;
 
-/// Older reports have no timelines, and no need to know.
+/// Default for older reports, which have no timelines.
 fn timeline_step() -> f64 {
     timeline::STEP.as_secs_f64()
 }
 
-/// Older reports do not tell.
+/// Default for older reports, which lack the field.
 fn all_of_it() -> f64 {
     1.0
 }
@@ -102,7 +102,7 @@ pub(crate) struct Settings {
     pub(crate) consumers: usize,
     pub(crate) acks: Cow<'static, str>,
     pub(crate) compression: Cow<'static, str>,
-    /// How cores and clients are said in one line.
+    /// A one-line description of the core layout.
     #[serde(default)]
     pub(crate) layout: String,
 }
@@ -112,7 +112,7 @@ pub(crate) struct Settings {
 pub(crate) struct Ran {
     pub(crate) name: String,
     pub(crate) kind: Kind,
-    /// Records a second; `None` for as many as there can be.
+    /// Records per second, or `None` if unlimited.
     pub(crate) rate: Option<u64>,
     pub(crate) settings: Settings,
 }
@@ -136,7 +136,7 @@ pub(crate) struct Throughput {
     /// All slices, one after the other.
     #[serde(default)]
     pub(crate) timeline_mb_per_s: Timeline,
-    /// Seconds of the disk's flushes that ended in each step of it; absent if they are not known.
+    /// Seconds of disk flushes completed in each timeline step. Absent if unknown.
     #[serde(default, skip_serializing_if = "Timeline::is_empty")]
     pub(crate) timeline_flushed_s: Timeline,
     /// Of [`Throughput::acknowledged_after`]; producing only.
@@ -144,7 +144,7 @@ pub(crate) struct Throughput {
     pub(crate) acknowledgements: Distribution,
 }
 
-/// What a rate is a share of.
+/// The ceiling that a throughput is compared against.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct RateCeiling {
     pub(crate) name: Cow<'static, str>,
@@ -173,14 +173,14 @@ pub(crate) struct Busy {
     pub(crate) clients: f64,
 }
 
-/// Where a latency ends, that began when the record was to be sent.
+/// The event that ends a latency, which starts at the record's due time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Until {
-    /// A consumer has it.
+    /// A consumer received the record.
     #[default]
     Consumed,
-    /// Its producer knows that it is stored.
+    /// The producer received the acknowledgement.
     Acknowledged,
 }
 
@@ -188,7 +188,7 @@ pub(crate) enum Until {
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct CpuPerGb {
     pub(crate) broker: CpuTime,
-    /// Of the ceiling's server, where one ran in turn with the broker.
+    /// CPU time of the ceiling's server, if one alternated with the broker.
     pub(crate) ceiling: Option<CpuTime>,
 }
 
@@ -211,7 +211,7 @@ pub(crate) struct Latency {
     pub(crate) distribution: Distribution,
 }
 
-/// The least that a record's way can take on this machine, measured before and after the figure.
+/// The lowest latency possible on this machine, measured before and after the broker's.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct LatencyCeiling {
     pub(crate) name: Cow<'static, str>,
@@ -219,7 +219,7 @@ pub(crate) struct LatencyCeiling {
     /// Absent from older reports.
     #[serde(default)]
     pub(crate) p99_us: Option<f64>,
-    /// How much of the measured median its median is.
+    /// The ceiling's median divided by the measured median.
     pub(crate) share: f64,
     #[serde(default, skip_serializing_if = "Distribution::is_empty")]
     pub(crate) distribution: Distribution,
@@ -255,7 +255,7 @@ pub(crate) struct Knee {
 }
 
 impl Knee {
-    /// What it is called: knees within other bounds are other figures.
+    /// The title includes the bound, because knees for different bounds are not comparable.
     fn title(&self) -> String {
         format!("{}, p99 within {}", self.what, Micros(self.p99_bound_us))
     }
@@ -277,28 +277,28 @@ pub(crate) struct KneeStep {
 pub(crate) struct Group {
     pub(crate) members: usize,
     pub(crate) partitions: usize,
-    /// Read from the beginning; the ceiling is what plain consumers make of the same records.
+    /// Reading from the beginning. The ceiling is standalone consumers reading the same records.
     pub(crate) throughput: Throughput,
     /// Absent if the run was interrupted before.
     pub(crate) rebalance: Option<Rebalance>,
-    /// Of all that the group should have read: each record as often as it was to be read.
+    /// Whether the group received every record in every pass.
     pub(crate) verdict: Verdict,
 }
 
 /// One more member joins the group under load, and leaves it again.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Rebalance {
-    /// Records a second that were to be sent, and that were sent.
+    /// The target rate, in records per second.
     pub(crate) rate: u64,
     pub(crate) records_per_s: f64,
     /// From the newcomer's subscription until every member has its share.
     pub(crate) joining_us: f64,
-    /// From the newcomer's farewell until the others own its partitions.
+    /// From the new member's leave until the others own its partitions.
     pub(crate) leaving_us: f64,
     /// The longest time between two polls that returned records of a partition,
     /// of those that kept their owner; `None` if all changed hands.
     pub(crate) longest_pause_us: Option<f64>,
-    /// The same of all partitions, before the newcomer joined.
+    /// The same over all partitions, before the new member joined.
     pub(crate) longest_pause_before_us: Option<f64>,
     /// Records of the load.
     pub(crate) records: u64,
@@ -327,12 +327,12 @@ impl Report {
         self.throughput.iter().chain(group).collect()
     }
 
-    /// The hypervisor took so much that what stands beyond the medians of latencies says nothing.
+    /// Whether CPU steal was high enough to make tail latencies meaningless.
     fn tails_are_void(&self) -> bool {
         self.steal > STEAL_WORTH_SAYING
     }
 
-    /// What keeps the figures from being what they could be, as sentences.
+    /// Caveats about the results, as sentences.
     pub(crate) fn remarks(&self) -> Vec<String> {
         let mut remarks = self.notes.clone();
         if self.interrupted {

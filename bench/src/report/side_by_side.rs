@@ -8,7 +8,7 @@ use super::compare::{Comparison, Row, Run};
 use super::{Report, page, text};
 use crate::machine::STEAL_WORTH_SAYING;
 
-/// What both came to.
+/// The results of both targets.
 pub(crate) struct SideBySide {
     /// The names of what is measured, and of what it is measured against.
     pub(super) names: [String; 2],
@@ -23,7 +23,7 @@ pub(super) struct Pair {
     pub(super) unit: &'static str,
     /// `None` where a target has no such figure.
     pub(super) medians: [Option<f64>; 2],
-    /// Of the medians, first to second.
+    /// The first median divided by the second.
     pub(super) ratio: Option<f64>,
     pub(super) lowest_ratio: Option<f64>,
     pub(super) highest_ratio: Option<f64>,
@@ -31,7 +31,7 @@ pub(super) struct Pair {
     pub(super) show: fn(f64) -> String,
 }
 
-/// The whole of it as data.
+/// The JSON output.
 #[derive(Serialize)]
 pub(super) struct Json<'a> {
     targets: &'a [String; 2],
@@ -140,7 +140,7 @@ impl SideBySide {
         runs.map(|run| &run.report)
     }
 
-    /// What any of the reports names, each once.
+    /// The distinct names across all reports.
     pub(super) fn named(&self, names: fn(&Report) -> Vec<&String>) -> Vec<String> {
         let mut all: Vec<String> = Vec::new();
         for name in self.runs.runs.iter().flat_map(|run| names(&run.report)) {

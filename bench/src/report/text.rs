@@ -1,4 +1,4 @@
-//! The report for people: one screen, figures under figures.
+//! The text report.
 
 mod group;
 
@@ -188,7 +188,7 @@ fn write_throughput(
     Ok(())
 }
 
-/// What the serving side's threads took, beside what a server takes that does nothing else.
+/// The broker's CPU time next to that of the ceiling's server.
 fn write_cpu(lines: &[&Throughput], out: &mut String) -> fmt::Result {
     let told = lines
         .iter()
@@ -212,7 +212,7 @@ fn write_cpu(lines: &[&Throughput], out: &mut String) -> fmt::Result {
     Ok(())
 }
 
-/// How even each figure was.
+/// A sparkline of each throughput over time.
 fn write_timelines(lines: &[&Throughput], out: &mut String) -> fmt::Result {
     /// Blocks of a sparkline.
     const WIDTH: usize = 48;
@@ -247,7 +247,7 @@ fn write_timelines(lines: &[&Throughput], out: &mut String) -> fmt::Result {
     Ok(())
 }
 
-/// How long producers wait that send as fast as they can, and how even that is.
+/// Ack latencies under full load.
 fn write_acknowledgements(lines: &[Throughput], out: &mut String) -> fmt::Result {
     let width = width_of(lines.iter().map(|line| &*line.what));
     let told = lines
@@ -278,7 +278,7 @@ fn write_acknowledgements(lines: &[Throughput], out: &mut String) -> fmt::Result
     Ok(())
 }
 
-/// `tails_are_void`: what stands beyond the medians is put in brackets.
+/// With `tails_are_void`, tail latencies are bracketed as unreliable.
 fn write_latency(
     title: &str,
     lines: &[&Latency],
@@ -331,7 +331,7 @@ fn write_latency(
     Ok(())
 }
 
-/// `tails_are_void`: so are rates that rest on a p99.
+/// With `tails_are_void`, the rates are unreliable too, since they depend on the p99.
 fn write_knees(knees: &[Knee], tails_are_void: bool, out: &mut String) -> fmt::Result {
     writeln!(
         out,
@@ -402,7 +402,7 @@ fn write_end(report: &Report, out: &mut String) -> fmt::Result {
     writeln!(out, "{:.0} s, steal {steal:.1} %.", report.elapsed_s)
 }
 
-/// Columns for the names of lines.
+/// Width of the name column.
 fn width_of<'a>(names: impl Iterator<Item = &'a str>) -> usize {
     const LEAST: usize = 30;
     let longest = names.map(|name| name.chars().count()).max();
@@ -414,7 +414,7 @@ fn counted(count: usize, noun: &str) -> String {
     format!("{count} {noun}{plural}")
 }
 
-/// What says nothing is put in brackets.
+/// Brackets an unreliable value.
 fn bracketed(figure: impl fmt::Display, is_void: bool) -> String {
     match is_void {
         true => format!("({figure})"),

@@ -1,8 +1,8 @@
-//! A consumer group: how fast it reads, beside consumers that need none, and
-//! what it costs that a member joins or leaves.
+//! Measures a consumer group's throughput against standalone consumers, and the cost of a
+//! rebalance.
 //!
-//! Records are written once. Then plain consumers and a new group read them in
-//! turn, each doing the same with every record, and the medians are compared.
+//! Records are written once. Standalone consumers and a new group then read them alternately, with
+//! the same work per record, and the medians are compared.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -29,7 +29,7 @@ use crate::workload::session::Topic;
 /// The load comes in small batches to every partition.
 const LOAD_BATCH: usize = 64 << 10;
 
-/// What one client of the load came back with.
+/// The result of one client task.
 enum Outcome {
     Sent(Sent),
     Read(Ledger),
@@ -37,7 +37,7 @@ enum Outcome {
 }
 
 impl Suite<'_> {
-    /// `part` tells how what the group reads is written.
+    /// `part` configures how the records are produced.
     pub(super) fn measure_group(&mut self, plan: &GroupPlan, part: &Part) -> Result<Option<Group>> {
         if interrupt::requested() {
             return Ok(None);
@@ -48,7 +48,7 @@ impl Suite<'_> {
         let Some((throughput, mut verdict)) = read else {
             return Ok(None);
         };
-        // A new one, in which nothing stands that a member could take for the load.
+        // Use a new topic, so that members cannot mistake old records for the load.
         let topic = self.topic(part.durability, plan.partitions)?;
         let rebalance = self.rebalance_under_load(plan, &topic, &mut verdict)?;
         self.delete(&topic)?;
@@ -79,7 +79,7 @@ impl Suite<'_> {
         let (mut plain, mut slices) = (Vec::new(), Vec::new());
         let mut verdict = Verdict::default();
         for number in 0..plan.slices {
-            // A B, B A, …: what is read first leaves the machine as it likes.
+            // Alternate the order (A B, B A, …), so that carry-over effects hit both equally.
             for is_group in [number % 2 == 1, number % 2 == 0] {
                 let who = if is_group { "group" } else { "plain consumers" };
                 let name = format!("read by {who}, slice {}", number + 1);
@@ -97,7 +97,7 @@ impl Suite<'_> {
                     verdict.add(read);
                     slices.push(slice);
                 } else {
-                    // What is read again and again was sent once.
+                    // The records were sent once, so count only the first pass.
                     if number == 0 {
                         self.verdict.add(read);
                     }
@@ -117,7 +117,7 @@ impl Suite<'_> {
             Some(RateCeiling::new(name, median(plain.clone()), reached))
         });
         figure.ceiling_slices_mb_per_s = plain;
-        // The cores were watched while the members came and left, too.
+        // The CPU samples include joining and leaving, so discard them.
         figure.busy = None;
         figure.cpu_per_gb = None;
         Ok(Some((figure, verdict)))
@@ -198,8 +198,8 @@ impl Suite<'_> {
         }))
     }
 
-    /// Producers are the first tasks, so that their numbers count from zero;
-    /// then come the members, the newcomer, and who has it come and go.
+    /// Task order: producers (so that their numbers start at zero), members, the extra member, and
+    /// the task that makes it join and leave.
     fn load_and_change(
         &self,
         plan: &GroupPlan,

@@ -1,8 +1,8 @@
-//! The knee: the highest rate at which latencies stay within a bound.
+//! Finds the knee: the highest rate at which latency stays within a bound.
 //!
-//! The rate doubles until it cannot be sustained, and then the gap between the highest that could and the lowest that could
-//! not is halved again and again. A rate is sustained if what was due was sent and its p99, counted from when each record
-//! was due, is within the bound; what fails is tried once more before it is believed.
+//! The rate doubles until it is not sustained, followed by a binary search. A rate is sustained if
+//! the due records were sent and their p99, measured from the due time, is within the bound. A
+//! failed rate is retried once.
 
 use std::time::Duration;
 
@@ -17,12 +17,12 @@ use crate::report::{Knee, KneeStep, SENT_IN_TIME};
 
 /// Records a second of the first step.
 const FIRST: u64 = 1_000;
-/// Beyond this it is the generator that is measured.
+/// Above this rate the load generator is the bottleneck.
 const HIGHEST: u64 = 50_000_000;
 /// How often the gap is halved.
 const HALVINGS: u32 = 4;
 
-/// The search, without what it searches in.
+/// The search state, without I/O.
 struct Search {
     sustained: Option<u64>,
     exceeded: Option<u64>,
@@ -49,7 +49,7 @@ impl Search {
         match (self.sustained, self.exceeded) {
             (None, None) => Some(FIRST),
             (Some(sustained), None) => (sustained < HIGHEST).then(|| sustained * 2),
-            // Slower than the first step there is nothing worth saying.
+            // Rates below the first step are not searched.
             (None, Some(_)) => None,
             (Some(low), Some(high)) => {
                 self.halvings = self.halvings.checked_sub(1)?;
@@ -111,7 +111,7 @@ impl Suite<'_> {
     }
 }
 
-/// Where nothing was measured, as by clients that took all of the step to start, nothing was sustained.
+/// A step without samples, for example because clients were still starting, is not sustained.
 fn is_sustained(records: u64, due: u64, measured: &LatencySummary, p99: Duration) -> bool {
     measured.count > 0
         && records as f64 >= due as f64 * SENT_IN_TIME

@@ -1,4 +1,5 @@
-//! Latency at each durability, from the moment a record is due until a consumer has it or its producer knows it is stored.
+//! Measures latency at each durability, from a record's due time until it is consumed or
+//! acknowledged.
 
 use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::time::{Duration, Instant};
@@ -27,14 +28,15 @@ const BATCH: usize = 64 << 10;
 /// How long records are sent.
 #[derive(Clone, Copy)]
 pub(super) struct Stint {
-    /// What is due before this is not measured. Both count from when each producer has a record through.
+    /// Records due before this are not measured. Both durations start once every producer's first
+    /// record has arrived.
     pub(super) warm_up: Duration,
     pub(super) total: Duration,
 }
 
-/// What an exchange came to: the latencies of all that was due behind its warm-up.
+/// The result of a latency run. Latencies exclude the warm-up.
 pub(super) struct Exchanged {
-    /// Sent, and due, in all of its time.
+    /// Records sent. Like `due`, this includes the warm-up.
     pub(super) records: u64,
     pub(super) due: u64,
     pub(super) latencies: Latencies,
@@ -42,7 +44,7 @@ pub(super) struct Exchanged {
     pub(super) caught_up: Slice,
 }
 
-/// What one client of the exchange came back with.
+/// The result of one client task.
 enum Outcome {
     Sent(Sent, Latencies),
     Received(Latencies, Ledger),
@@ -67,7 +69,7 @@ impl Suite<'_> {
         Ok(Some(latency))
     }
 
-    /// The figure that they make, without its ceiling.
+    /// Builds the report row, without its ceiling.
     pub(super) fn latency(
         &mut self,
         what: String,
@@ -89,7 +91,8 @@ impl Suite<'_> {
         }
     }
 
-    /// Sends for that time at that rate to a new topic, and reads along or afterwards; `None` if it was interrupted.
+    /// Produces to a new topic at `rate`, consuming concurrently or afterwards. `None` if
+    /// interrupted.
     pub(super) fn exchange_at(
         &mut self,
         durability: Durability,
@@ -127,7 +130,7 @@ impl Suite<'_> {
         for outcome in &outcomes {
             match outcome {
                 Outcome::Sent(theirs, until_acknowledged) => {
-                    // Empty unless latencies end there.
+                    // Empty unless latency is measured to the acknowledgement.
                     latencies.merge(until_acknowledged);
                     sent.push(theirs.records);
                     due += theirs.due;
@@ -158,7 +161,8 @@ impl Suite<'_> {
         }))
     }
 
-    /// Producers are the first tasks, so that their numbers count from zero; who reads the backlog is the last.
+    /// Producers are the first tasks, so that their numbers start at zero. The backlog consumer is
+    /// the last.
     fn exchange(
         &self,
         topic: &Topic,
@@ -223,7 +227,8 @@ impl Suite<'_> {
         })
     }
 
-    /// Half of it was measured `before` the figure; the other half is now, so that both met about the same machine.
+    /// Measures the second half of the ceiling and merges it with `before`, so that it sees the
+    /// same conditions as the broker did.
     pub(super) fn latency_ceiling(
         &self,
         durability: Durability,

@@ -1,4 +1,4 @@
-//! The machine's own figures, and the bare loop's slices.
+//! Runs the ceiling measurements and the bare loop's slices.
 
 use std::time::Duration;
 
@@ -23,14 +23,14 @@ use crate::scratch::Scratch;
 const ZERO_FILLED: u64 = 512 << 20;
 const ZERO_FILLED_LEAST: u64 = 32 << 20;
 
-/// The file that a bare loop writes as long as a log, and how long writing or reading it may take.
+/// The log-sized file that the bare loop writes and reads.
 const LOG_BESIDE: &str = "log-beside";
 const LONGEST_PASS: Duration = Duration::from_secs(60);
 
-/// How long the shortest way of a record is measured at a time, at most.
+/// Maximum duration of one latency ceiling measurement.
 const LONGEST_WAYS: Duration = Duration::from_secs(1);
 
-/// How many round trips that is, at least: rarer ones take no longer.
+/// Minimum round trips per measurement. A lower rate would not change their latency.
 const FEWEST_WAYS: u32 = 400;
 
 /// By how much the broker extends a segment at a time, at most.
@@ -76,7 +76,7 @@ impl Suite<'_> {
                     .with_context(|| on_broker_core("sequential read"))?;
                 ceilings.sequential_read_mb_per_s = read.mb_per_s();
             }
-            // What the disk still holds of the large writes would be part of the first flush.
+            // Otherwise the first fsync would include the preceding large writes.
             scratch.settle()?;
             if needs(Ceiling::SmallWrite) {
                 self.progress.step("4 KiB writes", time);
@@ -108,9 +108,9 @@ impl Suite<'_> {
         loopback::stream(cores.broker_core(0), cores.client_core(0), time)
     }
 
-    /// The least that a record's way can take at that durability: a round trip over loopback, half of it to the broker
-    /// and half to the consumer, and at `written` and `sync` a write in between. Records at a fixed rate have it measured
-    /// at that rate. `None` for brokers elsewhere.
+    /// Measures the latency ceiling: one loopback round trip, standing for the hops to the broker
+    /// and to the consumer, plus a disk write at `written` and `sync`. Uses the run's fixed rate,
+    /// if any. `None` for external brokers.
     pub(super) fn shortest_way(&self, durability: Durability) -> Result<Option<Latencies>> {
         let Some(scratch) = self.scratch.filter(|_| !interrupt::requested()) else {
             return Ok(None);
@@ -122,7 +122,7 @@ impl Suite<'_> {
                 Some(SmallWrites::new(file, durability == Durability::Sync))
             }
         };
-        // What the disk still holds of what came before would be part of the first flush.
+        // Otherwise the first fsync would include earlier writes.
         scratch.settle()?;
         let time = (self.plan.times.latency / 8).min(LONGEST_WAYS);
         self.progress.step("shortest way of a record", time);
@@ -133,7 +133,7 @@ impl Suite<'_> {
         loopback::round_trip(server, client, writes, every, time).map(Some)
     }
 
-    /// The time from one record to the next, unless the machine needs more than half of it for one.
+    /// The interval between records, or `None` if one round trip takes more than half of it.
     fn distance_of_records(&self, durability: Durability) -> Option<Duration> {
         let distance = Duration::from_secs(1).div_f64(self.plan.rate? as f64);
         let ceilings = self.ceilings.as_ref()?;
@@ -146,10 +146,9 @@ impl Suite<'_> {
         (distance.as_secs_f64() * 1e6 >= 2.0 * least_us).then_some(distance)
     }
 
-    /// One slice of the bare loop under the load of `part`. `None` where it
-    /// says nothing about the broker: at `memory`, which waits for no disk,
-    /// and for brokers elsewhere. What was written is read again, as the
-    /// broker's records are; for that it is written at `memory` too.
+    /// Runs one bare loop slice with the load of `part`. `None` for external brokers, and at
+    /// `memory`, which does not wait for the disk. The data is read back as the broker's is, so it
+    /// is written at `memory` too.
     pub(super) fn bare_loop_slice(&mut self, part: &Part) -> Result<Option<Served>> {
         let Some(scratch) = self.scratch.filter(|_| !interrupt::requested()) else {
             return Ok(None);
@@ -194,8 +193,8 @@ impl Suite<'_> {
         Ok((part.durability != Durability::Memory).then_some(served))
     }
 
-    /// Has a bare loop write a file of so many bytes, as a broker writes segments. A disk may serve zeros, or what it
-    /// has served again and again, faster than a log. `None` for brokers elsewhere.
+    /// Writes `bytes` with the bare loop, as a broker writes segments, because a disk may read
+    /// zeros or frequently read blocks faster than a log. `None` for external brokers.
     pub(super) fn write_beside(&self, bytes: u64) -> Result<Option<Target>> {
         let Some(scratch) = self.scratch.filter(|_| !interrupt::requested()) else {
             return Ok(None);

@@ -1,8 +1,7 @@
-//! The run from its first figure to its last.
+//! Runs all measurements of a plan.
 //!
-//! Every broker figure is taken beside its ceiling: slices of broker and bare
-//! loop alternate, so that a machine that is disturbed for a second disturbs
-//! both, and the medians are compared.
+//! Each measurement consists of short samples, called slices. Slices of the broker and of the bare
+//! loop alternate, so that machine noise affects both, and their medians are compared.
 
 mod group;
 mod knee;
@@ -44,9 +43,9 @@ pub(crate) struct Suite<'a> {
     progress: Progress,
     /// Where the ceilings' files go; absent when the broker is not in this process.
     scratch: Option<&'a Scratch>,
-    /// That beneath the broker's files, if they are here.
+    /// The disk that holds the broker's files, if it is local.
     disk: Option<DiskFlushes>,
-    /// A topic that stood before the run, to be used for everything.
+    /// A pre-existing topic, used for all measurements.
     existing: Option<Topic>,
     /// One for each of the broker's cores.
     zero_filled: Vec<ZeroFilled>,
@@ -54,7 +53,7 @@ pub(crate) struct Suite<'a> {
     verdict: Verdict,
     /// How fast every slice was read back.
     read_back: Vec<Slice>,
-    /// How fast the machine reads and sends, slice by slice beside them.
+    /// The read ceiling's slices, paired with `read_back`.
     read_loop: Vec<Served>,
     recordings: Vec<Recording>,
     began: Instant,
@@ -128,13 +127,13 @@ impl<'a> Suite<'a> {
         })
     }
 
-    /// Speaks to the brokers, and refuses what [`Suite::run`] would refuse, without measuring anything.
+    /// Connects to the brokers and validates the plan as [`Suite::run`] does, without measuring.
     pub(crate) fn check(mut self) -> Result<()> {
         self.all_possible(&mut Figures::default())?;
         Ok(())
     }
 
-    /// The whole report.
+    /// Runs the default suite.
     fn measure_everything(&mut self, parts: &[Part], figures: &mut Figures) -> Result<()> {
         for part in parts {
             figures.throughput.extend(self.produce(part)?);
@@ -150,8 +149,8 @@ impl<'a> Suite<'a> {
         Ok(())
     }
 
-    /// What can be measured here of each workload, or of the whole report. It is asked before anything is measured: a refusal
-    /// would lose what was measured before.
+    /// The parts that the target supports, per workload or for the default suite. Checked up front,
+    /// because a later error would discard earlier results.
     fn all_possible(&mut self, figures: &mut Figures) -> Result<Vec<Vec<Part>>> {
         let session = &self.session;
         let existing = clients::run_one(&self.plan.cores, || session.existing_topic())?;
@@ -186,7 +185,7 @@ impl<'a> Suite<'a> {
         Ok(parts)
     }
 
-    /// At each durability, and the knees if they are looked for.
+    /// Measures latency at each durability, and the knees if requested.
     fn measure_latencies(&mut self, parts: &[Part], figures: &mut Figures) -> Result<()> {
         for durability in durabilities(parts) {
             figures.latency.extend(self.measure_latency(durability)?);
@@ -197,7 +196,7 @@ impl<'a> Suite<'a> {
         Ok(())
     }
 
-    /// Keeps what a figure was made of.
+    /// Saves a result's histogram.
     fn keep(&mut self, what: &str, began: Instant, latencies: Latencies) {
         self.recordings.push(Recording {
             what: what.to_owned(),
@@ -234,7 +233,7 @@ impl<'a> Suite<'a> {
     }
 }
 
-/// Those of the parts, each once.
+/// The distinct durabilities of `parts`.
 fn durabilities(parts: &[Part]) -> Vec<Durability> {
     let mut durabilities: Vec<_> = parts.iter().map(|part| part.durability).collect();
     durabilities.sort_unstable();
@@ -247,7 +246,7 @@ pub(crate) fn command_line() -> String {
     quoted(std::env::args())
 }
 
-/// As a shell would read it again.
+/// Quotes arguments for a shell.
 fn quoted(arguments: impl Iterator<Item = String>) -> String {
     let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-_=+.,:/@%".contains(letter);
     let quoted =
@@ -281,7 +280,7 @@ fn planned(plan: &Plan) -> Duration {
         + group.unwrap_or_default()
 }
 
-/// The middle one, or the mean of the two in the middle; 0 of none.
+/// The median, or 0 for no values.
 pub(crate) fn median(mut figures: Vec<f64>) -> f64 {
     figures.sort_by(f64::total_cmp);
     match figures.len() {

@@ -1,5 +1,4 @@
-//! Reading every slice back from its beginning: the check that nothing was
-//! lost, and the figure of consuming what has left the broker's memory.
+//! Reads every slice back, which checks for lost records and measures consuming from disk.
 
 use anyhow::{Context, Result};
 
@@ -63,7 +62,7 @@ impl Suite<'_> {
                 self.read_beside(part, beside)?;
             }
             let verdict = written.verdict(&ledger).context(step)?;
-            // What is read again and again was sent once.
+            // The records were sent once, so count only the first pass.
             if number == 0 {
                 self.verdict.add(verdict);
             }

@@ -1,4 +1,4 @@
-//! A slice of a figure, and the figure that slices make.
+//! Slices, the samples of a measurement, and their aggregation into a result.
 
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
@@ -23,7 +23,7 @@ pub(super) struct Slice {
     pub(super) observed: Observed,
 }
 
-/// What was to be seen while a slice ran.
+/// CPU use and timelines sampled during a slice.
 pub(super) struct Observed {
     pub(super) busy: Busy,
     /// Of the broker's threads; zero if it is not in this process.
@@ -49,12 +49,12 @@ impl Slice {
 }
 
 impl Suite<'_> {
-    /// Does `work` and tells what was to be seen meanwhile.
+    /// Runs `work` while sampling CPU use and throughput.
     pub(super) fn watched<T>(&self, work: impl FnOnce() -> Result<T>) -> Result<(T, Observed)> {
         self.watched_from_start(0, |_| work())
     }
 
-    /// The same since so many clients have started together.
+    /// Like `watched`, but counts from when all `clients` have passed the start barrier.
     pub(super) fn watched_from_start<T>(
         &self,
         clients: usize,
@@ -127,7 +127,7 @@ impl Suite<'_> {
         }
     }
 
-    /// The ceiling of what comes from the broker's memory, or goes there only.
+    /// The ceiling for traffic that does not touch the disk.
     pub(super) fn loopback_ceiling(&self, reached: f64) -> Option<RateCeiling> {
         let ceilings = self.ceilings.as_ref()?;
         let stream = ceilings.loopback_stream_mb_per_s;
@@ -136,7 +136,7 @@ impl Suite<'_> {
 }
 
 impl Throughput {
-    /// Takes in the slices of its ceiling that alternated with its own.
+    /// Attaches the ceiling slices that alternated with this result's.
     pub(super) fn stands_beside(&mut self, ceiling: &[Served]) {
         let rates = ceiling.iter().map(|it| it.transfer.mb_per_s());
         self.ceiling_slices_mb_per_s = rates.collect();
@@ -154,7 +154,7 @@ pub(super) fn middle_of(ceiling: &[Served]) -> Option<f64> {
     (!ceiling.is_empty()).then(|| median(rates.collect()))
 }
 
-/// Of all slices together: the time of a single one is told in too few ticks.
+/// Sums over all slices, because a single one spans too few clock ticks.
 fn cpu_per_gb(slices: impl Iterator<Item = (CpuTime, Transfer)>) -> CpuTime {
     let (times, transfers): (Vec<_>, Vec<_>) = slices.unzip();
     let bytes = transfers.iter().map(|it| it.bytes).sum();

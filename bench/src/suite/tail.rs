@@ -24,11 +24,10 @@ use crate::workload::clients;
 use crate::workload::consume::{Consumed, Stretch, read_ahead, read_repeatedly, share_out};
 use crate::workload::payload::{Epoch, Payloads, Stamp};
 
-/// Partitions at least: one pass through all is long beside the round trip
-/// that starts it.
+/// Minimum partition count, so that a pass is long compared with the round trip that starts it.
 const LEAST_PARTITIONS: i32 = 16;
 
-/// Record bytes of each partition: well within what the broker holds of it.
+/// Bytes per partition: well within the broker's in-memory tail.
 const BYTES_EACH: usize = 2 << 20;
 
 const BATCH: usize = 256 << 10;
@@ -36,7 +35,7 @@ const BATCH: usize = 256 << 10;
 /// Records between two looks at the deliveries.
 const STRIDE: u64 = 64;
 
-/// Slices of which the median is told.
+/// Slices per median.
 const SLICES: u32 = 3;
 
 /// What each of several consumers reads.
@@ -63,7 +62,7 @@ impl Suite<'_> {
         self.progress.step("consume from the tail", time);
         let filled = self.fill(&before)?;
         let stretches = self.written_since(&before, filled)?;
-        // Batches are only counted below: here each record is looked at.
+        // Check every record once here, since the timed passes only count batches.
         let (_, ledger) = self.read_all(&stretches)?;
         if !interrupt::requested() {
             let verdict = ledger.account(&[filled], filled);

@@ -1,4 +1,4 @@
-//! Producing under full load, slice by slice beside the bare loop.
+//! Measures produce throughput at full load, alternating with the bare loop.
 
 use std::time::Instant;
 
@@ -23,7 +23,7 @@ use crate::workload::start_line::StartLine;
 /// Kafka's own default since version 4.
 pub(super) const LINGER_MS: u32 = 5;
 
-/// Record bytes between two turns of a producer's connections, at most.
+/// Maximum record bytes sent before yielding to the producer's connections.
 const LONGEST_BREATH: usize = 64 << 10;
 
 /// What was written once.
@@ -35,7 +35,7 @@ pub(super) struct Written {
 }
 
 impl Written {
-    /// Of a ledger into which all of it was read.
+    /// Checks that `read` contains all the written records.
     pub(super) fn verdict(&self, read: &Ledger) -> Result<Verdict> {
         read.account(&self.sent, self.acknowledged)
     }
@@ -52,7 +52,7 @@ impl Suite<'_> {
             if interrupt::requested() {
                 break;
             }
-            // A B, B A, …: what a slice leaves behind on the disk meets both alike.
+            // Alternate the order (A B, B A, …), so that leftover disk work hits both equally.
             let bare_loop_first = number % 2 == 1;
             if bare_loop_first {
                 bare_loop.extend(self.slice_beside(part, number)?);
@@ -153,8 +153,8 @@ impl Suite<'_> {
         }))
     }
 
-    /// Produces for a while by producers whose numbers follow those of the slice itself: what they send is checked with
-    /// it, and not measured.
+    /// Warms up with separate producer numbers, after those of the slice. The records are verified
+    /// but not measured.
     fn warm_up(&self, part: &Part, topic: &Topic) -> Result<Vec<Produced>> {
         if part.warm_up.is_zero() {
             return Ok(Vec::new());
@@ -171,7 +171,7 @@ impl Suite<'_> {
         self.produce_as(&part, topic, self.plan.producers, None)
     }
 
-    /// Writes a slice that is read again and again, and tells what to expect of a reader.
+    /// Writes one slice for repeated reading, and returns what readers must see.
     pub(super) fn write_once(&self, part: &Part, topic: &Topic) -> Result<Written> {
         let before = self.ends(topic)?;
         let name = self.title("a group");
@@ -186,7 +186,8 @@ impl Suite<'_> {
         })
     }
 
-    /// The producers' numbers count from `first`. With a `line` the clock starts when all have a record through.
+    /// Producer numbers start at `first`. With `line`, timing starts once every producer has
+    /// delivered a record.
     fn produce_as(
         &self,
         part: &Part,
@@ -241,8 +242,8 @@ impl Suite<'_> {
         clients::run_one(&self.plan.cores, || session.ends(topic))
     }
 
-    /// What came to each partition since `before`: the records sent, once all
-    /// of them are there.
+    /// Waits for `sent` records to arrive, and returns each partition's offset range since
+    /// `before`.
     pub(super) fn written_since(&self, before: &[Stretch], sent: u64) -> Result<Vec<Stretch>> {
         let session = &self.session;
         clients::run_one(&self.plan.cores, || session.written_since(before, sent))

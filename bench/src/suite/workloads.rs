@@ -122,7 +122,7 @@ impl Suite<'_> {
         }
     }
 
-    /// What a figure is called: by the workload, or in the whole report as usual.
+    /// The workload's name, or `usual` in the default suite.
     pub(super) fn title(&self, usual: &'static str) -> &str {
         self.plan.name.as_deref().unwrap_or(usual)
     }

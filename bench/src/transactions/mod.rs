@@ -1,8 +1,8 @@
-//! `--transactions`: what transactions cost, each figure beside the same work without them.
+//! `--transactions`: measures each workload with and without transactions.
 //!
-//! A round takes one slice of each side, one right after the other, and the sides take turns to go first. What is told is
-//! the median of the rounds' ratios. Every slice writes to a topic of its own, and what it wrote is counted by a reader at
-//! `read_committed`.
+//! A round runs one slice of each side back to back, alternating which goes first. The result is
+//! the median of the rounds' ratios. Every slice writes to its own topic, whose records a
+//! `read_committed` consumer then counts.
 //!
 //! | file | holds |
 //! |---|---|
@@ -32,12 +32,12 @@ use work::{Bench, Side, Work};
 const DURATION_S: u64 = 120;
 /// Rounds, if the time allows: odd, so that a median is a figure that was measured.
 const ROUNDS: u32 = 9;
-/// A slice is no shorter where there are several rounds: it holds some commits of those that come every 100 ms.
+/// Minimum slice length with several rounds, enough for a few commits at 100 ms intervals.
 const SLICE: Duration = Duration::from_millis(400);
-/// Of the time; the rest goes to topics, clients and reading back.
+/// Share of the run that is measured. The rest is topic and client setup, and reading back.
 const MEASURED_SHARE: f64 = 0.7;
 
-/// What is measured, with the aims of the design.
+/// The workloads and their design targets.
 const ROWS: [(Work, &str, Aim); 6] = [
     (
         Work::Latency { rest: REST },
@@ -131,7 +131,7 @@ pub(crate) fn run(plan: &Plan) -> Result<Report> {
     let options = Options::new(scratch.join("broker"), plan.cores.broker.clone());
     let broker = Embedded::start(options)?;
     let report = measure(plan, &broker.servers(), Some(&scratch));
-    // The broker ends before its folder does, whatever became of the run.
+    // Stop the broker before its directory is removed, even if the run failed.
     let stopped = broker.stop();
     let report = report?;
     stopped?;

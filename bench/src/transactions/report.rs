@@ -26,7 +26,7 @@ pub(crate) struct Report {
 pub(super) enum Aim {
     RatioAtMost(f64),
     RatioAtLeast(f64),
-    /// Of the figure with transactions.
+    /// A minimum for the absolute result with transactions.
     AtLeast(f64),
 }
 
@@ -37,7 +37,7 @@ pub(super) struct Row {
     /// Medians.
     with: f64,
     without: f64,
-    /// Of the rounds' ratios: the median, and the ends.
+    /// The median of the rounds' ratios.
     ratio: f64,
     lowest_ratio: f64,
     highest_ratio: f64,

@@ -1,4 +1,5 @@
-//! One slice of one work, with transactions or without: the same code, but for how a group of records ends.
+//! Runs one slice of a workload, with or without transactions. Both sides use the same code, except
+//! that one commits where the other flushes.
 
 use std::time::{Duration, Instant};
 
@@ -19,20 +20,21 @@ pub(super) const COMMIT_EVERY: Duration = Duration::from_millis(100);
 
 const PARTITIONS: i32 = 3;
 static VALUE: [u8; 1024] = [b'V'; 1024];
-/// Of a transaction whose latency is measured.
+/// Records per transaction in the latency test.
 const RECORDS: usize = 100;
-/// At full speed, between two looks at the clock and at the deliveries.
+/// Records between checks of the clock and the deliveries, at full speed.
 const STRIDE: usize = 256;
-/// A slice ends here, if its time does not end first: there is room for that.
+/// Record limit per slice, which bounds disk use.
 const MOST_RECORDS: u64 = 1_500_000;
-/// How long a reader may be given nothing.
+/// How long a reader may go without records.
 const PATIENCE: Duration = Duration::from_secs(30);
-/// Of one poll.
+/// Maximum batches per poll.
 const BATCHES: usize = 64;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Work {
-    /// From the first record until all are committed, or acknowledged; then so long nothing.
+    /// Time from the first record until all are committed or acknowledged, with a pause of `rest`
+    /// in between.
     Latency { rest: Duration },
     /// One producer at full speed. Without transactions it never waits for all of its records.
     Throughput,
@@ -66,7 +68,7 @@ pub(super) struct Bench<'a> {
     /// What the names of this run's topics and transactional ids begin with.
     name: String,
     topics_made: u32,
-    /// The one that there is, and how many records were acknowledged.
+    /// The current topic and its acknowledged record count.
     topic: Option<(String, u64)>,
 }
 
@@ -125,7 +127,8 @@ impl<'a> Bench<'a> {
         Ok(mb_per_s(records, took))
     }
 
-    /// Reads the topic, which must hold what was acknowledged; how many records those are, and how long they took.
+    /// Reads the topic and checks it against the acknowledgements. Returns the record count and the
+    /// elapsed time.
     async fn read(&self, side: Side) -> Result<(u64, Duration)> {
         let (topic, written) = self.topic.as_ref().context("there is no topic to read")?;
         let level = match side {
@@ -192,7 +195,7 @@ fn mb_per_s(records: u64, took: Duration) -> f64 {
     records as f64 * VALUE.len() as f64 / 1e6 / took.as_secs_f64()
 }
 
-/// Of all writers together, in a second. Each is a task, as in a program.
+/// Total commits per second, with one task per writer.
 async fn commits(writers: &mut Vec<Writer>, slice: Duration) -> Result<f64> {
     let (began, share) = (Instant::now(), MOST_RECORDS / writers.len() as u64);
     let mut tasks = JoinSet::new();
@@ -291,7 +294,7 @@ impl Writer {
         }
     }
 
-    /// To the partitions in turn.
+    /// Sends round-robin over the partitions.
     async fn send(&mut self, records: usize) -> Result<()> {
         for _ in 0..records {
             let record = ProducerRecord::to(&self.topic)

@@ -1,4 +1,4 @@
-//! A broker in a process of its own, which can be killed: this very program, called again.
+//! A killable broker child process, started by re-executing this program.
 
 use std::ffi::OsString;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -17,7 +17,7 @@ use crate::embedded::{Embedded, Options};
 /// The first argument of the child.
 const CALL: &str = "--serve-broker";
 
-/// How long a broker may take to end by itself.
+/// Timeout for a clean shutdown.
 const STOPPING: Duration = Duration::from_secs(30);
 
 /// Shorter than the time between two kills, so that some of them meet a compaction.
@@ -34,8 +34,8 @@ pub(super) struct Setup {
 }
 
 pub(super) struct BrokerProcess {
-    /// Bound and never listening: while the broker is dead, no connection of anybody's may begin at its
-    /// port, which would then be in use.
+    /// Bound but not listening, so that no outgoing connection takes the port while the broker is
+    /// down.
     _port: TcpSocket,
     setup: Setup,
     child: Child,
@@ -105,7 +105,7 @@ impl BrokerProcess {
 
 impl Drop for BrokerProcess {
     fn drop(&mut self) {
-        // It has ended where it was stopped.
+        // No-ops if the broker was already stopped.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
@@ -145,7 +145,7 @@ pub(crate) fn serve_if_called() -> Option<ExitCode> {
         return None;
     }
     let arguments: Vec<OsString> = arguments.collect();
-    // After a kill, what a start warns of is expected.
+    // Recovery warnings are expected after a kill.
     crate::start_logging("error");
     Some(match serve(&arguments) {
         Ok(()) => ExitCode::SUCCESS,

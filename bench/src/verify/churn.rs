@@ -16,7 +16,7 @@ use super::members::{self, Group, Orders};
 /// How long a member may take to leave.
 const LEAVING: Duration = Duration::from_secs(60);
 
-/// What happened to members, by number.
+/// Counts of membership events.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
 pub(crate) struct Churn {
     pub(crate) joined: u64,
@@ -86,7 +86,7 @@ impl Members {
             }
             2 => {
                 self.churn.crashed += 1;
-                // Dropped where it stands, it says no farewell.
+                // Aborting the task simulates a crash: the member does not leave the group.
                 self.running.swap_remove(chosen).task.abort();
             }
             _ => {

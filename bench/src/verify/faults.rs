@@ -1,38 +1,38 @@
-//! What a run must not find, by name.
+//! The violations that a verification can detect.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
 use serde::Serialize;
 
-/// The first of each kind are told in full, the others counted.
+/// Faults of each kind that are reported in full. The rest are only counted.
 const TOLD_OF_EACH: u64 = 5;
 
-/// A promise that was not kept.
+/// A violated guarantee.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum FaultKind {
-    /// The producer gave a record up.
+    /// The producer failed to deliver a record.
     NotAcknowledged,
     /// A record is not in the log though it was acknowledged, or though a later one of its key is there;
     /// a transaction is not, though it was committed.
     Lost,
     /// A record is in the log twice.
     Duplicate,
-    /// A record stands before one of its key that was sent earlier.
+    /// A record precedes one with the same key that was sent earlier.
     OutOfOrder,
     /// A key has records in two partitions.
     KeyMoved,
     /// A record that nobody sent.
     Stranger,
-    /// A member was handed a record out of turn, or one of a partition that is not its own.
+    /// A member received a record out of order, or from a partition it does not own.
     WrongDelivery,
-    /// The group went on behind records that nobody had processed.
+    /// The group resumed after records that no member had processed.
     Skipped,
     /// A record was never processed.
     NotProcessed,
-    /// A record counts twice, or not at all, where offsets are stored or committed with what they
-    /// stand for.
+    /// A record took effect twice or never, although offsets were stored or committed atomically
+    /// with the results.
     NotExactlyOnce,
     /// A consumer failed for good.
     ConsumerFailed,
@@ -45,17 +45,18 @@ pub(crate) enum FaultKind {
     PollWentBack,
     /// A reader went past a record that another one was given.
     PollSkipped,
-    /// Two clients were told different things of one offset, or of one record's offset.
+    /// Two clients disagree on the record at an offset, or on a record's offset.
     InconsistentOffsets,
     /// A client went on although a successor had taken its transactional id.
     NotFenced,
-    /// A transaction stays open although its client is gone and its time is over.
+    /// A transaction is still open after its client died and its timeout expired.
     Hanging,
     /// A client with a transactional id failed for good, or stood still, without a reason.
     ProducerFailed,
     /// A record is in the log, and a reader was never given it.
     Unseen,
-    /// A partition's end is below what was told before; or acknowledged or read, unless an election explains that.
+    /// An end offset is below one returned earlier, or below an acknowledged or consumed record
+    /// with no election to explain it.
     EndWentBack,
     /// A group's offset is below one that was confirmed or told before.
     CommitLost,
@@ -63,7 +64,7 @@ pub(crate) enum FaultKind {
     Cycle,
     /// The files of a partition's replicas hold different batches.
     ReplicasDiffer,
-    /// Something that the run is to prove never came about.
+    /// A scenario that the run must cover never occurred.
     NotTested,
 }
 

@@ -21,7 +21,7 @@ const TICK: Duration = Duration::from_millis(2);
 const CLOSING: Duration = Duration::from_secs(130);
 
 pub(super) struct Produced {
-    /// By key; nothing in the places of other producers' keys.
+    /// Indexed by key. Entries for other producers' keys stay empty.
     pub(super) sent: Vec<Sent>,
     pub(super) metrics: ProducerMetrics,
     pub(super) faults: Faults,

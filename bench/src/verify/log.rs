@@ -1,14 +1,13 @@
-//! The log at the end of a run, record by record: each that was acknowledged is there once, and those
-//! of one key stand in the order in which they were sent.
+//! Checks the final log: every acknowledged record appears once, in send order per key.
 
 use std::collections::BTreeSet;
 
 use super::faults::{FaultKind, Faults};
 
-/// Records that are missed so far, at most: beyond that it does not matter which.
+/// Maximum number of missing records tracked individually.
 const MISSED_MAX: usize = 10_000;
 
-/// What became of one key's records on their way out. Their sequence numbers begin with zero.
+/// Send progress for one key. Sequence numbers start at zero.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Sent {
     pub(crate) sent: u64,
@@ -19,7 +18,7 @@ pub(crate) struct Sent {
 /// Reads a log that should hold what was sent.
 pub(crate) struct LogJudge {
     keys: Vec<Key>,
-    /// Not seen when a later one of its key was: key and sequence number.
+    /// Key and sequence number of skipped records.
     missed: BTreeSet<(u32, u64)>,
     records: u64,
     faults: Faults,

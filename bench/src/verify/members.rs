@@ -17,12 +17,12 @@ use super::Run;
 use super::faults::FaultKind;
 use crate::workload::payload::Payloads;
 
-/// A poll ends at the latest then, so that a member hears that it is to leave.
+/// Poll timeout, which bounds how long a member takes to notice a command to leave.
 const POLL: Duration = Duration::from_millis(100);
 /// `max.poll.interval.ms` of every member.
 const MAX_POLL_INTERVAL: Duration = Duration::from_secs(3);
-/// How long a member that stalls stays away: long enough to lose its partitions, and to come back with
-/// records in its hands that are another one's now.
+/// Long enough for a stalled member to lose its partitions and resume with records that it no
+/// longer owns.
 const STALL: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -94,7 +94,7 @@ pub(super) async fn run(run: Arc<Run>, group: Group, orders: Arc<Orders>) -> Res
             Group::Storing => store(&run, &payloads, &records),
             Group::Committing => {
                 process(&run, &held, &records);
-                // One that came too late is no fault: the records are processed again.
+                // A rejected commit is not a fault: the records are processed again.
                 if !records.is_empty()
                     && let Err(error) = consumer.commit().await
                 {

@@ -1,22 +1,20 @@
-//! `--verify`: proves end to end what the broker promises, while it is killed and while consumers come
-//! and go.
+//! `--verify`: checks the broker's guarantees end to end, under broker kills and consumer churn.
 //!
-//! Every record carries its key and a sequence number that counts the key's records. At the end the log
-//! holds each record that was acknowledged once, and those of one key in the order in which they were
-//! sent. Two groups read along: what the one processes and then commits was processed once at the least;
-//! what the other stores together with its offsets counts exactly once.
+//! Every record carries a key and a per-key sequence number. The final log must hold each
+//! acknowledged record once, in send order per key. Two groups consume concurrently: one commits
+//! after processing (at least once), the other stores offsets with its results (exactly once).
 //!
 //! | file | holds |
 //! |---|---|
-//! | `plan` | what the command line asks for |
-//! | `broker` | the broker's process, and its deaths |
+//! | `plan` | the validated arguments |
+//! | `broker` | the killable broker process |
 //! | `load` | producers |
-//! | `members`, `churn` | consumers, and how they come and go |
-//! | `log`, `processed`, `store`, `faults` | the judgement: plain state, without clients |
-//! | `report` | the verdict |
-//! | `transactions` | the proof of `--transactions`, with clients and a judgement of its own |
-//! | `cluster` | several brokers, and what befalls them |
-//! | `replicated`, `history` | the proof of `--cluster`: its clients, and its judgement |
+//! | `members`, `churn` | consumers and membership changes |
+//! | `log`, `processed`, `store`, `faults` | the checkers, without I/O |
+//! | `report` | the report |
+//! | `transactions` | clients and checker for `--transactions` |
+//! | `cluster` | several brokers with fault injection |
+//! | `replicated`, `history` | clients and checker for `--cluster` |
 
 mod broker;
 mod churn;
@@ -61,15 +59,15 @@ use store::Store;
 pub(crate) use plan::VerifyPlan;
 pub(crate) use report::VerifyReport;
 
-/// After which a member that has crashed is taken for dead.
+/// The group session timeout.
 const SESSION: Duration = Duration::from_secs(4);
 /// How long the groups may take to process what is left when the load has ended.
 const CATCHING_UP: Duration = Duration::from_secs(60);
-/// Between two looks at how far they are.
+/// Interval between progress checks.
 const LOOK: Duration = Duration::from_millis(20);
-/// How long the log may give nothing when it is read at the end.
+/// How long the final read may go without records.
 const READING: Duration = Duration::from_secs(30);
-/// After the broker was killed, and before the next try to kill it.
+/// Timeout for the broker to recover from a kill.
 const RECOVERY: Duration = Duration::from_secs(60);
 
 /// What all tasks of a run share.
@@ -127,12 +125,13 @@ impl Run {
     }
 }
 
-/// In a process that a verification has started as a broker: serves. `None` in any other.
+/// Runs a broker if this process is a verification's child. Otherwise returns `None`.
 pub(crate) fn serve_if_called() -> Option<ExitCode> {
     broker::serve_if_called().or_else(cluster::serve_if_called)
 }
 
-/// Runs the whole verification. The report says what held; an error means that it could not be found out.
+/// Runs the verification. Violations go in the report; an error means that the run was
+/// inconclusive.
 pub(crate) fn run(plan: VerifyPlan) -> Result<VerifyReport> {
     let began = Instant::now();
     let progress = Progress::start(plan.duration + plan.duration / 10);
@@ -275,8 +274,8 @@ async fn verify(
 
 type Killing = JoinHandle<Result<(BrokerProcess, Vec<Duration>)>>;
 
-/// Waits until the load has lasted long enough, or the broker is gone for good; ends it, and tells how long
-/// it lasted.
+/// Stops the load after its duration, or when the broker fails permanently. Returns how long it
+/// ran.
 async fn wait_out(run: &Run, killing: Option<&Killing>) -> Duration {
     let began = Instant::now();
     // The thread that kills ends with the load, or with an error.
@@ -337,8 +336,8 @@ async fn sleep_unless_over(run: &Run, duration: Duration) {
     }
 }
 
-/// Kills the broker again and again. Gives it back at the end, and how long each time no record was
-/// acknowledged.
+/// Kills and restarts the broker repeatedly. Returns it with the time from each kill to the next
+/// acknowledgement.
 fn kill(run: &Run, mut broker: BrokerProcess) -> Result<(BrokerProcess, Vec<Duration>)> {
     let mut recoveries = Vec::new();
     let Some(every) = run.plan.kill_every else {
@@ -387,7 +386,7 @@ async fn ends(run: &Run) -> Result<Vec<usize>> {
     ends.collect()
 }
 
-/// Waits until both groups have processed everything, as long as it is worth waiting.
+/// Waits, with a timeout, until both groups have processed everything.
 async fn catch_up(run: &Run, ends: &[usize]) -> Duration {
     let began = Instant::now();
     while began.elapsed() < CATCHING_UP

@@ -1,4 +1,4 @@
-//! What a verification does: the command line checked.
+//! The validated arguments of a verification.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -23,10 +23,10 @@ const LARGEST_RECORD: ByteSize = ByteSize(1 << 20);
 const LARGEST_LOG: u64 = 3 << 30;
 /// Bytes of a record beyond its value, about.
 const OVERHEAD: u64 = 32;
-/// Both groups' tables hold a byte and less for each record.
+/// Bounds the groups' checkers, which need up to a byte per record.
 const MOST_RECORDS: u64 = 100_000_000;
 
-/// What is different with `--transactions`.
+/// Defaults and limits for `--transactions`.
 mod transactions {
     pub(super) const APPENDERS: usize = 4;
     pub(super) const JOBS: usize = 3;
@@ -39,7 +39,7 @@ mod transactions {
     pub(super) const MOST_APPENDERS: usize = 100;
 }
 
-/// What is different with `--cluster`.
+/// Defaults and limits for `--cluster`.
 mod cluster {
     pub(super) const PRODUCERS: usize = 3;
     pub(super) const GROUP: usize = 2;
@@ -65,7 +65,7 @@ pub(crate) struct VerifyPlan {
     pub(crate) duration: Duration,
     pub(crate) kill_every: Option<Duration>,
     pub(crate) churn_every: Option<Duration>,
-    /// Of what is random: when the broker is killed, who comes and goes.
+    /// Seeds the kills and the churn.
     pub(crate) seed: u64,
     pub(crate) cores: CoreLayout,
     pub(crate) data_dir: PathBuf,
@@ -154,7 +154,7 @@ impl VerifyPlan {
         self.rate * self.duration.as_secs() * (self.record_size as u64 + OVERHEAD)
     }
 
-    /// That proof always has churn, and on one broker kills.
+    /// Transaction verification always has churn, and on a single broker also kills.
     fn with_transactions(mut self) -> Result<Self> {
         use transactions::{CHURN_EVERY_S, KILL_EVERY_S, MOST_APPENDERS};
         ensure!(

@@ -1,5 +1,4 @@
-//! What the members of a group have processed that commits after processing: everything once at the
-//! least.
+//! The at-least-once checker, for the group that commits after processing.
 
 use super::faults::{FaultKind, Faults};
 
@@ -24,7 +23,7 @@ impl Processed {
         }
     }
 
-    /// The place where a member begins with a partition: nothing before it may be left out.
+    /// Records a member's starting offset. All earlier records must already be processed.
     pub(crate) fn begin(&mut self, partition: usize, offset: usize) {
         let through = self.partitions[partition].through;
         if offset > through {
@@ -58,7 +57,8 @@ impl Processed {
         partitions.map(|partition| partition.through).collect()
     }
 
-    /// The verdict on partitions that end so, and how often a record was processed once more.
+    /// Checks against the final end offsets. Returns the faults and the number of reprocessed
+    /// records.
     pub(crate) fn finish(&mut self, ends: &[usize]) -> (Faults, u64) {
         let mut again = 0;
         for (index, (partition, end)) in self.partitions.iter().zip(ends).enumerate() {

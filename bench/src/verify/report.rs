@@ -1,4 +1,4 @@
-//! The verdict, for people and for scripts.
+//! The text and JSON report of `--verify`.
 
 use std::fmt::{self, Write};
 use std::time::Duration;
@@ -13,7 +13,7 @@ use crate::quantity::{ByteSize, Thousands};
 #[derive(Debug, Serialize)]
 pub(crate) struct VerifyReport {
     pub(crate) version: &'static str,
-    /// What replays the moments of kills and of churn.
+    /// Reproduces the timing of kills and churn.
     pub(crate) seed: u64,
     record_bytes: usize,
     partitions: i32,
@@ -33,12 +33,12 @@ pub(crate) struct VerifyReport {
     churn: Churn,
     /// Times that a member was given partitions.
     pub(crate) rebalances: u64,
-    /// Errors of consumers that they get over.
+    /// Recoverable consumer errors.
     pub(crate) consumer_errors: u64,
     pub(crate) commits_refused: u64,
     pub(crate) processed_again: u64,
     pub(crate) refused_by_store: u64,
-    /// After the load.
+    /// Time the groups needed to catch up after the load.
     pub(crate) catching_up_s: f64,
     pub(crate) elapsed_s: f64,
     pub(crate) faults: Faults,

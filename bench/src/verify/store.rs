@@ -1,12 +1,11 @@
-//! An outside store that takes results together with the offsets they stand for: everything once,
-//! exactly.
+//! The exactly-once checker: models an external store that saves results and offsets atomically.
 
 use super::faults::{FaultKind, Faults};
 
 pub(crate) struct Store {
     /// The next offset of each partition.
     next: Vec<usize>,
-    /// How many records of each key count: the result.
+    /// The result: a record count per key.
     counted: Vec<u64>,
     /// Records that came again from a member that did not know yet that it had lost the partition, or
     /// from its successor.
@@ -24,7 +23,7 @@ impl Store {
         }
     }
 
-    /// Where a member goes on with a partition.
+    /// The offset at which a member resumes.
     pub(crate) fn next(&self, partition: usize) -> usize {
         self.next[partition]
     }
@@ -65,7 +64,7 @@ impl Store {
         self.next.clone()
     }
 
-    /// The verdict on partitions that end so, and how many records were refused.
+    /// Checks against the final end offsets. Returns the faults and the number of rejected records.
     pub(crate) fn finish(&mut self, ends: &[usize]) -> (Faults, u64) {
         for (partition, (next, end)) in self.next.iter().zip(ends).enumerate() {
             if next != end {

@@ -24,8 +24,8 @@ where
                 let core = cores.client_core(thread);
                 scope.spawn(move || {
                     pin_this_thread(core);
-                    // All of them before anything can fail: what `make` hands a future is
-                    // dropped with it, and other threads may wait for that.
+                    // Create all futures before anything can fail: other threads may wait for the
+                    // guards they own to be dropped.
                     let mine: Vec<_> = (thread..tasks).step_by(threads).map(make).collect();
                     runtime()?.block_on(try_join_all(mine))
                 })
@@ -105,8 +105,8 @@ mod tests {
         );
     }
 
-    /// The story: a producer's task failed before it took the count of those
-    /// that send down, and the consumers on another thread waited for ever.
+    /// A producer that fails early must still release its guard, or consumers on other threads wait
+    /// forever.
     #[test]
     fn what_a_task_was_given_is_dropped_though_another_failed_first() {
         struct Held<'a>(&'a AtomicUsize);

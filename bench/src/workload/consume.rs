@@ -15,7 +15,7 @@ use crate::interrupt;
 /// How long a consumer waits for the next records before it gives up.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// One wait of `poll`: so often an interrupt is looked for.
+/// Poll timeout, and so the interval between interrupt checks.
 const POLL: Duration = Duration::from_millis(200);
 
 /// The part of a partition to be read.
@@ -27,7 +27,7 @@ pub(crate) struct Stretch {
 }
 
 impl Stretch {
-    /// Records in it.
+    /// The number of records in the range.
     pub(crate) fn length(&self) -> u64 {
         u64::try_from(self.end.get() - self.start.get()).unwrap_or(0)
     }
@@ -67,7 +67,7 @@ pub(crate) fn share_out(stretches: &[Stretch], consumer: usize, consumers: usize
     mine.cloned().collect()
 }
 
-/// Reads all stretches once and enters every record into a ledger.
+/// Reads all ranges once, tracking every record.
 pub(crate) async fn read_back(
     receiver: &mut Receiver,
     stretches: &[Stretch],
@@ -104,7 +104,7 @@ pub(crate) async fn read_repeatedly(
     Ok(consumed)
 }
 
-/// Reads all stretches once without measuring it: what comes next tells nothing of how a client starts.
+/// An unmeasured pass that keeps client startup out of the measurement.
 pub(crate) async fn read_ahead(receiver: &mut Receiver, stretches: &[Stretch]) -> Result<()> {
     let (mut unmeasured, unseen) = (Consumed::start(), AtomicU64::new(0));
     read_through(receiver, stretches, || false, &mut unmeasured, &unseen).await
@@ -162,7 +162,7 @@ impl Way {
         self.left.is_empty()
     }
 
-    /// Drops the stretches that are read; fails when nothing moves any more.
+    /// Drops the completed ranges. Fails if progress stalls.
     fn look(&mut self, receiver: &Receiver) -> Result<()> {
         let mut left = Vec::with_capacity(self.left.len());
         let mut sum = 0;

@@ -1,9 +1,8 @@
 //! Latency from a producer to a consumer, or to the acknowledgement.
 //!
-//! *Open loop*: records are sent when they are due, whether or not earlier
-//! ones have returned, and each counts from the moment it was due: a stall
-//! shows in every record that it held up. *Closed loop*: each producer sends a
-//! record when its last one was acknowledged, which shows the way itself.
+//! *Open loop*: records are sent on schedule and timed from their due time, so a stall counts for
+//! every record it delays (no coordinated omission). *Closed loop*: each producer sends once its
+//! previous record is acknowledged, which measures latency without queueing.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -21,8 +20,8 @@ use crate::interrupt;
 use crate::latency::{Latencies, RecentLatencies};
 use crate::report::Until;
 
-/// tokio's timers are coarser than this: the rest of a wait is spent looking
-/// at sockets, which costs the client's core but delays nothing.
+/// tokio's timers are too coarse for the last part of a wait, so it busy-polls the sockets. That
+/// costs client CPU but adds no delay.
 const TIMER_STEP: Duration = Duration::from_millis(2);
 
 const POLL: Duration = Duration::from_millis(50);
@@ -35,7 +34,7 @@ const PATIENCE: Duration = Duration::from_secs(10);
 pub(crate) enum Pace {
     /// When the last record was acknowledged.
     OneAtATime,
-    /// So long after the last record was due.
+    /// At a fixed interval.
     Every(Duration),
 }
 
@@ -53,15 +52,15 @@ pub(crate) struct Exchange<'a> {
     /// Producers that may still send, each holding a [`Sending`].
     pub(crate) sending: AtomicUsize,
     pub(crate) sent: AtomicU64,
-    /// Different ones.
+    /// Distinct records received.
     pub(crate) received: AtomicU64,
     pub(crate) latencies_end: Until,
-    /// For whoever watches.
+    /// Feeds the progress bar.
     pub(crate) recent: &'a RecentLatencies,
 }
 
 impl Exchange<'_> {
-    /// One producer's leave to send, to be taken before anything of it can fail.
+    /// A producer's guard. Take it before anything in the producer can fail.
     pub(crate) fn sending(&self) -> Sending<'_> {
         Sending(self)
     }
@@ -71,12 +70,13 @@ impl Exchange<'_> {
         started.is_some_and(|started| self.epoch.at(due) >= started + self.warm_up)
     }
 
-    /// True until the time is over, and longer where a slow machine has not come to anything that is measured.
+    /// Whether to keep sending: until the time is up, and on a slow machine until one record was
+    /// measured.
     fn goes_on(&self, is_measured: bool) -> bool {
         !self.is_over() || (!is_measured && self.line.started().is_some())
     }
 
-    /// Or will not begin any more.
+    /// Whether the run has started, or no producer is left to start it.
     pub(crate) fn has_begun(&self) -> bool {
         self.line.started().is_some() || self.sending.load(Ordering::Acquire) == 0
     }
@@ -87,8 +87,7 @@ impl Exchange<'_> {
     }
 }
 
-/// Consumers read on as long as one of these is held: dropped, after an error
-/// too, it says that its producer sends no more.
+/// Keeps the consumers reading. Dropping it, also on error, signals that the producer is done.
 pub(crate) struct Sending<'a>(&'a Exchange<'a>);
 
 impl Drop for Sending<'_> {
@@ -97,11 +96,11 @@ impl Drop for Sending<'_> {
     }
 }
 
-/// What became of what one producer was to send.
+/// One producer's counts.
 #[derive(Clone, Copy)]
 pub(crate) struct Sent {
     pub(crate) records: u64,
-    /// Those whose time came. In a closed loop, those that were sent.
+    /// Records that fell due. In a closed loop, equal to `records`.
     pub(crate) due: u64,
     pub(crate) acknowledged: u64,
 }
@@ -156,7 +155,7 @@ pub(crate) async fn send(
         Pace::OneAtATime => sent,
         Pace::Every(gap) => {
             let time = exchange.epoch.elapsed().saturating_sub(first);
-            // And the first one.
+            // Plus the initial record.
             (time.as_secs_f64() / gap.as_secs_f64()) as u64 + 1
         }
     };
@@ -168,7 +167,7 @@ pub(crate) async fn send(
     })
 }
 
-/// Waits as long as it has the patience.
+/// Waits for the condition, a timeout or an interrupt.
 async fn wait_until(is_so: impl Fn() -> bool) {
     let called = Instant::now();
     while !is_so() && called.elapsed() < PATIENCE && !interrupt::requested() {
@@ -180,7 +179,7 @@ async fn wait_until(is_so: impl Fn() -> bool) {
 struct Answers<'a> {
     exchange: &'a Exchange<'a>,
     sent: u64,
-    /// When their records were due, where latencies end with them.
+    /// Due times of pending records, if latency is measured to the acknowledgement.
     awaited: VecDeque<Duration>,
 }
 
@@ -203,7 +202,7 @@ impl Answers<'_> {
         sender.send(topic, None, value).await
     }
 
-    /// That of the record which is sent next.
+    /// Registers the next record to be sent.
     fn expect(&mut self, due: Duration, sender: &mut Sender<'_>) {
         self.sent += 1;
         if self.exchange.latencies_end == Until::Acknowledged && self.exchange.is_measured(due) {
@@ -232,7 +231,7 @@ impl Answers<'_> {
         }
     }
 
-    /// Tells whoever watches of those that have come.
+    /// Reports newly acknowledged records to the progress bar.
     fn show(&mut self, sender: &Sender<'_>) {
         let left = self.sent - sender.acknowledged();
         while self.awaited.len() as u64 > left
@@ -259,7 +258,7 @@ pub(crate) async fn receive(
     loop {
         let (mut now, mut received) = (None, 0);
         let polled = receiver.poll(POLL, |partition, value| {
-            // All of a poll came at once.
+            // All records of a poll share one arrival time.
             let now = *now.get_or_insert_with(|| exchange.epoch.elapsed());
             let stamp = payloads.check(value);
             received += u64::from(ledger.enter(partition.get(), stamp));

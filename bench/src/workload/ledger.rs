@@ -1,4 +1,4 @@
-//! Which of the records sent have been read back.
+//! Tracks which of the sent records were read back.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 use super::payload::Stamp;
 use crate::quantity::Thousands;
 
-/// A producer sends fewer records than this in one slice: more would mean
-/// that a damaged stamp passed for a real one, and must not cost memory.
+/// Upper bound on a producer's sequence in one slice, so that a corrupt stamp cannot cause a huge
+/// allocation.
 const MOST_RECORDS: u64 = 1 << 30;
 
 /// What one consumer has seen.
@@ -27,7 +27,7 @@ pub(crate) struct Ledger {
     damaged: u64,
 }
 
-/// One bit a sequence.
+/// A bitset of sequence numbers.
 #[derive(Default)]
 struct Seen(Vec<u64>);
 
@@ -62,8 +62,8 @@ impl Seen {
 }
 
 impl Ledger {
-    /// Enters a record as it came; `None` is one whose bytes are wrong. True
-    /// if it is a whole one that was not seen before.
+    /// Adds a consumed record; `stamp` is `None` if it is corrupt. Returns whether it is intact and
+    /// new.
     pub(crate) fn enter(&mut self, partition: i32, stamp: Option<Stamp>) -> bool {
         let Some(stamp) = stamp.filter(|stamp| stamp.sequence < MOST_RECORDS) else {
             self.damaged += 1;
@@ -103,11 +103,10 @@ impl Ledger {
         self.damaged += other.damaged;
     }
 
-    /// As [`Ledger::verdict`].
+    /// Like [`Ledger::verdict`], but fails on a bad verdict.
     ///
     /// # Errors
-    /// Records are missing, damaged or out of order: which, in words. The figures of a broker that does that are worth
-    /// nothing.
+    /// Records are missing, corrupt or reordered, which invalidates the measurement.
     pub(crate) fn account(&self, sent: &[u64], acknowledged: u64) -> Result<Verdict> {
         let verdict = self.verdict(sent, acknowledged);
         if verdict.is_good() {
@@ -140,7 +139,7 @@ impl Ledger {
         Err(RecordsLost(faults.join("; ")).into())
     }
 
-    /// The first records in a row that one producer sent and nobody saw.
+    /// The first contiguous range of missing records, with its producer.
     fn first_missing(&self, sent: &[u64]) -> Option<(u32, Range<u64>)> {
         let nothing = Seen::default();
         (0u32..).zip(sent).find_map(|(producer, &records)| {
@@ -151,7 +150,7 @@ impl Ledger {
         })
     }
 
-    /// Compares with what the producers sent: each its records from zero on.
+    /// Compares with `sent`, the record count of each producer.
     pub(crate) fn verdict(&self, sent: &[u64], acknowledged: u64) -> Verdict {
         let nothing = Seen::default();
         let mut read_back = 0;
@@ -173,7 +172,7 @@ impl Ledger {
     }
 }
 
-/// The broker lost, changed or reordered records: which, in words.
+/// Describes the records that the broker lost, corrupted or reordered.
 #[derive(Debug)]
 pub(crate) struct RecordsLost(String);
 
@@ -190,12 +189,12 @@ impl std::error::Error for RecordsLost {}
 pub(crate) struct Verdict {
     pub(crate) sent: u64,
     pub(crate) acknowledged: u64,
-    /// Different records that came back whole.
+    /// Distinct records read back intact.
     pub(crate) read_back: u64,
     /// Records that came more than once: a producer without idempotence may
     /// write a batch again when an acknowledgement was lost.
     pub(crate) duplicated: u64,
-    /// Records that stood behind a later one of their producer.
+    /// Records that followed a later record of the same producer.
     pub(crate) reordered: u64,
     /// Records with wrong bytes, or that this run never sent.
     pub(crate) damaged: u64,

@@ -26,7 +26,7 @@ const POOL_BYTES: usize = 256 << 10;
 /// Every pool is made from this seed, so all hold the same letters.
 const SEED: u64 = 0x0C04_E106;
 
-/// What a record says about itself.
+/// The header of a record's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Stamp {
     pub(crate) producer: u32,
@@ -88,7 +88,7 @@ impl Payloads {
         value
     }
 
-    /// The values with these stamps, whose sequences follow each other. As many as have room in the pool.
+    /// The values for consecutive stamps, as many as fit in the pool.
     pub(crate) fn stamped_together(&mut self, stamps: impl Iterator<Item = Stamp>) -> Vec<&[u8]> {
         let sequences: Vec<_> = stamps
             .take(self.slots)

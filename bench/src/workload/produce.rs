@@ -1,4 +1,4 @@
-//! One producer under full load: as fast as acknowledgements make room.
+//! One producer at full load, limited only by backpressure.
 
 use std::time::{Duration, Instant};
 
@@ -17,17 +17,17 @@ const STRIDE: u64 = 64;
 /// What a producer shall send.
 pub(crate) struct Load<'a> {
     pub(crate) topic: &'a str,
-    /// So many partitions get a record each, in turn; `None`: those of the producer's choice.
+    /// Send round-robin over this many partitions. `None` uses the producer's partitioner.
     pub(crate) in_turn: Option<i32>,
     /// The producer's number, in its records' stamps.
     pub(crate) number: u32,
     pub(crate) epoch: Epoch,
-    /// Where it waits for the others, after a first record that is not measured. `None`: it starts at once.
+    /// The barrier to wait at after one unmeasured record. `None` starts immediately.
     pub(crate) place: Option<Place<'a>>,
     /// How long it sends, at most, and how much.
     pub(crate) time: Option<Duration>,
     pub(crate) records: u64,
-    /// Record bytes after which the broker's replies get their turn.
+    /// Record bytes between yields, which let responses be processed.
     pub(crate) breath: usize,
 }
 
@@ -48,10 +48,10 @@ impl Load<'_> {
     }
 }
 
-/// What became of it.
+/// One producer's results.
 pub(crate) struct Produced {
     pub(crate) sent: u64,
-    /// Those sent since the start.
+    /// Records sent after the start barrier.
     pub(crate) measured: u64,
     pub(crate) acknowledged: u64,
     pub(crate) started: Instant,

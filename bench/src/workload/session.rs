@@ -20,8 +20,8 @@ use crate::interrupt;
 use crate::plan::{Part, Plan};
 use crate::servers::Servers;
 
-/// How often members of a group commit by themselves: several times in a slice,
-/// which Kafka's own five seconds would not be.
+/// The auto-commit interval. Shorter than Kafka's five seconds, so that a slice has several
+/// commits.
 const COMMIT_INTERVAL: Duration = Duration::from_millis(200);
 
 /// What a batch may need beyond the values of its records.
@@ -33,8 +33,7 @@ const FIRST_CONTACT: Duration = Duration::from_secs(3);
 /// How long they may take to create or delete a topic.
 const ANSWER: Duration = Duration::from_secs(60);
 
-/// How long records may take from the socket to the end of their partition, and acknowledged ones until they are shown
-/// there.
+/// Timeout for sent records to appear in the end offsets. `SHOWN` applies to acknowledged ones.
 const ARRIVAL: Duration = Duration::from_secs(30);
 const SHOWN: Duration = Duration::from_secs(5);
 
@@ -56,7 +55,7 @@ pub(crate) struct Session<'a> {
 pub(crate) struct Topic {
     pub(crate) name: String,
     pub(crate) partitions: i32,
-    /// It stood before the run and stays after it.
+    /// Whether the topic predates the run, and so is kept.
     existing: bool,
 }
 
@@ -155,8 +154,8 @@ impl<'a> Session<'a> {
         admin.delete_group(group).await
     }
 
-    /// The topic of `--topic` if it stands already, with its durability, if that is told. Being
-    /// the first to speak to the brokers, it does not wait long for them.
+    /// The `--topic` topic and its durability, if it exists. This is the first request, so its
+    /// timeout is short.
     pub(crate) async fn existing_topic(&self) -> Result<Option<(Topic, Option<Durability>)>> {
         let admin = self.admin(FIRST_CONTACT).await?;
         let (Some(name), Some(_)) = (&self.plan.topic, &self.plan.brokers) else {
@@ -173,7 +172,7 @@ impl<'a> Session<'a> {
         }))
     }
 
-    /// What can be measured here, of what is planned for topics of that durability; and what cannot, and why.
+    /// The planned parts that the target supports, and a note explaining any omitted ones.
     pub(crate) async fn possible(
         &self,
         standing: Option<Durability>,
@@ -256,7 +255,7 @@ impl<'a> Session<'a> {
         admin.delete_topic(&topic.name).await
     }
 
-    /// Each partition's end, as a stretch that ends where it starts.
+    /// Each partition's end offset, as an empty range.
     pub(crate) async fn ends(&self, topic: &Topic) -> Result<Vec<Stretch>> {
         let name = &topic.name;
         let partitions: Vec<TopicPartition> = (0..topic.partitions)
@@ -265,10 +264,8 @@ impl<'a> Session<'a> {
         ends_of(&self.receiver().await?, partitions).await
     }
 
-    /// What came to each partition since its end was that of `before`, once
-    /// that is at least as many records as were `sent`. The records of a
-    /// producer that waits for no acknowledgement may be on their way still.
-    /// Fewer where the others do not come: whoever reads them knows which lack.
+    /// The ranges appended since `before`. Waits for `sent` records, since acks=0 records may still
+    /// be in flight. On timeout it returns fewer, and the read-back reports which are missing.
     pub(crate) async fn written_since(
         &self,
         before: &[Stretch],
@@ -307,7 +304,7 @@ impl<'a> Session<'a> {
         })
     }
 
-    /// Of a client in Corelog's own protocol.
+    /// The native client's configuration.
     fn config(&self) -> ClientConfig {
         ClientConfig::new()
             .set("bootstrap.servers", self.servers.list())

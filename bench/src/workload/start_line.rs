@@ -1,7 +1,7 @@
-//! Where clients wait for each other before the clock starts.
+//! A barrier at which clients wait before timing starts.
 //!
-//! A client needs a while until its first record is through: librdkafka half a second. Measured time starts when all are
-//! that far, so that it tells of the broker and not of them.
+//! A client's first record is slow (half a second with librdkafka). Timing starts once every client
+//! has delivered one, so that client startup is not measured.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use crate::interrupt;
 
-/// Between two looks at who is still missing.
+/// Poll interval.
 const STEP: Duration = Duration::from_millis(1);
 
 pub(crate) struct StartLine<'a> {
@@ -21,7 +21,6 @@ pub(crate) struct StartLine<'a> {
 }
 
 impl<'a> StartLine<'a> {
-    /// For so many clients.
     pub(crate) fn new(clients: usize, at_start: &'a (dyn Fn() + Sync)) -> Self {
         Self {
             awaited: AtomicUsize::new(clients),
@@ -30,7 +29,7 @@ impl<'a> StartLine<'a> {
         }
     }
 
-    /// One client's, to be taken before anything of it can fail.
+    /// One client's guard. Take it before anything in the client can fail.
     pub(crate) fn place(&self) -> Place<'_> {
         Place(self)
     }
@@ -41,11 +40,11 @@ impl<'a> StartLine<'a> {
     }
 }
 
-/// Dropped, after an error too, it says that nobody need wait for this client.
+/// Dropping it, also on error, stops the barrier from waiting for this client.
 pub(crate) struct Place<'a>(&'a StartLine<'a>);
 
 impl Place<'_> {
-    /// Waits for all others, and tells when the start was.
+    /// Waits for all other clients and returns the start time.
     pub(crate) async fn ready(self) -> Instant {
         let line = self.0;
         drop(self);

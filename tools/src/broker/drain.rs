@@ -15,13 +15,13 @@ pub(crate) struct DrainArguments {
     /// The broker's id.
     #[arg(value_parser = clap::value_parser!(i32).range(0..))]
     id: i32,
-    /// Move its replicas to other brokers too: before it is removed.
+    /// Also move its replicas to other brokers, in preparation for removal.
     #[arg(long)]
     replicas: bool,
     /// Return when the drain has begun.
     #[arg(long)]
     no_wait: bool,
-    /// Only say whether it can be done, and what its stop would cost.
+    /// Only validate the drain, and show the impact of stopping the broker.
     #[arg(long)]
     dry_run: bool,
     /// Do not ask when its stop would leave partitions without a leader, or with too few replicas.
@@ -32,7 +32,7 @@ pub(crate) struct DrainArguments {
 #[derive(Serialize)]
 struct Report {
     id: i32,
-    /// What it has now.
+    /// Current number of led partitions.
     leaders: usize,
     replicas: usize,
     warning: Option<String>,
@@ -77,7 +77,7 @@ pub(super) async fn drain(
         dry_run: arguments.dry_run,
     };
     let left: Vec<Partition<'_>> = left(&last, id, drain).collect();
-    // The operator was warned of those that nobody else can lead.
+    // The operator was already warned about partitions with no other possible leader.
     let is_foreseen = |it: &Partition<'_>| {
         drain == Drain::Leaders && report.warning.is_some() && it.state.successor.is_none()
     };
@@ -112,7 +112,7 @@ fn held_up(replicas: &Replicas, id: BrokerId, drain: Drain) -> Option<String> {
     })
 }
 
-/// What the drain is still to take from the broker.
+/// The partitions that still have to move off the broker.
 fn left(replicas: &Replicas, id: BrokerId, drain: Drain) -> impl Iterator<Item = Partition<'_>> {
     replicas::partitions(replicas).filter(move |it| match drain {
         Drain::Leaders => it.state.leader == Some(id),

@@ -1,4 +1,5 @@
-//! `corelog cluster`: running one on this machine, looking at one, changing its quorum, and ending an upgrade.
+//! `corelog cluster`: runs a local cluster, describes a cluster, changes its quorum and finalizes
+//! upgrades.
 
 mod describe;
 mod recover;
@@ -12,7 +13,7 @@ use clap::Subcommand;
 
 use crate::args::Global;
 
-/// What is said of a partition without a leader.
+/// The message for a partition without a leader.
 pub(crate) const AWAY: &str =
     "LEADER_NOT_AVAILABLE: its broker is away; `corelog cluster describe` shows which one";
 
@@ -20,35 +21,42 @@ pub(crate) const AWAY: &str =
 pub(crate) enum ClusterCommand {
     /// Run a cluster on this machine, until Ctrl-C.
     ///
-    /// Starts processes of the corelog-broker that lies beside this program. Their data, their logs and the configuration
-    /// file that they share, cluster.toml, are in one folder: the same command finds them there again.
+    /// Starts the corelog-broker binary installed next to this program. The brokers' data, logs and
+    /// shared configuration file, cluster.toml, are kept in one directory and reused by the next
+    /// run.
     ///
-    /// If a broker ends, the others go on, and SIGUSR1 to this command starts it again. No broker outlives this command.
+    /// If a broker exits, the others keep running; send SIGUSR1 to this command to restart it. No
+    /// broker outlives this command.
     Start(start::StartArguments),
-    /// Show the brokers, what each core leads, the quorum, and what is amiss.
+    /// Show the brokers, the leaders per shard, the quorum, and any problems.
     ///
-    /// One broker that runs is enough for it.
+    /// Needs only one running broker.
     Describe,
-    /// Check that every partition is served and fully replicated.
+    /// Check that every partition is available and fully replicated.
     ///
-    /// Exits with 0 only if each partition's leader answers for it, all replicas are in sync, all brokers and voters are
-    /// there, none reports trouble, and there is a controller. Otherwise it says what is wrong, and exits with 1.
+    /// Exits with 0 only if every leader responds, all replicas are in sync, all brokers and voters
+    /// are up and report no fault, and there is a controller. Otherwise it lists the problems and
+    /// exits with 1.
     Health(describe::health::HealthArguments),
-    /// Change who votes in the quorum that keeps the metadata.
+    /// Change the voters of the metadata quorum.
     Voters {
         #[command(subcommand)]
         command: voters::VotersCommand,
     },
-    /// Show which nodes run which program, and end an upgrade.
+    /// Show each node's version, or finalize an upgrade.
     ///
-    /// Until it is finalized, brokers write and send only what the older program reads, and each can go back to it.
+    /// Until the upgrade is finalized, brokers keep to the older version's disk and wire formats
+    /// and can be downgraded.
     Upgrade(upgrade::UpgradeArguments),
-    /// Go on when most voters are gone for good. Works on the data folders of stopped nodes.
+    /// Recover from the permanent loss of a majority of voters. Works on the data directories of
+    /// stopped nodes.
     ///
-    /// Stop all nodes that are left. Compare their copies of the metadata with --dry-run, and recover the one with the
-    /// highest term and index: it becomes a cluster of one. Prepare each other folder with --join before its node starts.
+    /// Stop all remaining nodes. Compare their metadata with --dry-run, and recover the node with
+    /// the highest term and index: it becomes a single-node cluster. Prepare every other directory
+    /// with --join before starting its node.
     ///
-    /// What the cluster decided after the recovered copy's last entry is lost. The command says so and asks.
+    /// Metadata changes after the recovered node's last entry are lost. The command asks for
+    /// confirmation.
     Recover(recover::RecoverArguments),
 }
 

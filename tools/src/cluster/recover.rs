@@ -1,5 +1,4 @@
-//! `corelog cluster recover`: a way on when most voters are gone for good. It works on data folders, while
-//! their brokers are stopped.
+//! `corelog cluster recover`: offline recovery from the permanent loss of a majority of voters.
 
 use std::collections::BTreeSet;
 use std::io::{self, Write};
@@ -19,17 +18,18 @@ use crate::{confirmation, output};
 
 #[derive(Debug, Args)]
 pub(crate) struct RecoverArguments {
-    /// The data folder of a stopped node. Of several, the one that reaches furthest becomes the cluster, and the
-    /// others are prepared to join it.
+    /// The data directory of a stopped node. If repeated, the most up-to-date one becomes the
+    /// cluster and the others are prepared to join it.
     #[arg(long, value_name = "DIR", required = true)]
     data_dir: Vec<PathBuf>,
-    /// Prepare the folders to join a cluster that was recovered from another one. Their partitions stay.
+    /// Prepare the directories to join a cluster recovered from another node. Their partitions are
+    /// kept.
     #[arg(long)]
     join: bool,
-    /// Show how far each copy reaches and what would be done, and change nothing.
+    /// Show each node's term and index and the plan, without changing anything.
     #[arg(long, conflicts_with = "yes")]
     dry_run: bool,
-    /// Do not ask.
+    /// Do not ask for confirmation.
     #[arg(long)]
     yes: bool,
 }
@@ -52,7 +52,7 @@ struct Planned {
     committed_index: u64,
     voters: Vec<i32>,
     topics: usize,
-    /// It becomes the cluster of one; otherwise it joins.
+    /// Whether this node becomes the single-node cluster that the others join.
     chosen: bool,
 }
 
@@ -74,7 +74,7 @@ pub(crate) fn run(arguments: &RecoverArguments, format: Format) -> anyhow::Resul
         if asks {
             confirmation::ask()?;
         }
-        // The chosen one last: should this end half way, it is still the furthest when it is run again.
+        // Convert the chosen copy last, so that a rerun after an interruption chooses it again.
         let chosen = chosen.map(|position| copies.remove(position));
         copies
             .into_iter()
@@ -112,8 +112,8 @@ fn open(folders: &[PathBuf]) -> anyhow::Result<Vec<MetadataCopy>> {
     Ok(copies)
 }
 
-/// As in an election: the log with the latest term, and of those the longest, holds all that any of them knows
-/// to be committed. Of equal ones, the first.
+/// Applies Raft's election rule: the log with the highest term, then the highest index, holds every
+/// entry that any copy knows to be committed. Ties go to the first.
 fn furthest(copies: &[MetadataCopy]) -> anyhow::Result<usize> {
     let reaches = copies.iter().map(MetadataCopy::reach).enumerate();
     let furthest = reaches.rev().max_by_key(|(_, it)| (it.term, it.index));

@@ -1,4 +1,4 @@
-//! `corelog cluster upgrade`: how far an upgrade is, and its last step.
+//! `corelog cluster upgrade`: shows an upgrade's progress and finalizes it.
 
 use std::io::{self, Write};
 use std::process::ExitCode;
@@ -16,10 +16,11 @@ use crate::{confirmation, output};
 
 #[derive(Debug, Args)]
 pub(crate) struct UpgradeArguments {
-    /// Raise the feature level to the one that all brokers know. There is no way back to an older program afterwards.
+    /// Raise the feature level to the highest that all brokers support. Downgrading is impossible
+    /// afterwards.
     #[arg(long)]
     finalize: bool,
-    /// Do not ask.
+    /// Do not ask for confirmation.
     #[arg(long, short, requires = "finalize")]
     yes: bool,
 }
@@ -27,7 +28,7 @@ pub(crate) struct UpgradeArguments {
 #[derive(Serialize)]
 struct Upgrade {
     feature_level: u16,
-    /// The highest that some broker knows.
+    /// The highest level that any broker supports.
     newest_feature_level: u16,
     nodes: Vec<Node>,
 }
@@ -36,7 +37,7 @@ struct Upgrade {
 struct Node {
     id: i32,
     version: Option<String>,
-    /// A dedicated controller tells the controller alone.
+    /// A dedicated controller reports this only to the active controller.
     highest_feature_level: Option<u16>,
     controller: bool,
 }

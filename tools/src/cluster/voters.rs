@@ -1,4 +1,4 @@
-//! `corelog cluster voters`: who votes in the quorum.
+//! `corelog cluster voters`: changes the membership of the metadata quorum.
 
 use std::process::ExitCode;
 
@@ -12,15 +12,15 @@ use crate::output;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum VotersCommand {
-    /// Give nodes a vote. They must run and have joined the cluster.
+    /// Promote nodes to voters. They must be running and have joined the cluster.
     ///
-    /// Three voters go on without one of them, five without two.
+    /// Three voters tolerate one failure, five tolerate two.
     Add {
         /// The nodes' ids.
         #[arg(required = true, value_name = "ID", value_parser = clap::value_parser!(i32).range(0..))]
         ids: Vec<i32>,
     },
-    /// Take the vote of nodes away. They go on as brokers, and learn what the voters decide.
+    /// Remove nodes from the voters. They remain brokers and keep replicating the metadata.
     Remove {
         /// The nodes' ids.
         #[arg(required = true, value_name = "ID", value_parser = clap::value_parser!(i32).range(0..))]
@@ -46,7 +46,7 @@ async fn change(
             VotersCommand::Remove { .. } => admin.remove_voter(id).await,
         };
         if let Err(error) = changed {
-            // The changes behind it were meant for another quorum than there is.
+            // Stop here: the remaining changes assume that this one succeeded.
             output::print_error(format, &error.into());
             code = ExitCode::FAILURE;
             break;

@@ -21,7 +21,7 @@ pub(crate) struct ConsumeArguments {
     /// The topics' names; one that begins with `^` is a regular expression, as in '^orders-', for all topics that match.
     #[arg(value_name = "TOPIC", required_unless_present = "more_topics")]
     topics: Vec<TopicArgument>,
-    /// The same, as kcat has it. May be repeated.
+    /// A topic, in kcat's syntax. May be repeated.
     #[arg(short = 't', long = "topic", value_name = "TOPIC")]
     more_topics: Vec<TopicArgument>,
     /// Where to begin: `beginning`, `end`, an offset, -N for the last N of each partition, or @ and a time, as in
@@ -34,14 +34,14 @@ pub(crate) struct ConsumeArguments {
         allow_hyphen_values = true
     )]
     from: Place,
-    /// Begin with the last records of each partition, so many at most.
+    /// Start with the last COUNT records of each partition.
     #[arg(long, value_name = "COUNT", conflicts_with = "from")]
     last: Option<u32>,
     /// Only this partition. May be repeated [default: all].
     #[arg(short, long, value_name = "PARTITION", value_parser = clap::value_parser!(i32).range(0..))]
     pub(crate) partition: Vec<i32>,
-    /// Read as a member of this group: from where it has come to, and only where it has not yet come to anything from
-    /// --from, which is `beginning` or `end` then.
+    /// Consume as a member of this group, from its committed offsets. Partitions without one start
+    /// at --from, which must be `beginning` or `end`.
     #[arg(short, long, value_name = "GROUP", conflicts_with = "partition")]
     pub(crate) group: Option<String>,
     /// With `read_committed`, records of aborted transactions are left out, and a partition ends where its first open
@@ -53,13 +53,14 @@ pub(crate) struct ConsumeArguments {
         value_parser = ["read_uncommitted", "read_committed"]
     )]
     pub(crate) isolation_level: String,
-    /// End after so many records.
+    /// Exit after this many records.
     #[arg(short = 'c', long, value_name = "COUNT")]
     pub(crate) max_messages: Option<u64>,
-    /// End where the partitions ended when this command began; in a group, those that this member has.
+    /// Exit at the end offsets that the partitions had at startup. In a group, only this member's
+    /// partitions count.
     #[arg(short, long)]
     pub(crate) exit_at_end: bool,
-    /// Print this of each record, as in '%k: %s\n'; nothing is added, no line end either [default: '%s\n'].
+    /// Output template for each record, as in '%k: %s\n'. No newline is added [default: '%s\n'].
     #[arg(short = 'f', long, value_name = "TEMPLATE")]
     pub(crate) template: Option<Template>,
     /// Print each key and a tab before its value.
@@ -68,7 +69,7 @@ pub(crate) struct ConsumeArguments {
     /// Print NULL where there is no key or no value, instead of nothing.
     #[arg(short = 'Z', long)]
     pub(crate) print_null: bool,
-    /// Do not tell what holds up the reading, such as a broker that restarts.
+    /// Do not report stalls, such as a broker restart.
     #[arg(short, long)]
     pub(crate) quiet: bool,
 }

@@ -66,7 +66,7 @@ pub(super) async fn consume(
         read = reading.read(&mut consumer) => read,
         () = interrupt.came() => Ok(()),
     };
-    // Also after a failure: what was printed is committed, and the others need not wait for a time-out.
+    // Close even after a failure, to commit what was printed and spare the group a session timeout.
     let leave = async {
         if reading.printer.settle().await {
             reading.unwritten.clear();
@@ -83,12 +83,12 @@ pub(super) async fn consume(
     Ok(ExitCode::SUCCESS)
 }
 
-/// A member that subscribes to the topics, and where to end.
+/// Returns a subscribed consumer and, with `--exit-at-end`, the end offsets.
 async fn open(
     arguments: &ConsumeArguments,
     config: &ClientConfig,
 ) -> anyhow::Result<(GroupConsumer, Option<HashMap<TopicPartition, Offset>>)> {
-    // It also says when the topic does not exist; a group would wait for it.
+    // The admin client reports a missing topic, whereas the group would wait for it.
     let admin = admin(config).await?;
     let selection = Selection::new(arguments);
     let partitions = selection.partitions(&[], &admin).await?;
@@ -104,7 +104,7 @@ async fn open(
     Ok((consumer, ends))
 }
 
-/// Where partitions end for a reader of the member's isolation level.
+/// The partitions' end offsets at the member's isolation level.
 async fn ends(
     partitions: &[TopicPartition],
     member: &ClientConfig,
@@ -126,15 +126,15 @@ struct Reading {
     left: u64,
     ends: Option<HashMap<TopicPartition, Offset>>,
     printer: Printer,
-    /// Where the records begin that were printed and are not known to have left the process.
+    /// First offsets of records passed to the printer but not known to be written to stdout.
     unwritten: BTreeMap<TopicPartition, Offset>,
-    /// Where those begin that were polled and are not to be printed: they are another reader's, or this group's next
-    /// time.
+    /// First offsets of records that were polled but will not be printed. They are left for another
+    /// member or the next run.
     unwanted: BTreeMap<TopicPartition, Offset>,
     without_partitions_since: Option<Instant>,
 }
 
-/// A member to which nothing is assigned for so long gets nothing: others of its group have it all.
+/// A member with no assignment after this long assumes that other members own all partitions.
 const ASSIGNED_WITHIN: Duration = Duration::from_secs(15);
 
 impl Reading {
@@ -162,13 +162,13 @@ impl Reading {
         Ok(())
     }
 
-    /// Goes back to what was polled and not printed: who closes commits its positions.
+    /// Seeks back to the first unprinted records, because closing commits the current positions.
     async fn give_back(&mut self, consumer: &mut GroupConsumer) {
-        // Of one partition, what is unwritten lies before what is unwanted.
+        // Within a partition, the `unwritten` offset is the lower one, so it takes precedence.
         let mut all = std::mem::take(&mut self.unwanted);
         all.append(&mut self.unwritten);
         for (partition, offset) in all {
-            // One that was revoked meanwhile is somebody else's, who starts where it was committed.
+            // Fails for a revoked partition, whose new owner starts at the committed offset.
             let _ = consumer.seek(&partition, SeekTo::Offset(offset)).await;
         }
     }

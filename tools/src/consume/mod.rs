@@ -1,4 +1,4 @@
-//! `corelog consume`: the records of topics become lines.
+//! `corelog consume`: prints the records of topics.
 
 pub(crate) mod arguments;
 mod group;
@@ -22,7 +22,7 @@ use arguments::{ConsumeArguments, Place};
 use printer::Printer;
 use selection::Selection;
 
-/// How long one poll waits before the ends are looked at again.
+/// Poll timeout, and so the interval between end offset checks.
 const POLL: Duration = Duration::from_millis(500);
 
 pub(crate) async fn run(arguments: &ConsumeArguments, global: &Global) -> anyhow::Result<ExitCode> {
@@ -50,7 +50,8 @@ async fn consume(
         ("max.poll.records", "10000".to_owned()),
         ("default.api.timeout.ms", "30000".to_owned()),
     ]);
-    // First: it gives up sooner than the consumer, which also waits for a broker that restarts.
+    // Connect the admin client first: it fails sooner than the consumer, which waits out broker
+    // restarts.
     let admin = admin(&config).await?;
     let selection = Selection::new(arguments);
     let partitions = selection.partitions(&arguments.partition, &admin).await?;
@@ -82,7 +83,7 @@ async fn consume(
     Ok(ExitCode::SUCCESS)
 }
 
-/// Gives up sooner than a consumer.
+/// An admin client with a shorter timeout than the consumer's.
 async fn admin(config: &ClientConfig) -> Result<Admin, ConnectError> {
     let config = config
         .of_connections()

@@ -1,7 +1,7 @@
-//! Records as lines.
+//! Formats records and writes them to stdout.
 //!
-//! They are written on a thread of their own: a reader of the output that stands still must hold up neither signals nor
-//! the heartbeats of a group's member.
+//! Writes run on a separate thread, so that a blocked stdout delays neither signal handling nor
+//! group heartbeats.
 
 use std::io::{self, Write};
 use std::time::Duration;
@@ -14,11 +14,11 @@ use super::template::Template;
 use crate::args::{Contradiction, Format};
 use crate::json_record::Printed;
 
-/// How long an interrupted command waits for lines that are being written, so that the last one comes whole.
+/// How long an interrupted command waits for a pending write, so that the last line is complete.
 const LAST_LINES: Duration = Duration::from_secs(1);
 
 pub(super) struct Printer {
-    /// Lines that nobody writes yet.
+    /// Buffered output not yet passed to the writer thread.
     out: Vec<u8>,
     writing: Option<JoinHandle<io::Result<()>>>,
     form: Form,
@@ -28,7 +28,7 @@ enum Form {
     Json,
     Text {
         template: Template,
-        /// What stands for a key or a value that is not there.
+        /// Placeholder for a null key or value.
         null: &'static str,
     },
 }
@@ -69,7 +69,7 @@ impl Printer {
         Ok(())
     }
 
-    /// Writes what was printed, and returns when it has left the process. If that is given up, the writing goes on.
+    /// Writes the buffer to stdout. The write continues if the future is dropped.
     pub(super) async fn flush(&mut self) -> io::Result<()> {
         if !self.out.is_empty() {
             let lines = std::mem::take(&mut self.out);
@@ -87,7 +87,7 @@ impl Printer {
         written.map_err(io::Error::other)?
     }
 
-    /// Gives lines that are being written a moment to leave the process. True if there were any, and all have left.
+    /// Waits briefly for a pending write. Returns true if there was one and it completed.
     pub(super) async fn settle(&mut self) -> bool {
         let Some(writing) = &mut self.writing else {
             return false;

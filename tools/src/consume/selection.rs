@@ -38,7 +38,7 @@ impl<'a> Selection<'a> {
         selection
     }
 
-    /// The same for a group, which knows names or a pattern.
+    /// The selection as a group subscription, which is either a list of names or a single pattern.
     pub(super) fn subscription(&self) -> Subscription<'_> {
         if self.patterns.is_empty() {
             return Subscription::Topics(&self.names);
@@ -48,8 +48,8 @@ impl<'a> Selection<'a> {
         Subscription::Pattern(names.chain(patterns).collect::<Vec<_>>().join("|"))
     }
 
-    /// The partitions that there are now; `only` these of each topic, if there are some. A topic that was named must have them,
-    /// and of those that a pattern finds one.
+    /// The current partitions, restricted to `only` unless that is empty. These must exist in every
+    /// named topic, and in at least one topic matched by a pattern.
     pub(super) async fn partitions(
         &self,
         only: &[i32],
@@ -81,7 +81,7 @@ impl<'a> Selection<'a> {
         Ok(partitions)
     }
 
-    /// The topics that the patterns match; the cluster's own are nobody's to read by chance.
+    /// The topics that match the patterns, excluding internal topics.
     async fn matching(&self, admin: &Admin) -> anyhow::Result<Vec<String>> {
         if self.patterns.is_empty() {
             return Ok(Vec::new());

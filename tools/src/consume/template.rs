@@ -1,4 +1,4 @@
-//! What is printed of a record, in the words of kcat's `-f`.
+//! Output templates in the syntax of kcat's `-f`.
 
 use std::io::Write;
 use std::str::FromStr;
@@ -27,11 +27,11 @@ enum Field {
     KeyBytes,
     Value,
     ValueBytes,
-    /// As four bytes, the highest first.
+    /// The value's length as four big-endian bytes.
     ValueBytesBinary,
     Headers,
     Timestamp,
-    /// For people.
+    /// The timestamp in human-readable form.
     Time,
 }
 
@@ -50,7 +50,7 @@ const FIELDS: [(char, Field); 11] = [
 ];
 
 impl Template {
-    /// What is printed where nothing is asked for.
+    /// The default template.
     pub(super) fn plain(with_key: bool) -> Self {
         let line_end = Part::Text(b"\n".to_vec());
         let value = [Part::Field(Field::Value), line_end];

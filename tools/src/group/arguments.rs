@@ -22,13 +22,13 @@ pub(crate) enum GroupCommand {
         /// The groups' names [default: all].
         names: Vec<String>,
     },
-    /// Delete groups without members, and what they have committed.
+    /// Delete empty groups and their committed offsets.
     Delete {
         /// The groups' names.
         #[arg(required = true)]
         names: Vec<String>,
     },
-    /// Forget what a group has committed of topics that none of its members subscribes to.
+    /// Delete a group's committed offsets for topics that it is not subscribed to.
     DeleteOffsets {
         /// The group's name.
         group: String,
@@ -36,9 +36,9 @@ pub(crate) enum GroupCommand {
         #[arg(long = "topic", required = true, value_name = "TOPIC[:PARTITIONS]")]
         topics: Vec<Scope>,
     },
-    /// Say where a group without members would go on, and let it go on there with --execute.
+    /// Preview new offsets for an empty group, and commit them with --execute.
     ///
-    /// An offset that the log does not hold becomes the nearest one that it does.
+    /// An offset outside the log is clamped to the log's start or end.
     ResetOffsets(ResetArguments),
 }
 
@@ -55,7 +55,7 @@ pub(crate) struct ResetArguments {
     pub(crate) execute: bool,
 }
 
-/// Of which partitions.
+/// The partitions to reset.
 #[derive(Debug, Args)]
 #[group(required = true, multiple = false)]
 pub(crate) struct ResetScope {
@@ -67,17 +67,17 @@ pub(crate) struct ResetScope {
     pub(crate) all_topics: bool,
 }
 
-/// To where.
+/// The offset to reset to.
 #[derive(Debug, Args)]
 #[group(required = true, multiple = false)]
 pub(crate) struct ResetTo {
-    /// The oldest record.
+    /// The log start offset.
     #[arg(long)]
     to_earliest: bool,
-    /// Behind the newest record.
+    /// The end offset, after the newest record.
     #[arg(long)]
     to_latest: bool,
-    /// What is committed, within what the log holds.
+    /// The committed offset, clamped to the log.
     #[arg(long)]
     to_current: bool,
     /// This offset.
@@ -89,12 +89,12 @@ pub(crate) struct ResetTo {
     /// The first record that is not older than this, as in `PT1H30M` or `P7D`.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     by_duration: Option<Duration>,
-    /// This many records on from what is committed, back if negative.
+    /// Shift the committed offset by COUNT, which may be negative.
     #[arg(long, value_name = "COUNT", allow_hyphen_values = true)]
     shift_by: Option<i64>,
 }
 
-/// Where a group shall go on.
+/// The target of an offset reset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Target {
     Earliest,

@@ -19,7 +19,7 @@ use crate::existing;
 use crate::output;
 use crate::table::Table;
 
-/// Groups whose progress is asked for at the same time.
+/// Maximum number of groups queried concurrently.
 const GROUPS_AT_ONCE: usize = 32;
 
 #[derive(Serialize)]
@@ -34,7 +34,7 @@ struct Described {
     coordinator_shard: u16,
     members: Vec<Member>,
     offsets: Vec<Progress>,
-    /// Of all partitions; none if that of one is not known: its end was not to be had, or nothing is committed of it.
+    /// Total lag. `None` if any partition has an unknown end offset or no committed offset.
     lag: Option<u64>,
 }
 
@@ -52,7 +52,7 @@ struct Member {
     target: Vec<String>,
 }
 
-/// How far the group has come with one partition.
+/// A group's committed offset and lag in one partition.
 #[derive(Serialize)]
 struct Progress {
     topic: String,
@@ -98,7 +98,7 @@ pub(super) async fn run(
     output::finish(printed, code)
 }
 
-/// How far a group has come, and why some of that is not known.
+/// Fetches a group's offsets and lag. The optional error explains missing values.
 async fn progress_of(
     admin: &Admin,
     group: GroupDescription,
@@ -128,7 +128,7 @@ async fn progress_of(
             Some(Ok(end)) => end.map(|end| end.offset),
             // Deleted a moment ago.
             Some(Err(ConsumeError::NoSuchPartition { .. })) => continue,
-            // The rest can be told all the same.
+            // The other partitions can still be reported.
             Some(Err(error)) => {
                 unknown.push(error.to_string());
                 None
@@ -159,7 +159,7 @@ async fn progress_of(
     Ok((described, unknown))
 }
 
-/// Those of the partitions whose brokers are away: their ends are not waited for.
+/// The partitions without a leader, whose end offsets are not waited for.
 async fn leaderless(
     admin: &Admin,
     partitions: &BTreeSet<&TopicPartition>,
@@ -278,7 +278,7 @@ impl Described {
     }
 }
 
-/// What is not there, in a column.
+/// Formats a missing table value as a dash.
 pub(super) fn dash(value: Option<impl ToString>) -> String {
     value.map_or_else(|| "-".to_owned(), |value| value.to_string())
 }

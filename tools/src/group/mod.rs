@@ -1,4 +1,4 @@
-//! `corelog group`: who reads in groups, how far they have come, and letting them go on elsewhere.
+//! `corelog group`: lists, describes and deletes consumer groups, and manages their offsets.
 
 pub(crate) mod arguments;
 mod describe;
@@ -144,7 +144,7 @@ async fn delete_offsets(
     topics: &[Scope],
     format: Format,
 ) -> anyhow::Result<ExitCode> {
-    // A name that is mistyped is told as such.
+    // Report a mistyped name as an unknown group.
     for described in admin.describe_groups(&[group]).await {
         described?;
     }

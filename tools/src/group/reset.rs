@@ -1,4 +1,4 @@
-//! `corelog group reset-offsets`: a plan, and on demand its execution.
+//! `corelog group reset-offsets`: plans a reset, and commits it with `--execute`.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::process::ExitCode;
@@ -22,7 +22,7 @@ use crate::table::Table;
 #[derive(Serialize)]
 struct Plan<'a> {
     group: &'a str,
-    /// False: nobody has joined it or committed for it, and `--execute` makes it.
+    /// Whether the group exists. If not, `--execute` creates it.
     exists: bool,
     dry_run: bool,
     offsets: Vec<Reset>,
@@ -34,9 +34,9 @@ struct Reset {
     partition: i32,
     /// What is committed so far.
     committed: Option<i64>,
-    /// Where the group goes on.
+    /// The new offset.
     offset: i64,
-    /// True if the log does not hold what was asked for.
+    /// Whether the requested offset was outside the log.
     clamped: bool,
 }
 
@@ -154,7 +154,7 @@ async fn members_of(admin: &Admin, group: &str) -> anyhow::Result<Option<usize>>
     }
 }
 
-/// In order, each once.
+/// The selected partitions, sorted and deduplicated.
 async fn partitions_of(
     admin: &Admin,
     group: &str,
@@ -200,13 +200,13 @@ async fn partitions_of(
     Ok(partitions.into_iter().collect())
 }
 
-/// What the logs hold.
+/// The offset ranges of the logs.
 struct Bounds {
     starts: HashMap<TopicPartition, Offset>,
     ends: HashMap<TopicPartition, Offset>,
-    /// The ends before it was asked for a time: where there was no record of that time, a group goes on here.
+    /// End offsets from before the timestamp lookup, used when the lookup finds no record.
     ends_before: HashMap<TopicPartition, Offset>,
-    /// The first records of a time, if one was asked for. None: there is no record that young.
+    /// Results of the timestamp lookup, if any. `None` if no record is that recent.
     by_time: HashMap<TopicPartition, Option<Offset>>,
 }
 
@@ -218,7 +218,7 @@ impl Bounds {
     ) -> anyhow::Result<Self> {
         let offset = |found: Option<ListedOffset>| found.map(|found| found.offset);
         let starts = list(admin, partitions, OffsetQuery::Earliest).await?;
-        // Before the question for the time: what is appended in between is not skipped.
+        // Fetched before the timestamp lookup, so that records appended in between are not skipped.
         let ends_before = list(admin, partitions, OffsetQuery::Latest).await?;
         let by_time = match target {
             Target::Timestamp(millis) => Some(millis),
@@ -241,7 +241,7 @@ impl Bounds {
             }
             None => HashMap::new(),
         };
-        // Last: what is found by time lies before it.
+        // Fetched last, so that offsets found by timestamp are below these.
         let ends = list(admin, partitions, OffsetQuery::Latest).await?;
         let known = |listed: HashMap<TopicPartition, Option<ListedOffset>>| {
             listed
@@ -260,7 +260,7 @@ impl Bounds {
         })
     }
 
-    /// The place asked for, which the log need not hold.
+    /// The requested offset, before clamping.
     fn wanted(
         &self,
         partition: &TopicPartition,

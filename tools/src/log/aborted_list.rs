@@ -1,8 +1,8 @@
-//! A segment's list of aborted transactions (`.txnindex`) against the batches, while those go by.
+//! Checks a segment's transaction index (`.txnindex`) against its batches in one pass.
 //!
-//! A list is right if a consumer that obeys it hides exactly the aborted records. It need not be what
-//! the batches would give today: compaction and retention take records away and leave the entries,
-//! and a compacted segment has no entries for markers whose records are gone.
+//! An index is correct if a `read_committed` consumer that uses it skips exactly the aborted
+//! records. It may differ from a rebuilt index: compaction and retention remove records but leave
+//! entries, and a compacted segment has no entries for markers whose records are gone.
 
 use std::collections::HashMap;
 use std::io;
@@ -18,27 +18,27 @@ use super::batch_stream::Batch;
 use super::place::SegmentFile;
 use super::small_file::{LARGEST_INDEX, read_bounded};
 
-/// Producers whose last marker is remembered; beyond that the count begins anew.
+/// Maximum number of producers whose last marker is tracked. Beyond it, tracking restarts.
 pub(crate) const MOST_PRODUCERS: usize = 1 << 20;
 
-/// Where the list of a segment lies.
+/// The path of a segment's transaction index.
 pub(crate) fn path_of(segment: &SegmentFile) -> PathBuf {
     let name = format!("{:020}.{ABORTED_EXTENSION}", segment.base_offset.get());
     segment.path.with_file_name(name)
 }
 
-/// What the batches so far say of a log's transactions.
+/// Transaction state derived from the batches read so far.
 #[derive(Default)]
 pub(crate) struct Transactions {
-    /// Of batches that have records: an empty one has nothing to hide.
+    /// Covers non-empty batches only: an empty batch has no records to filter.
     scan: Scan,
     last_markers: HashMap<ProducerId, Offset>,
     next_offset: Offset,
-    /// Where the last missing offsets end.
+    /// The end of the last offset gap.
     last_gap: Offset,
 }
 
-/// A marker that went by.
+/// A transaction marker found in the log.
 struct Ending {
     marker: EndMarker,
     /// The producer's marker before it.
@@ -48,17 +48,17 @@ struct Ending {
 }
 
 impl Transactions {
-    /// Behind the last batch.
+    /// The offset after the last batch.
     pub(crate) fn next_offset(&self) -> Offset {
         self.next_offset
     }
 
-    /// Producer, epoch and first offset of those that no marker has ended.
+    /// Producer id, epoch and first offset of each open transaction.
     pub(crate) fn open(&self) -> impl Iterator<Item = (ProducerId, ProducerEpoch, Offset)> {
         self.scan.open()
     }
 
-    /// Takes a marker that no list knows of, and returns the entry that it needs if it aborts.
+    /// Applies a marker that is in no index. For an abort, returns the index entry it needs.
     pub(crate) fn end(&mut self, marker: &Batch) -> Option<Aborted> {
         self.note(marker)?.needed
     }
@@ -85,35 +85,35 @@ impl Transactions {
     }
 }
 
-/// The list of one segment.
+/// The check of one segment's transaction index.
 pub(crate) struct ListCheck {
     /// What the file holds, as far as it can be read.
     entries: Vec<Aborted>,
     /// How many of them were compared with their markers.
     compared: usize,
-    /// The checkpoint has their checksum.
+    /// Whether the entries match the checksum in the checkpoint.
     is_vouched_for: bool,
-    /// Markers from here on are the journal's to tell of.
+    /// Markers from this offset on are left to journal replay.
     end: Offset,
     /// The greatest last stable offset so far. A reader below it looks at no further entry.
     stable: Offset,
     verdict: Verdict,
 }
 
-/// What was found of a list.
+/// The result of checking a transaction index.
 #[derive(Debug, Default)]
 pub(crate) struct Verdict {
     /// The first thing that is wrong with it.
     pub(crate) problem: Option<String>,
-    /// Of the file as it is.
+    /// Summary of the existing file.
     pub(crate) summary: Summary,
-    /// What it should hold: its entries that are right, and those that it lacks.
+    /// The correct contents: the valid entries plus the missing ones.
     pub(crate) right: Vec<Aborted>,
 }
 
 impl ListCheck {
-    /// Reads the list of a segment. `place` is what a checkpoint says of the log; with `ends_there` the list
-    /// is asked about nothing behind it.
+    /// Loads a segment's index. `place` is the log's checkpointed position; with `ends_there`,
+    /// nothing after it is checked.
     pub(crate) fn load(
         segment: &SegmentFile,
         place: Option<&PartitionPlace>,
@@ -123,7 +123,7 @@ impl ListCheck {
         let active = place.filter(|it| ends_there && segment.base_offset >= it.segment_base);
         let (mut entries, mut problem) = read(&path_of(segment));
         if let Some(place) = active {
-            // A checkpoint that was cut short may have appended more, or a part of it.
+            // An interrupted checkpoint may have appended more entries, or part of one.
             let is_below = |it: &&Aborted| it.last_offset < place.next_offset;
             let below = entries.iter().take_while(is_below).count();
             let known = named.map_or(below, |named| named.entries as usize);
@@ -145,12 +145,12 @@ impl ListCheck {
         }
     }
 
-    /// The entries whose markers have not gone by yet.
+    /// The entries whose markers have not been read yet.
     pub(crate) fn awaited(&self) -> &[Aborted] {
         &self.entries[self.compared..]
     }
 
-    /// An intact batch goes by.
+    /// Checks the next intact batch.
     pub(crate) fn observe(&mut self, transactions: &mut Transactions, batch: &Batch) {
         let (ending, offset) = (transactions.note(batch), batch.base_offset());
         let Some(ending) = ending.filter(|_| offset < self.end) else {
@@ -188,7 +188,7 @@ impl ListCheck {
         let Some(first) = ending.needed.map(|it| it.first_offset) else {
             return Ok(());
         };
-        // Where a commit marker was lost, the list knows better than the batches.
+        // If a commit marker was lost, the index is more reliable than the batches.
         let knows_better = self.is_vouched_for && gap > first;
         if entry.first_offset > first && !knows_better {
             let named = named(&entry);
@@ -234,7 +234,8 @@ fn named(entry: &Aborted) -> String {
     )
 }
 
-/// The entries of a list up to the first that is none, and what is wrong there. Most segments have no list.
+/// Returns the entries before the first invalid one, and the error. Most segments have no
+/// transaction index.
 fn read(path: &Path) -> (Vec<Aborted>, Option<String>) {
     let bytes = match read_bounded(path, LARGEST_INDEX) {
         Ok(bytes) => bytes,

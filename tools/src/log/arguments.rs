@@ -6,23 +6,24 @@ use clap::{Args, Subcommand};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum LogCommand {
-    /// Print what files hold: batches, records, indexes, checkpoints, journals.
+    /// Print the contents of segments, indexes, checkpoints and journals.
     ///
-    /// PATH is a data folder (Kafka's too), the folder of a partition, or one file.
+    /// PATH is a Corelog or Kafka data directory, a partition directory, or a file.
     Dump(DumpArguments),
-    /// Check every batch, index, checkpoint and journal and the metadata, at the speed of the disk.
+    /// Check all batches, indexes, checkpoints, journals and the metadata, at disk speed.
     ///
-    /// PATH is a data folder (Kafka's too), the folder of a partition, or one file. Exits with 0 when all is well, 1 when
-    /// something is damaged: each damage is named with its file, its place and the command that mends it. Reads only;
-    /// while a broker runs in the folder, the ends of its logs move.
+    /// PATH is a Corelog or Kafka data directory, a partition directory, or a file. Exits with 0 if
+    /// everything is intact and 1 on corruption, which is reported with its file, position and
+    /// repair command. Read-only; if a broker is running in the directory, the log ends move during
+    /// the check.
     Verify(VerifyArguments),
-    /// Say what would mend a folder, and do it with --apply.
+    /// Plan the repair of a directory, and run it with --apply.
     ///
-    /// Writes wrong indexes anew, cuts torn ends, turns back a bit that turned in a base offset or a leader epoch, takes
-    /// damaged segments out of service and keeps their whole batches. No byte is deleted: everything that leaves its place
-    /// goes to `quarantine/` in the data folder. What a broker acknowledged is given up only with --accept. Refused while a
-    /// broker runs in the folder. Exits with 0 when all is mended, 1 when something is left to do. One that was interrupted
-    /// is run again.
+    /// Rebuilds invalid indexes, truncates torn writes, corrects a flipped bit in a base offset or
+    /// leader epoch, and quarantines corrupt segments while keeping their intact batches. Nothing
+    /// is deleted: removed data goes to `quarantine/` in the data directory. Acknowledged records
+    /// are given up only with --accept. The broker must be stopped. Exits with 0 if everything is
+    /// repaired and 1 if problems remain. If interrupted, run it again.
     Repair(RepairArguments),
 }
 
@@ -34,28 +35,28 @@ pub(crate) struct DumpArguments {
     /// Print the records of each batch too: keys, values, headers, control records.
     #[arg(long, alias = "print-data-log")]
     pub(crate) records: bool,
-    /// Of segments, only batches that end at this offset or behind it.
+    /// Print only batches that end at or after this offset.
     #[arg(long, value_name = "OFFSET", default_value_t = 0)]
     pub(crate) from_offset: i64,
-    /// Of each segment, at most so many batches.
+    /// Maximum number of batches to print per segment.
     #[arg(long, value_name = "COUNT")]
     pub(crate) max_batches: Option<u64>,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct RepairArguments {
-    /// A data folder (Kafka's too, while Kafka is stopped), or the folder of a partition.
+    /// A data directory (also that of a stopped Kafka broker), or a partition directory.
     #[arg(value_name = "PATH")]
     pub(crate) path: PathBuf,
     /// Only this partition, by its folder's name, such as `events-0`. May be repeated.
     #[arg(long, value_name = "NAME")]
     pub(crate) partition: Vec<String>,
-    /// Serve a suspect partition with what its segments verifiably hold. What the broker acknowledged beyond that is lost to
-    /// its clients. A transaction whose marker is lost ends as it was decided; if this data folder does not hold the
-    /// decision, it is aborted.
+    /// Accept data loss: serve a suspect partition from the verified contents of its segments.
+    /// Acknowledged records beyond those are lost. A transaction whose marker is lost gets its
+    /// recorded outcome, or is aborted if this data directory has none.
     #[arg(long)]
     pub(crate) accept: bool,
-    /// Do it. Without this nothing is changed.
+    /// Apply the repair. Without this flag nothing is changed.
     #[arg(long)]
     pub(crate) apply: bool,
 }
@@ -65,7 +66,7 @@ pub(crate) struct VerifyArguments {
     /// What to check.
     #[arg(value_name = "PATH")]
     pub(crate) path: PathBuf,
-    /// Decompress and read every record too. Slower: it takes the CPU's time, not the disk's.
+    /// Also decompress and parse every record. Slower, because it is CPU-bound.
     #[arg(long)]
     pub(crate) records: bool,
 }

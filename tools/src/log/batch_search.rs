@@ -1,7 +1,7 @@
-//! Looking for a whole batch behind bytes that are none.
+//! Searches for the next intact batch after corrupt bytes.
 //!
-//! A torn end holds no whole batch behind the tear, damage in the middle does. Bytes that look like
-//! headers on every position would make the search take for ever, so its work has a bound.
+//! No intact batch follows a torn write, which distinguishes it from corruption in the middle of a
+//! log. The work is bounded, because every position could look like a batch header.
 
 use std::fs::File;
 use std::io;
@@ -15,7 +15,7 @@ use crc32c::crc32c_append;
 use zerocopy::FromBytes;
 
 const WINDOW_BYTES: usize = 4 << 20;
-/// Bytes of which a search computes checksums, in all.
+/// Maximum total bytes that one search checksums.
 const LARGEST_EFFORT: u64 = 8 << 30;
 
 /// What a search found.
@@ -25,11 +25,11 @@ pub(crate) enum Search {
     Batch(u64),
     /// There is none.
     Nothing,
-    /// There are too many places that look like one.
+    /// Too many positions look like a batch header.
     GaveUp,
 }
 
-/// Looks for a batch whose offsets begin at `next_offset` or behind it.
+/// Finds a batch whose base offset is at least `next_offset`.
 pub(crate) fn find_batch(
     path: &Path,
     within: Range<u64>,
@@ -81,9 +81,9 @@ pub(crate) fn holds_batch(file: &File, position: u64, end: u64) -> io::Result<bo
     }
 }
 
-/// Size and checksum in a header in which everything is as a batch of the offsets to come has it.
+/// Returns the size and CRC if `bytes` start with a plausible header of a later batch.
 fn plausible(bytes: &[u8], left: usize, next_offset: Offset) -> Option<(usize, u32)> {
-    /// Attributes behind bit 6 mean nothing yet.
+    /// Attribute bits above bit 6 are unused.
     const UNUSED: i16 = !0x7f;
     let (header, _) = BatchHeader::ref_from_prefix(bytes).ok()?;
     let size = header.check(left).ok()?;

@@ -1,7 +1,7 @@
-//! Batches as they come by in a stream of bytes, each with the CRC that its bytes give.
+//! A streaming batch parser that computes each batch's CRC.
 //!
-//! Nothing of a batch is kept but its header and the marker that it holds, so memory does not depend
-//! on what lengths the bytes claim.
+//! It keeps only the header and any transaction marker, so a corrupt length cannot inflate its
+//! memory use.
 
 use std::io;
 use std::ops::Range;
@@ -17,18 +17,18 @@ use zerocopy::FromBytes;
 
 use super::sequential::SequentialFile;
 
-/// A control batch beyond this is no marker.
+/// Maximum size of a control batch that is parsed as a marker.
 const LARGEST_MARKER: usize = 4096;
 
-/// A batch that went by. No CRC covers its base offset, which may be any.
+/// A parsed batch. The CRC does not cover the base offset, which may have any value.
 #[derive(Debug, Clone)]
 pub(crate) struct Batch {
     pub(crate) position: u64,
     pub(crate) size: usize,
     pub(crate) header: BatchHeader,
-    /// What its bytes give.
+    /// The computed CRC.
     pub(crate) crc: u32,
-    /// The end of a transaction, if it is an intact batch that holds one.
+    /// The transaction marker, if the batch is intact and holds one.
     pub(crate) marker: Option<EndMarker>,
 }
 
@@ -37,14 +37,14 @@ impl Batch {
         self.crc == self.header.crc.get()
     }
 
-    /// The base offset is negative, or so great that the last one is none any more.
+    /// Whether the base offset is negative or the batch's offsets overflow.
     pub(crate) fn is_out_of_range(&self) -> bool {
         let count = i64::from(self.header.last_offset_delta.get()) + 1;
         let base = self.header.base_offset.get();
         base < 0 || base.checked_add(count).is_none()
     }
 
-    /// The greatest there is if it is out of range.
+    /// The base offset, or `Offset::MAX` if it is out of range.
     pub(crate) fn base_offset(&self) -> Offset {
         Offset::try_from(self.header.base_offset.get()).unwrap_or(Offset::MAX)
     }
@@ -71,7 +71,7 @@ impl Batch {
     }
 }
 
-/// From here on the bytes are no batches.
+/// The position from which the bytes do not parse as batches.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Broken {
     pub(crate) position: u64,
@@ -80,11 +80,11 @@ pub(crate) struct Broken {
 
 /// Finds the batches in the bytes fed to it.
 pub(crate) struct BatchStream {
-    /// Where the batch under way begins.
+    /// Start position of the current batch.
     position: u64,
     end: u64,
     head: [u8; BATCH_HEADER_BYTES],
-    /// Bytes of the batch under way that went by.
+    /// Bytes of the current batch consumed so far.
     seen: usize,
     under_way: Option<Batch>,
     /// Its bytes so far, if it may be a marker.
@@ -168,7 +168,7 @@ impl BatchStream {
     }
 
     fn take_marker(&mut self) -> Option<EndMarker> {
-        // A wrong base offset may be put right later, and says nothing of the marker.
+        // Ignore the base offset: it may be corrected later and does not affect the marker.
         self.control[..size_of::<i64>()].fill(0);
         let parsed = BatchView::parse(&self.control).ok();
         let marker = parsed.and_then(|(batch, _)| EndMarker::of(&batch));
@@ -176,7 +176,7 @@ impl BatchStream {
         marker
     }
 
-    /// The bytes have ended: fine only between two batches.
+    /// Ends the stream. Fails in the middle of a batch.
     pub(crate) fn finish(&self) -> Result<(), Broken> {
         match &self.under_way {
             _ if self.seen == 0 => Ok(()),
@@ -197,7 +197,7 @@ impl BatchStream {
     }
 }
 
-/// Looks at the batches in a part of a file, up to its end or to bytes that are no batch.
+/// Calls `look` for each batch in `part`, stopping at the first framing error.
 pub(crate) fn each_batch(
     path: &Path,
     part: Range<u64>,
@@ -215,7 +215,7 @@ pub(crate) fn each_batch(
     Ok(())
 }
 
-/// Of a header with offsets that cannot be: with another base offset all would be well.
+/// Whether the header would be valid with another base offset.
 fn is_only_misplaced(header: &BatchHeader) -> bool {
     let mut placed = header.clone();
     placed.base_offset.set(0);

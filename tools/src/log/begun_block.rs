@@ -1,5 +1,5 @@
-//! The begun block of a log: the bytes of its active segment behind the last multiple of 4,096.
-//! The checkpoint has their CRC.
+//! A log's partial block: the bytes of the active segment after the last multiple of 4,096. The
+//! checkpoint stores their CRC.
 
 use std::fs::File;
 use std::io;

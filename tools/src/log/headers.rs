@@ -1,4 +1,4 @@
-//! A segment's `.checksums` against its batches, while those go by: what their CRCs leave out.
+//! Checks a segment's `.checksums` file, which covers the header fields that batch CRCs omit.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -10,10 +10,10 @@ use super::batch_stream::Batch;
 use super::place::SegmentFile;
 use super::small_file::{LARGEST_TEXT, read_bounded};
 
-/// What the checksums of a segment say of it.
+/// The result of checking a segment's header checksums.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) enum Headers {
-    /// Nothing: they are not there, or end before what they are asked about.
+    /// No mismatch. The checksums may be absent or cover only part of the segment.
     #[default]
     AsWritten,
     /// A header in a batch between these two positions is not what was written.
@@ -24,11 +24,11 @@ pub(crate) enum Headers {
 
 /// The checksums of one segment.
 pub(crate) struct HeaderCheck {
-    /// As they were written, and those of the batches that went by.
+    /// The stored checksums and the computed ones.
     checksums: Result<Option<(Checksums, Checksums)>, String>,
 }
 
-/// Where the checksums of a segment lie.
+/// The path of a segment's `.checksums` file.
 pub(crate) fn path_of(segment: &Path) -> PathBuf {
     segment.with_extension(CHECKSUMS_EXTENSION)
 }
@@ -48,12 +48,12 @@ impl HeaderCheck {
         HeaderCheck { checksums }
     }
 
-    /// A batch goes by.
+    /// Adds the next batch.
     pub(crate) fn observe(&mut self, batch: &Batch) {
         let Ok(Some((written, found))) = &mut self.checksums else {
             return;
         };
-        // Of a file beyond what a segment may hold nothing is asked behind its limit.
+        // Batches beyond the maximum segment size are not checked.
         let is_covered = batch.position >= written.covered_from().max(found.covered_to());
         if is_covered && batch.end() <= u64::from(u32::MAX) {
             found.observe(batch.end(), batch.header.as_bytes());

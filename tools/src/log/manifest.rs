@@ -1,5 +1,5 @@
-//! A partition's segments against the manifest of its checkpoint, by the rules of a start
-//! (`broker/docs/journal.md`).
+//! Checks a partition's segments against the checkpoint's manifest, by the same rules as broker
+//! startup (`broker/docs/journal.md`).
 
 use std::{fs, io};
 
@@ -18,7 +18,8 @@ pub(crate) struct Hole {
 }
 
 impl Hole {
-    /// What is lost by the manifest; `None` if the manifest knows the hole. `before` is the segment before it.
+    /// Describes the lost data, or returns `None` if the manifest records the hole. `before` is the
+    /// preceding segment.
     pub(crate) fn loss(
         self,
         manifest: &SegmentManifest,
@@ -88,8 +89,8 @@ fn first_batch(segment: &SegmentFile) -> io::Result<Option<Batch>> {
     Ok(first)
 }
 
-/// Whether a repair has put something of this partition into the quarantine. Without a manifest, a start takes that
-/// for the cause of a hole.
+/// Whether a repair has quarantined files of this partition. Without a manifest, startup accepts
+/// that as the cause of a hole.
 pub(crate) fn was_repaired(folder: &PartitionFolder) -> bool {
     let prefix = format!("{}-", folder.name());
     let kept = fs::read_dir(folder.path.join("../../quarantine"));

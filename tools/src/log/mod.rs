@@ -1,7 +1,7 @@
-//! `corelog log`: the files of a data folder, read without a broker. Kafka's folders too.
+//! `corelog log`: offline tools for Corelog and Kafka data directories.
 //!
-//! Nothing here trusts a length that the bytes claim: files are read in pieces of a fixed size, and
-//! what is kept in memory has a bound. Formats: `broker/docs/on_disk_format.md`.
+//! No length read from disk is trusted: files are read in fixed-size chunks and memory use is
+//! bounded. Formats: `broker/docs/on_disk_format.md`.
 
 mod aborted_list;
 pub(crate) mod arguments;

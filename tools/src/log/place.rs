@@ -1,4 +1,4 @@
-//! What a path given on the command line is, and what lies in it.
+//! Classifies a path argument and lists the log files under it.
 
 use std::fs;
 use std::io;
@@ -10,7 +10,7 @@ use corelog_protocol::Offset;
 
 use super::small_file::{LARGEST_TEXT, read_bounded};
 
-/// A path that no log lies in. A mistake of the command line.
+/// A usage error: the path contains no log.
 #[derive(Debug, thiserror::Error)]
 #[error("{} {problem}", .path.display())]
 pub(crate) struct NotALog {
@@ -30,7 +30,7 @@ impl NotALog {
 /// What the path is.
 #[derive(Debug)]
 pub(crate) enum Place {
-    /// A broker's folder: ours, or Kafka's.
+    /// A Corelog or Kafka data directory.
     Data(DataFolder),
     /// The folder of one partition.
     Partition(PartitionFolder),
@@ -43,9 +43,9 @@ pub(crate) enum Place {
 pub(crate) struct DataFolder {
     pub(crate) root: PathBuf,
     pub(crate) partitions: Vec<PartitionFolder>,
-    /// The files of our journal folder; none in Kafka's.
+    /// The files in the journal directory. Empty for Kafka.
     pub(crate) journal: Vec<PathBuf>,
-    /// Files that no broker puts there.
+    /// Unrecognized files.
     pub(crate) strangers: Vec<PathBuf>,
 }
 
@@ -55,13 +55,13 @@ pub(crate) struct PartitionFolder {
     pub(crate) path: PathBuf,
     /// By base offset.
     pub(crate) segments: Vec<SegmentFile>,
-    /// By base offset: what a compaction wrote to take the place of segments, and a crash left.
+    /// Swap files left by an interrupted compaction, sorted by base offset.
     pub(crate) swaps: Vec<SegmentFile>,
     /// The other files.
     pub(crate) others: Vec<PathBuf>,
 }
 
-/// One `.log` file, or one that is to become one.
+/// A `.log` or `.log.swap` file.
 #[derive(Debug, Clone)]
 pub(crate) struct SegmentFile {
     pub(crate) path: PathBuf,
@@ -70,7 +70,7 @@ pub(crate) struct SegmentFile {
 }
 
 impl SegmentFile {
-    /// A compaction wrote it to take the place of others.
+    /// Whether this is a compaction's `.swap` file.
     pub(crate) fn is_swap(&self) -> bool {
         self.path.extension().is_some_and(|it| it == "swap")
     }
@@ -94,9 +94,9 @@ impl PartitionFolder {
             swaps: Vec::new(),
             others: Vec::new(),
         };
-        // Kafka also splits a segment by way of such files, and has renamed some of the parts at
-        // most: as long as there is a cleaned one, swaps from there on are not complete, and a start
-        // removes them.
+        // Kafka also uses swap files to split a segment, and may have renamed only some of the
+        // parts. Swaps at or after the first `.cleaned` file are incomplete, and startup removes
+        // them.
         let files = list(path)?;
         let cleaned = files.iter().filter_map(|file| base_in(file, ".cleaned"));
         let swaps_end = cleaned.min();
@@ -116,13 +116,13 @@ impl PartitionFolder {
     }
 }
 
-/// The base offset in a segment's name that has something put behind it.
+/// Parses the base offset from a segment file name followed by `suffix`.
 fn base_in(path: &Path, suffix: &str) -> Option<Offset> {
     let name = path.file_name().and_then(|name| name.to_str());
     base_offset_of(name?.strip_suffix(suffix)?)
 }
 
-/// The segment that a file is by its name.
+/// Returns the segment if `path` is named like one.
 pub(crate) fn segment_of(path: &Path) -> anyhow::Result<Option<SegmentFile>> {
     match base_in(path, "") {
         Some(base_offset) => regular(path, base_offset),
@@ -130,7 +130,7 @@ pub(crate) fn segment_of(path: &Path) -> anyhow::Result<Option<SegmentFile>> {
     }
 }
 
-/// The segment that a file is to become by its name, when a compaction is finished.
+/// Returns the swap file if `path` is named like one.
 pub(crate) fn swap_of(path: &Path) -> anyhow::Result<Option<SegmentFile>> {
     match base_in(path, ".swap") {
         Some(base_offset) => regular(path, base_offset),
@@ -245,7 +245,7 @@ pub(crate) fn is_corelogs(root: &Path) -> bool {
         || properties.is_ok_and(|text| String::from_utf8_lossy(&text).contains("corelog."))
 }
 
-/// Holds segments, or says whose it is.
+/// Whether the directory holds segments or a `partition.metadata`.
 fn is_partition(path: &Path) -> bool {
     path.join("partition.metadata").is_file()
         || list_if_there(path).is_ok_and(|entries| {

@@ -1,8 +1,7 @@
-//! Reading one file from front to back at the speed of the disk.
+//! Reads a file sequentially at disk speed.
 //!
-//! A thread reads large aligned pieces past the page cache while the caller works on the one
-//! before. Measured on a virtio disk: one such stream reaches what the disk gives, a second one
-//! beside it adds nothing, so files are read one after the other.
+//! A thread reads large aligned chunks with direct I/O while the caller processes the previous one.
+//! One such stream saturated the virtio disk it was measured on, so files are read one at a time.
 
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -76,7 +75,7 @@ struct Reader {
 }
 
 impl Reader {
-    /// Ends at the end of the range or the file, at an error, or when nobody listens any more.
+    /// Runs until the end of the range or file, an error, or the receiver is dropped.
     fn run(
         mut self,
         range: Range<u64>,
@@ -105,7 +104,7 @@ impl Reader {
         let room = &mut memory[aligned..aligned + READ_BYTES];
         let at = position - skip as u64;
         let read = match self.file.read_at(room, at) {
-            // Not every file system reads directly, and none from an odd position on.
+            // Direct I/O fails on some file systems, and always at unaligned positions.
             Err(error) if error.kind() == io::ErrorKind::InvalidInput => {
                 self.file = open(&self.path, false)?;
                 self.file.read_at(room, at)?

@@ -1,4 +1,4 @@
-//! The small files beside segments, read within a bound.
+//! Size-limited readers for the small files next to segments.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -6,7 +6,7 @@ use std::path::Path;
 
 use corelog_protocol::{LeaderEpoch, Offset, TopicId};
 
-/// What our compaction leaves in a partition's folder; Kafka has one for all partitions, elsewhere.
+/// Corelog keeps this file per partition. Kafka keeps one for all partitions.
 pub(crate) const FIRST_DIRTY: &str = "cleaner-offset-checkpoint";
 /// Kafka's text files.
 pub(crate) const LARGEST_TEXT: u64 = 16 << 20;
@@ -38,9 +38,10 @@ pub(crate) fn topic_id(text: &[u8]) -> Option<TopicId> {
     id.trim().parse().ok()
 }
 
-/// What a `leader-epoch-checkpoint` says that the batches contradict: each of their epochs, with its first
-/// offset and the one behind it. The file may hold more: epochs of which compaction left no batch, or
-/// none was written yet. Its first entry begins with the log, which may be inside of a segment.
+/// Describes the first conflict between a `leader-epoch-checkpoint` and `batches`, which lists each
+/// epoch with its start and end offset. The file may also have epochs whose batches were compacted
+/// away or not yet written. Its first entry begins at the log start offset, possibly inside a
+/// segment.
 pub(crate) fn epochs_contradicted(
     known: &[(LeaderEpoch, Offset)],
     batches: &[(LeaderEpoch, Offset, Offset)],

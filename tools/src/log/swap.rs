@@ -1,9 +1,9 @@
-//! What a compaction leaves behind when a crash interrupts it: `<base>.log.swap`, which takes the
-//! place of the segments it was cleaned from. `broker/docs/compaction.md` has the order of steps.
+//! Resolves the `<base>.log.swap` files of an interrupted compaction. A swap replaces the source
+//! segments it was cleaned from; see `broker/docs/compaction.md`.
 //!
-//! A swap that is whole counts from the moment of its name, whatever is left of its sources. One
-//! that is damaged counts only where a source is gone: the sources hold all of it and more. They
-//! follow each other without a hole, so what is missing of them shows.
+//! An intact swap always takes precedence over its sources. A corrupt swap is used only if a source
+//! is missing, since the sources hold a superset of its records. Sources are contiguous, so a
+//! missing one is detectable.
 
 use std::io;
 
@@ -14,18 +14,17 @@ use super::place::{PartitionFolder, SegmentFile};
 use super::sequential::SequentialFile;
 use super::survey::survey;
 
-/// What is to be made of a swap.
+/// How a swap file is resolved.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Fate {
-    /// It is whole: the next start puts it in the place of the segments below this offset.
+    /// Intact: at the next startup it replaces its sources, which end at this offset.
     Completes { end: Offset },
-    /// It is damaged, and everything it was made from is still there.
+    /// Corrupt, but all its sources still exist.
     IsNotNeeded { problem: String },
-    /// It is damaged, and some of what it was made from is gone: it is the segment.
+    /// Corrupt, and a source is missing, so the swap has to serve as the segment.
     IsTheSegment { problem: String },
 }
 
-/// One swap and what is to be made of it.
 #[derive(Debug)]
 pub(crate) struct Swap {
     pub(crate) file: SegmentFile,
@@ -94,7 +93,7 @@ fn fate(
         .parts
         .last()
         .is_some_and(|last| last.end == swap.bytes);
-    // As far as its batches tell: the sources ended there, or behind it if its end is lost.
+    // The sources ended at this offset, or later if the swap's end is lost.
     let end = found.next_offset;
     let reached = reach_of_sources(folder, swap.base_offset, has_its_end.then_some(end))?;
     Ok(if reached.is_some_and(|reached| reached >= end) {
@@ -104,8 +103,8 @@ fn fate(
     })
 }
 
-/// Reads a swap as a start does: every batch whole and in order. Returns where it ends, or what is
-/// wrong.
+/// Validates a swap as startup does: all batches intact and in order. Returns its end offset or the
+/// problem.
 fn walk(swap: &SegmentFile) -> io::Result<Result<Offset, String>> {
     let mut next = swap.base_offset;
     let mut epoch: Option<LeaderEpoch> = None;
@@ -142,9 +141,8 @@ fn walk(swap: &SegmentFile) -> io::Result<Result<Offset, String>> {
     })
 }
 
-/// How far the segments from `base` on follow each other without a hole; `None` if the first one is
-/// missing. Without an `end` up to which that is asked, a hole anywhere behind may be one of the
-/// sources that was removed, and nothing is said.
+/// The end offset of the contiguous segments from `base`, or `None` if the first is missing.
+/// Without `end`, any later hole could be a removed source, and also yields `None`.
 fn reach_of_sources(
     folder: &PartitionFolder,
     base: Offset,

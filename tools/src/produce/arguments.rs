@@ -12,7 +12,7 @@ pub(crate) struct ProduceArguments {
     /// The topic's name.
     #[arg(value_name = "TOPIC", required_unless_present = "topic_by_flag")]
     topic: Option<String>,
-    /// The same, as kcat has it.
+    /// The topic, in kcat's syntax.
     #[arg(
         short = 't',
         long = "topic",
@@ -29,12 +29,12 @@ pub(crate) struct ProduceArguments {
     /// A header of all records; without `=` it has no value. May be repeated.
     #[arg(short = 'H', long = "header", value_name = "NAME=VALUE")]
     pub(crate) headers: Vec<HeaderArgument>,
-    /// Send an empty value as none: a tombstone, which deletes its key from a compacted topic. An empty key is
-    /// none, too.
+    /// Send empty keys and values as null. A null value is a tombstone, which deletes its key from
+    /// a compacted topic.
     #[arg(short = 'Z', long)]
     pub(crate) tombstones: bool,
-    /// Read each line as a record that `corelog consume --format json` printed: its key, value, headers and time are
-    /// written; its key decides anew on the partition.
+    /// Parse lines as printed by `corelog consume --format json`. Key, value, headers and timestamp
+    /// are kept; the partition is chosen again from the key.
     #[arg(long, conflicts_with_all = ["key_separator", "tombstones"])]
     pub(crate) json: bool,
     /// When a record counts as written: 0 once sent, 1 by the leader, all by every in-sync replica.

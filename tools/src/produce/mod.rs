@@ -25,9 +25,9 @@ use arguments::{HeaderArgument, ProduceArguments};
 
 /// Lines sent and not yet reported: a bound on memory apart from the producer's own.
 const MAX_WAITING: usize = 200_000;
-/// How long the end waits for what was sent; the producer itself gives up earlier.
+/// Timeout for outstanding records at exit. The delivery timeout expires first.
 const LAST_WAIT: Duration = Duration::from_millis(DELIVERY_TIMEOUT_MS + 10_000);
-/// A broker that restarts, and replays its journal, is waited for this long.
+/// Long enough for a broker to restart and replay its journal.
 const DELIVERY_TIMEOUT_MS: u64 = 300_000;
 
 pub(crate) async fn run(arguments: &ProduceArguments, global: &Global) -> anyhow::Result<ExitCode> {
@@ -99,8 +99,8 @@ async fn finish(producer: &Producer, sent: &mut Acknowledgements) -> anyhow::Res
     sent.report_all().await
 }
 
-/// Looks for a broker and for the topic first: the producer would wait for either for as long as for a
-/// broker that restarts.
+/// Checks the brokers and the topic first, because the producer would wait for either as long as
+/// for a broker restart.
 async fn open(arguments: &ProduceArguments, config: &ClientConfig) -> anyhow::Result<Producer> {
     let admin_config = config
         .of_connections()
@@ -118,7 +118,7 @@ async fn open(arguments: &ProduceArguments, config: &ClientConfig) -> anyhow::Re
     Ok(Producer::new(config).await?)
 }
 
-/// Sends a line, as the command line says that it is to be read.
+/// Parses a line according to the arguments and sends it.
 async fn send(
     producer: &Producer,
     arguments: &ProduceArguments,

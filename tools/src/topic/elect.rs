@@ -1,4 +1,4 @@
-//! `corelog topic elect`: back to the preferred leaders, or any leader at all.
+//! `corelog topic elect`: preferred and unclean leader elections.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -21,9 +21,9 @@ pub(crate) struct ElectArguments {
     /// Only this partition of each topic. May be repeated [default: all].
     #[arg(long, requires = "topics", value_parser = clap::value_parser!(i32).range(0..))]
     partition: Vec<i32>,
-    /// Give partitions without a leader the live, undamaged replica that reaches furthest, and wait for no other. What
-    /// it lacks is lost to the topic, also if it was acknowledged: a replica that comes back with it moves it to its
-    /// broker's folder `quarantine`.
+    /// For each offline partition, elect the most up-to-date live, intact replica without waiting
+    /// for others. Records that it lacks are lost, even acknowledged ones: a returning replica
+    /// moves them to its broker's `quarantine` directory.
     #[arg(long)]
     unclean: bool,
     /// Only show who would lead.
@@ -45,7 +45,7 @@ struct Elected {
     topic: String,
     partition: i32,
     leader: i32,
-    /// Of an unclean election: what other replicas hold from here on is lost.
+    /// For an unclean election, the offset from which records are lost.
     log_end_offset: Option<i64>,
 }
 
@@ -139,7 +139,8 @@ fn candidate(partition: Partition<'_>, unclean: bool) -> Result<Option<BrokerId>
     }
 }
 
-/// A longer log of an older epoch ends in records that a later leader did not have. A damaged one is the last resort.
+/// Compares epochs before lengths: a longer log with an older epoch has diverged. A corrupt replica
+/// is the last resort.
 fn furthest<'a>(logs: &'a [ReplicaLog], damaged: &[BrokerId]) -> Option<&'a ReplicaLog> {
     let is_sound = |log: &ReplicaLog| !damaged.contains(&log.broker);
     logs.iter()
@@ -188,7 +189,7 @@ fn write_losses(candidates: &[Candidate<'_>], out: &mut dyn Write) -> io::Result
     table.write(out, "")
 }
 
-/// Returns those that lead.
+/// Returns the candidates that became leaders.
 async fn elect<'a>(
     admin: &Admin,
     arguments: &ElectArguments,

@@ -1,4 +1,4 @@
-//! `corelog topic offsets`: where partitions begin and end, and which record is the first since a time.
+//! `corelog topic offsets`: start and end offsets, and offsets by timestamp.
 
 use std::process::ExitCode;
 
@@ -17,11 +17,11 @@ use crate::table::Table;
 struct Offsets {
     topic: String,
     partition: i32,
-    /// The oldest record.
+    /// The log start offset.
     start: i64,
-    /// Behind the newest record.
+    /// The offset after the newest record.
     end: i64,
-    /// The first record since the time asked for; none if there is none that young, or no time was asked for.
+    /// The first record at or after `--since`, if that was given and there is one.
     #[serde(skip_serializing_if = "Option::is_none")]
     since: Option<Since>,
 }

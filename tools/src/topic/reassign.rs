@@ -1,4 +1,4 @@
-//! `corelog topic reassign`: plans where replicas go, has the controller move them, and follows that.
+//! `corelog topic reassign`: plans a reassignment, submits it to the controller and tracks it.
 
 mod plan;
 mod throttle;
@@ -29,25 +29,28 @@ pub(crate) struct ReassignArguments {
     /// Only this partition of each topic. May be repeated [default: all].
     #[arg(long, requires = "topics", value_parser = clap::value_parser!(i32).range(0..))]
     partition: Vec<i32>,
-    /// Onto exactly these brokers. Of a single partition, the first is the preferred leader; several share the lead out.
+    /// Assign exactly these brokers. For one partition the first is the preferred leader; for
+    /// several, leadership is spread.
     #[arg(
         long, value_name = "ID,...", value_delimiter = ',', value_parser = clap::value_parser!(i32).range(0..),
         requires = "topics", conflicts_with_all = ["away_from", "replication_factor", "balance"]
     )]
     replicas: Vec<i32>,
-    /// Away from these brokers, to those that hold least.
+    /// Move replicas off these brokers, to the least loaded ones.
     #[arg(long, value_name = "ID,...", value_delimiter = ',', value_parser = clap::value_parser!(i32).range(0..))]
     away_from: Vec<i32>,
-    /// Add or give up replicas until each partition has so many.
+    /// Add or remove replicas to reach this replication factor.
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..))]
     replication_factor: Option<u16>,
     /// Spread replicas and preferred leaders evenly over the live brokers: after one was added.
     #[arg(long)]
     balance: bool,
-    /// Give the moves under way up, and go back to the replicas before them. Lifts the throttle as --watch does.
+    /// Cancel reassignments in progress and restore the original replicas. Removes the throttle as
+    /// --watch does.
     #[arg(long, conflicts_with_all = ["replicas", "away_from", "replication_factor", "balance", "throttle"])]
     cancel: bool,
-    /// Bytes a second that each broker sends, and takes, for these moves, such as 50MiB. Also for moves under way.
+    /// Limit the reassignment traffic that each broker sends and receives, in bytes per second,
+    /// such as 50MiB. Also applies to reassignments in progress.
     #[arg(long, value_name = "BYTES")]
     throttle: Option<Rate>,
     /// Wait until the moves are complete, and then lift the topics' throttle, also one that was set by hand.
@@ -61,7 +64,7 @@ pub(crate) struct ReassignArguments {
     yes: bool,
 }
 
-/// A partition and where it is to be. `None`: where it was before the move under way.
+/// A partition and its target replicas. `None` cancels its reassignment.
 type Planned<'a> = (Partition<'a>, Option<Vec<BrokerId>>);
 
 #[derive(Default, Serialize)]
@@ -147,7 +150,8 @@ impl ReassignArguments {
     }
 }
 
-/// Those of the partitions that get other replicas, and which. The other topics count as the brokers' load.
+/// Returns the partitions whose replicas change, with their targets. Other topics count as broker
+/// load.
 async fn plan<'a>(
     admin: &Admin,
     chosen: &[Partition<'a>],
@@ -238,7 +242,7 @@ async fn carry_out(
             .get(&(it.topic, it.state.index))
             .map(|to| (*to).clone())
     };
-    // A cancelled move leaves the replicas in some order.
+    // Compare as sets: a cancellation may reorder the replicas.
     let is_astray = |it: Partition<'_>| {
         goal(it).is_some_and(|to| {
             BTreeSet::from_iter(to) != BTreeSet::from_iter(ids(&it.state.replicas))

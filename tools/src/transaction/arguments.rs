@@ -11,7 +11,7 @@ use crate::group::arguments::Scope;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum TransactionCommand {
-    /// List transactional ids, and how far their latest transactions have come.
+    /// List transactional ids and the state of their latest transactions.
     List(ListArguments),
     /// Show the latest transaction of transactional ids: its producer, its start, its partitions.
     Describe {
@@ -19,23 +19,25 @@ pub(crate) enum TransactionCommand {
         #[arg(required = true, value_name = "ID")]
         ids: Vec<String>,
     },
-    /// Show the producers that partitions remember, and where their open transactions begin.
+    /// Show each partition's producers and the start offsets of their open transactions.
     DescribeProducers {
         /// Topics, or some of their partitions as in `orders:0,2`.
         #[arg(required = true, value_name = "TOPIC[:PARTITIONS]")]
         topics: Vec<Scope>,
     },
-    /// Find transactions that are open in a partition, and that no coordinator will end.
+    /// Find transactions that are open in a partition and that no coordinator will complete.
     ///
-    /// Readers of committed records get no further than such a transaction.
+    /// A hanging transaction blocks `read_committed` consumers.
     FindHanging {
-        /// Topics, or some of their partitions as in `orders:0,2` [default: all, the cluster's own too].
+        /// Topics, or some of their partitions as in `orders:0,2` [default: all, including internal
+        /// topics].
         #[arg(value_name = "TOPIC[:PARTITIONS]")]
         topics: Vec<Scope>,
     },
-    /// Abort an open transaction, by its transactional id or by where it begins in a partition.
+    /// Abort an open transaction, by transactional id or by its start offset in a partition.
     ///
-    /// One that its coordinator knows is aborted in all its partitions. One that hangs is aborted in this partition only.
+    /// A transaction known to its coordinator is aborted in all its partitions. A hanging
+    /// transaction is aborted only in the given partition.
     Abort(AbortArguments),
 }
 

@@ -1,7 +1,8 @@
-//! `corelog transaction find-hanging`: transactions that are open in a partition, and that no coordinator will end.
+//! `corelog transaction find-hanging`: finds open transactions that no coordinator will complete.
 //!
-//! A coordinator knows a partition of a transaction from before its first batch until after its marker. So one that is open
-//! before and after the coordinators are asked, and that none of them knows, hangs, however young it is.
+//! A coordinator tracks a partition from before the transaction's first batch until after its
+//! marker. So a transaction is hanging, regardless of age, if it is open both before and after the
+//! coordinators are queried and none of them knows it.
 
 use std::collections::BTreeSet;
 use std::process::ExitCode;
@@ -73,7 +74,8 @@ async fn all_partitions(admin: &Admin) -> Result<Vec<TopicPartition>, AdminError
     Ok(partitions)
 }
 
-/// What coordinators know of these producers. One that cannot be asked is an error: it may know more.
+/// Describes these producers' transactions. An unreachable coordinator is an error, because it may
+/// know more.
 async fn known_transactions(
     admin: &Admin,
     open: &[Found],

@@ -1,4 +1,4 @@
-//! `corelog transaction`: which transactions there are, which hold readers up, and aborting one.
+//! `corelog transaction`: lists, describes and aborts transactions, and finds hanging ones.
 
 mod abort;
 pub(crate) mod arguments;

@@ -1,4 +1,4 @@
-//! `corelog transaction describe-producers`: what partitions remember of producers.
+//! `corelog transaction describe-producers`: shows the producer state of partitions.
 
 use std::collections::BTreeSet;
 use std::io::{self, Write};
@@ -28,7 +28,7 @@ pub(super) async fn run(
     output::finish(output::print(format, &rows, |out| write(&rows, out)), code)
 }
 
-/// In order, each once.
+/// The selected partitions, sorted and deduplicated.
 pub(super) async fn partitions_of(
     admin: &Admin,
     scopes: &[Scope],
@@ -43,7 +43,7 @@ pub(super) async fn partitions_of(
     Ok(partitions.into_iter().collect())
 }
 
-/// The producers of partitions, in order, and the errors of those partitions that tell nothing.
+/// Returns the partitions' producers in order, and the per-partition errors.
 pub(super) async fn find(
     admin: &Admin,
     partitions: &[TopicPartition],

@@ -1,6 +1,7 @@
-//! A workload as a file describes it, and as the command line changes it.
+//! Parses workload files and applies command-line overrides.
 //!
-//! Keys are called as the flags are. Each kind knows its own: one that would change nothing is refused.
+//! Keys have the same names as the flags. A key that has no effect on the workload's kind is
+//! rejected.
 
 use std::collections::BTreeSet;
 use std::fmt::{self, Display};
@@ -69,7 +70,7 @@ struct Document<T> {
     workload: Vec<T>,
 }
 
-/// What the command line asks for, with the settings that it gives.
+/// Loads the requested workloads, with the flags applied.
 pub(super) fn all(args: &Args) -> Result<Vec<Described>> {
     let flags = flags(args)?;
     let mut idle: BTreeSet<&str> = flags.keys().map(String::as_str).collect();
@@ -79,7 +80,7 @@ pub(super) fn all(args: &Args) -> Result<Vec<Described>> {
             for (key, value) in flags.iter().filter(|(key, _)| kind.knows(key)) {
                 idle.remove(key.as_str());
                 table.insert(key.clone(), value.clone());
-                // Either ends a slice.
+                // `records` and `duration` are alternative limits.
                 match key.as_str() {
                     "records" => table.remove("duration"),
                     "duration" => table.remove("records"),
@@ -137,7 +138,7 @@ fn read(source: &str) -> Result<Vec<(Kind, Table)>> {
     Ok(read)
 }
 
-/// The flags that were given, as a file would say it.
+/// The given flags as a TOML table.
 fn flags(args: &Args) -> Result<Table> {
     let mut flags = Table::new();
     let mut enter = |key: &str, value: Option<Value>| {
@@ -199,7 +200,7 @@ const KEYS: [&str; 17] = [
 ];
 
 impl Kind {
-    /// The key changes something.
+    /// Whether `key` applies to this kind.
     fn knows(self, key: &str) -> bool {
         let is_timed = matches!(self, Self::EndToEnd | Self::CommitLatency | Self::Mixed);
         let is_full_load = matches!(self, Self::Produce | Self::ManyPartitions);
@@ -226,7 +227,7 @@ impl Settings {
         self.name.as_deref().unwrap_or(self.kind.name())
     }
 
-    /// How long is measured; nothing if so many records are.
+    /// The measured time, or zero if the limit is a record count.
     pub(super) fn duration(&self) -> Duration {
         Duration::from_secs_f64(self.duration.unwrap_or(0.0))
     }
@@ -239,7 +240,7 @@ impl Settings {
         }
     }
 
-    /// What types cannot tell.
+    /// Validates the constraints that the types do not enforce.
     pub(super) fn check(&self) -> Result<()> {
         let name = self.name();
         ensure!(
@@ -311,7 +312,7 @@ fn within<T: PartialOrd + Display>(
     Ok(())
 }
 
-/// Reads what the command line would read: `"64KiB"`, and numbers without quotes.
+/// Deserializes with the command line's parser, from a string such as `"64KiB"` or a bare number.
 fn written<'de, D, T>(deserializer: D) -> Result<Option<T>, D::Error>
 where
     D: Deserializer<'de>,

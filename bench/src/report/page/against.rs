@@ -1,4 +1,4 @@
-//! The page of two targets that were measured in turn.
+//! The HTML page for `--against`.
 
 use super::contest::{Contest, Entry, headline};
 use super::curves::{Curve, curves};
@@ -72,7 +72,7 @@ fn contest(pair: &Pair, names: &[String; 2]) -> Contest {
     contest
 }
 
-/// Of all rounds together.
+/// Latencies merged over all rounds.
 fn latencies(measured: &SideBySide) -> String {
     let reports = || measured.runs.runs.iter().map(|it| &it.report);
     let are_tails_void = reports().any(|it| it.tails_are_void());
@@ -94,7 +94,7 @@ fn latencies(measured: &SideBySide) -> String {
             machine: None,
         });
         let all: Vec<_> = all.filter(|it| it.measured.count > 0).collect();
-        // Whatever is no latency of its own was recorded while producers were at full speed.
+        // A recording without a latency row holds the ack latencies of a throughput test.
         let ends = reports()
             .flat_map(|it| &it.latency)
             .find(|it| it.what == what);
@@ -111,7 +111,7 @@ fn latencies(measured: &SideBySide) -> String {
     section("How long a record takes", HOW_TO_READ, &content)
 }
 
-/// Round after round.
+/// The timelines of all rounds, concatenated.
 fn time_lines(measured: &SideBySide) -> String {
     let Some(first) = measured.reports(0).next() else {
         return String::new();

@@ -1,4 +1,4 @@
-//! Each figure as a bar against what the same machine does without a broker.
+//! Bar charts of throughput against its ceiling.
 
 use super::escape::Escaped;
 use super::words::{beside, is_beyond, share};

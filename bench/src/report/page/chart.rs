@@ -4,14 +4,14 @@ use std::fmt;
 
 use super::escape::Escaped;
 
-/// Classes of the style sheet, one for each figure; more figures than that begin anew.
+/// CSS classes for the series, reused cyclically.
 const COLOURS: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
 
 /// Points of a line, at most: a screen shows no more.
 const MOST_POINTS: usize = 1_000;
 
 pub(super) struct Chart {
-    /// For those who cannot see it.
+    /// Alternative text for screen readers.
     pub(super) about: String,
     pub(super) lines: Vec<Line>,
     pub(super) up: Vec<Tick>,
@@ -35,7 +35,7 @@ pub(super) struct Tick {
     pub(super) is_minor: bool,
 }
 
-/// That of the machine, where it stands for itself.
+/// The CSS class of a standalone ceiling line.
 pub(super) const MACHINE: &str = "m";
 
 /// The colour of a chart's figure with that number.

@@ -1,10 +1,10 @@
-//! One figure of several runs, as bars below each other.
+//! A bar chart that compares one result across runs.
 
 use super::bars::bar;
 use super::escape::Escaped;
 use super::words::{self, Words, times};
 
-/// Runs that differ by less say nothing about what was measured.
+/// Ratios below this are treated as noise.
 const ABOUT_THE_SAME: f64 = 1.03;
 
 pub(super) struct Contest {
@@ -13,7 +13,7 @@ pub(super) struct Contest {
     entries: Vec<Entry>,
     /// Of latencies, the shortest bar is the best.
     is_less_better: bool,
-    /// Of records that are safe on the disk: the figure for the headline.
+    /// Whether this is a `sync` result, which the headline prefers.
     is_main: bool,
     /// Single rounds disagree about who is faster.
     pub(super) is_open: bool,
@@ -23,7 +23,7 @@ pub(super) struct Entry {
     pub(super) name: String,
     /// `None` if that run has no such figure.
     pub(super) figure: Option<f64>,
-    /// As people read it.
+    /// The formatted value.
     pub(super) shown: String,
     /// In small print: how it compares.
     pub(super) beside: String,
@@ -113,7 +113,8 @@ impl Contest {
     }
 }
 
-/// Who is faster, and a sentence about it: plain text, of the figure that matters most among those that two runs have.
+/// A plain-text headline and lead that name the faster run, by the most important result that two
+/// runs share.
 pub(super) fn headline(contests: &[Contest]) -> (String, String) {
     let decided = || contests.iter().filter(|it| it.ranked().len() > 1);
     let Some(contest) = decided().find(|it| it.is_main).or_else(|| decided().next()) else {

@@ -1,11 +1,11 @@
-//! How long records take: a curve for each figure, and a table that names them.
+//! Latency percentile curves and their legend table.
 
 use super::chart::{Chart, Line, Tick, colour};
 use super::escape::Escaped;
 use super::words::{Time, counted};
 use crate::latency::{Distribution, LatencySummary};
 
-/// The curves end where one record in so many takes longer.
+/// The curves end at one record in this many (p99.999).
 const FARTHEST: f64 = 1e5;
 
 /// Room below the least latency and above the largest, as a factor.
@@ -20,7 +20,7 @@ pub(super) struct Curve<'a> {
 }
 
 impl Curve<'_> {
-    /// As one of several runs that have this figure.
+    /// Labels the curve with a run's name, for comparisons.
     pub(super) fn named(self, run: &str) -> Self {
         Self {
             title: run.to_owned(),
@@ -30,14 +30,14 @@ impl Curve<'_> {
     }
 }
 
-/// The same way without a broker.
+/// The latency ceiling, measured without a broker.
 pub(super) struct Machine<'a> {
     pub(super) p50_us: f64,
     /// Empty in older reports.
     pub(super) distribution: &'a Distribution,
 }
 
-/// `are_tails_void`: what stands beyond the medians says nothing, and is put in brackets.
+/// With `are_tails_void`, tail latencies are bracketed as unreliable.
 pub(super) fn curves(curves: &[Curve<'_>], are_tails_void: bool) -> String {
     if curves.is_empty() {
         return String::new();
@@ -96,7 +96,7 @@ fn chart(curves: &[Curve<'_>]) -> Option<Chart> {
     })
 }
 
-/// What share of the records takes longer; the last says whether a narrow page leaves it out.
+/// X-axis ticks: inverse tail probability, label, and whether narrow pages omit it.
 const SHARES: [(f64, &str, bool); 7] = [
     (1.0, "all", false),
     (2.0, "half", true),
@@ -107,7 +107,7 @@ const SHARES: [(f64, &str, bool); 7] = [
     (100_000.0, "1 in 100,000", true),
 ];
 
-/// One record in so many took longer than so many microseconds.
+/// Pairs `(n, us)`: one record in `n` took longer than `us` microseconds.
 fn points(distribution: &Distribution) -> Vec<(f64, f64)> {
     let points = distribution.0.iter().filter(|it| it.quantile < 1.0);
     points
@@ -138,7 +138,7 @@ fn round_time(us: f64) -> String {
     }
 }
 
-/// Says what the colours are, and the figures for whom they say nothing.
+/// The legend, which also gives the numbers for readers who cannot tell the colours apart.
 fn table(curves: &[Curve<'_>], are_tails_void: bool) -> String {
     const HEADS: [&str; 4] = [
         "half took longer than",
@@ -160,7 +160,7 @@ fn table(curves: &[Curve<'_>], are_tails_void: bool) -> String {
             p999_us,
             max_us,
         } = curve.measured;
-        // Of fewer records there is no such share.
+        // A percentile needs at least `fewest` samples.
         let tail = |us: f64, fewest: u64| match (count >= fewest, are_tails_void) {
             (false, _) => "–".to_owned(),
             (true, true) => format!("({})", Time(us)),
@@ -195,7 +195,7 @@ fn table(curves: &[Curve<'_>], are_tails_void: bool) -> String {
     format!("<table class=\"rows\"><thead><tr><th></th>{heads}</tr></thead>\n{rows}</table>\n")
 }
 
-/// Narrow pages have no heads of columns: there each figure has its own.
+/// Each cell carries its heading, because narrow pages hide the header row.
 fn cell(head: &str, figure: &str) -> String {
     format!("<td class=\"n\" data-head=\"{head}\">{figure}</td>")
 }

@@ -1,4 +1,4 @@
-//! The runs themselves, which lie in their page as JSON: a browser does not carry them out, and `compare` reads them.
+//! The reports, embedded in the page as inert JSON for `compare` to read.
 
 use std::fmt;
 
@@ -11,18 +11,17 @@ use crate::report::compare::Run;
 const BEGIN: &str = "<script type=\"application/json\" id=\"run\">";
 const END: &str = "</script>";
 
-/// What stands at the end of a page: JSON without a `<`, so that nothing in it can end the element.
+/// JSON with every `<` escaped, so that it cannot close its `script` element.
 pub(super) struct Data(Option<String>);
 
 impl Data {
-    /// One report, several runs, or what else there is to keep.
     pub(super) fn of(data: &impl Serialize) -> Self {
         let json = serde_json::to_string(data).expect("reports are made of names and numbers");
         // In JSON a `<` stands only in strings, where it may be written so (RFC 8259, section 7).
         Self(Some(json.replace('<', "\\u003c")))
     }
 
-    /// There is nothing to compare with.
+    /// For a page without a report.
     pub(super) fn none() -> Self {
         Self(None)
     }

@@ -16,7 +16,7 @@ const UNUSUAL: f64 = 2.0;
 
 /// The steps of each dip.
 pub(super) fn dips(timeline: &Timeline) -> Vec<Range<usize>> {
-    // Of the steps in which anything moved: a figure may consist of pauses.
+    // Exclude idle steps from the median, since they may be the majority.
     let moving = timeline.0.iter().copied().filter(|&rate| rate > 0.0);
     let usual = median(moving.collect());
     let mut dips: Vec<Range<usize>> = Vec::new();
@@ -32,8 +32,8 @@ pub(super) fn dips(timeline: &Timeline) -> Vec<Range<usize>> {
     dips
 }
 
-/// What a reader sees of them, in sentences, and why they are there if that is known. `flushed_s`: seconds of the disk's
-/// flushes that ended in each step.
+/// Describes the dips and, if known, their cause. `flushed_s` holds the seconds of disk flushes
+/// completed in each step.
 pub(super) fn told(timeline: &Timeline, flushed_s: &Timeline, step_s: f64) -> String {
     let dips = dips(timeline);
     let seconds = |steps: usize| format!("{:.1} s", steps as f64 * step_s);

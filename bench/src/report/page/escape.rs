@@ -1,8 +1,8 @@
-//! Text that stands for itself in a page.
+//! HTML escaping.
 
 use std::fmt::{self, Write};
 
-/// Shows text so that no part of it is markup, between tags as well as in a quoted attribute.
+/// Escapes text for element content or a quoted attribute.
 pub(super) struct Escaped<'a>(pub(super) &'a str);
 
 impl fmt::Display for Escaped<'_> {

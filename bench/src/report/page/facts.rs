@@ -1,4 +1,4 @@
-//! What a reader needs to judge the figures, and to measure them again.
+//! The machine, settings and command needed to assess and reproduce a run.
 
 use std::time::Duration;
 
@@ -28,7 +28,7 @@ fn when(report: &Report) -> Option<String> {
     is_known.then(|| when.strftime("%-d %B %Y, %H:%M UTC").to_string())
 }
 
-/// What keeps the figures from being what they could be, each with a name before it if there is one.
+/// The reports' caveats, each prefixed with its run's name if there is one.
 pub(super) fn remarks<'a>(reports: impl Iterator<Item = (&'a Report, &'a str)>) -> String {
     let mut lines: Vec<String> = Vec::new();
     for (report, name) in reports {

@@ -4,7 +4,7 @@ use super::data::Data;
 use super::escape::Escaped;
 use super::whole;
 
-/// `fault`: what was lost, and while what was measured.
+/// `fault` names the lost records and the measurement that lost them.
 pub(crate) fn page(fault: &str, command: &str) -> String {
     const HEADLINE: &str = "This run failed: the broker does not keep what it is given";
     let (fault, command) = (Escaped(fault), Escaped(command));

@@ -1,4 +1,4 @@
-//! What a reader takes home: the most important figure, and whether the run can be believed.
+//! The top of the page: the main result, and whether the run is valid.
 
 use super::escape::Escaped;
 use super::words::{Time, beside, counted, is_beyond, times};
@@ -33,7 +33,7 @@ pub(super) fn headline(report: &Report) -> String {
     }
 }
 
-/// What is safe on the disk, else the first there is.
+/// The `sync` throughput, or else the first one.
 pub(super) fn main_figure(report: &Report) -> Option<&Throughput> {
     let all = report.all_throughput();
     let safe = all.iter().find(|it| it.is_safe());
@@ -143,7 +143,7 @@ fn tiles(report: &Report) -> String {
     format!("<ul class=\"tiles\">\n{tiles}</ul>\n")
 }
 
-/// What the median of a latency says, and its p99 if that says something.
+/// Describes the median latency, and the p99 if it is reliable.
 fn waited(report: &Report, latency: &Latency) -> String {
     let until = super::run::until(latency.until);
     match latency.measured.count >= 100 && !report.tails_are_void() {

@@ -1,7 +1,8 @@
-//! The report as one page that people send around: no script, and nothing from elsewhere.
+//! The report as a self-contained HTML page without scripts.
 //!
-//! It is read by somebody who has never seen this program, so it speaks in sentences. All text from outside passes through
-//! [`Escaped`]; [`words`] and the like return plain text, and whoever puts it into the page escapes it.
+//! The page is written in sentences, for readers who do not know this tool. All external text
+//! passes through [`Escaped`]. [`words`] and similar modules return plain text, which the caller
+//! must escape.
 
 mod against;
 mod bars;
@@ -27,7 +28,7 @@ pub(super) use {against::page as of_two, runs::page as of_several};
 use data::Data;
 use escape::Escaped;
 
-/// Nothing is loaded and nothing is run, whatever the page says.
+/// A Content-Security-Policy that blocks scripts and external resources.
 const POLICY: &str = "default-src 'none'; style-src 'unsafe-inline'";
 
 const LOOK: &str = include_str!("look.css");
@@ -44,7 +45,7 @@ fn whole(title: &str, parts: &[String], data: &Data) -> String {
     )
 }
 
-/// A heading, a sentence about it, and what is below; nothing if there is nothing below.
+/// A section with a heading and an introduction. Empty if `content` is.
 fn section(heading: &str, about: &str, content: &str) -> String {
     if content.is_empty() {
         return String::new();
@@ -53,7 +54,7 @@ fn section(heading: &str, about: &str, content: &str) -> String {
     format!("\n<h2>{heading}</h2>\n<p>{about}</p>\n{content}")
 }
 
-/// What can be opened by those who want to know.
+/// A collapsed `details` element.
 fn folded(summary: &str, content: &str) -> String {
     let summary = Escaped(summary);
     format!("<details><summary>{summary}</summary>\n{content}</details>\n")

@@ -41,7 +41,7 @@ pub(crate) fn page(report: &Report) -> String {
     whole(&title, &parts, &Data::of(report))
 }
 
-/// Who measured what, how, and the report as text.
+/// The run's setup and its text report.
 pub(super) fn about(report: &Report, heading: &str) -> String {
     let text = format!("<pre>{}</pre>\n", Escaped(&report.to_text()));
     let text = folded("All figures as text", &text);
@@ -99,7 +99,7 @@ impl Latency {
 }
 
 impl Throughput {
-    /// Of its acknowledgements; `None` if there were none.
+    /// The ack latency curve, if there were acknowledgements.
     pub(super) fn curve(&self, report: &Report) -> Option<Curve<'_>> {
         let words = self.words(report);
         Some(Curve {
@@ -147,7 +147,7 @@ fn knees(knees: &[Knee]) -> String {
     )
 }
 
-/// What a newcomer costs a consumer group.
+/// The section on rebalance cost.
 fn group(group: &Group) -> String {
     let Some(rebalance) = &group.rebalance else {
         return String::new();

@@ -1,4 +1,4 @@
-//! The page of several runs beside each other.
+//! The HTML page for `compare`.
 
 use super::contest::{Contest, Entry, headline};
 use super::curves::{Curve, curves};
@@ -70,7 +70,7 @@ pub(super) fn top<'a>(
     )
 }
 
-/// Without folders and endings, if that leaves every file a name of its own.
+/// File names without directory and extension, if those are unique.
 fn short_names(runs: &[Run]) -> Vec<String> {
     let short = |run: &Run| {
         let file = run.name.rsplit('/').next().unwrap_or_default();
@@ -127,7 +127,7 @@ fn latencies(comparison: &Comparison, names: &[String]) -> String {
     section("How long a record takes", HOW_TO_READ, &content)
 }
 
-/// The curves of one figure. Those of a disturbed run make all tails doubtful: they are read against each other.
+/// The curves of one result. One noisy run marks all tails as unreliable, since they are compared.
 fn of_one(words: &Words, figures: Vec<(Curve<'_>, bool)>) -> String {
     let are_tails_void = figures.iter().any(|(_, is_void)| *is_void);
     let figures: Vec<_> = figures.into_iter().map(|(curve, _)| curve).collect();
@@ -153,7 +153,7 @@ fn courses(comparison: &Comparison, names: &[String]) -> String {
     time_lines(&content)
 }
 
-/// These are many charts, and few readers want them.
+/// Collapsed, because there are many charts.
 pub(super) fn time_lines(charts: &str) -> String {
     match charts.is_empty() {
         true => String::new(),
@@ -165,7 +165,7 @@ pub(super) fn time_lines(charts: &str) -> String {
     }
 }
 
-/// A figure's heading above what is told of it; nothing if there is nothing to tell.
+/// `content` under a result's heading. Empty if `content` is.
 pub(super) fn under(words: &Words, content: &str) -> String {
     if content.is_empty() {
         return String::new();

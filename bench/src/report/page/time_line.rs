@@ -1,4 +1,4 @@
-//! Megabytes a second over the seconds: a small chart for each figure.
+//! Small charts of throughput over time.
 
 use super::chart::{Chart, Line, MACHINE, Tick, colour, round_steps};
 use super::dips;
@@ -6,7 +6,7 @@ use super::escape::Escaped;
 use crate::quantity::Thousands;
 use crate::timeline::Timeline;
 
-/// Fewer steps are no course of things.
+/// Minimum number of steps worth charting.
 const FEWEST_STEPS: usize = 5;
 
 /// Room above the highest point.
@@ -16,14 +16,14 @@ pub(super) struct Course<'a> {
     pub(super) title: String,
     pub(super) detail: String,
     pub(super) timeline: &'a Timeline,
-    /// What explains its dips; empty if it is not known.
+    /// Disk flush time per step, which may explain dips. Empty if unknown.
     pub(super) flushed_s: &'a Timeline,
     /// What it is compared with, in megabytes a second.
     pub(super) beside: Option<f64>,
 }
 
 impl Course<'_> {
-    /// As one of several runs that have this figure.
+    /// Labels the series with a run's name, for comparisons.
     pub(super) fn named(self, run: &str) -> Self {
         Self {
             title: run.to_owned(),
@@ -32,7 +32,7 @@ impl Course<'_> {
         }
     }
 
-    /// Room for it, with that of others that are drawn to the same scale.
+    /// The highest value that the chart's scale must fit.
     fn highest(&self) -> f64 {
         let rates = self.timeline.0.iter().copied();
         rates.chain(self.beside).fold(0.0, f64::max)

@@ -1,7 +1,7 @@
-//! What figures are called in sentences.
+//! Turns result names into prose.
 //!
-//! A report names its figures in the form `produce, sync, 1 MiB`, with a workload's own name in place of `produce`. Reports of
-//! older versions do so as well, and names that are not understood stand for themselves.
+//! Reports of all versions name results like `produce, sync, 1 MiB`, with a workload's name in
+//! place of `produce`. Unrecognized names are shown unchanged.
 
 use std::fmt;
 
@@ -13,7 +13,7 @@ pub(super) struct Words {
     pub(super) title: String,
     /// In small print below the title.
     pub(super) detail: String,
-    /// What follows its megabytes a second in a headline.
+    /// The text after the MB/s value in a headline.
     pub(super) claim: String,
 }
 
@@ -26,7 +26,7 @@ impl Words {
         }
     }
 
-    /// Figures of a workload begin with its name, unless it is the one that the whole report uses.
+    /// Prefixes the title with the workload's name, unless that is `usual`.
     pub(super) fn of_workload(mut self, name: &str, usual: &str) -> Self {
         if !name.is_empty() && name != usual {
             let mut title = self.title.chars();
@@ -181,7 +181,7 @@ impl Latency {
 
 /// What a figure is compared with.
 pub(super) struct Beside<'a> {
-    /// `1.7 ×` this.
+    /// The name used after a ratio such as `1.7 ×`.
     short: &'a str,
     pub(super) long: &'a str,
     /// It is what the machine does without a broker.
@@ -213,7 +213,7 @@ pub(super) fn beside(name: &str) -> Beside<'_> {
     }
 }
 
-/// `88 %`; what is more than all of it reads `1.7 × the bare loop`.
+/// Formats a share as `88 %`, or above 100 % as `1.7 × the bare loop`.
 pub(super) fn share(ceiling: &RateCeiling) -> String {
     match is_beyond(ceiling) {
         false => format!("{:.0} %", ceiling.share * 100.0),

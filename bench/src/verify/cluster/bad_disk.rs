@@ -116,7 +116,7 @@ impl Cluster {
         let began = Instant::now();
         loop {
             let is_read = self.read_from(id, &partition).await?;
-            // Before the wait: a replica whose damaged files are gone has left the ISR.
+            // Check before waiting: once its corrupt files are gone, the replica has left the ISR.
             let is_gone = !damage.is_in_a_segment();
             self.wait_for_bad_broker().await?;
             if is_read && is_gone {

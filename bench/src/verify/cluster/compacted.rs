@@ -1,5 +1,6 @@
-//! The replicas of a compacted partition, such as those of the cluster's own topics. Each broker compacts when it likes,
-//! so they are equal if every key has the same newest record, and no offset has two different ones.
+//! Compares the replicas of a compacted partition, including internal topics. Brokers compact
+//! independently, so replicas match if every key has the same latest record and no offset holds
+//! different records.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -13,14 +14,14 @@ use crate::verify::faults::{FaultKind, Faults};
 
 const LARGEST_BATCH: usize = 64 << 20;
 
-/// What a replica holds. Keys and records are their digests.
+/// A replica's contents, with keys and records reduced to hashes.
 #[derive(Default)]
 struct Held {
     /// By offset, rising.
     records: Vec<(i64, u64)>,
-    /// By key, of what is decided below the end.
+    /// The latest committed write of each key below the end offset.
     newest: BTreeMap<u64, Write>,
-    /// Keys that were written behind the end. Not every replica need have that.
+    /// Keys written after the end offset, which not every replica has to have.
     unsettled: BTreeSet<u64>,
     /// Transactions that have no marker so far.
     open: BTreeMap<ProducerId, Vec<(u64, Write)>>,
@@ -32,7 +33,8 @@ struct Write {
     is_tombstone: bool,
 }
 
-/// Compares all below the partition's end, and returns the number of keys. Coordinators write until they stop.
+/// Compares records below the end offset only, because coordinators write until they stop. Returns
+/// the number of keys.
 pub(super) fn compare(replicas: &Replicas, faults: &mut Faults) -> Result<u64> {
     let end = replicas.end;
     let all = replicas.read::<Held>(faults, |held, batch| held.take(batch, end))?;
@@ -113,7 +115,7 @@ impl Held {
         }
     }
 
-    /// The offset of the record that no compaction takes.
+    /// The offset of the record for `key` that compaction must retain.
     fn kept(&self, key: u64) -> Option<i64> {
         let newest = self.newest.get(&key)?;
         (!newest.is_tombstone).then_some(newest.offset)

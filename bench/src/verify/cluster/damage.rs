@@ -1,4 +1,4 @@
-//! What a bad disk does to the data folder of a stopped broker. Blocking file calls.
+//! Corrupts the data directory of a stopped broker. Uses blocking file I/O.
 
 use std::fmt;
 use std::fs::{self, File};
@@ -138,7 +138,7 @@ impl Damage {
         Ok(Some(damage))
     }
 
-    /// What the report counts it under.
+    /// The category in the report.
     pub(super) fn kind(&self) -> String {
         let harm = match self.harm {
             Harm::FlipBit => "flipped bit in",
@@ -185,7 +185,7 @@ impl fmt::Display for Damage {
 }
 
 impl Target {
-    /// By the file's path in the data folder.
+    /// Whether `path`, relative to the data directory, is of this kind.
     fn has(self, path: &Path) -> bool {
         let (folder, extensions): (_, &[&str]) = match self {
             Self::Segment | Self::PartitionFolder => ("data", &["log"]),
@@ -231,7 +231,7 @@ fn files_below(folder: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-/// Behind the whole batches, a killed broker leaves bytes that belong to no log.
+/// The end of the intact batches. A killed broker may leave garbage after them.
 fn end_of_batches(segment: &[u8]) -> usize {
     let mut end = 0;
     while let Ok((batch, _)) = BatchView::parse(&segment[end..])

@@ -1,6 +1,6 @@
-//! A file system of one broker's own, in a file: it can stall and fill up without harm to the machine's.
+//! A loop-mounted file system per broker, which can be frozen or filled without affecting the host.
 //!
-//! It is mounted where only this run sees it, and so goes with the run, however that ends.
+//! The mounts are in a private namespace, so they disappear however the run ends.
 
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader};
@@ -16,11 +16,12 @@ use super::kernel;
 
 const BLOCK: u64 = 4096;
 
-/// It thaws when its input ends, which it also does when this process dies. Nothing ends a broker that waits for a frozen
-/// file system.
+/// Thaws the file system when stdin closes, which includes this process dying. A broker blocked on
+/// a frozen file system cannot be killed.
 const FREEZE: &str = r#"fsfreeze --freeze "$1" && { echo; read -r _; fsfreeze --unfreeze "$1"; }"#;
 
-/// That the mounts of this thread are nobody else's. Threads that run already see none of them.
+/// Proof that this thread has a private mount namespace. Threads started earlier do not see its
+/// mounts.
 pub(crate) struct OwnMounts(());
 
 impl OwnMounts {
@@ -99,7 +100,7 @@ impl Disk {
         self.folder.join("filler")
     }
 
-    /// Else the file system beneath would be frozen or filled.
+    /// Guards against freezing or filling the host's file system.
     fn ensure_mounted(&self) -> Result<()> {
         let device = |path: &Path| fs::metadata(path).map(|it| it.dev());
         let is_own = device(&self.folder)? != device(&self.folder.join(".."))?;

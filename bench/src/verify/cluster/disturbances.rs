@@ -1,5 +1,6 @@
-//! What befalls the cluster. Each kind has a loop of its own, so they overlap, and now and then most brokers are away.
-//! A broker meets one at a time, apart from cuts. Each is undone before its loop ends.
+//! Injects faults into the cluster. Each kind runs in its own loop, so faults overlap and sometimes
+//! take down a majority. Apart from network faults, a broker has one at a time. Every fault is
+//! undone before its loop ends.
 
 use std::time::{Duration, Instant};
 
@@ -17,15 +18,15 @@ use super::plan::Disturbance;
 use super::{Cluster, Kill, LOOK, REPLICAS};
 use crate::interrupt;
 
-/// Seconds that a disturbance lasts: too short for a broker's session to end, or long enough.
+/// Fault durations in seconds: `SHORT` stays below the broker session timeout, `LONG` reaches it.
 const SHORT: std::ops::Range<f64> = 0.1..2.0;
 const LONG: std::ops::Range<f64> = 3.0..10.0;
 /// Seconds that a killed broker stays dead, unless it is started at once.
 const DEAD: std::ops::Range<f64> = 0.0..2.0;
 const DELAY_MS: std::ops::Range<u64> = 5..400;
-/// One of so many kills is of all brokers at once.
+/// One in this many kills hits all brokers at once.
 const KILLS_FOR_ALL: u32 = 10;
-/// How long a kill waits to be told who leads.
+/// Timeout for looking up the leaders before a kill.
 const ASKING: Duration = Duration::from_millis(500);
 
 impl Cluster {
@@ -90,7 +91,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// What is in memory alone lasts only while a replica with all of it does.
+    /// Whether the topic has `memory` durability, so that one complete replica must always stay
+    /// alive.
     pub(super) fn is_fragile(&self) -> bool {
         self.durability == Some(Durability::Memory)
     }
@@ -134,7 +136,7 @@ impl Cluster {
             victim.start(&self.network)?;
         }
         if is_fragile {
-            // Until then the metadata may still count what it had before.
+            // Until the broker is ready, the metadata may still count the data that it lost.
             let http = victims[0].http();
             drop(victims);
             self.wait_until("a killed broker is ready", async || {
@@ -156,7 +158,7 @@ impl Cluster {
         let ids: Vec<i32> = (1..).take(self.nodes.len()).collect();
         let one = ids[random.random_range(0..ids.len())];
         let others: Vec<i32> = ids.into_iter().filter(|id| *id != one).collect();
-        // From all others, or from one that the rest still reach.
+        // Partition the broker from all peers, or from just one.
         let count = if random.random() { others.len() } else { 1 };
         let others = others.choose_multiple(random, count);
         let (outwards, inwards): (Vec<Link>, Vec<Link>) =
@@ -190,7 +192,7 @@ impl Cluster {
         let node = loop {
             let node = self.any_node(random).await;
             let http = node.http();
-            // One that is starting may refuse to go on without room.
+            // A starting broker may exit if its disk is full.
             if node::is_ready(http).await {
                 break node;
             }
@@ -265,7 +267,7 @@ impl Cluster {
         self.nodes[place].lock().await
     }
 
-    /// Notes what has begun, and waits as long as it is to last: in a short run, half of that at most.
+    /// Logs the fault and sleeps for its duration, which is at most half of the run.
     pub(super) async fn last(&self, random: &mut StdRng, what: &str) {
         let seconds = if random.random() { SHORT } else { LONG };
         let length = Duration::from_secs_f64(random.random_range(seconds)).min(self.duration / 2);

@@ -14,7 +14,7 @@ fn checked(result: c_int) -> io::Result<()> {
     }
 }
 
-/// Nobody has waited for the child's end, so its id is nobody else's.
+/// The child must not have been reaped, so that its pid cannot have been reused.
 pub(super) fn signal(child: &Child, signal: c_int) -> io::Result<()> {
     let id = libc::pid_t::try_from(child.id()).map_err(io::Error::other)?;
     // SAFETY: kill(2) touches no memory of ours.
@@ -27,7 +27,7 @@ pub(super) fn die_with_parent() -> io::Result<()> {
     checked(unsafe { libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL as libc::c_ulong) })
 }
 
-/// Gives this thread, and what it starts from now on, a table of mounts of its own.
+/// Gives this thread and its future children a private mount namespace.
 pub(super) fn unshare_mounts() -> io::Result<()> {
     // SAFETY: unshare(2) touches no memory of ours, and with this flag no file descriptor.
     checked(unsafe { libc::unshare(libc::CLONE_NEWNS) })

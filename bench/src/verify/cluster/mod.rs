@@ -1,16 +1,17 @@
-//! A cluster of broker processes, and what befalls it from outside. It knows nothing of the load, so every proof can
-//! have one.
+//! A cluster of broker processes with fault injection. It is independent of the workload, so any
+//! verification can use it.
 //!
-//! It lives on the thread that made it: its processes end with that thread, and its mounts are that thread's.
+//! It must stay on the thread that created it: its processes die with that thread, and its mounts
+//! are in that thread's namespace.
 //!
 //! | file | holds |
 //! |---|---|
-//! | `plan` | what the command line asks for |
+//! | `plan` | the validated arguments |
 //! | `node` | a broker's process |
 //! | `network`, `disk` | the links between brokers, and their file systems |
-//! | `disturbances` | kills, pauses, cuts, stalled and full disks, restarts and drains |
-//! | `bad_disk`, `damage` | one broker's folder is damaged or rolled back, and the broker recovers |
-//! | `replicas`, `compacted` | whether all copies are equal in the end |
+//! | `disturbances` | kills, pauses, network faults, stalled and full disks, restarts and drains |
+//! | `bad_disk`, `damage` | corruption and rollback of one broker's data directory |
+//! | `replicas`, `compacted` | the final comparison of all replicas |
 
 mod bad_disk;
 mod compacted;
@@ -52,16 +53,16 @@ pub(crate) use disk::OwnMounts;
 pub(crate) use node::serve_if_called;
 pub(crate) use plan::ClusterPlan;
 
-/// How long the cluster may take to do what it is waited for.
+/// Timeout for any wait on the cluster.
 const PATIENCE: Duration = Duration::from_secs(120);
-/// How long one question of the operator may take: the broker that is asked may be paused.
+/// Timeout for one admin request, which may go to a paused broker.
 const QUESTION: Duration = Duration::from_secs(5);
-/// Of each partition.
+/// The replication factor.
 const REPLICAS: usize = 3;
-/// Of a broker's own disk, beside the records.
+/// Capacity of each broker's file system, in addition to the records.
 const DISK_BYTES: u64 = 1 << 30;
 
-/// Small brokers, whose journals are used over and over, and whose own topics reach every broker.
+/// Small brokers, so that journals are recycled often, with internal topics on every broker.
 const SETTINGS: &str = "\
 kafka.listen = \"\"
 shard.memory.bytes = \"128 MiB\"
@@ -81,7 +82,6 @@ pub(crate) struct Cluster {
     nodes: Vec<Mutex<Node>>,
     network: Network,
     servers: String,
-    /// The operator.
     admin: Admin,
     /// Held from when a broker loses data until it has recovered: only one at a time may.
     losing_data: Mutex<()>,
@@ -89,7 +89,7 @@ pub(crate) struct Cluster {
 }
 
 struct Diary {
-    /// What happened when, by the clocks of the history and of the brokers' logs.
+    /// Events, timestamped with both the history's clock and that of the broker logs.
     file: File,
     counts: BTreeMap<Disturbance, u64>,
     /// By their kind.
@@ -105,22 +105,22 @@ pub(crate) struct Kill {
     pub(crate) led: Vec<usize>,
 }
 
-/// What befell a cluster, and what it was like in the end.
+/// The injected faults and the extent of the final comparison.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct ClusterReport {
     disturbances: BTreeMap<Disturbance, u64>,
     /// What `--damage-every` did, by its kind.
     damages: BTreeMap<String, u64>,
-    /// Those of the load's topic.
+    /// Replicas compared in the workload's topic.
     replicas: usize,
     batches_compared: u64,
-    /// Those of compacted topics, the cluster's own among them.
+    /// Replicas compared in compacted topics, including internal ones.
     compacted_replicas: usize,
     keys_compared: u64,
 }
 
 impl Cluster {
-    /// Before any thread is started that is to see the brokers' files.
+    /// Must be called before starting any thread that needs the brokers' files.
     pub(crate) fn prepare(plan: &ClusterPlan) -> Result<Option<OwnMounts>> {
         plan.needs_disks().then(OwnMounts::enter).transpose()
     }
@@ -199,7 +199,7 @@ impl Cluster {
         self.diary().kills.clone()
     }
 
-    /// Whether that is sure from what befell it: all brokers were restarted, or many were killed.
+    /// Whether the faults must have moved leaders: a rolling restart, or many kills.
     pub(crate) fn has_moved_leaders(&self) -> bool {
         const MANY: usize = 40;
         let diary = self.diary();
@@ -236,7 +236,7 @@ impl Cluster {
         self.wait_until_in_sync().await?;
         let partitions = self.partitions(true).await?;
         let ends = self.ends_of(&partitions).await?;
-        // Who is in sync now has all below these ends.
+        // Every ISR member now has all records below these end offsets.
         self.wait_until_in_sync().await?;
         self.note("stop of all");
         let mut nodes = Vec::new();
@@ -314,7 +314,7 @@ impl Cluster {
         Ok(all)
     }
 
-    /// Empty if nobody tells.
+    /// The partitions led by `brokers`. Empty if the lookup fails.
     async fn led_by(&self, brokers: &[i32]) -> Vec<usize> {
         let all = self.partitions(false).await.unwrap_or_default().into_iter();
         let led = all.filter(|(_, it)| it.leader.is_some_and(|id| brokers.contains(&id.get())));
@@ -337,7 +337,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Of the brokers that nothing befalls just now.
+    /// Checks the brokers that have no fault in progress.
     fn ensure_alive(&self) -> Result<()> {
         let mut idle = self.nodes.iter().filter_map(|node| node.try_lock().ok());
         idle.try_for_each(|mut node| node.ensure_alive())
@@ -363,7 +363,7 @@ async fn operator(servers: &str) -> Result<Admin> {
     Ok(admin.with_timeouts(QUESTION, QUESTION))
 }
 
-/// The width is that of the lines' first words.
+/// The format width sets the width of the label column.
 impl fmt::Display for ClusterReport {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let width = out.width().unwrap_or(0);

@@ -1,8 +1,10 @@
-//! The links between brokers. Each broker is listed under the address of a proxy, which learns from the greeting who
-//! calls. Clients go past the proxies, so they still reach a leader that is cut off from all others.
+//! Fault-injecting proxies between brokers. Each broker is listed under its proxy's address, and
+//! the proxy identifies the caller from the handshake. Clients bypass the proxies, so they can
+//! still reach an isolated leader.
 //!
-//! A cut link holds its bytes and delivers them when it is mended, as TCP does. A proxy refuses connections only while
-//! its broker is dead: the controller takes a refusal for a death.
+//! Like TCP, a partitioned link holds its bytes and delivers them when it heals. A proxy refuses
+//! connections only while its broker is down, because the controller treats a refused connection as
+//! a dead broker.
 
 #[cfg(test)]
 mod tests;
@@ -28,19 +30,19 @@ const READ_BYTES: usize = 64 << 10;
 /// Reads that one direction of a connection holds; then the sender waits.
 const READS_HELD: usize = 64;
 const BACKLOG: u32 = 1024;
-/// After a connection could not be accepted.
+/// Backoff after a failed accept.
 const PAUSE: Duration = Duration::from_millis(10);
 
-/// What is done to the bytes that one broker sends another, whoever has dialled.
+/// A fault on the traffic from one broker to another, whichever side connected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Trouble {
     Held,
     Delayed(Duration),
-    /// Connections end, and new ones at once.
+    /// Existing and new connections are closed.
     Closed,
 }
 
-/// From a broker to a broker.
+/// Source and destination broker ids.
 pub(super) type Link = (i32, i32);
 
 type Troubles = BTreeMap<Link, Trouble>;
@@ -51,7 +53,7 @@ pub(super) struct Network(watch::Sender<Troubles>);
 /// Takes connections until it is closed or dropped.
 pub(super) struct Proxy(JoinHandle<()>);
 
-/// A port of the loopback network that stays ours while nobody listens there.
+/// A loopback port that stays reserved while nothing listens on it.
 pub(super) struct Port {
     pub(super) address: SocketAddr,
     _reserved: TcpSocket,
@@ -75,7 +77,7 @@ fn bound(address: SocketAddr) -> io::Result<TcpSocket> {
 }
 
 impl Network {
-    /// These links have this trouble from now on, and all others none.
+    /// Applies the fault to `links` and clears it from all others.
     pub(super) fn trouble(&self, links: &[Link], trouble: Trouble) {
         let troubles = links.iter().map(|link| (*link, trouble)).collect();
         self.0.send_replace(troubles);
@@ -85,7 +87,7 @@ impl Network {
         self.0.send_replace(Troubles::new());
     }
 
-    /// Leads from a port to the broker `id` at its own address.
+    /// Forwards connections from `port` to broker `id`.
     pub(super) fn proxy(&self, port: &Port, id: i32, broker: SocketAddr) -> Result<Proxy> {
         let listener = bound(port.address).and_then(|socket| socket.listen(BACKLOG));
         let listener = listener.context("a proxy cannot listen")?;
@@ -95,7 +97,7 @@ impl Network {
 }
 
 impl Proxy {
-    /// Returns when its port refuses connections. Those that it has last as long as their ends do.
+    /// Returns once the port refuses connections. Established connections stay open.
     pub(super) async fn close(mut self) {
         self.0.abort();
         let _cancelled = (&mut self.0).await;
@@ -160,7 +162,7 @@ async fn relay(
     Ok(())
 }
 
-/// Who calls, and the bytes that said so.
+/// Reads the handshake. Returns the caller's broker id and the bytes read.
 async fn read_greeting(caller: &mut TcpStream) -> io::Result<(i32, Bytes)> {
     let mut head = [0; FRAME_HEADER_BYTES];
     caller.read_exact(&mut head).await?;
@@ -171,7 +173,8 @@ async fn read_greeting(caller: &mut TcpStream) -> io::Result<(i32, Bytes)> {
     Ok((hello.from.get(), [&head[..], &metadata].concat().into()))
 }
 
-/// One direction of a connection. Its end travels as its bytes do: no bytes stand for it.
+/// Relays one direction of a connection. EOF is queued as an empty chunk, so faults delay it like
+/// data.
 async fn pass(
     first: Bytes,
     mut source: OwnedReadHalf,

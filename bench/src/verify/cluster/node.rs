@@ -1,4 +1,4 @@
-//! One broker of the cluster, in a process of its own: this very program, called again.
+//! One broker of the cluster: a child process started by re-executing this program.
 
 use std::fs::{self, File};
 use std::net::SocketAddr;
@@ -19,20 +19,20 @@ use crate::{broker_metrics, embedded};
 
 /// The first argument of the child.
 const CALL: &str = "--serve-node";
-/// Between two looks at a process that is to end.
+/// Poll interval while waiting for the process to exit.
 const ENDING: Duration = Duration::from_millis(2);
 /// Lines of its log that are shown of a broker that has failed.
 const LAST_LINES: usize = 12;
 
 pub(super) struct Node {
     pub(super) id: i32,
-    /// Before the disk, so that it ends first.
+    /// Declared before `disk`, so that it is dropped first.
     process: Option<Process>,
     pub(super) disk: Option<Disk>,
     /// Holds its data; its settings and its log lie beside.
     pub(super) folder: PathBuf,
     pub(super) clients: Port,
-    /// Its proxy's.
+    /// The port of the broker's proxy.
     pub(super) peers: Port,
     http: Port,
 }
@@ -59,7 +59,7 @@ impl Node {
         self.folder.join("broker")
     }
 
-    /// Writes its file: what all brokers have, and what is its own.
+    /// Writes the configuration file: `common` plus this broker's settings.
     pub(super) fn configure(&self, common: &str, cores: &[usize]) -> Result<()> {
         let cores: String = cores.iter().map(|core| format!("{core},")).collect();
         let id = self.id;
@@ -76,7 +76,7 @@ impl Node {
         fs::write(self.settings(), text).context("cannot write a broker's settings")
     }
 
-    /// Does not wait until it serves: it may need others for that, which are away.
+    /// Does not wait for readiness, which may depend on brokers that are down.
     pub(super) fn start(&mut self, network: &Network) -> Result<()> {
         let program = std::env::current_exe().context("cannot tell this program's file")?;
         let log = File::options().create(true).append(true).open(self.log());
@@ -101,7 +101,8 @@ impl Node {
         sent.with_context(|| format!("cannot send broker {} a signal", self.id))
     }
 
-    /// SIGKILL. Those who see its connections end find its port closed, as they would without a proxy.
+    /// Sends SIGKILL. Closes the proxy first, so that reconnecting peers find the port closed, as
+    /// they would without one.
     pub(super) async fn kill(&mut self) -> Result<()> {
         self.close_proxy().await?;
         self.signal(libc::SIGKILL)
@@ -184,13 +185,13 @@ impl Node {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // It has ended where it was waited for.
+        // No-ops if the child was already reaped.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
 }
 
-/// What an operator asks before the next broker of a rolling restart.
+/// Checks `/ready`, as an operator does during a rolling restart.
 pub(super) async fn is_ready(http: SocketAddr) -> bool {
     let asked = tokio::task::spawn_blocking(move || broker_metrics::get(http, "/ready"));
     matches!(asked.await, Ok(Ok(_)))

@@ -1,4 +1,4 @@
-//! Which cluster a verification has, and what befalls it.
+//! The cluster size and fault schedule of a verification.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use crate::args::Args;
 
-/// What befalls a cluster.
+/// A kind of injected fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Disturbance {
@@ -41,9 +41,9 @@ impl Disturbance {
 #[derive(Clone, Debug)]
 pub(crate) struct ClusterPlan {
     pub(crate) brokers: usize,
-    /// With the rest between two of a kind.
+    /// Each fault kind with its interval.
     pub(super) disturbances: Vec<(Disturbance, Duration)>,
-    /// Those that the brokers share out.
+    /// The cores to divide among the brokers.
     pub(super) cores: Vec<usize>,
 }
 
@@ -82,7 +82,7 @@ impl ClusterPlan {
         }))
     }
 
-    /// Whether all that befalls the cluster is an operator's work, which no client is to notice.
+    /// Whether there are only restarts and drains, which must cause no client errors.
     pub(crate) fn is_gentle(&self) -> bool {
         let mut kinds = self.disturbances.iter();
         kinds.all(|(it, _)| matches!(it, Disturbance::Restart | Disturbance::Drain))

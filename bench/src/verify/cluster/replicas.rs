@@ -1,5 +1,5 @@
-//! The files of a partition's replicas, compared batch by batch. Each broker closes its segments when it likes, so only
-//! what they hold counts.
+//! Compares a partition's replicas batch by batch. Segment boundaries are ignored, because brokers
+//! roll segments independently.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -9,7 +9,7 @@ use corelog_protocol::record::BatchView;
 
 use crate::verify::faults::{FaultKind, Faults};
 
-/// Stands for every byte of a batch.
+/// A fingerprint of a whole batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Batch {
     base_offset: i64,
@@ -22,14 +22,15 @@ struct Batch {
 /// The folders of one partition, on brokers that have stopped.
 pub(super) struct Replicas {
     pub(super) name: String,
-    /// What its leader told last. All replicas were in sync after that.
+    /// The leader's last reported end offset. All replicas were in the ISR afterwards.
     pub(super) end: i64,
     /// By broker.
     pub(super) folders: Vec<(i32, PathBuf)>,
 }
 
 impl Replicas {
-    /// What `take` makes of each broker's batches. A replica that is damaged or short is a fault, and left out.
+    /// Folds each replica's batches with `take`. A corrupt or short replica is recorded as a fault
+    /// and skipped.
     pub(super) fn read<T: Default>(
         &self,
         faults: &mut Faults,
@@ -87,8 +88,8 @@ pub(super) fn compare(replicas: &Replicas, faults: &mut Faults) -> Result<u64> {
     Ok(others.len() as u64)
 }
 
-/// A replica that was asked to give up committed records is copied anew, and then equal to the others. What it had stays
-/// in its broker's folder.
+/// Looks for diverged replicas in the quarantine. A replica that was told to truncate committed
+/// records is replicated again, so the comparison alone would miss it.
 pub(super) fn find_diverged(broker: i32, data_dir: &Path, faults: &mut Faults) -> Result<()> {
     let aside = data_dir.join("quarantine");
     if !aside.exists() {

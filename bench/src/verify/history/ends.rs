@@ -1,24 +1,25 @@
-//! How far a partition is known to reach, and which lower answer an election explains.
+//! Tracks the lower bound for a partition's end offset responses.
 //!
-//! No end may be below one that was told before the question. Nor may it be below what an acknowledgement or a poll has
-//! shown, with one exception (`broker/docs/leaders.md`): an elected leader takes and serves records at once, while the
-//! one before may be certain for the rest of its second. Such an answer is kept as an [`OldEnd`], and is a fault unless
-//! the log has a new leader at that place.
+//! An end offset must not be below one returned before the request. Nor may it be below an
+//! acknowledged or polled record, with one exception (`broker/docs/leaders.md`): a newly elected
+//! leader serves at once, while the old leader's lease may last for up to a second. Such a response
+//! is kept as an [`OldEnd`], and is a fault unless the log shows a leader change there.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use super::Moment;
 
-/// How long a leader is certain. It has asked before the next one is elected, and that one shows records later still.
+/// The leader lease duration. A lease starts before the next leader is elected, and so before that
+/// leader exposes any record.
 const CERTAINTY: Duration = Duration::from_secs(1);
 
-/// How the lead of a partition can change in a run.
+/// How leadership can change in a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Succession {
-    /// The old leader is in doubt before the new one begins.
+    /// Leader transfer only: the old lease ends before the new leader starts.
     HandOver,
-    /// Also without the old leader's knowledge.
+    /// Elections too, which the old leader may not know about.
     Election,
 }
 
@@ -26,16 +27,16 @@ pub(crate) enum Succession {
 pub(super) struct Ends {
     succession: Succession,
     due: usize,
-    /// What a deposed leader need not know of yet, rising.
+    /// Observed end offsets that a deposed leader may not know yet, ascending.
     recent: VecDeque<(Moment, usize)>,
 }
 
-/// An answer below what had been shown less than [`CERTAINTY`] before its question.
+/// A response below an end offset that was observed less than [`CERTAINTY`] before the request.
 #[derive(Clone, Copy)]
 pub(super) struct OldEnd {
     pub(super) end: usize,
     pub(super) told_at: Moment,
-    /// When more was shown for the first time.
+    /// When a higher end offset was first observed.
     pub(super) passed_at: Moment,
 }
 
@@ -54,7 +55,7 @@ impl Ends {
         }
     }
 
-    /// By an acknowledgement of all replicas, or by a poll.
+    /// Records an end offset implied by an acks=all acknowledgement or a poll.
     pub(super) fn show(&mut self, end: usize, at: Moment) {
         self.ripen(at);
         match self.succession {
@@ -64,17 +65,17 @@ impl Ends {
         }
     }
 
-    /// In answer to a question for the end.
+    /// Records an end offset returned by a broker.
     pub(super) fn tell(&mut self, end: usize) {
         self.due = self.due.max(end);
     }
 
-    /// The least answer, whoever gives it.
+    /// The lowest end offset that any broker may return.
     pub(super) fn due(&self) -> usize {
         self.due
     }
 
-    /// When more than this was first shown, of what is not due yet.
+    /// When `end` was first exceeded, among the recent observations.
     pub(super) fn passed_at(&self, end: usize) -> Option<Moment> {
         let first = self.recent.iter().find(|(_, shown)| *shown > end);
         first.map(|(at, _)| *at)

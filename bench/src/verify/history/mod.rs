@@ -1,11 +1,12 @@
-//! What the clients of a cluster did and were told, and whether one log could have told them all that.
+//! Records the operations of a cluster's clients, and checks that a single log explains them.
 //!
-//! A partition is a list, a send appends to it, a poll reads it. Every send is kept with its times, and so is the first
-//! read of every offset: 56 bytes for a record. Polls, ends and commits are judged as they come; `verdict` judges the
-//! rest against the log that is there in the end. There are no clients and no clock here.
+//! A partition is modelled as a list that sends append to and polls read. The history keeps every
+//! send and the first read of every offset, with their times: 56 bytes per record. Polls, end
+//! offsets and commits are checked online; `verdict` checks the rest against the final log. The
+//! module has no clients and no clock.
 //!
-//! The caller notes that something begins before it does, and that it has ended after it has. So an operation seems
-//! longer than it was, and a slow machine causes no fault.
+//! The caller records an operation's start before it begins and its end after it completes.
+//! Intervals are thus only ever too wide, and a slow machine causes no false positives.
 
 mod ends;
 #[cfg(test)]
@@ -22,10 +23,11 @@ use ends::{EndQuestion, Ends, OldEnd};
 
 pub(super) use ends::Succession;
 
-/// No reader is believed that begins so far behind all that was read: the table of reads would grow by it.
+/// Maximum distance by which a read may exceed all earlier ones. Bounds the growth of the read
+/// table.
 const LARGEST_LEAP: usize = 1 << 20;
 
-/// What a record says that it is.
+/// The identity stamped into a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct RecordId {
     pub(super) producer: u16,
@@ -80,7 +82,7 @@ struct Send {
     outcome: Outcome,
 }
 
-/// The first time that anybody was given an offset.
+/// The first read of an offset.
 #[derive(Clone, Copy)]
 struct Read {
     record: RecordId,
@@ -100,9 +102,9 @@ pub(super) struct ReaderId(usize);
 
 struct Reader {
     kind: ReaderKind,
-    /// The offset that is due in each partition; `None` where a member has just been given it.
+    /// The next expected offset per partition. `None` right after an assignment.
     next: Vec<Option<usize>>,
-    /// Where the group was known to be when a member was last given each partition.
+    /// The group's known committed offset when each partition was last assigned.
     committed: Vec<usize>,
 }
 
@@ -111,19 +113,19 @@ struct Partition {
     reads: Vec<Option<Read>>,
     ends: Ends,
     old_ends: Vec<OldEnd>,
-    /// Behind the highest offset that a producer was told, at any `acks`.
+    /// One past the highest acknowledged offset, at any `acks`.
     acknowledged: usize,
-    /// The group's members were given all below this.
+    /// The group has received all records below this offset.
     given_to_group: usize,
     /// The highest commit that was confirmed, or that anybody has been shown.
     committed: usize,
     /// The highest commit that was sent.
     commit_sent: usize,
-    /// The last commit that had no answer. It may still arrive, and set the group back.
+    /// The last commit without a response. It may still arrive and rewind the group.
     commit_in_doubt: Option<usize>,
-    /// The log when all is over; `None` for what is no record of this run.
+    /// The final log. `None` marks a record that this run did not send.
     last: Vec<Option<RecordId>>,
-    /// The epoch of its newest record, and the offsets at which it has risen.
+    /// The leader epoch of the newest record.
     epoch: LeaderEpoch,
     epoch_starts: Vec<usize>,
 }
@@ -146,7 +148,7 @@ impl Partition {
     }
 }
 
-/// What was known of the group's offset when it was asked for. No answer may be below it.
+/// The known committed offset at the time of a request: a lower bound for the response.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Known {
     partition: usize,
@@ -178,7 +180,7 @@ impl History {
         }
     }
 
-    /// For what the clients find themselves; and what was found so far.
+    /// The faults so far, to which clients add their own.
     pub(super) fn faults(&mut self) -> &mut Faults {
         &mut self.faults
     }
@@ -206,7 +208,8 @@ impl History {
         }
     }
 
-    /// Whether the leaders have more to commit than these ends, as they may for a moment at acks=1.
+    /// Whether records beyond these high watermarks were acknowledged, as is briefly possible at
+    /// acks=1.
     pub(super) fn is_acknowledged_beyond(&self, ends: &[usize]) -> bool {
         let mut partitions = self.partitions.iter().zip(ends);
         self.acks != Acks::All && partitions.any(|(state, end)| state.acknowledged > *end)
@@ -231,7 +234,7 @@ impl History {
         member.committed[partition] = self.partitions[partition].committed;
     }
 
-    /// A reader was given what stands at an offset; `None` if that is no record of this run.
+    /// Records a polled record. `record` is `None` if this run did not send it.
     pub(super) fn poll(
         &mut self,
         reader: ReaderId,
@@ -286,7 +289,7 @@ impl History {
         }
     }
 
-    /// Before the end of a partition is asked for.
+    /// Call before requesting a partition's end offset.
     pub(super) fn ask_end(&mut self, partition: usize, at: Moment) -> EndQuestion {
         let ends = &mut self.partitions[partition].ends;
         ends.ripen(at);
@@ -325,7 +328,7 @@ impl History {
         state.commit_in_doubt = Some(offset);
     }
 
-    /// Before the group's offset in a partition is asked for.
+    /// Call before requesting the group's committed offset.
     pub(super) fn ask_committed(&self, partition: usize) -> Known {
         let offset = self.partitions[partition].committed;
         Known { partition, offset }
@@ -352,7 +355,7 @@ impl History {
         ends.all(|(partition, end)| self.read_by_all(partition) >= *end)
     }
 
-    /// The next record of the log that is there in the end.
+    /// Appends the next record of the final log.
     pub(super) fn find(
         &mut self,
         (partition, offset): (usize, usize),

@@ -1,4 +1,5 @@
-//! One sound history, spoilt in one way at a time. Each must be found for what it is, and for nothing else.
+//! Mutates a valid history in one way at a time. Each mutation must produce exactly its expected
+//! fault.
 
 use FaultKind::*;
 use Step::*;
@@ -12,7 +13,7 @@ enum Step {
     Sent(char),
     Acked(char, u32),
     Refused(char),
-    /// By the reader that is alone.
+    /// Polled by the standalone consumer.
     Polled(usize, char),
     /// By a member of the group.
     Given(usize, char),
@@ -119,7 +120,7 @@ fn found(steps: &[Step], log: &str) -> Vec<FaultKind> {
     found_at(Acks::All, steps, log)
 }
 
-/// The sound history, with other steps in the place of the last one that is like `old`.
+/// Checks the valid history with the last `old` step replaced by `new`.
 fn spoilt(old: Step, new: &[Step]) -> Vec<FaultKind> {
     let place = SOUND.iter().rposition(|it| *it == old);
     let place = place.expect("the sound history has this step");

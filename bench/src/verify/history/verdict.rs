@@ -1,4 +1,4 @@
-//! The history against the log that is there in the end.
+//! Checks the history against the final log.
 
 use std::time::Duration;
 
@@ -12,11 +12,11 @@ pub(crate) struct Verdict {
     pub(crate) sent: u64,
     pub(crate) acknowledged: u64,
     pub(crate) in_the_log: u64,
-    /// Records that stand twice at acks=1, where no broker can tell a retry from a new record.
+    /// Duplicates at acks=1, where the broker cannot recognize a retry.
     pub(crate) written_again: u64,
-    /// In the log, of all partitions, without each one's first.
+    /// Leader epoch changes in the log, over all partitions.
     pub(crate) new_epochs: u64,
-    /// Told by a leader that had just been replaced.
+    /// Stale end offsets returned by a just-deposed leader.
     pub(crate) old_ends: u64,
     /// From a send to its acknowledgement.
     pub(crate) longest_wait: Duration,
@@ -45,8 +45,8 @@ impl History {
         verdict
     }
 
-    /// Each record once, and those of a producer in its order. A key has one producer and one partition, so that is
-    /// every key's order too.
+    /// Checks for duplicates and per-producer order. That implies per-key order, since a key has
+    /// one producer and one partition.
     fn judge_log(&self, partition: usize, places: &mut Places, verdict: &mut Verdict) {
         verdict.new_epochs += self.partitions[partition].epoch_starts.len() as u64;
         let mut newest = vec![0; self.sends.len()];
@@ -73,7 +73,7 @@ impl History {
         }
     }
 
-    /// What was acknowledged stands where its producer was told.
+    /// Checks that every acknowledged record is at its acknowledged offset.
     fn judge_sends(&self, places: &Places, verdict: &mut Verdict) {
         for (producer, (sends, places)) in (0..).zip(self.sends.iter().zip(places)) {
             for (number, (send, place)) in (0..).zip(sends.iter().zip(places)) {
@@ -99,7 +99,7 @@ impl History {
         }
     }
 
-    /// What was read stays, and all that stays was read.
+    /// Checks that every record read is in the final log, and the reverse.
     fn judge_reads(&self, partition: usize, faults: &mut Faults) {
         let state = &self.partitions[partition];
         for (offset, read) in state.reads.iter().enumerate() {
@@ -131,12 +131,12 @@ impl History {
         }
     }
 
-    /// A record that is sent after another was acknowledged or read stands behind that one. Otherwise the order of the
-    /// log and that of time make a cycle. Every operation has one partition, so a history without such a cycle in any
-    /// partition has none across them (Herlihy and Wing, 1990: linearizability is local).
+    /// Checks real-time order: a record sent after another was acknowledged or read must follow it
+    /// in the log. Every operation touches one partition, so checking each partition suffices
+    /// (Herlihy and Wing, 1990: linearizability is local).
     fn judge_times(&self, partition: usize, faults: &mut Faults) {
         let state = &self.partitions[partition];
-        // Of all offsets behind the one looked at.
+        // The earliest observation of any higher offset.
         let mut first_shown: Option<(Moment, usize)> = None;
         for (offset, record) in state.last.iter().enumerate().rev() {
             let Some(record) = *record else { continue };
@@ -161,8 +161,9 @@ impl History {
         }
     }
 
-    /// Only a new leader can have gone past the end that the old one told. Its epoch then begins at that end or behind it,
-    /// and all records before its epoch were sent before it showed anything.
+    /// A stale end offset is legal only if a new leader passed it. The new epoch must then start at
+    /// or after that offset, and all earlier records must have been sent before the new leader
+    /// exposed any.
     fn judge_old_ends(&self, partition: usize, verdict: &mut Verdict) {
         let state = &self.partitions[partition];
         for old in &state.old_ends {

@@ -1,18 +1,18 @@
-//! Errors that reach a reader's caller, by kinds that name no partition, broker or time.
+//! Classifies consumer errors for the report, ignoring partition, broker and time.
 
 use std::fmt::Display;
 
 use corelog_client::{AdminError, ConsumeError, GroupError, RequestError};
 
 pub(super) trait ReaderError: Display {
-    /// Whether a program would go on after it.
+    /// Whether an application would continue after this error.
     fn passes(&self) -> bool;
 
-    /// What a report counts it under.
+    /// The category in the report.
     fn kind(&self) -> String;
 }
 
-/// The kind of all that is rare. Nearly all of that is a fault too, and told in full there.
+/// The category of rare errors. Most are also faults, and are reported in full as such.
 const OTHER: &str = "other";
 
 impl ReaderError for ConsumeError {
@@ -34,7 +34,7 @@ impl ReaderError for ConsumeError {
 
 impl ReaderError for GroupError {
     fn passes(&self) -> bool {
-        // These two come of commits, when the partition is another member's by now.
+        // Commits fail with these two after the partition was reassigned.
         self.is_retriable() || matches!(self, Self::NotOwned { .. } | Self::Fenced { .. })
     }
 

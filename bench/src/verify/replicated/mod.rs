@@ -1,8 +1,8 @@
-//! `--verify --cluster`: proves that several brokers behave as one log, whatever befalls them.
+//! `--verify --cluster`: checks that a cluster behaves as a single log under faults.
 //!
-//! Producers append to one topic. Readers that are alone and the members of a group read along, and an observer asks for
-//! ends and committed offsets. All tell the `history` what they do and are told. Then the cluster is left in peace, the
-//! log is read once more, and the replicas' files are compared.
+//! Producers append to one topic, standalone consumers and a group read it, and an observer
+//! requests end offsets and committed offsets. All record their operations in the `history`. After
+//! the faults stop, the log is read again and the replicas' files are compared.
 
 mod errors;
 mod producers;
@@ -31,11 +31,12 @@ use crate::workload::payload::Epoch;
 
 pub(crate) use report::ReplicatedReport;
 
-/// Of a group's members: some disturbances last longer, so that the group is shared out anew.
+/// The group session timeout. Some faults outlast it and force a rebalance.
 const SESSION: Duration = Duration::from_secs(6);
 /// How long the readers may take for what is left when the load has ended.
 const CATCHING_UP: Duration = Duration::from_secs(60);
-/// A segment is closed every few seconds, so that cuts, copies and full disks meet many.
+/// Rolls a segment every few seconds, so that truncation, catch-up and full disks involve many
+/// segments.
 const SEGMENT_BYTES: usize = 512 << 10;
 
 /// What all tasks of a run share.
@@ -53,7 +54,7 @@ struct Run {
     caught_up: AtomicBool,
     history: Mutex<History>,
     retries: AtomicU64,
-    /// That reached a reader's caller, by the call and the kind.
+    /// Errors returned to readers, by call and kind.
     errors: Mutex<BTreeMap<String, u64>>,
     commits: AtomicU64,
     ends_told: AtomicU64,
@@ -91,7 +92,8 @@ impl Run {
     }
 }
 
-/// Runs the whole proof. The report says what held; an error means that it could not be found out.
+/// Runs the verification. Violations go in the report; an error means that the run was
+/// inconclusive.
 pub(crate) fn run(plan: &VerifyPlan, of_cluster: &ClusterPlan) -> Result<ReplicatedReport> {
     let progress = Progress::start(plan.duration + plan.duration / 10);
     if plan.brokers.is_some() {
@@ -219,7 +221,7 @@ async fn join(mut clients: JoinSet<Result<()>>) -> Result<()> {
     Ok(())
 }
 
-/// With three replicas in a cluster of our own, and with the cluster's default in another's.
+/// Uses three replicas, or an external cluster's default.
 async fn create_topic(run: &Run, is_own: bool) -> Result<()> {
     let admin = Admin::new(&run.config()).await;
     let admin = admin.context("cannot reach the brokers")?;

@@ -32,7 +32,7 @@ pub(super) async fn start(run: &Arc<Run>) -> Result<JoinSet<Result<()>>> {
         .set("batch.size", BATCH_BYTES);
     let config = match run.plan.acks {
         Acks::All => config.set("enable.idempotence", true),
-        // Without a producer's id, only this keeps a retry in its place.
+        // Without idempotence, only this keeps retries in order.
         _ => config.set("max.in.flight.requests.per.connection", 1),
     };
     let mut producers = JoinSet::new();
@@ -114,7 +114,8 @@ async fn send(
     Ok((record, sent.ok()))
 }
 
-/// The client retries for two minutes, and no disturbance lasts so long: whatever it gives up is a fault.
+/// Any failed delivery is a fault: the client retries for two minutes, longer than any injected
+/// outage.
 fn settle(run: &Run, record: RecordId, answer: Result<RecordMetadata, ProduceError>) {
     match answer.map(|it| it.offset.and_then(|it| u32::try_from(it.get()).ok())) {
         Ok(Some(offset)) => {

@@ -1,4 +1,4 @@
-//! Who reads along: readers that are alone, the members of a group, and an observer of ends and commits.
+//! Standalone consumers, group members, and an observer of end offsets and committed offsets.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,13 +18,13 @@ use crate::verify::faults::FaultKind;
 use crate::verify::history::{ReaderId, ReaderKind, RecordId};
 use crate::workload::payload::Payloads;
 
-/// A poll ends at the latest then, so that a reader hears that it is to end. Also the rest after an error.
+/// Poll timeout, which bounds how long a reader takes to stop. Also the backoff after an error.
 const POLL: Duration = Duration::from_millis(100);
-/// Between two questions of the observer, and two commits of a member.
+/// Interval between the observer's requests, and between a member's commits.
 const TURN: Duration = Duration::from_millis(50);
 /// Partitions whose ends are asked for, at most.
 const OBSERVED: usize = 16;
-/// A member that is given so many records at once is behind, and does not rest.
+/// A member that polls this many records is lagging and skips its pause.
 const BEHIND: usize = 200;
 
 pub(super) async fn start(run: &Arc<Run>) -> Result<JoinSet<Result<()>>> {
@@ -53,7 +53,7 @@ pub(super) async fn start(run: &Arc<Run>) -> Result<JoinSet<Result<()>>> {
     Ok(readers)
 }
 
-/// A log that is shorter than what was read is an error for it, and no reason to start anew.
+/// Disables offset reset, so that truncation below the position is an error.
 async fn from_the_beginning(run: &Run, config: ClientConfig) -> Result<Consumer> {
     let consumer = Consumer::new(&config.set("auto.offset.reset", "none")).await;
     let mut consumer = consumer.context("cannot start a reader")?;
@@ -142,7 +142,7 @@ impl RebalanceListener for Listener {
     }
 }
 
-/// Asks for one partition at a time, so that a question that waits for one leader does not hide another's answer.
+/// Queries each partition separately, so that one blocked leader does not hide another's response.
 async fn observe_ends(run: Arc<Run>, consumer: Consumer) -> Result<()> {
     let observe = async |partition: TopicPartition| {
         while reads_on(&run) {
@@ -182,7 +182,7 @@ async fn observe_commits(run: Arc<Run>, admin: Admin) -> Result<()> {
     Ok(())
 }
 
-/// Reads the log that is there in the end, and returns where its partitions end.
+/// Reads the final log and returns its end offsets.
 pub(super) async fn read_all(run: &Run) -> Result<Vec<usize>> {
     let mut consumer = from_the_beginning(run, run.config()).await?;
     let partitions = run.partitions();

@@ -1,4 +1,4 @@
-//! The verdict on a cluster, for people and for scripts.
+//! The text and JSON report of `--verify --cluster`.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -15,7 +15,7 @@ use crate::verify::faults::{FaultKind, Faults};
 #[derive(Debug, Serialize)]
 pub(crate) struct ReplicatedReport {
     version: &'static str,
-    /// What replays the kinds, victims and lengths of the disturbances.
+    /// Reproduces the kinds, targets and durations of the injected faults.
     seed: u64,
     brokers: usize,
     topic: String,
@@ -28,9 +28,9 @@ pub(crate) struct ReplicatedReport {
     acknowledged: u64,
     /// In the log, at the end.
     records: u64,
-    /// Of those, second copies by a retry at acks=1.
+    /// Duplicates among `records`, caused by retries at acks=1.
     written_again: u64,
-    /// How often a partition's records went on in a higher leader epoch.
+    /// Leader epoch changes in the log.
     new_epochs: u64,
     /// Batches sent again.
     retries: u64,
@@ -39,11 +39,11 @@ pub(crate) struct ReplicatedReport {
     /// From a kill until each partition that the broker led has acknowledged a new record, sorted.
     failovers_ms: Vec<f64>,
     commits: u64,
-    /// For ends and committed offsets.
+    /// Queries for end offsets and committed offsets.
     questions: u64,
-    /// Ends below an acknowledgement or a poll, told in the second after an election.
+    /// Stale end offsets returned within a second of an election.
     old_ends: u64,
-    /// That reached a reader's caller.
+    /// Errors returned to readers.
     errors: u64,
     /// The same, by the call and the kind.
     errors_by_kind: BTreeMap<String, u64>,

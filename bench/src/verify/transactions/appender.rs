@@ -28,7 +28,8 @@ const AWAITED: f64 = 0.5;
 const POLLED_LISTS: usize = 2;
 /// and begins up to so many offsets before their ends: mostly inside others' transactions.
 const POLLED_AGAIN: u64 = 2_000;
-/// A crash in a commit comes after up to so many turns of the runtime: before the request has left, or after.
+/// Maximum yields before a crash during commit, so that it may come before or after the request is
+/// sent.
 const TURNS_BEFORE_CRASH: u32 = 8;
 
 struct Appender<'a> {
@@ -39,7 +40,7 @@ struct Appender<'a> {
     reader: Reader,
     payloads: Payloads,
     random: StdRng,
-    /// Of the open transaction; those that are not noted yet.
+    /// The open transaction's deliveries that are not yet in the history.
     deliveries: Vec<(Number, Delivery)>,
     /// Some record of the open transaction is in the log.
     has_written: bool,
@@ -103,7 +104,7 @@ async fn start_reader(run: &Run, random: &mut StdRng) -> Result<Reader> {
 }
 
 impl Appender<'_> {
-    /// One transaction; an ending if the client is to crash.
+    /// Runs one transaction. Returns `Some` if the client must crash.
     async fn transact(&mut self) -> Result<Option<Ending>> {
         let lists = u16::try_from(self.run.plan.partitions).context("partitions")?;
         let lists: Vec<u16> = (0..self.random.random_range(1..=LONGEST))
@@ -112,11 +113,11 @@ impl Appender<'_> {
         self.producer.begin().context("cannot begin")?;
         self.has_written = false;
         let (transaction, numbers) = self.run.history().begin(&lists);
-        // The pause is inside: whatever befalls the client finds a transaction open.
+        // Pause inside the transaction, so that injected faults find it open.
         let pause_after = self.random.random_range(numbers.clone());
         let mut is_whole = true;
         for (number, &list) in numbers.zip(&lists) {
-            // Why a record is refused is for the abort to tell.
+            // The abort will report why a send failed.
             is_whole = is_whole && self.send(number, list).await.is_ok();
             if number == pause_after {
                 self.keep_pace(lists.len()).await;
@@ -148,7 +149,7 @@ impl Appender<'_> {
         Ok(())
     }
 
-    /// What was missed is not made up for.
+    /// Limits the rate, without bursting to catch up.
     async fn keep_pace(&mut self, records: usize) {
         let rate = self.run.plan.rate as f64 / self.run.plan.producers as f64;
         let share = Duration::from_secs_f64(records as f64 / rate);
@@ -182,7 +183,7 @@ impl Appender<'_> {
                 return self.abort_unwillingly(transaction).await;
             }
             Err(error) => {
-                // The client is taken at its word.
+                // The client says that the transaction cannot have committed, so record an abort.
                 if let TransactionError::Fenced {
                     may_be_committed: false,
                     ..
@@ -199,7 +200,7 @@ impl Appender<'_> {
         Ok(())
     }
 
-    /// No ending if the answer was quicker; then the next transaction is the one.
+    /// Returns `None` if the commit finished first, in which case the next transaction tries again.
     async fn crash_in_commit(&mut self, transaction: TransactionId) -> Result<Option<Ending>> {
         let (run, turns) = (self.run, self.random.random_range(0..TURNS_BEFORE_CRASH));
         let crash = async {
@@ -233,7 +234,7 @@ impl Appender<'_> {
     }
 }
 
-/// Repeats a call for as long as its error says so. The seat's patience bounds that.
+/// Repeats a call while its error is retriable. The supervisor's timeout bounds the loop.
 async fn persist<F>(call: impl Fn() -> F) -> Result<(), TransactionError>
 where
     F: Future<Output = Result<(), TransactionError>>,

@@ -1,8 +1,8 @@
-//! A client on a thread and a runtime of its own, which stands for a process.
+//! Simulates a client process with a dedicated thread and runtime.
 //!
-//! All of a client's work, with its heartbeats, timers and sockets, is done by tasks of that runtime. So a task that
-//! blocks the thread is what SIGSTOP is to a process, and dropping the runtime closes the sockets without a word, as
-//! SIGKILL does. Unlike a process it shares the history, whose order is then the true one.
+//! That runtime drives all of the client's heartbeats, timers and sockets. Blocking the thread
+//! therefore acts like SIGSTOP, and dropping the runtime like SIGKILL. Unlike a real process, the
+//! client shares the history, which so records events in their true order.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, mpsc};
@@ -26,14 +26,14 @@ pub(super) struct Client {
 pub(super) enum Ending {
     Finished,
     Crashed,
-    /// It was told that its transactional id is another's.
+    /// Fenced by another client with the same transactional id.
     Fenced,
 }
 
 /// What a client is to do at the next opportunity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Order {
-    /// End in good order, between two transactions.
+    /// Exit cleanly between transactions.
     Finish,
     /// Crash after asking for a commit, before the answer.
     CrashInCommit,
@@ -41,7 +41,7 @@ pub(super) enum Order {
     Abandon,
 }
 
-/// Between a client and whoever has started it.
+/// State shared by a client and its supervisor.
 #[derive(Default)]
 pub(super) struct Link {
     order: Mutex<Option<Order>>,
@@ -60,7 +60,7 @@ impl Link {
     }
 }
 
-/// The client goes on when this is dropped.
+/// Resumes the client on drop.
 pub(super) struct Stopped {
     _until_dropped: mpsc::Sender<()>,
 }
@@ -101,12 +101,12 @@ impl Client {
         *lock(&self.link.order) = Some(order);
     }
 
-    /// Ends it wherever it is.
+    /// Kills the client immediately.
     pub(super) fn crash(&self) {
         self.link.crash.notify_one();
     }
 
-    /// Stops it wherever it is; returns when it stands, or has ended.
+    /// Pauses the client. Returns once it is paused or has exited.
     pub(super) async fn stop(&self) -> Stopped {
         let (_until_dropped, dropped) = mpsc::channel();
         let (stands, standing) = oneshot::channel::<()>();

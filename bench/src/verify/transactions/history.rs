@@ -1,12 +1,13 @@
-//! The checker: what clients did and saw, and what of that must not be. Plain state, without clients or a clock.
+//! The transaction checker: records client operations and detects anomalies. It has no clients and
+//! no clock.
 //!
-//! The workload is list-append, after Jepsen's for Kafka. A partition is a list; a transaction appends numbers that are
-//! unique in the run to several lists; readers at `read_committed` poll. Jobs read the lists and write one output for
-//! each number. Events are told in the order in which they happened: a commit is *asked* before it is sent, and *ended*
-//! after its answer.
+//! The workload is list-append, after Jepsen's for Kafka. A partition is a list, a transaction
+//! appends unique numbers to several lists, and readers poll at `read_committed`. Jobs read the
+//! lists and write one output per number. Events are recorded in real-time order: `commit_asked`
+//! before a commit is sent, `ended` after its response.
 //!
-//! Polls are judged as they come and are not kept. The history holds 12 bytes for a number, 8 for a transaction and 4 for
-//! an offset, however many readers there are; the plan bounds the numbers.
+//! Polls are checked online and not stored. The history needs 12 bytes per number, 8 per
+//! transaction and 4 per offset, regardless of the number of readers. The plan bounds the numbers.
 
 #[cfg(test)]
 mod tests;
@@ -27,13 +28,13 @@ pub(super) struct TransactionId(u32);
 /// One client of a transactional id. The next one starts when this one has ended, or has committed at least once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Owner {
-    /// Counts the transactional ids.
+    /// Index of the transactional id.
     pub(super) id: usize,
-    /// Counts the clients of one id.
+    /// Index of the client among those of this id.
     pub(super) generation: u32,
 }
 
-/// What a client was told of its transaction. One that was told nothing says nothing.
+/// The outcome reported to a client. Unknown outcomes are not recorded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
     Committed,
@@ -84,9 +85,9 @@ struct Transaction {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
-    /// No commit was asked. If it stays so, the client died, and the broker has to abort.
+    /// No commit was requested. If none follows, the client died and the broker must abort.
     Open,
-    /// A commit was asked and not answered: either outcome is right, if it is whole.
+    /// A commit got no response. Either outcome is valid, provided it is atomic.
     Unknown,
     /// A commit was asked after a successor had committed.
     Fenced,
@@ -105,14 +106,14 @@ struct Element {
 
 const NOWHERE: u32 = u32::MAX;
 
-/// The marks of an element.
+/// Flag bits of an element.
 const ACKNOWLEDGED: u8 = 1;
 const READ: u8 = 1 << 1;
 const READ_LAST: u8 = 1 << 2;
 const OUTPUT_ALONG: u8 = 1 << 3;
 const OUTPUT_LAST: u8 = 1 << 4;
 
-/// What readers found at an offset: a number, or one of two values that are none.
+/// What readers found at an offset: a number, or one of two sentinels.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Place(u32);
 
@@ -140,7 +141,7 @@ impl History {
         }
     }
 
-    /// A transaction that will append to these lists, in this order; the numbers that it is to append.
+    /// Begins a transaction on these lists, in order, and allocates its numbers.
     pub(super) fn begin(&mut self, partitions: &[u16]) -> (TransactionId, Range<Number>) {
         let counted = |count| u32::try_from(count).expect("the plan bounds the numbers");
         let transaction = TransactionId(counted(self.transactions.len()));
@@ -160,7 +161,7 @@ impl History {
         (transaction, begun.numbers())
     }
 
-    /// The broker has said where a number stands.
+    /// Records the acknowledged offset of a number.
     pub(super) fn acknowledged(&mut self, number: Number, offset: u64) {
         let offset = u32::try_from(offset).unwrap_or(NOWHERE);
         let element = &mut self.elements[number as usize];
@@ -174,7 +175,7 @@ impl History {
         }
     }
 
-    /// To be told before the commit is sent.
+    /// Call before sending the commit.
     pub(super) fn commit_asked(&mut self, transaction: TransactionId, owner: Owner) {
         let is_replaced = owner.generation < self.owners[owner.id];
         self.transactions[transaction.0 as usize].state = if is_replaced {
@@ -208,7 +209,8 @@ impl History {
     ) {
         self.polled += 1;
         let at = || format!("partition {partition}, offset {offset}");
-        // Each number may bring a marker. Twice that leaves room to tell duplicates as what they are.
+        // Each number takes up to two offsets with its marker. Allow twice that, so that duplicates
+        // are reported as duplicates.
         let is_possible = offset < 4 * self.elements.len() as u64;
         let number = number.filter(|&number| {
             let element = self.elements.get(number as usize);
@@ -228,7 +230,7 @@ impl History {
         self.read(number, offset as u32, cursor.pass);
     }
 
-    /// Readers must agree on the offsets that hold nothing for them.
+    /// Checks that all readers skip the same offsets.
     fn pass_over(&mut self, partition: usize, offsets: Range<u64>) {
         let list = &mut self.lists[partition];
         if list.len() <= offsets.end as usize {
@@ -244,7 +246,7 @@ impl History {
         }
     }
 
-    /// And on what the other offsets hold.
+    /// Checks that all readers see the same number at an offset.
     fn find_at(&mut self, partition: usize, offset: usize, number: Number) {
         let at = || format!("partition {partition}, offset {offset}");
         match std::mem::replace(&mut self.lists[partition][offset], Place(number)) {
@@ -281,7 +283,8 @@ impl History {
             Pass::Along => READ,
             Pass::Last => READ | READ_LAST,
         };
-        // Whether it was aborted is judged at the end. That it was read too early can only be seen now.
+        // Aborted reads are checked at the end, but a read of an open transaction is detectable
+        // only now.
         let transaction = self.transactions[element.transaction.0 as usize];
         if is_first && transaction.state == State::Open && pass == Pass::Along {
             self.faults.note(FaultKind::AbortedRead, || {
@@ -290,7 +293,7 @@ impl History {
         }
     }
 
-    /// The one reader of the outputs in this pass, at `read_committed`, was given the output of a number.
+    /// Records an output seen by this pass's single `read_committed` output reader.
     pub(super) fn output(&mut self, pass: Pass, partition: usize, offset: u64, of: Option<Number>) {
         let at = || format!("offset {offset} of the outputs' partition {partition}");
         let element = of.and_then(|number| Some((number, self.elements.get_mut(number as usize)?)));

@@ -11,7 +11,7 @@ use super::{LOOK, Run, TIMEOUT, Topic, value_of};
 
 /// Short: a job is in a commit for much of its time.
 const COMMIT_INTERVAL_MS: u32 = 20;
-/// The function fails for one of so many records, after it has written the output.
+/// One record in this many fails on purpose, after its output was sent.
 const RECORDS_FOR_A_FAILURE: u32 = 3_000;
 
 #[derive(Debug)]
@@ -48,9 +48,9 @@ pub(super) async fn work(run: &Run, owner: Owner, link: &Link) -> Result<Ending>
             let number = run.number_in(record.value.as_deref());
             let number = number.ok_or("the record holds no number")?;
             run.events().processed += 1;
-            // An output that is written again goes elsewhere, most likely.
+            // Pick at random, so that a rewritten output probably lands in another partition.
             let partition = PartitionIndex::new(random.random_range(0..run.plan.partitions));
-            // Compaction must not hide an output that is there twice.
+            // A unique key keeps compaction from hiding a duplicate.
             let key = rand::random::<u128>().to_le_bytes();
             let made = ProducerRecord::to(Topic::Outputs.name())
                 .partition(partition)

@@ -1,5 +1,5 @@
-//! `--verify --transactions`: proves that transactions are whole and outputs are written once, while the broker is
-//! killed, clients crash or come back as zombies, and requests arrive late.
+//! `--verify --transactions`: checks atomicity and exactly-once output under broker kills, client
+//! crashes, zombies and delayed requests.
 //!
 //! ```text
 //! appenders ──► topic `lists` ──► jobs ──► topic `outputs`
@@ -9,16 +9,16 @@
 //!
 //! | file | holds |
 //! |---|---|
-//! | `history` | the judgement: plain state, without clients |
-//! | `appender`, `job` | the two kinds of client with a transactional id |
-//! | `client` | the thread of one of them, which can be stopped, continued and crashed |
-//! | `seat` | who has a transactional id, and what befalls it |
-//! | `reader` | consumers at `read_committed` |
-//! | `topics` | their settings |
-//! | `proxy` | late bytes |
-//! | `outages` | when the broker is killed, and which requests are late |
-//! | `on_cluster` | the same proof with `--cluster` |
-//! | `report` | the verdict, and what has to have happened for one |
+//! | `history` | the checker, without I/O |
+//! | `appender`, `job` | the two kinds of transactional client |
+//! | `client` | a client's thread, which can be paused, resumed and crashed |
+//! | `seat` | restarts and client faults for one transactional id |
+//! | `reader` | `read_committed` consumers |
+//! | `topics` | topic settings |
+//! | `proxy` | request delays |
+//! | `outages` | the schedule of broker kills and delays |
+//! | `on_cluster` | the same verification with `--cluster` |
+//! | `report` | the report, and the required coverage |
 
 mod appender;
 mod client;
@@ -58,11 +58,11 @@ use topics::Topic;
 
 pub(crate) use report::TransactionsReport;
 
-/// How long anything may stand still before that is a fault; also how much longer than planned a run goes on for what
-/// has not happened yet.
+/// How long a stall may last before it is a fault. Also the maximum extension of a run that lacks
+/// required coverage.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// `transaction.timeout.ms` of all clients, and the session time-out of the jobs. Every start of the broker sets the
-/// sessions' clocks back, so they have to be shorter than the time between two kills.
+/// `transaction.timeout.ms` of all clients, and the jobs' session timeout. It must be shorter than
+/// the kill interval, because a broker restart resets the session timers.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// What all tasks and threads of a run share.
@@ -101,7 +101,7 @@ impl Run {
         }))
     }
 
-    /// An error leaves no report, so it tells what was found before it.
+    /// An error produces no report, so this reports the faults found before it.
     fn with_faults_so_far<T>(&self, result: Result<T>) -> Result<T> {
         if let Err(error) = &result {
             let mut found = lock(&self.faults).clone();
@@ -111,7 +111,7 @@ impl Run {
         result
     }
 
-    /// Clients come back quickly, so that they are at work again when their late requests arrive.
+    /// Short backoffs, so that clients are active again when their delayed requests arrive.
     fn config(&self) -> ClientConfig {
         ClientConfig::new()
             .set("bootstrap.servers", &self.servers)
@@ -143,7 +143,7 @@ impl Run {
         lock(&self.faults).note(kind, what);
     }
 
-    /// Random numbers that are nobody else's.
+    /// An independent random stream for `whose`, derived from the seed.
     fn random(&self, whose: &str) -> StdRng {
         StdRng::seed_from_u64(self.plan.seed ^ u64::from(crc32c::crc32c(whose.as_bytes())) << 32)
     }
@@ -175,7 +175,8 @@ fn value_of(payloads: &mut Payloads, number: Number) -> &[u8] {
     })
 }
 
-/// Runs the whole proof. The report says what held; an error means that it could not be found out.
+/// Runs the verification. Violations go in the report; an error means that the run was
+/// inconclusive.
 pub(crate) fn run(plan: VerifyPlan) -> Result<TransactionsReport> {
     let began = Instant::now();
     let progress = Progress::start(plan.duration + plan.duration / 10);
@@ -218,13 +219,13 @@ async fn verify(run: &Arc<Run>, broker: BrokerProcess, progress: &Progress) -> R
     trapping.await.context("the traps' task panicked")?;
     clients.finish(run).await?;
 
-    // What counts is what a start makes of the files.
+    // Restart first, so that the final read checks the recovered state.
     broker.kill_and_restart()?;
     read_last(run).await?;
     broker.stop()
 }
 
-/// All who write and read while the load lasts.
+/// The client tasks of the load phase.
 struct Clients {
     lists: JoinHandle<Result<Reader>>,
     outputs: JoinHandle<Result<Reader>>,
@@ -265,7 +266,7 @@ async fn read_last(run: &Run) -> Result<()> {
     Ok(())
 }
 
-/// Ends the load when, within patience, all has happened that is to be proved.
+/// Stops the load once all required scenarios have occurred, or on timeout.
 async fn wait_for_all_events(run: &Run) {
     let began = Instant::now();
     while !run.is_over() && began.elapsed() < PATIENCE && !report::not_tested(run).is_empty() {
@@ -281,7 +282,7 @@ async fn join_all(seats: Vec<JoinHandle<Result<()>>>) -> Result<()> {
     Ok(())
 }
 
-/// Waits until every number in the lists has an output, or none has come for too long: the history tells which lack one.
+/// Waits until every number has an output or progress stalls. The history reports missing outputs.
 async fn catch_up(run: &Run, mut lists: Reader, mut outputs: Reader) -> Result<()> {
     lists.read_to_the_end(run).await?;
     let mut moved = Instant::now();

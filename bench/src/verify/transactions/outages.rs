@@ -1,4 +1,4 @@
-//! What befalls the broker and the network: kills, and late requests.
+//! Schedules broker kills and delayed requests.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -11,7 +11,7 @@ use super::proxy::Trap;
 use super::{LOOK, PATIENCE, Run};
 use crate::verify::broker::BrokerProcess;
 
-/// The requests that are made late, in turn.
+/// The APIs to delay, in rotation.
 pub(super) const TRAPPED: [ApiKey; 3] = [
     ApiKey::EndTransaction,
     ApiKey::Produce,
@@ -19,10 +19,10 @@ pub(super) const TRAPPED: [ApiKey; 3] = [
 ];
 /// Between two traps.
 const TRAP_EVERY: Duration = Duration::from_millis(200);
-/// With one of so many, InitTransactions is trapped as well. If it is late, it fences whoever has the id by then.
+/// One trap in this many also delays InitTransactions, which then fences the id's current owner.
 const TRAPS_FOR_AN_ID: u32 = 50;
-/// Delays are spread evenly over the powers of two up to this one, in milliseconds: some end within the request's own
-/// transaction, some in the next, some many later.
+/// Log2 of the maximum delay in milliseconds. Delays are log-uniform, so a request may arrive in
+/// its own transaction, the next, or a much later one.
 const LONGEST_DELAY_LOG2: f64 = 9.0;
 
 pub(super) async fn set_traps(run: Arc<Run>) {

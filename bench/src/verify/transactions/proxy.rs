@@ -1,8 +1,8 @@
-//! A proxy on the loopback network, through which all clients reach the broker, and which makes requests late.
+//! A loopback proxy between all clients and the broker that delays requests.
 //!
-//! A request that falls into a trap loses its connection: the client's side is closed, so the client asks again over a
-//! new one and goes on. The broker's side stays open, and gets the request's last bytes after a delay, perhaps in the
-//! middle of a later transaction. Without a delay it is an answer that is lost.
+//! When a request is trapped, the proxy closes the client's side, so the client retries on a new
+//! connection. The broker's side stays open and receives the request's last bytes after a delay,
+//! possibly during a later transaction. A zero delay simulates a lost response.
 
 #[cfg(test)]
 mod tests;
@@ -26,7 +26,7 @@ use super::lock;
 
 /// How long the broker's answer to a late request is waited for.
 const ANSWER: Duration = Duration::from_secs(10);
-/// After a connection could not be accepted.
+/// Backoff after a failed accept.
 const PAUSE: Duration = Duration::from_millis(10);
 /// Room for one read from a socket, at least.
 const READ_BYTES: usize = 16 << 10;
@@ -41,18 +41,18 @@ pub(super) struct Proxy {
 /// What is done to the next request of one API.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Trap {
-    /// So many of its last bytes are late; all, if it has no more.
+    /// Trailing bytes to delay, capped at the request's length.
     pub(super) late_bytes: usize,
     pub(super) delay: Duration,
 }
 
-/// What became of the requests of one API that fell into a trap.
+/// Counts of one API's trapped requests.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub(crate) struct Late {
     pub(crate) held: u64,
-    /// The broker answered them, so it has got them. The others met a broker that had been killed.
+    /// Requests that the broker responded to. The others found it killed.
     pub(crate) delivered: u64,
-    /// The late bytes of those.
+    /// Delayed bytes of the delivered requests.
     pub(crate) delivered_bytes: u64,
 }
 
@@ -148,7 +148,7 @@ async fn relay(client: TcpStream, shared: &Shared) -> io::Result<()> {
     Ok(())
 }
 
-/// Until one falls into a trap.
+/// Forwards requests until one is trapped.
 async fn pass_requests(
     mut requests: Frames,
     to_broker: &mut OwnedWriteHalf,
@@ -190,7 +190,7 @@ struct Frame {
 }
 
 impl Frames {
-    /// Loses nothing if it is cancelled. The end of the connection is an error.
+    /// Cancel safe. EOF is an error.
     async fn next(&mut self) -> io::Result<Frame> {
         loop {
             if let Some(head) = self.buffer.first_chunk::<FRAME_HEADER_BYTES>() {

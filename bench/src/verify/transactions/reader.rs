@@ -1,4 +1,4 @@
-//! Consumers at `read_committed`, which tell the history all that they are given.
+//! `read_committed` consumers that record everything they receive in the history.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -18,7 +18,7 @@ pub(super) struct Reader {
     cursor: Cursor,
 }
 
-/// Reads a whole topic until the load is over; then it is the caller's turn.
+/// Reads a topic until the load ends, then returns the reader.
 pub(super) async fn read_along(run: Arc<Run>, topic: Topic) -> Result<Reader> {
     let reading = async {
         let mut reader = Reader::of_all(&run, topic, Pass::Along).await?;
@@ -49,7 +49,7 @@ impl Reader {
             .config()
             .set("isolation.level", "read_committed")
             .set("fetch.mode", fetch_mode)
-            // A position that the log no longer has is a finding.
+            // An out-of-range position must surface as an error.
             .set("auto.offset.reset", "none");
         let consumer = Consumer::new(&config).await;
         let mut consumer = consumer.context("cannot start a reader")?;

@@ -1,4 +1,4 @@
-//! The verdict, for people and for scripts, with the count of all that happened.
+//! The text and JSON report of `--verify --transactions`, with event counts.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -20,16 +20,16 @@ use crate::verify::faults::{FaultKind, Faults};
 /// What has happened so far.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Events {
-    /// Of appenders, as are the next three.
+    /// This and the next three fields count appenders only.
     pub(super) commits: u64,
-    /// Of transactions with records in the log.
+    /// Aborted transactions that had records in the log.
     pub(super) aborts_with_records: u64,
-    /// Aborts that a client did not want, and went on after.
+    /// Involuntary aborts that the client recovered from.
     pub(super) aborts_forced: u64,
     pub(super) crashes_in_commit: u64,
-    /// Records that jobs were given, those that they were given again included.
+    /// Records delivered to jobs, including redeliveries.
     pub(super) processed: u64,
-    /// On purpose; each aborts a job's transaction.
+    /// Injected failures, each of which aborts a job's transaction.
     pub(super) functions_failed: u64,
     pub(super) kills: u64,
     /// From a kill to the next commit.
@@ -39,13 +39,13 @@ pub(super) struct Events {
     jobs: Mishaps,
 }
 
-/// What befell the clients of one role.
+/// Faults injected into the clients of one role.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
 pub(super) struct Mishaps {
     pub(super) crashes: u64,
     pub(super) stalls: u64,
     pub(super) zombies: u64,
-    /// Those that were told so; the others had no more to write.
+    /// Zombies that got a fencing error. The others had nothing more to write.
     pub(super) zombies_fenced: u64,
 }
 
@@ -57,8 +57,8 @@ impl Events {
         }
     }
 
-    /// What a run must have seen to prove anything, and has not. `late` is `None` for a cluster, which counts its own
-    /// disturbances.
+    /// The required scenarios that have not occurred. `late` is `None` for a cluster, which counts
+    /// its own faults.
     fn lacking(&self, late: Option<&BTreeMap<ApiKey, Late>>) -> Vec<String> {
         let needed = [
             (self.commits, "transaction was committed"),
@@ -86,7 +86,7 @@ impl Events {
         for lacking in self.lacking(late) {
             faults.note(FaultKind::NotTested, || lacking);
         }
-        // A broker that was paused or cut off makes requests late that nobody counts.
+        // In a cluster, paused or partitioned brokers cause delays that are not counted.
         let Some(late) = late else { return };
         let fenced = self.fenced_without_successor;
         let reasons = late.get(&ApiKey::InitTransactions).map_or(0, |it| it.held);

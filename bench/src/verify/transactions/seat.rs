@@ -1,4 +1,4 @@
-//! One transactional id: the clients that have it, one after the other, and what befalls them.
+//! Supervises the successive clients of one transactional id, and injects faults into them.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -14,7 +14,7 @@ use super::{LOOK, PATIENCE, Run, TIMEOUT, appender, job};
 use crate::interrupt;
 use crate::verify::faults::FaultKind;
 
-/// Longer than a transaction and a session last.
+/// Longer than the transaction and session timeouts.
 const STALL: Duration = TIMEOUT.saturating_add(Duration::from_secs(1));
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,16 +25,17 @@ pub(super) enum Role {
 
 #[derive(Clone, Copy, Debug)]
 enum Mishap {
-    /// Stopped until a successor is at work, then continued.
+    /// Paused until a successor is running, then resumed.
     Zombie,
-    /// Stopped for longer than its transaction and its session last, then continued. It has no successor, and goes on.
+    /// Paused past its transaction and session timeouts, then resumed without a successor.
     Stall,
     Crash,
     CrashInCommit,
 }
 
 impl Role {
-    /// In turn, and each seat begins at another place: a short run has some of each.
+    /// Applied in rotation, from a different start for each id, so that a short run covers all of
+    /// them.
     fn mishaps(self) -> &'static [Mishap] {
         use Mishap::{Crash, CrashInCommit, Stall, Zombie};
         match self {
@@ -193,7 +194,7 @@ impl Seat {
         self.start().await
     }
 
-    /// Notes the end of a client that has no successor yet.
+    /// Records the exit of a client that has no successor yet.
     async fn bury(&self, client: Client) -> Result<()> {
         match self.ending_of(client).await? {
             Some(Ending::Crashed) => self.run.events().of(self.role).crashes += 1,
@@ -219,7 +220,7 @@ impl Seat {
     }
 }
 
-/// False if patience ends first.
+/// Waits for `holds`. Returns false on timeout or interrupt.
 async fn until(holds: impl Fn() -> bool) -> bool {
     let began = Instant::now();
     while !holds() {

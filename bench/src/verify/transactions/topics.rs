@@ -1,16 +1,16 @@
-//! The topics of the proof, set so that a run of minutes meets what would take a broker days: many segments, and
-//! compaction of all that is compacted.
+//! The verification's topics, configured to roll and compact segments within minutes instead of
+//! days.
 
 use anyhow::{Context, Result};
 use corelog_client::{Admin, ConfigChange, Durability, NewTopic, Producer};
 
 use super::Run;
 
-/// Transactions and the lists of aborted ones span segments.
+/// Small enough for transactions and their indexes to span segments.
 const SEGMENTS: (&str, &str) = ("segment.bytes", "262144");
 const SOON_COMPACTED: (&str, &str) = ("min.cleanable.dirty.ratio", "0.1");
 
-/// Where the coordinators keep what they load after each kill.
+/// The coordinators' logs, which they reload after each kill.
 const INTERNAL: [&str; 2] = ["__transaction_state", "__consumer_offsets"];
 const OF_INTERNAL: [(&str, &str); 3] = [
     ("segment.bytes", "65536"),
@@ -34,7 +34,8 @@ impl Topic {
     }
 
     fn to_create(self, run: &Run) -> NewTopic {
-        // Transactions are to be durable whatever their topics are: one has the least that there is, one the most.
+        // Transactions must be durable at any topic durability, so test the weakest and the
+        // strongest.
         let (durability, policy) = match self {
             Self::Lists => (Durability::Memory, "delete"),
             Self::Outputs => (Durability::Sync, "compact"),
@@ -62,7 +63,7 @@ pub(super) async fn create(run: &Run) -> Result<()> {
         let created = crate::topics::create(&admin, &topic.to_create(run)).await;
         created.context("cannot create a topic")?;
     }
-    // The broker makes its own topics when their coordinators are first asked for.
+    // The broker creates internal topics on the first coordinator lookup.
     let producer = Producer::new(&run.config().set("transactional.id", "first")).await;
     drop(producer.context("the broker gives no transactional id")?);
     let offsets = admin.group_offsets("first").await;

@@ -32,24 +32,24 @@ use crate::topics::Change;
 
 /// How long a broker may take to answer.
 const ANSWER: Duration = Duration::from_secs(30);
-/// How long it may take to tell its settings.
+/// Timeout for DescribeConfigs.
 const SETTINGS: Duration = Duration::from_secs(10);
 /// Records of one poll, at most.
 const POLL_RECORDS: usize = 5_000;
-/// How long to wait for room where the client's queue is full.
+/// Backoff while the producer's queue is full.
 const ROOM: Duration = Duration::from_millis(1);
-/// Of the queue of a producer: KiB of records.
+/// Producer queue size in KiB.
 const QUEUE_KIB: usize = 64 << 10;
 
-/// The setting of Kafka's topics that says after how many records they are flushed, and its value for none of them.
+/// Kafka's topic setting for the number of records between fsyncs.
 const FLUSH: &str = "flush.messages";
 const NEVER: &str = "9223372036854775807";
 
-/// What the callbacks of a producer tell.
+/// State updated by the delivery callbacks.
 #[derive(Default)]
 struct Told {
     acknowledged: AtomicU64,
-    /// Those of timed records, in the order in which they came.
+    /// Acknowledgement times of timed records, in arrival order.
     timed: Mutex<VecDeque<(usize, Instant)>>,
     failed: Mutex<Option<KafkaError>>,
     news: Notify,
@@ -111,7 +111,8 @@ impl<'a> KafkaSender<'a> {
             .set("linger.ms", options.linger_ms.to_string())
             .set("queue.buffering.max.messages", "1000000")
             .set("queue.buffering.max.kbytes", QUEUE_KIB.to_string())
-            // With idempotence it sends a batch only when the one before is out, whatever may be in flight.
+            // With idempotence, librdkafka holds each batch until the previous one is sent,
+            // regardless of the in-flight limit.
             .set("enable.idempotence", "false")
             .set("queue.buffering.backpressure.threshold", "10")
             .set(
@@ -230,7 +231,7 @@ impl<'a> KafkaSender<'a> {
         }
     }
 
-    /// It sends what it has by itself, once the linger time is over.
+    /// Only waits: librdkafka sends on its own after the linger time.
     pub(crate) async fn flush(&mut self) -> Result<()> {
         self.take_all().await
     }
@@ -246,7 +247,7 @@ pub(crate) struct KafkaReceiver {
     consumer: StreamConsumer,
     /// What is read, and how far it has come.
     places: Vec<(TopicPartition, Offset)>,
-    /// The place of the last record: the next one is mostly there as well.
+    /// Index into `places` of the last record, which usually matches the next one too.
     last: usize,
 }
 
@@ -254,13 +255,13 @@ impl KafkaReceiver {
     pub(crate) fn new(servers: &str) -> Result<Self> {
         let mut config = config(servers);
         config
-            // Needed, and never joined.
+            // librdkafka requires a group id, but the group is never joined.
             .set("group.id", "corelog-bench")
             .set("enable.auto.commit", "false")
             .set("auto.offset.reset", "error")
             .set("check.crcs", "true")
             .set("fetch.queue.backoff.ms", "1")
-            // A fetch that waits at the end of a partition holds up those that a seek brings.
+            // A long poll at the log end would delay the fetches after a seek.
             .set("fetch.wait.max.ms", "10")
             .set("fetch.message.max.bytes", "8388608")
             .set("queued.max.messages.kbytes", QUEUE_KIB.to_string());
@@ -285,7 +286,7 @@ impl KafkaReceiver {
                 .zip(&self.places)
                 .all(|(new, old)| new.0 == old.0);
         if are_assigned {
-            // An assignment takes librdkafka much longer.
+            // Seeking is much faster than reassigning in librdkafka.
             let sought = self.consumer.seek_partitions(list, ANSWER);
             sought.context("cannot seek")?;
         } else {
@@ -328,7 +329,7 @@ impl KafkaReceiver {
         Ok(received)
     }
 
-    /// It gives records, no batches.
+    /// librdkafka does not expose batches, so this counts records.
     pub(crate) async fn poll_batches(&mut self, patience: Duration) -> Result<Received> {
         self.poll(patience, |_, _| ()).await
     }
@@ -347,13 +348,13 @@ impl KafkaReceiver {
     }
 }
 
-/// What the acknowledgements of a broker's topics can promise.
+/// The durability levels that a broker supports.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Levels {
     /// It is Corelog.
     All,
     WrittenAndSync,
-    /// At least: it does not tell more.
+    /// Assumed when the broker reports nothing more.
     Written,
 }
 
@@ -366,7 +367,7 @@ impl Levels {
         }
     }
 
-    /// Why there are no others.
+    /// Explains why the other levels are unavailable.
     pub(crate) fn why(self) -> &'static str {
         match self {
             Self::All => "Corelog has all of them",
@@ -412,8 +413,8 @@ impl KafkaAdmin {
         }))
     }
 
-    /// What acknowledgements can promise there. Some brokers take settings that they do not know, so that creating a topic
-    /// tells nothing: those that a broker knows, it has values for.
+    /// Detects the supported durabilities from the broker's reported settings. Creating a topic
+    /// proves nothing, because some brokers accept unknown settings.
     pub(crate) async fn levels(&self) -> Result<Levels> {
         let told = self.0.inner().fetch_metadata(None, ANSWER)?;
         let broker = told.brokers().first().context("there is no broker")?.id();
@@ -428,7 +429,7 @@ impl KafkaAdmin {
         })
     }
 
-    /// `None` where the broker keeps them to itself.
+    /// `None` if the broker does not expose its settings.
     async fn settings(&self, of: ResourceSpecifier<'_>) -> Result<Option<ConfigResource>> {
         let options = AdminOptions::new().request_timeout(Some(SETTINGS));
         match self.0.describe_configs([&of], &options).await {
@@ -455,7 +456,7 @@ impl KafkaAdmin {
         let new = match (levels, topic.durability) {
             (Levels::All, _) => new.set("durability", &durability),
             (Levels::WrittenAndSync, Durability::Sync) => new.set(FLUSH, "1"),
-            // Whatever the broker's default is.
+            // Override the broker's default.
             (Levels::WrittenAndSync, _) => new.set(FLUSH, NEVER),
             (Levels::Written, _) => new,
         };

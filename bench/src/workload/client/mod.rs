@@ -1,5 +1,5 @@
-//! The clients that carry the load. What a target is measured by is the same for all of them: records sent and
-//! acknowledged in order, records read from where one says.
+//! A common interface to the clients of all targets: send records with ordered acknowledgements,
+//! and read from given offsets.
 
 #[cfg(feature = "kafka")]
 pub(crate) mod kafka;
@@ -24,7 +24,7 @@ pub(crate) struct SenderOptions {
     pub(crate) acks: Acks,
     pub(crate) compression: Compression,
     pub(crate) batch_size: usize,
-    /// The largest record with all that is around it, at least the batch.
+    /// Size of the largest record including overhead, and at least `batch_size`.
     pub(crate) largest: usize,
     pub(crate) linger_ms: u32,
     /// Bytes of each record's value.
@@ -39,13 +39,12 @@ const LEAST_MESSAGE: usize = 1_048_588;
 pub(crate) struct TopicOptions<'a> {
     pub(crate) name: &'a str,
     pub(crate) partitions: i32,
-    /// Of another broker that has no such setting, what comes nearest to it.
+    /// Other brokers use their closest equivalent.
     pub(crate) durability: Durability,
     /// Bytes of the largest batch.
     pub(crate) largest: usize,
 }
 
-/// A topic that stands.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Standing {
     pub(crate) partitions: usize,
@@ -71,7 +70,7 @@ pub(crate) enum Sender<'a> {
     Redis(redis::RedisSender<'a>),
 }
 
-/// Does the same to whichever client it is.
+/// Dispatches a call to the underlying client.
 macro_rules! each {
     ($self:expr, $client:ident => $done:expr) => {
         match $self {
@@ -118,7 +117,7 @@ impl Sender<'_> {
         Ok(())
     }
 
-    /// Its threads need a turn on this core while the caller waits for them.
+    /// Whether the client has background threads that the caller must yield this core to.
     pub(crate) fn has_threads(&self) -> bool {
         !matches!(self, Self::Native(_))
     }

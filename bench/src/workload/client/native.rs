@@ -35,8 +35,8 @@ pub(crate) struct NativeSender<'a> {
     /// The acknowledgements awaited, in the order of sending.
     pending: Deliveries,
     tally: Tally<'a>,
-    /// When the last record that was timed was sent: the time of those up to the next, which saves a look at the clock
-    /// for each.
+    /// Timestamp of the last timed record, reused until the next one to avoid a clock read per
+    /// record.
     time: Option<Timestamp>,
 }
 

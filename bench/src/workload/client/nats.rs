@@ -43,7 +43,7 @@ async fn connect(servers: &str, patience: Duration, in_flight: usize) -> Result<
     Ok(context.max_ack_inflight(in_flight).build(client))
 }
 
-/// Of the stream, and of its one subject.
+/// The name of a partition's stream and of its only subject.
 fn name(topic: &str, partition: i32) -> String {
     format!("{topic}-{partition}")
 }
@@ -58,7 +58,7 @@ pub(crate) struct NatsSender<'a> {
     /// Records that are sent to one partition before it is the next one's turn.
     turn: u64,
     pending: VecDeque<Acknowledgement>,
-    /// As many as fill the batches that others have in flight.
+    /// In-flight limit, equal to the records in the other clients' in-flight batches.
     most_pending: usize,
     sent: u64,
     tally: Tally<'a>,
@@ -99,7 +99,7 @@ impl<'a> NatsSender<'a> {
             let subjects = (0..partitions).map(|it| Subject::from(name(topic, it)));
             self.topic = (topic.to_owned(), subjects.collect());
         }
-        // What is acknowledged keeps its place in flight until it is looked at.
+        // An acknowledged message counts as in flight until its future is polled.
         while self.pending.len() >= self.most_pending {
             self.take_first().await?;
         }
@@ -173,7 +173,7 @@ pub(crate) struct NatsReceiver {
     context: Context,
     /// What is read, and how far it has come.
     places: Vec<(TopicPartition, Offset)>,
-    /// Each with the number of its place.
+    /// Messages, each with its index into `places`.
     messages: SelectAll<Messages>,
     /// Messages that a consumer asks for at a time.
     pull: usize,
@@ -224,7 +224,7 @@ impl NatsReceiver {
             let message = message.context("a consumer failed")?;
             let info = message.info().map_err(|error| anyhow!(error))?;
             let (place, position) = &mut self.places[index];
-            // They count from 1 on.
+            // Sequences start at 1, so a message's sequence is the next offset.
             *position = Offset::new(i64::try_from(info.stream_sequence)?);
             take(place.partition, &message.payload);
             received.records += 1;
@@ -271,7 +271,7 @@ impl NatsAdmin {
         Ok(Self(context))
     }
 
-    /// A stream that somebody else fills is none of ours: it has subjects of its own.
+    /// Existing streams are never reused, because their subjects differ.
     pub(crate) async fn topic(&self, _name: &str) -> Result<Option<Standing>> {
         Ok(None)
     }

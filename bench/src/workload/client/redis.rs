@@ -39,7 +39,8 @@ fn key(topic: &str, partition: i32) -> String {
     format!("{topic}:{partition}")
 }
 
-/// What is sent with one write, as others send a batch: records of any partitions, since each is a command of its own.
+/// A pipeline sent with one write, the equivalent of a batch. It may mix partitions, since each
+/// record is its own command.
 struct Batch {
     commands: Pipeline,
     records: u64,
@@ -65,7 +66,7 @@ pub(crate) struct RedisSender<'a> {
     linger: Duration,
     /// The topic that was sent to last, and how many partitions it has.
     topic: (String, i32),
-    /// Where records go for now that name no partition.
+    /// The sticky partition for records that specify none.
     partition: i32,
     filling: Batch,
     in_flight: VecDeque<(JoinHandle<RedisResult<()>>, u64)>,
@@ -149,7 +150,7 @@ impl<'a> RedisSender<'a> {
         self.submit_if_due().await
     }
 
-    /// Whoever waits for everything has no more to fill a batch with.
+    /// Submits the partial batch first, since a waiting caller adds no more records.
     pub(crate) async fn take_all(&mut self) -> Result<()> {
         self.submit().await?;
         while !self.in_flight.is_empty() {
@@ -245,7 +246,7 @@ impl RedisReceiver {
             .collect();
         read.arg(&keys);
         for (_, next) in &self.places {
-            // Behind this one.
+            // XREAD returns the entries after this id.
             read.arg(format!("0-{next}"));
         }
         let streams = match read.query_async(&mut self.connection).await {
@@ -309,7 +310,7 @@ fn list(value: &Value) -> Result<&[Value]> {
     }
 }
 
-/// A name, and what it names.
+/// Splits a name-value pair.
 fn named(value: &Value) -> Result<(&[u8], &Value)> {
     match list(value)? {
         [Value::BulkString(name), named] => Ok((name, named)),
@@ -337,12 +338,12 @@ impl RedisAdmin {
         Ok(Self(connect(server, patience).await?))
     }
 
-    /// A stream that somebody else fills is none of ours: its entries are numbered by the time.
+    /// Existing streams are never reused, because their entry ids are timestamps.
     pub(crate) async fn topic(&self, _name: &str) -> Result<Option<Standing>> {
         Ok(None)
     }
 
-    /// What an acknowledgement means is the server's setting, for all streams alike.
+    /// Derives the durability from the server-wide AOF settings.
     pub(crate) async fn durability(&self) -> Result<Durability> {
         let mut connection = self.0.clone();
         let mut told = Vec::new();
@@ -356,13 +357,13 @@ impl RedisAdmin {
         }
         Ok(match (told[0].as_str(), told[1].as_str()) {
             ("yes", "always") => Durability::Sync,
-            // The file is written before the answers leave, and flushed later.
+            // The AOF is written before the response, and fsynced later.
             ("yes", _) => Durability::Written,
             _ => Durability::Memory,
         })
     }
 
-    /// Streams come with their first entry; how many there may be is written down.
+    /// Only stores the partition count: Redis creates a stream on its first entry.
     pub(crate) async fn create_topic(&self, topic: TopicOptions<'_>) -> Result<()> {
         let mut connection = self.0.clone();
         let info: String = cmd("INFO")

@@ -1,4 +1,4 @@
-//! What a sender keeps of its acknowledgements, where they come in the order of sending.
+//! Counts and times acknowledgements that arrive in send order.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -8,7 +8,7 @@ use crate::latency::Latencies;
 
 pub(super) struct Tally<'a> {
     acknowledged: u64,
-    /// Records that are timed: how many were sent before each, and when it was.
+    /// Index and send time of each timed record.
     timed: VecDeque<(u64, Instant)>,
     latencies: Latencies,
     progress: &'a AtomicU64,
@@ -31,12 +31,12 @@ impl<'a> Tally<'a> {
         self.acknowledged
     }
 
-    /// Times the record before which so many are sent.
+    /// Starts timing the record with index `sent_before`.
     pub(super) fn time(&mut self, sent_before: u64, now: Instant) {
         self.timed.push_back((sent_before, now));
     }
 
-    /// So many more records were acknowledged, just now.
+    /// Records `records` new acknowledgements.
     pub(super) fn enter(&mut self, records: u64) {
         self.acknowledged += records;
         self.progress

@@ -8,25 +8,26 @@ use anyhow::{Result, ensure};
 
 use super::{Gathering, LOOK, PATIENCE};
 
-/// Large records come so seldom that not every partition gets one soon: then
-/// the first of any is enough.
+/// How long to wait for a record in every partition. After that any record suffices, since large
+/// records are sent rarely.
 const WARM_UP: Duration = Duration::from_secs(5);
 
-/// What the group notices of a member that comes and goes.
+/// The measured cost of a member joining and leaving.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Change {
     /// From the newcomer's subscription until every member has its share.
     pub(crate) joining: Duration,
-    /// From the newcomer's farewell until the others have all partitions again.
+    /// From the new member's leave until the others own all partitions again.
     pub(crate) leaving: Duration,
     /// The longest pause of a partition that kept its owner through both.
     pub(crate) longest_pause: Option<Duration>,
-    /// The longest pause of any partition as long before, while nobody came or went.
+    /// The baseline: the longest pause of any partition in an equally long period without
+    /// rebalances.
     pub(crate) calm_pause: Option<Duration>,
 }
 
-/// Has the newcomer join and leave, with a stretch of load before, between and
-/// after; then ends the load. `None` if it was broken off.
+/// Makes the extra member join and leave, with a load phase before, between and after, then stops
+/// the load. `None` if aborted.
 pub(crate) async fn conduct(gathering: &Gathering, stretch: Duration) -> Result<Option<Change>> {
     let newcomer = &gathering.newcomer;
     let members = gathering.members;
@@ -44,7 +45,8 @@ pub(crate) async fn conduct(gathering: &Gathering, stretch: Duration) -> Result<
         tokio::time::sleep(LOOK).await;
     }
     gathering.shares().watch(Instant::now());
-    // As long as the watch over both rebalances, which are short beside it.
+    // The baseline is as long as the window that covers both rebalances, which are short by
+    // comparison.
     go_on(gathering, stretch * 2).await;
     let calm_pause = gathering.longest_pause_and_on();
 
@@ -65,7 +67,7 @@ pub(crate) async fn conduct(gathering: &Gathering, stretch: Duration) -> Result<
     }))
 }
 
-/// The time from `since` to the change that made the shares even; `None` if the run was broken off.
+/// Time from `since` until the assignment became balanced. `None` if aborted.
 async fn even(
     gathering: &Gathering,
     members: usize,
@@ -91,7 +93,7 @@ async fn even(
 }
 
 impl Gathering {
-    /// The longest pause of the watch that ends, and has the next one begin.
+    /// Returns the current window's longest pause and starts a new window.
     fn longest_pause_and_on(&self) -> Option<Duration> {
         let (mut shares, now) = (self.shares(), Instant::now());
         let longest = shares.longest_pause(now);

@@ -1,5 +1,5 @@
-//! A steady load while members come and go. The partitions take turns, so that
-//! each has new records all the time and a pause of its reader shows.
+//! A steady load during rebalances. Records are sent round-robin, so that every partition always
+//! has new records and any consumer pause is visible.
 
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -19,8 +19,7 @@ pub(crate) struct Sent {
     pub(crate) elapsed: Duration,
 }
 
-/// Sends so many records a second from the gathering of all members on until
-/// the load is over.
+/// Sends `rate` records per second from when all members have joined until the load ends.
 pub(crate) async fn send(
     sender: &mut Sender<'_>,
     topic: &str,

@@ -1,4 +1,4 @@
-//! A member of the group. Its positions are committed by themselves.
+//! A group member with auto-commit.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -14,7 +14,7 @@ use crate::workload::consume::Consumed;
 use crate::workload::ledger::Ledger;
 use crate::workload::payload::Payloads;
 
-/// One wait of `poll`: so often a member sees that it is done.
+/// Poll timeout, and so the interval between completion checks.
 const POLL: Duration = Duration::from_millis(20);
 
 pub(crate) struct Member<'a> {
@@ -28,7 +28,7 @@ pub(crate) struct Member<'a> {
 }
 
 impl<'a> Member<'a> {
-    /// One that has not joined yet.
+    /// Creates a member without joining.
     pub(crate) fn new(
         mut consumer: GroupConsumer,
         number: usize,
@@ -51,7 +51,7 @@ impl<'a> Member<'a> {
         }
     }
 
-    /// Reads from the gathering of all members on until everything is read.
+    /// Waits for all members to join, then reads everything.
     pub(crate) async fn attend(mut self, topic: &str) -> Result<(Consumed, Ledger)> {
         self.subscribe(topic)?;
         if self.assemble().await? {
@@ -84,8 +84,8 @@ impl<'a> Member<'a> {
             .context("a member cannot subscribe")
     }
 
-    /// Waits until every member has its share, and goes to the beginning of
-    /// its own. False if that was broken off.
+    /// Waits for a balanced assignment, then seeks to the start of this member's partitions. False
+    /// if aborted.
     async fn assemble(&mut self) -> Result<bool> {
         let gathering = self.gathering;
         let began = Instant::now();
@@ -164,7 +164,7 @@ impl<'a> Member<'a> {
     }
 }
 
-/// Tells the gathering which partitions come and go.
+/// Reports assignments and revocations to the shared state.
 struct Listener {
     number: usize,
     gathering: Arc<Gathering>,
@@ -188,7 +188,8 @@ impl RebalanceListener for Listener {
     ) -> Listening<'a> {
         Box::pin(async move {
             for partition in partitions {
-                // Until all are there, nobody reads; then what is committed counts.
+                // Park at the end until all members have joined. After that, committed offsets
+                // apply.
                 if !self.gathering.is_going()
                     && let Some(stretch) = self.gathering.stretch(partition)
                     && let Err(error) = rebalance.seek(partition, SeekTo::Offset(stretch.end)).await

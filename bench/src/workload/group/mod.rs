@@ -1,15 +1,14 @@
-//! A consumer group that reads what a run has written, or writes meanwhile.
+//! The consumer group workload.
 //!
-//! All members first wait at the end of what is there until each has its share
-//! of the partitions; then they go to the beginning together. So the figures
-//! hold no joining, and a group of one member and one of many read the same.
+//! Members wait at the log end until the assignment is balanced, then seek to the start together.
+//! The results thus exclude joining, and groups of any size read the same records.
 //!
 //! | file | holds |
 //! |---|---|
-//! | `shares` | who has which partition, how far each has come, how long it paused: plain state |
+//! | `shares` | owner, position and pauses of each partition, without I/O |
 //! | `member` | a consumer of the group |
-//! | `load` | producers that go on while members come and go |
-//! | `change` | one more member joins and leaves: what the others notice |
+//! | `load` | producers that run during rebalances |
+//! | `change` | the measurement of a member joining and leaving |
 
 pub(crate) mod change;
 pub(crate) mod load;
@@ -26,20 +25,20 @@ use super::consume::Stretch;
 use crate::interrupt;
 use shares::Shares;
 
-/// Between two looks at what the others do.
+/// Poll interval for the shared state.
 const LOOK: Duration = Duration::from_millis(1);
 
-/// How long nothing may move.
+/// Timeout without progress.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 /// What all clients around one group share.
 pub(crate) struct Gathering {
     /// Members at the start.
     members: usize,
-    /// What is to be read, partition by partition: nothing yet where a load follows.
+    /// The range to read in each partition. Empty ranges if a live load follows.
     stretches: Vec<Stretch>,
     shares: Mutex<Shares>,
-    /// All members had their share, and read from the beginning of the stretches on.
+    /// Set once the assignment is balanced and reading has started.
     going: AtomicBool,
     /// Producers that may still send.
     sending: AtomicUsize,
@@ -47,11 +46,11 @@ pub(crate) struct Gathering {
     newcomer: Newcomer,
     /// The load is to end.
     over: AtomicBool,
-    /// A client failed, and the others wait for it in vain.
+    /// A client failed, so the others must stop waiting.
     failed: AtomicBool,
 }
 
-/// What the member that joins later is told, and when it did it.
+/// Commands for the extra member, and when it executed them.
 #[derive(Default)]
 struct Newcomer {
     may_join: AtomicBool,
@@ -61,7 +60,6 @@ struct Newcomer {
 }
 
 impl Gathering {
-    /// Of a group of so many members that reads `stretches`, to which producers add.
     pub(crate) fn new(members: usize, stretches: &[Stretch], producers: usize) -> Arc<Self> {
         let length = stretches.iter().map(Stretch::length).sum();
         let starts = stretches.iter().map(|stretch| stretch.start.get());
@@ -78,7 +76,8 @@ impl Gathering {
         })
     }
 
-    /// To be held by each client until it is done, and to be taken before anything of it can fail.
+    /// A guard that each client holds until it is done. Take it before anything in the client can
+    /// fail.
     pub(crate) fn attendance(&self) -> Attendance<'_> {
         Attendance {
             gathering: self,
@@ -100,7 +99,7 @@ impl Gathering {
         self.going.load(Ordering::Acquire)
     }
 
-    /// Has all members read if each has its share now.
+    /// Starts the reading if the assignment is balanced.
     fn begin_when_complete(&self) -> bool {
         let mut shares = self.shares();
         let is_complete = shares.are_even(self.members);
@@ -111,7 +110,7 @@ impl Gathering {
         is_complete
     }
 
-    /// Nothing more is to be waited for.
+    /// Whether the run was interrupted or a client failed.
     fn is_broken_off(&self) -> bool {
         interrupt::requested() || self.failed.load(Ordering::Acquire)
     }
@@ -126,7 +125,7 @@ impl Gathering {
     }
 }
 
-/// Dropped before it was [done](Attendance::done), it says that its client failed.
+/// Marks the run as failed if dropped before [`done`](Attendance::done).
 pub(crate) struct Attendance<'a> {
     gathering: &'a Gathering,
     is_done: bool,

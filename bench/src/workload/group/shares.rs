@@ -1,5 +1,4 @@
-//! Who has which partition, how far the group has come in each, and how long
-//! each paused.
+//! Tracks the owner, position and longest pause of each partition in a group.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -7,7 +6,7 @@ use std::time::{Duration, Instant};
 /// The partitions of the group's topic, by index.
 pub(super) struct Shares {
     partitions: Vec<Partition>,
-    /// Different records that were delivered.
+    /// Distinct records delivered.
     delivered: u64,
     changed_at: Instant,
     delivered_at: Instant,
@@ -17,10 +16,10 @@ struct Partition {
     owner: Option<usize>,
     /// The offset after the last one delivered.
     next: i64,
-    /// When the last poll returned records of it, or the watch began.
+    /// Time of the last delivery, or the start of the measurement window.
     last: Instant,
     longest_pause: Duration,
-    /// It had one owner since the watch began.
+    /// Whether the owner is unchanged in this window.
     is_kept: bool,
     flows: bool,
 }
@@ -51,7 +50,7 @@ impl Shares {
         }
     }
 
-    /// Of a partition that another member has taken meanwhile nothing changes.
+    /// Does nothing if another member already owns the partition.
     pub(super) fn give_up(&mut self, member: usize, partition: i32, now: Instant) {
         if let Some(partition) = of(&mut self.partitions, partition)
             && partition.owner == Some(member)
@@ -62,7 +61,7 @@ impl Shares {
         }
     }
 
-    /// True if every partition has an owner, and so many members have as many each, or one more.
+    /// Whether all partitions are assigned to `members` members whose counts differ by at most one.
     pub(super) fn are_even(&self, members: usize) -> bool {
         let mut counts: HashMap<usize, usize> = HashMap::new();
         for partition in &self.partitions {
@@ -118,7 +117,7 @@ impl Shares {
         self.delivered
     }
 
-    /// How long no new record was delivered, of the time since the watch began.
+    /// Time since the last new record, or since the window started.
     pub(super) fn idle(&self) -> Duration {
         self.delivered_at.elapsed()
     }
@@ -128,7 +127,7 @@ impl Shares {
         self.partitions.iter().all(|partition| partition.flows)
     }
 
-    /// Watches for pauses from now on.
+    /// Starts a new measurement window.
     pub(super) fn watch(&mut self, now: Instant) {
         self.delivered_at = now;
         for partition in &mut self.partitions {
@@ -138,9 +137,8 @@ impl Shares {
         }
     }
 
-    /// The longest time in which no poll returned records of a partition that
-    /// had one owner since the watch began; `None` if all changed hands. A
-    /// pause that still goes on counts as far as it has come.
+    /// The longest gap between deliveries, including an ongoing one, among partitions that kept
+    /// their owner in this window. `None` if all moved.
     pub(super) fn longest_pause(&mut self, now: Instant) -> Option<Duration> {
         let kept = self.partitions.iter_mut().filter(|it| it.is_kept);
         kept.map(|partition| {
@@ -159,7 +157,7 @@ impl Partition {
     }
 }
 
-/// A topic that grows has partitions that the run knows nothing of.
+/// `None` for a partition added during the run.
 fn of(partitions: &mut [Partition], index: i32) -> Option<&mut Partition> {
     partitions.get_mut(usize::try_from(index).ok()?)
 }

@@ -1,4 +1,4 @@
-//! What is amiss in a cluster, and what to do about it.
+//! Diagnoses cluster problems and suggests remedies.
 
 use std::collections::BTreeMap;
 
@@ -7,9 +7,9 @@ use serde::Serialize;
 use super::{Broker, Member, Overview, State};
 use crate::cluster::listed;
 
-/// Topics that a finding names; the JSON lists all partitions.
+/// Maximum number of topics listed in a finding. The JSON lists all partitions.
 const NAMED: usize = 8;
-/// A dedicated controller that was not heard for so long counts as away.
+/// A dedicated controller that is silent for this long counts as down.
 const SILENT_MS: u64 = 3_000;
 
 #[derive(Serialize)]
@@ -18,7 +18,7 @@ pub(super) struct Finding {
     pub(super) remedy: String,
 }
 
-/// The gravest first.
+/// Returns the findings, most severe first.
 pub(super) fn of(overview: &Overview) -> Vec<Finding> {
     let away = overview.brokers.iter().filter(|it| it.state != State::Live);
     let troubles = overview.quorum.members.iter().filter_map(trouble);
@@ -72,7 +72,7 @@ fn quorum(overview: &Overview) -> Option<Finding> {
     })
 }
 
-/// A fenced broker may still vote, so what the controller hears comes first.
+/// A fenced broker may still vote, so recent contact with the controller takes precedence.
 pub(super) fn is_away(overview: &Overview, member: &Member) -> bool {
     let is_heard = member.silent_ms.is_some_and(|ms| ms < SILENT_MS);
     match overview.brokers.iter().find(|it| it.id == member.id) {

@@ -1,4 +1,5 @@
-//! `corelog cluster health`: a verdict on what `cluster describe` finds, and on what the leaders themselves answer.
+//! `corelog cluster health`: combines the findings of `cluster describe` with a ListOffsets probe
+//! of every leader.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -18,18 +19,18 @@ use crate::cluster::listed;
 use crate::transaction::arguments::duration;
 use crate::{is_usage, output};
 
-/// A leader that has just been elected lists its offsets sooner.
+/// Long enough for a newly elected leader to respond to ListOffsets.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Between two checks.
 const PAUSE: Duration = Duration::from_millis(500);
-/// How often the command says for what it waits.
+/// Interval between progress messages.
 const TELL_EVERY: Duration = Duration::from_secs(5);
-/// Partitions that a finding names; the JSON lists all.
+/// Maximum number of partitions listed in a finding. The JSON lists all.
 const NAMED: usize = 8;
 
 #[derive(Debug, Args)]
 pub(crate) struct HealthArguments {
-    /// Check again and again until the cluster is healthy, also while no broker answers.
+    /// Retry until the cluster is healthy, even while no broker responds.
     #[arg(long)]
     wait: bool,
     /// Give up waiting after this time, as in `90s` or `PT5M`. The first check is always completed.
@@ -63,7 +64,7 @@ pub(crate) async fn run(arguments: &HealthArguments, global: &Global) -> anyhow:
     let mut last = check(global).await;
     if arguments.wait {
         let left = arguments.timeout.saturating_sub(began.elapsed());
-        // When the time is over, the last complete check is the answer.
+        // On timeout, report the last completed check.
         let _ = timeout(left, check_until_healthy(global, &mut last)).await;
     }
     let health = last?;
@@ -93,7 +94,7 @@ async fn check_until_healthy(global: &Global, last: &mut anyhow::Result<Health>)
     }
 }
 
-/// With a new client, so that nothing is taken over from an earlier check.
+/// Uses a new client, so that no cached state carries over from an earlier check.
 async fn check(global: &Global) -> anyhow::Result<Health> {
     let admin = connect(global).await?;
     let overview = survey(&admin).await?;
@@ -101,7 +102,8 @@ async fn check(global: &Global) -> anyhow::Result<Health> {
     Ok(Health::new(overview, not_served))
 }
 
-/// A broker lists a partition's end only if its log is open, and the voters or its followers confirm that it leads.
+/// A broker returns a partition's end offset only if the log is open and the voters or followers
+/// confirm its leadership.
 async fn ask_leaders(admin: &Admin, partitions: &[TopicPartition]) -> Vec<NotServed> {
     let queries = Vec::from_iter(
         partitions

@@ -1,4 +1,4 @@
-//! `corelog cluster describe`: the brokers, their cores, what lies where, and the quorum.
+//! `corelog cluster describe`: brokers, shards, partition placement and the metadata quorum.
 
 mod findings;
 pub(super) mod health;
@@ -27,14 +27,14 @@ struct Overview {
     brokers: Vec<Broker>,
     topics: usize,
     partitions: usize,
-    /// Of the leaders' logs.
+    /// Total size of the leaders' logs.
     size_bytes: u64,
     partitions_without_leader: usize,
     partitions_not_in_sync: usize,
-    /// They have a leader, and refuse produces at acks=all.
+    /// Partitions that have a leader but are under min ISR, and so reject acks=all.
     partitions_below_minimum: usize,
     partitions_on_the_move: usize,
-    /// Absent where no broker is new enough to tell.
+    /// `None` if all brokers are too old to report it.
     feature_level: Option<u16>,
     quorum: Quorum,
     /// The partitions that have no leader, or one that cannot be reached or cannot open its log.
@@ -61,7 +61,7 @@ struct Broker {
     copies: Copies,
 }
 
-/// What a broker holds, whether it leads or follows.
+/// Stats of a broker's leader and follower replicas.
 #[derive(Default, Serialize)]
 struct Copies {
     draining: bool,
@@ -79,13 +79,13 @@ struct Copies {
 #[serde(rename_all = "snake_case")]
 enum State {
     Live,
-    /// The controller has given it up.
+    /// Fenced by the controller.
     Fenced,
-    /// It does not answer this command, and the controller, if there is one, has not given it up.
+    /// Not fenced, but not responding to this command.
     Unreachable,
 }
 
-/// What one core leads.
+/// The partitions led by one shard.
 #[derive(Clone, Default, Serialize)]
 struct Shard {
     shard: u16,
@@ -140,7 +140,7 @@ async fn survey(admin: &Admin) -> anyhow::Result<Overview> {
         admin.answering_brokers(),
         admin.describe_replica_logs(None)
     );
-    // One that was deleted a moment ago is none of the cluster's any more.
+    // Skip topics that were deleted in the meantime.
     let described = described?.into_iter().flatten();
     let answering: Vec<i32> = answering?.into_iter().map(|id| id.get()).collect();
     let mut overview = Overview::new(status, &answering, described);
@@ -222,7 +222,7 @@ impl Overview {
         }
     }
 
-    /// Those that are away, or run and cannot rejoin.
+    /// Brokers that are down, or running but unable to rejoin.
     fn brokers_that_do_not_replicate(&self) -> Vec<BrokerId> {
         let away = self.brokers.iter().filter(|it| it.state != State::Live);
         let troubled = self.quorum.members.iter().filter(|it| it.trouble.is_some());
@@ -305,7 +305,8 @@ impl Copies {
     fn of(id: BrokerId, state: State, replicas: &Replicas) -> Self {
         let held = replicas::partitions(replicas).filter(|it| it.state.replicas.contains(&id));
         let behind = held.clone().filter(|it| !it.state.in_sync.contains(&id));
-        // Brokers are asked at different moments: a replica that is in sync has all that is committed, whatever it said.
+        // Brokers are queried at different times. An ISR member has all committed records, whatever
+        // offset it reported.
         let lags = behind.clone().filter_map(|it| {
             let leader = it.log_of(it.state.leader?)?;
             let end = it

@@ -1,13 +1,13 @@
-//! The folders that brokers keep in `quarantine` until an operator has looked at them.
+//! Reports quarantined directories that await an operator's review.
 
 use corelog_client::{BrokerId, Quarantine, Replicas};
 
 use super::findings::Finding;
 
-/// Folders that a finding names.
+/// Maximum number of directories listed in a finding.
 const NAMED: usize = 8;
 
-/// One for each broker that has some.
+/// One finding per broker with quarantined directories.
 pub(super) fn findings(replicas: &Replicas) -> impl Iterator<Item = Finding> {
     let quarantines = replicas.quarantines.iter();
     quarantines.map(|(broker, quarantine)| finding(*broker, quarantine))

@@ -1,4 +1,4 @@
-//! What is amiss with the replicas of partitions, and what to do about it.
+//! Diagnoses replication problems and suggests remedies.
 
 use corelog_client::{BrokerId, Replicas};
 
@@ -16,7 +16,7 @@ fn needs_all_replicas(partition: Partition<'_>) -> bool {
     minimum > 1 && minimum >= partition.state.replicas.len()
 }
 
-/// It has no leader until replicas that are not damaged have told how far their logs reach.
+/// Whether the election is waiting for the intact replicas to report their log end offsets.
 fn awaits_logs(partition: Partition<'_>) -> bool {
     partition.state.leader.is_none() && awaited(partition).next().is_some()
 }
@@ -26,7 +26,8 @@ fn awaited(partition: Partition<'_>) -> impl Iterator<Item = BrokerId> {
     awaited.filter(move |it| !partition.damaged.contains(it))
 }
 
-/// Some replica is damaged, and no other is known to hold all that was acknowledged: nothing heals by itself.
+/// Whether a replica is corrupt and no other is known to hold all acknowledged records, so the
+/// partition cannot recover automatically.
 fn has_no_sound_copy(partition: Partition<'_>) -> bool {
     let state = partition.state;
     let mut holders = state.in_sync.iter().chain(&state.eligible);
@@ -35,8 +36,8 @@ fn has_no_sound_copy(partition: Partition<'_>) -> bool {
         && holders.all(|it| partition.damaged.contains(it))
 }
 
-/// The gravest first. A partition's only replica is told of with its broker, unless it is damaged. The brokers that
-/// are `absent` copy nothing.
+/// Returns the findings, most severe first. A single-replica partition is reported with its broker,
+/// unless it is corrupt. `absent` lists the brokers that are not replicating.
 pub(super) fn findings(replicas: &Replicas, absent: &[BrokerId]) -> Vec<Finding> {
     let offline = |it: Partition<'_>| {
         it.state.leader.is_none()
@@ -129,7 +130,7 @@ pub(super) fn findings(replicas: &Replicas, absent: &[BrokerId]) -> Vec<Finding>
     of_partitions.into_iter().chain(others).flatten().collect()
 }
 
-/// `tell` says what holds of the partitions that are found, and the remedy.
+/// Builds a finding for the matching partitions. `tell` returns the problem and the remedy.
 fn about<'a>(
     replicas: &'a Replicas,
     is_found: impl Fn(Partition<'a>) -> bool,

@@ -1,4 +1,4 @@
-//! The overview of a cluster, for people.
+//! Text output of `corelog cluster describe`.
 
 use std::io::{self, Write};
 

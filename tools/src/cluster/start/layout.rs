@@ -1,7 +1,7 @@
-//! Where the brokers of a cluster on one machine have their files, ports and cores.
+//! Files, ports and cores of the brokers in a local cluster.
 //!
-//! The folder has `cluster.toml`, which all brokers read, and for each a data folder and a log. `cluster.nodes` in that
-//! file is all that is remembered from one run to the next.
+//! The cluster directory holds the shared `cluster.toml`, plus a data directory and a log file per
+//! broker. `cluster.nodes` in that file is the only layout state kept between runs.
 
 use std::fs::File;
 use std::io::{ErrorKind, Read, Seek, SeekFrom};
@@ -15,7 +15,7 @@ use corelog_broker::config::{BrokerConfig, ConfigLayers, Cores, ListenAddress};
 use super::StartArguments;
 use crate::args::{Contradiction, Setting};
 
-/// With more, the ports for Kafka's clients would run into the native ones.
+/// With more brokers, the Kafka port range would overlap the native one.
 pub(super) const MOST_BROKERS: u16 = 9;
 const BROKERS: u16 = 3;
 /// Enough for requests to cross cores; a machine that runs the clients too has none to spare.
@@ -34,7 +34,7 @@ socket.request.max.bytes = \"64 MiB\"
 journal.file.bytes = \"16 MiB\"
 ";
 
-/// How much of a log's end is looked at for the reason of a failure.
+/// Bytes at the end of a broker's log that are searched for the cause of a failure.
 const LAST_BYTES: u64 = 16 * 1024;
 
 pub(super) struct Layout {
@@ -42,7 +42,8 @@ pub(super) struct Layout {
     pub(super) brokers: Vec<Broker>,
     program: PathBuf,
     settings: Vec<Setting>,
-    /// Each core has a port for Kafka's clients, so that a broker's first port says nothing of the others.
+    /// Whether each shard has its own Kafka port, in which case the first port does not identify
+    /// the others.
     has_shard_listeners: bool,
     /// Locked for as long as this command runs.
     _file: File,
@@ -50,7 +51,7 @@ pub(super) struct Layout {
 
 pub(super) struct Broker {
     pub(super) id: i32,
-    /// Until it has served, some may have port 0.
+    /// Ports may be 0 until the broker has started once.
     pub(super) addresses: Addresses,
     listen: Addresses,
     cores: Cores,
@@ -59,13 +60,13 @@ pub(super) struct Broker {
 #[derive(Clone, Default)]
 pub(super) struct Addresses {
     pub(super) native: String,
-    /// Empty if it serves none of Kafka's clients.
+    /// Empty if the Kafka listener is disabled.
     pub(super) kafka: String,
     pub(super) http: String,
 }
 
 impl Layout {
-    /// Reads the folder, or makes it. Nothing is written where the settings are wrong.
+    /// Loads or creates the cluster directory. Writes nothing if the settings are invalid.
     pub(super) fn prepare(arguments: &StartArguments) -> anyhow::Result<Self> {
         let folder = arguments.data_dir.clone();
         let path = folder.join(FILE);
@@ -103,7 +104,7 @@ impl Layout {
         broker.expect("only these were started")
     }
 
-    /// A broker serves at these addresses. It comes back at the same ones, which clients were given.
+    /// Records a broker's addresses. A restart reuses them, because clients already know them.
     pub(super) fn note(&mut self, id: i32, addresses: Addresses) {
         for broker in self.brokers.iter_mut().filter(|broker| broker.id == id) {
             broker.listen.http.clone_from(&addresses.http);
@@ -134,10 +135,11 @@ impl Layout {
         self.folder.join(format!("broker-{id}.log"))
     }
 
-    /// Why a broker says that it has ended: its log from the last line that begins with its name, or else the last line.
+    /// A broker's exit message: its log from the last line that begins with the program name, or
+    /// else the last line.
     pub(super) fn last_words(&self, id: i32) -> String {
         let mut end = Vec::new();
-        // Without the log there is still the exit code to tell.
+        // If the log is unreadable, the exit code is still reported.
         drop(File::open(self.log(id)).and_then(|mut log| {
             let length = log.metadata()?.len();
             log.seek(SeekFrom::Start(length.saturating_sub(LAST_BYTES)))?;
@@ -155,7 +157,7 @@ impl Layout {
 fn new_file(arguments: &StartArguments) -> anyhow::Result<String> {
     let host = arguments.host.as_deref().unwrap_or("127.0.0.1");
     let host = host.trim_matches(['[', ']']);
-    // All are held until the last is known, so that the system picks none twice.
+    // Keep every port bound until all are chosen, so that the kernel picks none twice.
     let mut held = Vec::new();
     let mut nodes = Vec::new();
     for place in 0..arguments.count().unwrap_or(BROKERS) {
@@ -190,7 +192,8 @@ fn read(path: &Path, text: &str, settings: &[Setting]) -> Result<BrokerConfig, C
         for Setting { name, value } in settings {
             layers.flag(name, value)?;
         }
-        // The brokers listen where they are listed; the defaults would be taken for a mistake.
+        // The brokers listen on their `cluster.nodes` addresses. The defaults would fail
+        // validation.
         layers.flag("listen", "0.0.0.0:0")?;
         layers.flag("kafka.advertised.host", "listed")?;
         layers.build()
@@ -198,7 +201,7 @@ fn read(path: &Path, text: &str, settings: &[Setting]) -> Result<BrokerConfig, C
     layered().map_err(|error| Contradiction(error.to_string()))
 }
 
-/// What the command line says of a cluster must be true of the one in the folder.
+/// Checks that the command line agrees with the existing cluster's configuration.
 fn check(
     arguments: &StartArguments,
     config: &BrokerConfig,

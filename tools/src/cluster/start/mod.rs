@@ -21,18 +21,18 @@ use crate::table::Table;
 use layout::{Layout, MOST_BROKERS};
 use process::{Event, Process};
 
-/// A start that takes longer says where to look.
+/// If startup takes longer, the command points to the logs.
 const QUICK: Duration = Duration::from_secs(10);
-/// A broker that has not stopped by then is killed. A drain takes half of it at most.
+/// Shutdown timeout, after which a broker is killed. Draining takes at most half of it.
 const STOPPED_WITHIN: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Args)]
 pub(crate) struct StartArguments {
-    /// How many brokers [default: as many as the folder has, or 3].
-    // Under the id of the option that all other commands have, which it replaces, and so of its type.
+    /// Number of brokers [default: that of the existing cluster, or 3].
+    // Shadows the global `--brokers` option, so it must have the same id and type.
     #[arg(long, value_name = "COUNT", value_parser = count)]
     brokers: Option<String>,
-    /// The folder of the cluster; it is made if it is not there.
+    /// The cluster directory, created if missing.
     #[arg(long, value_name = "DIR", default_value = "corelog-cluster")]
     data_dir: PathBuf,
     /// Cores of each broker [default: 2, or 1 where the machine has too few].
@@ -44,7 +44,7 @@ pub(crate) struct StartArguments {
     /// For a new cluster: let the system pick the ports [default: from 9190 for native clients, from 9092 for Kafka's].
     #[arg(long)]
     free_ports: bool,
-    /// A setting of all brokers for this run, which wins over cluster.toml. May be repeated.
+    /// A setting for all brokers in this run, overriding cluster.toml. May be repeated.
     #[arg(long = "set", value_name = "NAME=VALUE")]
     settings: Vec<Setting>,
     /// The broker's program [default: corelog-broker beside this one, or in the PATH].
@@ -62,7 +62,7 @@ fn count(text: &str) -> Result<String, String> {
 }
 
 impl StartArguments {
-    /// Where the option is left out, the parser puts the addresses of the other commands in its place.
+    /// If the option is omitted, clap fills in the global option's addresses, which yields `None`.
     fn count(&self) -> Option<u16> {
         self.brokers.as_ref()?.parse().ok()
     }
@@ -71,7 +71,7 @@ impl StartArguments {
 pub(super) async fn run(arguments: &StartArguments, format: Format) -> anyhow::Result<ExitCode> {
     let mut signals = Signals::listen()?;
     let layout = Layout::prepare(arguments)?;
-    // Each process says two things in its life.
+    // Each process sends at most two events.
     let (tell, events) = mpsc::channel(2 * layout.brokers.len());
     let mut cluster = Running {
         processes: Vec::new(),
@@ -114,7 +114,7 @@ fn ignores_hangup(status: &str) -> bool {
 struct Running {
     layout: Layout,
     format: Format,
-    /// Those that have not ended.
+    /// The running brokers.
     processes: Vec<Process>,
     tell: mpsc::Sender<Event>,
     events: mpsc::Receiver<Event>,
@@ -150,7 +150,7 @@ impl Running {
                     serving.for_each(|process| process.serves = true);
                     if self.processes.iter().all(|process| process.serves) {
                         has_served = true;
-                        // A reader that has had enough is no reason to stop the cluster.
+                        // A closed stdout must not stop the cluster.
                         drop(self.show());
                     }
                 }
@@ -175,7 +175,7 @@ impl Running {
         self.processes.remove(place.expect("a process ends once"))
     }
 
-    /// A broker has ended that nobody here had asked to.
+    /// Handles a broker's unexpected exit.
     fn ended(&mut self, id: i32, has_served: bool) -> anyhow::Result<()> {
         let process = self.take(id);
         let was_serving = process.serves;
@@ -198,7 +198,7 @@ impl Running {
         Ok(())
     }
 
-    /// Says where the brokers are: at the start, and when one is back.
+    /// Prints the brokers' addresses, at startup and after a restart.
     fn show(&self) -> io::Result<()> {
         let brokers = self
             .processes

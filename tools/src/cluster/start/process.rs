@@ -10,14 +10,14 @@ use tokio::sync::mpsc;
 
 use super::layout::{Addresses, Broker, Layout};
 
-/// What a broker's standard output tells of it.
+/// A state change, derived from the broker's stdout.
 pub(super) enum Event {
     Serves(i32, Addresses),
     /// The process ends.
     Closed(i32),
 }
 
-/// Dropped, it is killed.
+/// A broker process, killed on drop.
 pub(super) struct Process {
     pub(super) id: i32,
     pub(super) serves: bool,
@@ -40,7 +40,7 @@ impl Process {
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .stderr(log);
-        // Ctrl-C goes to this process alone: a broker takes a second signal for an order to end at once.
+        // Keep Ctrl-C from reaching the broker, which exits immediately on a second signal.
         command.process_group(0);
         end_with_this_process(&mut command);
         let mut child = command.spawn().with_context(|| {
@@ -82,13 +82,13 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // Both do nothing once it was waited for.
+        // Both are no-ops if the child was already reaped.
         drop(self.child.kill());
         drop(self.child.wait());
     }
 }
 
-/// Has the kernel kill the child if this process ends without a word, as by SIGKILL.
+/// Makes the kernel kill the child if this process dies abruptly, for example by SIGKILL.
 #[expect(unsafe_code, reason = "the standard library has no PR_SET_PDEATHSIG")]
 fn end_with_this_process(command: &mut Command) {
     let parent = std::process::id();

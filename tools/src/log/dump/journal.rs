@@ -127,7 +127,7 @@ pub(super) fn dump(path: &Path, lines: &mut Lines) -> anyhow::Result<()> {
         };
         let here = position + at as u64;
         let is_whole = dump_group(&file, here, length, &group, lines)?;
-        // Older groups may stand in what a damaged one only claims.
+        // A corrupt group's length is unreliable and may span older groups.
         position = here
             + if is_whole {
                 group.padded_bytes()
@@ -168,8 +168,7 @@ fn dump_group(
     for (entry, has_gaps) in group.entries(&body).zip(group.gaps(&body)) {
         match entry {
             Some((entry, _)) => lines.item("entry", &EntryLine::of(&entry, has_gaps))?,
-            // A group that an older one was overwritten by in part, or one that is damaged:
-            // `verify` tells them apart.
+            // The group is either partly overwritten or corrupt. `verify` tells which.
             None => lines.remark("its other entries are not whole")?,
         }
     }

@@ -1,4 +1,4 @@
-//! Lines of a dump: text for people, a JSON document each for programs.
+//! Dump output, as text or as one JSON document per line.
 
 use std::fmt::Display;
 use std::io::{self, BufWriter, Stdout, Write};
@@ -38,7 +38,7 @@ impl Lines {
         }
     }
 
-    /// What follows is of this file.
+    /// Starts the output for `file`.
     pub(super) fn begin(&mut self, file: &Path) -> io::Result<()> {
         self.file = file.to_owned();
         match self.format {
@@ -65,7 +65,7 @@ impl Lines {
         }
     }
 
-    /// Something that cannot be shown because it is not what it must be.
+    /// Reports data that is too corrupt to print.
     pub(super) fn damage(&mut self, problem: &str) -> io::Result<()> {
         self.met_damage = true;
         match self.format {
@@ -97,7 +97,7 @@ impl Lines {
     }
 }
 
-/// Bytes as people read them: text where it is text, else in hexadecimal.
+/// Formats bytes as text if they are UTF-8, else as hex.
 pub(super) fn readable(bytes: &[u8]) -> String {
     match std::str::from_utf8(bytes) {
         Ok(text) => format!("{text:?}"),

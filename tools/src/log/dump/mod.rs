@@ -1,4 +1,4 @@
-//! `corelog log dump`: what each file holds, a line for each thing in it.
+//! `corelog log dump`: prints the contents of each file, one item per line.
 
 mod journal;
 mod lines;
@@ -56,7 +56,7 @@ fn dump_all<'a>(
     Ok(())
 }
 
-/// `false` when the file's name says nothing.
+/// Returns `false` if the file name is not recognized.
 fn dump(path: &Path, arguments: &DumpArguments, lines: &mut Lines) -> anyhow::Result<bool> {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let extension = path.extension().unwrap_or_default().to_string_lossy();

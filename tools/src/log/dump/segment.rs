@@ -43,7 +43,7 @@ struct BatchLine {
     marker: Option<MarkerFields>,
 }
 
-/// What the marker that ends a transaction says beside its batch's header.
+/// The fields of a transaction marker that are not in the batch header.
 #[derive(Serialize)]
 struct MarkerFields {
     outcome: &'static str,
@@ -131,7 +131,7 @@ impl Display for BatchLine {
 struct RecordLine {
     offset: i64,
     timestamp: i64,
-    /// Bytes that are no text stand in hexadecimal behind `0x`.
+    /// Binary data is printed as hex with a `0x` prefix.
     key: Option<String>,
     value: Option<String>,
     headers: Vec<(String, Option<String>)>,
@@ -158,7 +158,7 @@ impl RecordLine {
     }
 }
 
-/// What a control record says: version and type, each 16 bits, are its key.
+/// Decodes a control record's key: a 16-bit version and a 16-bit type.
 fn control_type(key: Option<&[u8]>) -> String {
     match key {
         Some([_, _, 0, 0, ..]) => "abort".to_owned(),
@@ -219,7 +219,7 @@ pub(super) fn dump(
         }
         if let Err(broken) = fed {
             let (position, reason) = (broken.position, broken.reason);
-            // Zeros are what was allocated ahead, or the reader's to judge: `verify` does.
+            // Zeros may be preallocated space. Deciding that is left to `verify`.
             lines.remark(&format!(
                 "no batch at byte {position}, {} bytes before the end: {reason}",
                 length - position

@@ -15,7 +15,7 @@ use super::transactions::named_lists;
 use crate::log::place::segment_of;
 use crate::log::small_file::{LARGEST_CHECKPOINT, LARGEST_INDEX, LARGEST_TEXT, read_bounded};
 
-/// A file that cannot be read is told, and the dump goes on with the next one.
+/// Reports an unreadable file and returns `None`, so that the dump continues.
 pub(super) fn read(
     path: &Path,
     largest: u64,

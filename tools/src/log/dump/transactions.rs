@@ -1,4 +1,4 @@
-//! Lists of aborted transactions, and what a checkpoint says of them.
+//! Dumps transaction indexes and their summaries in checkpoints.
 
 use std::fmt::{self, Display};
 use std::io;
@@ -71,7 +71,7 @@ impl Display for ListLine {
     }
 }
 
-/// The lists that a checkpoint names for one partition.
+/// Prints a partition's checkpointed transaction index summaries.
 pub(super) fn named_lists(place: &PartitionPlace, lines: &mut Lines) -> io::Result<()> {
     for (base, summary) in &place.transactions().lists {
         let line = ListLine {

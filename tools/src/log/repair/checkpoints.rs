@@ -52,7 +52,7 @@ impl Checkpoints {
         found.map(|suspect| suspect.reason.as_str())
     }
 
-    /// Has the next start open the partition at `place`. Copies of what is changed are kept.
+    /// Makes the next startup open the partition at `place`. Keeps copies of the changed files.
     pub(super) fn accept(
         &self,
         id: TopicPartition,
@@ -62,7 +62,7 @@ impl Checkpoints {
         self.rewrite(id, quarantine, |bytes| Checkpoint::accept(bytes, id, place))
     }
 
-    /// Has the next start take the partition's closed segments as it finds them.
+    /// Makes the next startup accept the partition's closed segments as they are.
     pub(super) fn reset_manifest(
         &self,
         id: TopicPartition,
@@ -78,7 +78,7 @@ impl Checkpoints {
         change: impl Fn(&[u8]) -> Result<Vec<u8>, String>,
     ) -> anyhow::Result<()> {
         for (path, ..) in &self.files {
-            // As it is now: another partition may have been accepted before.
+            // Reread the file: repairing another partition may have changed it.
             let (_, bytes, checkpoint) = read(path)?;
             let is_start = path.file_name().is_some_and(|it| it == START_CHECKPOINT);
             if !is_start && !checkpoint.partitions.contains_key(&id) {

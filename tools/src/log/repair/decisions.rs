@@ -1,7 +1,7 @@
-//! How a transaction was decided whose marker was lost with the end of a log.
+//! Recovers the outcome of a transaction whose marker was lost with the end of a log.
 //!
-//! The partition's own checkpoint tells if it covered the marker. Otherwise the records of `__transaction_state`
-//! in the same data folder do (`protocol/docs/transaction_state.md`).
+//! The partition's checkpoint has the outcome if it covered the marker. Otherwise it comes from
+//! `__transaction_state` in the same data directory (`protocol/docs/transaction_state.md`).
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -20,11 +20,11 @@ use crate::log::batch_stream::{Batch, each_batch};
 use crate::log::place::{PartitionFolder, SegmentFile};
 use crate::log::small_file::{LARGEST_INDEX, read_bounded};
 
-/// The name of the coordinators' topic, as the names of its folders begin.
+/// Prefix of the transaction state topic's partition directories.
 pub(super) const STATE_FOLDERS: &str = "__transaction_state-";
 /// A coordinator writes no larger batch.
 const LARGEST_BATCH: usize = 64 << 20;
-/// Kafka's `transaction.version` from which on the end of a transaction raises the epoch.
+/// The first `transaction.version` in which ending a transaction bumps the producer epoch.
 const RAISING_VERSION: i16 = 2;
 
 /// A transaction that has no marker in what is left of a log.
@@ -33,9 +33,9 @@ pub(super) struct OpenTransaction {
     pub(super) producer_id: ProducerId,
     pub(super) producer_epoch: ProducerEpoch,
     pub(super) first_offset: Offset,
-    /// Of its last batch, by the producer's clock.
+    /// Timestamp of the last batch, by the producer's clock.
     pub(super) written: Timestamp,
-    /// Of the producer's marker before it in this log, by the broker's clock.
+    /// Timestamp of the producer's previous marker in this log, by the broker's clock.
     pub(super) previous_marker: Option<Timestamp>,
 }
 
@@ -45,7 +45,7 @@ pub(super) enum Decision {
     Made(TransactionOutcome),
     /// It has not ended: its coordinator will send the marker.
     Pending,
-    /// Nothing in this data folder tells.
+    /// This data directory does not record the outcome.
     Unknown,
 }
 
@@ -54,13 +54,14 @@ pub(super) struct Checkpointed {
     end: Offset,
     /// The first offset of each producer's transaction that was open at `end`.
     open: BTreeMap<ProducerId, Offset>,
-    /// The lists of aborted transactions by their segment; `None` if a file is not what the checkpoint says.
+    /// The transaction index of each segment. `None` if the file does not match the checkpoint.
     lists: BTreeMap<Offset, Option<Vec<Aborted>>>,
     is_suspect: bool,
 }
 
 impl Checkpointed {
-    /// Reads the lists, before a repair changes them. `None` for a checkpoint from before transactions.
+    /// Reads the transaction indexes before the repair changes them. `None` if the checkpoint
+    /// predates transaction support.
     pub(super) fn read(
         folder: &PartitionFolder,
         place: &PartitionPlace,
@@ -93,14 +94,15 @@ impl Checkpointed {
         })
     }
 
-    /// A transaction that ended before the checkpoint was aborted if a list has it, and committed if none does.
+    /// A transaction that ended before the checkpoint was aborted if an index lists it, else
+    /// committed.
     pub(super) fn decision(&self, open: &OpenTransaction, log_end: Offset) -> Decision {
         let (id, first) = (open.producer_id, open.first_offset);
         if first >= self.end {
             return Decision::Unknown;
         }
         if self.open.get(&id).is_some_and(|since| *since < log_end) {
-            // The log of a suspect partition may have gone on behind its checkpoint.
+            // A suspect partition's log may have continued past its checkpoint.
             return match self.is_suspect {
                 true => Decision::Unknown,
                 false => Decision::Pending,
@@ -125,13 +127,13 @@ impl Checkpointed {
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Recorded {
     started: Option<Timestamp>,
-    /// Of its last record that changed `outcome` or the partitions.
+    /// Timestamp of the last record that changed `outcome` or the partitions.
     updated: Timestamp,
     timeout_ms: i32,
     outcome: Option<TransactionOutcome>,
     /// False if its records list partitions, and not the one that is repaired.
     may_have_partition: bool,
-    /// Its producer speaks KIP-890, and so has no other transaction in this epoch.
+    /// The producer uses KIP-890, so this epoch has no other transaction.
     has_own_epoch: bool,
     /// Records before it are gone, by compaction or damage.
     follows_gap: bool,
@@ -160,7 +162,7 @@ impl History {
         let (id, epoch) = (value.producer_id, value.producer_epoch.get());
         let producer = match outcome.is_some() && is_raising {
             false => (Some(id), epoch),
-            // The epochs were used up, and the producer goes on under a new id.
+            // The epoch was exhausted, so the producer got a new id.
             true if epoch == 0 => (value.previous_producer_id, i16::MAX - 1),
             true => (Some(id), epoch - 1),
         };
@@ -177,7 +179,7 @@ impl History {
             timeout_ms: value.timeout_ms,
             outcome,
             may_have_partition: is_named || value.topics.is_empty(),
-            // A time-out and a takeover raise the epoch of any producer.
+            // A timeout or fencing bumps the epoch, with or without KIP-890.
             has_own_epoch: is_raising && outcome != Some(TransactionOutcome::Abort),
             follows_gap,
         };
@@ -205,7 +207,7 @@ impl History {
                 |it: &&Recorded| it.may_have_partition && it.started >= open.previous_marker;
             let mut later = self.0.iter().filter(is_later);
             let first = later.clone().next();
-            // One that is aborted before it writes to an enlisted partition leaves no marker there.
+            // A transaction aborted before it writes to an added partition leaves no marker there.
             let wrote_nothing = |it: &Recorded| {
                 it.outcome == Some(TransactionOutcome::Abort) && it.updated < open.written
             };

@@ -9,7 +9,8 @@ use crate::log::small_file::FIRST_DIRTY;
 use crate::log::survey::Survey;
 use crate::log::verify::journal::Known;
 
-/// The first loss for which a start would not serve the partition, in words. `found` has a survey of each segment.
+/// Describes the first loss that would keep the partition offline at startup. `found` has a scan of
+/// each segment.
 pub(super) fn first_loss(
     folder: &PartitionFolder,
     known: Known<'_>,

@@ -1,4 +1,4 @@
-//! What is done with one damaged segment, in words and in steps.
+//! Plans the repair of one corrupt segment.
 
 use std::path::Path;
 
@@ -9,15 +9,15 @@ use crate::log::survey::{Field, Fix, Survey};
 /// How far a segment may be changed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Freedom {
-    /// Everything: nobody else says what it holds.
+    /// Any change: no other file describes the segment's contents.
     Full,
-    /// It is closed, and no checkpoint names a place in it.
+    /// The segment is closed and no checkpoint points into it.
     Closed,
-    /// A checkpoint names a place in it, or it lies behind.
+    /// The segment contains or follows the checkpointed position.
     IndexesOnly,
 }
 
-/// What is to be done with a segment that cannot stay as it is, in words and in steps.
+/// Returns a description of the segment's repair and the actions that perform it.
 pub(super) fn mend(
     segment: &SegmentFile,
     found: &Survey,
@@ -76,7 +76,7 @@ pub(super) fn problems(found: &Survey) -> String {
     }
 }
 
-/// What is put right in headers, the first ones word for word.
+/// Describes the header corrections, the first few in full.
 fn fixes(fixes: &[Fix]) -> String {
     const MOST: usize = 5;
     let mut told: Vec<String> = fixes.iter().take(MOST).map(fix).collect();

@@ -1,8 +1,7 @@
-//! `corelog log repair`: says what would mend a folder, and does it with `--apply`.
+//! `corelog log repair`: plans a repair, and runs it with `--apply`.
 //!
-//! No byte is ever deleted: what leaves its place is in the quarantine before. Nothing that our
-//! checkpoint calls durable is given up without `--accept`, and what lies behind a checkpoint is
-//! left to the next start, which knows the journal.
+//! Nothing is deleted: data is quarantined before it is removed. Checkpointed data is given up only
+//! with `--accept`. Data after the checkpoint is left to journal replay at the next startup.
 
 mod checkpoints;
 mod decisions;
@@ -33,7 +32,7 @@ struct Report {
     path: PathBuf,
     applied: bool,
     steps: Vec<Step>,
-    /// What it does not mend.
+    /// Problems that remain.
     left: Vec<Left>,
 }
 
@@ -81,7 +80,7 @@ pub(super) fn run(arguments: &RepairArguments, format: Format) -> anyhow::Result
         return Err(NotALog::new(&arguments.path, problem).into());
     }
     let is_ours = root.join(JOURNAL_FOLDER).is_dir();
-    // Nobody may change what is looked at, nor start on what is half changed.
+    // The lock keeps a broker from changing the files or starting on a partial repair.
     let _lock = is_ours.then(|| FolderLock::take(&root)).transpose()?;
     let checkpoints = is_ours
         .then(|| Checkpoints::load(&root, &journal))
@@ -142,7 +141,7 @@ fn transaction_state(root: &Path) -> anyhow::Result<Vec<PartitionFolder>> {
     Ok(data.partitions)
 }
 
-/// The data folder of ours that a partition's folder lies in.
+/// The Corelog data directory that contains a partition directory.
 fn root_of(partition: &Path) -> Option<PathBuf> {
     let partition = partition.canonicalize().ok()?;
     let data = partition.parent()?;

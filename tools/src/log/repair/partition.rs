@@ -1,4 +1,4 @@
-//! Mending one partition's folder.
+//! Repairs one partition directory.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -31,7 +31,7 @@ const EPOCHS: &str = "leader-epoch-checkpoint";
 pub(super) struct Repair<'a> {
     pub(super) root: &'a Path,
     pub(super) folder: &'a PartitionFolder,
-    /// Of our data folders.
+    /// `None` outside a Corelog data directory.
     pub(super) checkpoints: Option<&'a Checkpoints>,
     /// The partitions of `__transaction_state` in the same data folder, with `accept`.
     pub(super) transaction_state: &'a [PartitionFolder],
@@ -47,11 +47,11 @@ struct Mended {
     /// Base offset and length of its last segment.
     last: Option<(Offset, u64)>,
     transactions: Checkpointed,
-    /// Who has a transaction open at its end, and since which offset.
+    /// The first offset of each producer's transaction that is open at the log end.
     open: BTreeMap<ProducerId, Offset>,
-    /// For those of them that may have lost their marker, if the log is accepted.
+    /// Markers for open transactions that may have lost theirs, written if the loss is accepted.
     endings: Endings,
-    /// What becomes of those transactions, in words.
+    /// A description of those transactions' outcomes.
     told: String,
     /// Which closed segments are missing or shortened.
     loss: Option<String>,
@@ -153,7 +153,8 @@ impl Repair<'_> {
         });
         if let (Some(id), Some(checkpoints), true) = (id, checkpoints, changes_closed && self.apply)
         {
-            // First: a start after an interrupted repair must not take a mended segment for a damaged one.
+            // Do this first, so that startup after an interrupted repair does not mistake a
+            // repaired segment for a corrupt one.
             checkpoints.reset_manifest(id, &quarantine)?;
         }
         let mut follower = (has_transactions && (accept || !known.is_for_the_replay()))
@@ -170,7 +171,7 @@ impl Repair<'_> {
             (mended.endings, mended.told) = self.end_open(follower, checkpointed.as_ref(), end)?;
         }
         mended.loss = loss;
-        // Not from headers that are not what was written.
+        // Do not derive leader epochs from corrupt headers.
         let are_believed = standing
             .segments
             .iter()
@@ -201,7 +202,8 @@ impl Repair<'_> {
         known.any(|it| it.is_behind_the_journal())
     }
 
-    /// Makes markers for the transactions that are open at `end`, as they were decided, and says what it does.
+    /// Builds markers with the recorded outcomes for the transactions open at `end`, and a
+    /// description of them.
     fn end_open(
         &self,
         follower: &mut Follower<'_>,
@@ -276,7 +278,7 @@ impl Repair<'_> {
         Ok(mended)
     }
 
-    /// The list of aborted transactions of a segment that is whole, or mended by now.
+    /// Repairs the transaction index of an intact or already repaired segment.
     fn list(
         &mut self,
         segment: &SegmentFile,
@@ -287,7 +289,7 @@ impl Repair<'_> {
         let path = aborted_list::path_of(segment);
         let is_written = match &list.problem {
             Some(problem) => self.step(&path, format!("write it anew from the batches: {problem}")),
-            // The broker must not append to the file that the quarantine has under a second name.
+            // The broker must not append to a file that is hard-linked into the quarantine.
             None => !was_whole && self.apply,
         };
         if is_written {
@@ -297,7 +299,7 @@ impl Repair<'_> {
         Ok(())
     }
 
-    /// What a compaction left to replace other segments.
+    /// Handles a swap file left by compaction.
     fn swap(&mut self, swap: &Swap, quarantine: &Quarantine) -> anyhow::Result<()> {
         let Fate::IsNotNeeded { problem } = &swap.fate else {
             return Ok(());
@@ -375,7 +377,7 @@ impl Repair<'_> {
         Ok((!is_gone).then(|| found.mended_bytes()))
     }
 
-    /// The checksums of a segment in which nothing else is wrong.
+    /// Handles the header checksums of an otherwise intact segment.
     fn headers(
         &mut self,
         segment: &SegmentFile,
@@ -407,7 +409,7 @@ impl Repair<'_> {
         Ok(())
     }
 
-    /// A file of leader epochs that the batches contradict.
+    /// Repairs a `leader-epoch-checkpoint` that contradicts the batches.
     fn epochs(
         &mut self,
         (found, next_offset): (&[(LeaderEpoch, Offset)], Offset),
@@ -436,7 +438,7 @@ impl Repair<'_> {
         Ok(())
     }
 
-    /// Has the next start serve what the segments hold now.
+    /// Makes the next startup serve the segments' current contents.
     fn accept(
         &mut self,
         (id, known): (TopicPartition, Option<&PartitionPlace>),
@@ -448,9 +450,10 @@ impl Repair<'_> {
         let (segment_base, position) = mended.last.unwrap_or((Offset::ZERO, 0));
         let path_of = |base: Offset| self.folder.path.join(format!("{:020}.log", base.get()));
         if checkpoints.suspicion(id).is_none() && mended.loss.is_none() {
-            // Nobody knows of it: a broker takes over what is there. Or all is as it is known.
+            // Nothing to do if no checkpoint has the partition (the broker adopts its files), or if
+            // the checkpoint already matches.
             let Some(known) = known else { return Ok(()) };
-            // A log that was cut back into a gap ends behind its last batch.
+            // A log that was truncated into an offset gap ends after its last batch.
             if (segment_base, position) == (known.segment_base, known.position)
                 && standing.next_offset <= known.next_offset
                 && (begun_block::range(position).is_empty()
@@ -497,7 +500,7 @@ impl Repair<'_> {
         let active = path_of(segment_base);
         let block_crc = begun_block::crc(&active, position);
         let place = PartitionPlace {
-            // No journal has a word in it any more.
+            // No journal entry may be replayed into this log.
             applied_sequence: u64::MAX,
             segment_base,
             position,
@@ -511,8 +514,8 @@ impl Repair<'_> {
     }
 }
 
-/// The markers get a segment of their own, which is there whole or not at all: a repair that was interrupted
-/// reads them like the rest.
+/// Writes the markers atomically as a new segment, which a rerun after an interruption reads like
+/// any other.
 fn write_markers(
     path: &Path,
     base_offset: Offset,

@@ -1,4 +1,4 @@
-//! What a mended log remembers of idempotent producers and their open transactions.
+//! Rebuilds the producer state of a repaired log.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -10,11 +10,11 @@ use corelog_protocol::{Offset, ProducerId};
 
 use crate::log::batch_stream::{Batch, each_batch};
 
-/// What the checkpoint says, as far as the log still reaches, and the batches that the segments hold
-/// behind that. Without it a retry of one of them would be appended again.
+/// Combines the checkpointed producer state, up to the new log end, with the batches after the
+/// checkpoint. Otherwise a retry of such a batch would be appended again.
 ///
-/// `open` are the transactions that have no marker below `end`; behind it stand only those that the repair wrote.
-/// If `end` lies before the checkpoint, their producers are what their batches say.
+/// `open` lists the transactions with no marker below `end`; only the repair's markers follow it.
+/// If `end` is before the checkpoint, the state of those producers comes from their batches.
 pub(super) fn remembered(
     segments: &[(Offset, &Path)],
     known: Option<&PartitionPlace>,

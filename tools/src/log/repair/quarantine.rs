@@ -1,18 +1,17 @@
-//! Changing files so that no byte is lost: what leaves its place is in the quarantine before, and a
-//! new file is whole and durable before it takes a name.
+//! Crash-safe file changes. Data is quarantined before it is removed, and a new file is complete
+//! and fsynced before it is renamed into place.
 //!
-//! A mend is a list of [`Act`]s. Each is durable when it is done, and a crash between two of them, or
-//! inside one, leaves a folder that the next repair mends to the same end:
+//! A repair is a list of [`Act`]s, each durable on completion. After a crash at any point, a rerun
+//! reaches the same result:
 //!
-//! - The indexes leave first, and what else speaks of the log's bytes. They are caches; beside another
-//!   log than their own they would lie.
-//! - The list of aborted transactions is no cache: it says which markers were lost. It gets a second name in
-//!   the quarantine and stays, until the log is mended and a new list takes its place.
-//! - A log that is to be replaced gets a second name in the quarantine and keeps its own. The new one
-//!   is written beside it and takes the name in one step. There is always a log of that name, the old
-//!   one or the new one.
-//! - A swap that became the log goes when the log has its name.
-//! - The new indexes come last.
+//! - Indexes and checksums are removed first. They are derived data, and would be wrong for the new
+//!   segment.
+//! - The transaction index cannot be derived: it shows which markers were lost. It is hard-linked
+//!   into the quarantine and stays until the segment is repaired and a new index replaces it.
+//! - A segment to be replaced is hard-linked into the quarantine. The new one is renamed over it
+//!   atomically, so one of the two always exists.
+//! - A swap file is removed once the segment built from it is in place.
+//! - The new indexes are written last.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -28,25 +27,25 @@ use crate::log::place::SegmentFile;
 use crate::log::survey::{Field, Fix, Restored, Survey, indexes_of};
 
 const INDEXES: [&str; 2] = ["index", "timeindex"];
-/// What lies beside a log and speaks of its bytes: it goes before they change.
+/// Extensions of the files derived from a segment, which are removed before it changes.
 const COMPANIONS: [&str; 3] = ["index", "timeindex", "checksums"];
-/// Where these fields stand in a batch's header, in Kafka's byte order.
+/// Positions of these big-endian fields in a batch header.
 const BASE_OFFSET_AT: u64 = 0;
 const LEADER_EPOCH_AT: u64 = 12;
 
 /// One step of a mend.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Act {
-    /// Gives a file a second name in the quarantine, if it is there.
+    /// Hard-links a file into the quarantine, if it exists.
     Keep(PathBuf),
     /// Moves a file to the quarantine, if it is there.
     Take(PathBuf),
     /// Copies a file's bytes from here on to the quarantine.
     KeepEnd(PathBuf, u64),
-    /// Cuts these bytes off. They are in the quarantine.
+    /// Truncates the file here. The removed bytes are already quarantined.
     Cut(PathBuf, u64),
-    /// Writes a file that takes the place of `to` when it is whole: parts of `from`, with some headers
-    /// put right and some markers between them.
+    /// Atomically replaces `to` with parts of `from`, correcting headers and inserting restored
+    /// markers.
     Replace {
         from: PathBuf,
         to: PathBuf,
@@ -54,16 +53,16 @@ pub(super) enum Act {
         fixes: Vec<Fix>,
         restored: Vec<Restored>,
     },
-    /// Removes a file that has a second name in the quarantine.
+    /// Removes a file that is already linked into the quarantine.
     Remove(PathBuf),
     /// Writes the indexes of a log anew.
     WriteIndexes(PathBuf, corelog_protocol::Offset),
 }
 
-/// Takes a log and what lies beside it out of service.
+/// Quarantines a segment and its companion files.
 pub(super) fn take_out(segment: &SegmentFile) -> Vec<Act> {
     let mut acts = without_companions(&segment.path);
-    // That of a swap's name belongs to the segment which it was to replace.
+    // The transaction index with a swap's base offset belongs to the original segment.
     if !segment.is_swap() {
         acts.push(Act::Take(aborted_list::path_of(segment)));
     }
@@ -71,7 +70,7 @@ pub(super) fn take_out(segment: &SegmentFile) -> Vec<Act> {
     acts
 }
 
-/// Cuts the end of a log off.
+/// Truncates a segment at `position`.
 pub(super) fn cut(segment: &SegmentFile, position: u64) -> Vec<Act> {
     let mut acts = without_companions(&segment.path);
     acts.extend([
@@ -83,7 +82,7 @@ pub(super) fn cut(segment: &SegmentFile, position: u64) -> Vec<Act> {
     acts
 }
 
-/// Replaces the log `to` by parts of a file, which may be another one; that one goes then.
+/// Replaces the segment `to` with parts of `from`, which is then removed if it is another file.
 pub(super) fn keep_parts(from: &SegmentFile, to: &Path, found: &Survey) -> Vec<Act> {
     let list = aborted_list::path_of(from);
     let mut acts = vec![Act::Keep(from.path.clone()), Act::Keep(list)];
@@ -117,7 +116,7 @@ fn without_companions(log: &Path) -> Vec<Act> {
     take.to_vec()
 }
 
-/// The folder that takes what a repair takes out of one partition.
+/// The quarantine directory for one partition's repair.
 pub(super) struct Quarantine {
     folder: PathBuf,
 }
@@ -194,14 +193,14 @@ impl Quarantine {
         sync_parent(file)
     }
 
-    /// Has a file in the quarantine too, durably, if it is there. Whoever replaces it afterwards
-    /// leaves the quarantine's as it is.
+    /// Durably links or copies a file into the quarantine, if it exists. Replacing the original
+    /// later does not affect the quarantined file.
     pub(super) fn keep(&self, file: &Path) -> anyhow::Result<()> {
         if !file.exists() {
             return Ok(());
         }
         let place = self.place_of(file)?;
-        // Not every file system gives a file two names.
+        // Not every file system supports hard links.
         if fs::hard_link(file, &place).is_err() {
             let all = 0..length_of(file)?;
             copy_parts(file, std::slice::from_ref(&all), &[], &[], &place)?;
@@ -221,8 +220,8 @@ impl Quarantine {
         }
     }
 
-    /// Gives a list of aborted transactions these bytes, or removes it if there are none. The old one is in
-    /// the quarantine, where mending its segment may have put it already.
+    /// Replaces a transaction index, or removes it if `bytes` is empty. Quarantines the old file
+    /// unless the segment's repair already did.
     pub(super) fn replace_list(&self, list: &Path, bytes: &[u8]) -> anyhow::Result<()> {
         self.keep_once(list)?;
         match (bytes.is_empty(), list.exists()) {
@@ -241,7 +240,7 @@ impl Quarantine {
     }
 }
 
-/// Replaces a small file so that the old or the new one is there, whole.
+/// Replaces a small file atomically.
 pub(super) fn replace(file: &Path, bytes: &[u8]) -> anyhow::Result<()> {
     let temporary = temporary(file);
     let write = || -> io::Result<()> {

@@ -1,8 +1,8 @@
-//! The transactions of a log as it will be when it is mended: its lists of aborted ones, and who has one open.
+//! Computes the transaction indexes and open transactions of a repaired log.
 //!
-//! An abort marker among the bytes that are lost is written again, from its entry in the list. Without it
-//! the aborted records would count with their producer's next transaction. For the same reason a transaction
-//! that may have lost its marker with the end of the log gets a new one at the new end.
+//! A lost abort marker is rewritten from its index entry. Otherwise the aborted records would
+//! become part of the producer's next transaction. For the same reason, a transaction whose marker
+//! may have been lost with the end of the log gets a new marker at the new end.
 
 use std::collections::{BTreeMap, HashMap};
 use std::io;
@@ -17,18 +17,18 @@ use crate::log::batch_stream::{Batch, BatchStream, each_batch};
 use crate::log::place::SegmentFile;
 use crate::log::survey::{Field, Restored, Survey};
 
-/// The list of one segment.
+/// One segment's transaction index.
 #[derive(Debug, Default)]
 pub(super) struct List {
     /// What is wrong with its file.
     pub(super) problem: Option<String>,
     /// What the file is to hold, if it is wrong or its segment is mended.
     pub(super) entries: Vec<Aborted>,
-    /// Of the file, once it is right.
+    /// Summary of the corrected file.
     pub(super) summary: Summary,
 }
 
-/// Markers for the end of a log, and the list of those that abort.
+/// Markers to append to a log, and index entries for the aborts among them.
 #[derive(Debug, Default)]
 pub(super) struct Endings {
     pub(super) count: i64,
@@ -36,14 +36,14 @@ pub(super) struct Endings {
     pub(super) entries: Vec<Aborted>,
 }
 
-/// Goes through the batches that are kept, segment after segment.
+/// Tracks transactions over the retained batches, segment by segment.
 pub(super) struct Follower<'a> {
     /// What a checkpoint says of the log.
     place: Option<&'a PartitionPlace>,
-    /// Nothing behind that place is the repair's to judge.
+    /// Whether data after `place` is outside the repair's scope.
     ends_there: bool,
     transactions: Transactions,
-    /// Of the last batch.
+    /// Leader epoch and timestamp of the last batch.
     last: Option<(LeaderEpoch, Timestamp)>,
     /// The times of each transactional producer's last batch and last marker.
     times: HashMap<ProducerId, (Timestamp, Option<Timestamp>)>,
@@ -60,13 +60,13 @@ impl<'a> Follower<'a> {
         }
     }
 
-    /// Who has a transaction open behind the segments so far, and since which offset.
+    /// The first offset of each producer's open transaction, after the segments scanned so far.
     pub(super) fn open(&self) -> BTreeMap<ProducerId, Offset> {
         let open = self.transactions.open();
         open.map(|(id, _, first)| (id, first)).collect()
     }
 
-    /// The transactions that are open behind the segments so far.
+    /// The open transactions after the segments scanned so far.
     pub(super) fn open_transactions(&self) -> Vec<OpenTransaction> {
         let open = self.transactions.open();
         let open = open.map(|(producer_id, producer_epoch, first_offset)| {
@@ -168,7 +168,8 @@ impl<'a> Follower<'a> {
         check.observe(&mut self.transactions, batch);
     }
 
-    /// Bytes before `position` are lost, and with them those of these offsets that have not gone by.
+    /// Restores the abort markers in the unread part of `offsets`, which were lost with the bytes
+    /// before `position`.
     fn restore(
         &mut self,
         check: &mut ListCheck,

@@ -1,27 +1,26 @@
-//! Which batches of a log stand where they say, by all of their neighbours.
+//! Validates each batch's base offset and leader epoch against its neighbours.
 //!
-//! A batch's CRC leaves out its base offset and its leader epoch, so one turned bit can give a whole
-//! batch any place in the log. Whoever believes the first offset he meets believes such a batch, and
-//! then takes everything behind it for damaged. Here the batches of a window are looked at together:
-//! those are right that make the heaviest chain in which offsets ascend and epochs never fall, where
-//! a batch weighs the more the more of those around it, and of the names of segments, agree with it.
-//! Gaps are what compaction leaves and break no chain.
+//! The batch CRC covers neither field, so one flipped bit can move an intact batch anywhere in the
+//! log. A scan that trusted it would treat all later batches as corrupt. Instead, this module finds
+//! the heaviest chain with ascending offsets and non-decreasing epochs in a window of batches. A
+//! batch's weight grows with the neighbours and segment names that agree with it. Gaps, which
+//! compaction leaves, do not break a chain.
 //!
-//! A batch outside the chain is put right if one bit brings it to the place that the batches around
-//! it leave for it, without a gap on either side. Otherwise it may belong elsewhere: it alone goes.
+//! A batch outside the chain is corrected if flipping one bit makes it fit exactly between its
+//! neighbours. Otherwise it may belong elsewhere, and only that batch is dropped.
 //!
-//! Decides and reads nothing. Its memory has a bound, whatever the log's size.
+//! The module does no I/O, and its memory use is independent of the log's size.
 
 use std::cmp::Reverse;
 use std::collections::VecDeque;
 
 use corelog_protocol::{LeaderEpoch, Offset};
 
-/// Batches looked at together. Half of them are decided at a time, so each has that many behind it
-/// that may contradict it, or the rest of the log.
+/// Batches per window. Half are decided at a time, so each is checked against at least half a
+/// window of successors, or the rest of the log.
 const WINDOW: usize = 1 << 14;
 
-/// A batch with a CRC that is right.
+/// A batch with a valid CRC.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Seen {
     /// Which of the log's segments holds it, counted from 0.
@@ -32,17 +31,17 @@ pub(super) struct Seen {
     pub(super) base_offset: i64,
     pub(super) last_offset_delta: i32,
     pub(super) epoch: i32,
-    /// It stands directly behind the batch seen before it: no byte between them is lost.
+    /// Whether it directly follows the previous batch, with no bytes lost between them.
     pub(super) follows: bool,
 }
 
 impl Seen {
-    /// The offset behind its last one, if it begins at `base`.
+    /// The batch's end offset if it began at `base`.
     fn end_from(&self, base: i64) -> Option<i64> {
         base.checked_add(i64::from(self.last_offset_delta) + 1)
     }
 
-    /// Where it ends by its own word.
+    /// The end offset according to the header.
     fn end(&self) -> i64 {
         self.end_from(self.base_offset).unwrap_or(i64::MAX)
     }
@@ -51,7 +50,7 @@ impl Seen {
         self.position == 0
     }
 
-    /// An index of its segment can name its offsets.
+    /// Whether the batch's offsets fit the segment's relative index offsets.
     fn fits_its_segment(&self, base: i64) -> bool {
         let last = base.checked_add(i64::from(self.last_offset_delta));
         let relative = last.and_then(|last| last.checked_sub(self.segment_base.get()));
@@ -67,12 +66,12 @@ impl Seen {
 /// What becomes of a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Verdict {
-    /// It stays, beginning at this offset, with this epoch; they may not be what it says.
+    /// Keep the batch with this base offset and epoch, which may differ from its header.
     Stays {
         base_offset: Offset,
         epoch: Option<LeaderEpoch>,
     },
-    /// It does not; completes "a batch with …".
+    /// Drop the batch. The text completes "a batch with …".
     Goes(&'static str),
 }
 
@@ -109,7 +108,7 @@ impl Judge {
         }
     }
 
-    /// There are no more.
+    /// Decides the remaining batches at the end of the log.
     pub(super) fn end(&mut self) {
         self.decide(self.undecided.len());
     }
@@ -162,10 +161,9 @@ impl Judge {
         }
     }
 
-    /// Where each batch begins; `None` for one that has no place.
+    /// The base offset of each batch, or `None` if it fits nowhere.
     fn offsets(&self, seen: &[Seen]) -> Vec<Option<i64>> {
-        // Batches without a gap between them have the same origin: base offset less all that stands
-        // before it.
+        // Contiguous batches share an origin: the base offset minus the offsets counted before it.
         let mut counted = 0;
         let mut origins = Vec::with_capacity(seen.len());
         for batch in seen {
@@ -219,7 +217,7 @@ impl Judge {
         }
     }
 
-    /// Where the batch must begin by what stands before it: its segment's name, or another batch.
+    /// The base offset implied by the segment's name or the previous batch.
     fn offset_before(&self, seen: &[Seen], n: usize) -> Option<i64> {
         let batch = &seen[n];
         if batch.begins_segment() {
@@ -232,7 +230,7 @@ impl Judge {
         before.filter(|_| batch.follows).map(Seen::end)
     }
 
-    /// The one place that the batches around this one leave for it, if one bit brings it there.
+    /// The base offset that the neighbours imply, if it differs from the header's by one bit.
     fn restored_offset(&self, seen: &[Seen], n: usize, is_right: &[bool]) -> Option<i64> {
         let batch = &seen[n];
         let after = seen.get(n + 1).filter(|after| after.follows);
@@ -241,7 +239,7 @@ impl Judge {
         let before_is_right = batch.follows && before.is_some_and(|(_, is_right)| is_right);
         let place = self.offset_before(seen, n)?;
         let neighbour_in_segment = |other: &Seen| other.segment == batch.segment;
-        // A file that holds this batch alone may be the file of another place.
+        // A segment with only this batch may be a misnamed file.
         let is_at_home = after
             .filter(|_| after_is_right)
             .is_some_and(neighbour_in_segment)
@@ -254,7 +252,7 @@ impl Judge {
         (is_restored && batch.fits_its_segment(place)).then_some(place)
     }
 
-    /// The epoch of each of the placed batches; `None` for one whose epoch is not to be told.
+    /// The epoch of each placed batch, or `None` if it cannot be determined.
     fn epochs(&self, seen: &[Seen], placed: &[usize]) -> Vec<Option<i32>> {
         let epoch = |n: usize| seen[n].leader_epoch().map_or(-1, LeaderEpoch::get);
         let follows = |p: usize| placed[p] == placed[p - 1] + 1 && seen[placed[p]].follows;
@@ -277,7 +275,7 @@ impl Judge {
                 if is_right[p] {
                     return Some(found);
                 }
-                // Of the first one in a window the one decided last is the neighbour.
+                // The predecessor of a window's first batch is the last decided one.
                 let before = match p {
                     0 => (placed[0] == 0 && seen[0].follows && self.before.is_some())
                         .then_some(self.epoch),
@@ -292,7 +290,7 @@ impl Judge {
     }
 }
 
-/// Where the batch must end by what stands behind it: another batch, or the next segment's name.
+/// The end offset implied by the next batch or the next segment's name.
 fn offset_after(seen: &[Seen], n: usize) -> Option<i64> {
     let after = seen.get(n + 1).filter(|after| after.follows)?;
     Some(match after.segment == seen[n].segment {
@@ -301,9 +299,8 @@ fn offset_after(seen: &[Seen], n: usize) -> Option<i64> {
     })
 }
 
-/// How many of the two batches on either side agree with the one at `n`. Two, because where two
-/// neighbours contradict each other the one beyond tells who is right. Bytes that are lost hide what
-/// is behind them.
+/// Counts the neighbours that agree with batch `n`, up to two on each side: the second breaks a tie
+/// between adjacent batches. Counting stops at lost bytes.
 fn witnesses(seen: &[Seen], n: usize, agrees: impl Fn(usize) -> bool) -> u64 {
     const REACH: usize = 2;
     let before = (n.saturating_sub(REACH)..n)
@@ -324,8 +321,8 @@ struct Link {
     weight: u64,
 }
 
-/// Which links make the heaviest chain in which each begins at the end of the one before, or behind
-/// it. Of two as heavy, the one that ends lower.
+/// Selects the heaviest chain of ascending, non-overlapping links. Ties go to the chain that ends
+/// lower.
 fn heaviest_chain(links: &[Link]) -> Vec<bool> {
     let mut ends: Vec<i64> = links.iter().map(|link| link.to).collect();
     ends.sort_unstable();
@@ -348,8 +345,7 @@ fn heaviest_chain(links: &[Link]) -> Vec<bool> {
     is_in
 }
 
-/// The greatest weight offered at a rank below another, of equals the one of lowest rank (a Fenwick
-/// tree).
+/// A Fenwick tree of maximum weights by rank. Ties go to the lowest rank.
 struct PrefixMaxima(Vec<Best>);
 
 /// Weight, rank, and the chain's last link.

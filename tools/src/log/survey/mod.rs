@@ -1,4 +1,4 @@
-//! What of a log can be kept: its segments, read from front to back.
+//! Scans a log's segments to find the batches that a repair can keep.
 
 mod judge;
 
@@ -18,12 +18,12 @@ use super::sequential::SequentialFile;
 use super::verify::finding::{Findings, Severity};
 use super::verify::index::IndexCheck;
 
-/// Kafka's default; what the topic says is not known here.
+/// Kafka's default. The topic's setting is not available offline.
 const INDEX_INTERVAL_BYTES: u64 = 4096;
-/// Parts of one segment that are kept, and batches put right; what is behind them is given up.
+/// Limit on retained ranges and header corrections per segment. Data after the limit is given up.
 const MOST_PARTS: usize = 1 << 16;
 
-/// A log's segments, and where it stands behind them.
+/// The scans of all segments, and the log's state after them.
 #[derive(Debug)]
 pub(crate) struct LogSurvey {
     pub(crate) segments: Vec<Survey>,
@@ -40,11 +40,11 @@ pub(crate) struct Survey {
     pub(crate) unreadable: Option<io::Error>,
     /// Whole batches that fit the log, in order.
     pub(crate) parts: Vec<Range<u64>>,
-    /// What is wrong in the header of some of those.
+    /// Header corrections for batches in `parts`.
     pub(crate) fixes: Vec<Fix>,
     /// Markers that were lost and are written again, in order. A repair fills it in.
     pub(crate) restored: Vec<Restored>,
-    /// The index files say what is not so.
+    /// Whether the index files contradict the batches.
     pub(crate) index_is_wrong: bool,
     /// What the segment's checksums say.
     pub(crate) headers: Headers,
@@ -71,7 +71,7 @@ pub(crate) struct Restored {
     pub(crate) bytes: Vec<u8>,
 }
 
-/// The fields that no CRC covers, with what they say and what they must say.
+/// A field outside the CRC, with its stored and its correct value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Field {
     BaseOffset { from: i64, to: i64 },
@@ -79,7 +79,7 @@ pub(crate) enum Field {
 }
 
 impl Survey {
-    /// All that is kept stands at the front.
+    /// Whether the retained bytes are a prefix, so that truncation suffices.
     pub(crate) fn is_cut(&self) -> bool {
         match &self.parts[..] {
             [] => true,
@@ -110,12 +110,12 @@ impl Survey {
         }
     }
 
-    /// Nothing of these bytes is lost or put right.
+    /// Whether all `bytes` are retained without corrections.
     pub(crate) fn is_whole(&self, bytes: u64) -> bool {
         self.unreadable.is_none() && self.kept_bytes() == bytes && self.fixes.is_empty()
     }
 
-    /// Something of it is lost or put right, which is what its checksums speak of.
+    /// Whether bytes are dropped or corrected, which explains a header checksum mismatch.
     pub(crate) fn is_mended(&self) -> bool {
         self.first_problem.is_some() || !self.fixes.is_empty()
     }
@@ -210,8 +210,7 @@ pub(crate) fn survey<'a>(segments: impl Iterator<Item = &'a SegmentFile>) -> Log
 struct Surveyor {
     judge: Judge,
     log: LogSurvey,
-    /// The segment and the position at which the last whole batch ended; nothing if bytes behind it
-    /// are lost.
+    /// Segment and end position of the last intact batch. `None` if bytes after it are lost.
     ended_at: Option<(usize, u64)>,
 }
 
@@ -227,7 +226,8 @@ impl Surveyor {
         );
         let mut headers = HeaderCheck::load(segment);
         let file = File::open(&segment.path)?;
-        // Of whole batches: where the last one ends, and the least offset behind the last two.
+        // The end position of the last intact batch, and lower bounds for the offset after the last
+        // two.
         let mut end = 0;
         let mut ends = [segment.base_offset; 2];
         let mut start = 0;
@@ -263,7 +263,7 @@ impl Surveyor {
         Ok(())
     }
 
-    /// Reads batches from `start` on, up to bytes that are none: then says where and why.
+    /// Reads batches from `start`. Returns the position and cause of the first unparsable bytes.
     fn stretch(
         &mut self,
         number: usize,
@@ -292,7 +292,7 @@ impl Surveyor {
                     self.log.segments[number].note(batch.position, problem);
                     self.ended_at = None;
                 } else {
-                    // Its length may be what is damaged, and hide whole batches.
+                    // The length may be the corrupt field, and span intact batches.
                     lost = Some((batch.position, problem));
                 }
             });
@@ -323,7 +323,7 @@ impl Surveyor {
         self.ended_at = Some((number, batch.end()));
     }
 
-    /// Takes what was decided.
+    /// Applies the decisions made so far.
     fn settle(&mut self) {
         while let Some((seen, verdict)) = self.judge.next() {
             let survey = &mut self.log.segments[seen.segment];

@@ -1,4 +1,4 @@
-//! What is said of a segment's list of aborted transactions.
+//! Findings about a segment's transaction index.
 
 use corelog_broker::log::inspect::{PartitionPlace, Summary};
 
@@ -6,8 +6,8 @@ use super::finding::Finding;
 use crate::log::aborted_list::{Verdict, path_of};
 use crate::log::place::SegmentFile;
 
-/// A list that the batches contradict is damage. One that only the checkpoint contradicts is not: a
-/// compaction or a repair has changed it since.
+/// An index that contradicts the batches is corrupt. One that contradicts only the checkpoint was
+/// changed by a later compaction or repair.
 pub(super) fn finding(
     segment: &SegmentFile,
     verdict: Verdict,

@@ -1,4 +1,4 @@
-//! Kafka's `leader-epoch-checkpoint` against the batches.
+//! Checks `leader-epoch-checkpoint` against the batches.
 
 use std::path::Path;
 
@@ -30,7 +30,7 @@ pub(super) fn finding(
         Err(problem) if known.is_brokers() => return Some(torn(&path, &problem)),
         Err(problem) => return Some(Finding::damage(&path, problem)),
     };
-    // The file is written seldom, and a follower's epochs change with every cut.
+    // The file is rarely written, while every truncation changes a follower's epochs.
     Some(
         match known.place.is_some_and(|place| agrees(place, batches)) {
             true => {

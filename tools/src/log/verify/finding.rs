@@ -1,4 +1,4 @@
-//! What a check found.
+//! The findings of `corelog log verify`.
 
 use std::path::{Path, PathBuf};
 
@@ -10,9 +10,9 @@ const LARGEST_LIST: usize = 1000;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Severity {
-    /// Something is not what it must be.
+    /// Corrupt or missing data.
     Damage,
-    /// Worth knowing, and no fault: the next start of a broker takes care of it.
+    /// Informational: the next broker startup resolves it.
     Note,
 }
 
@@ -72,7 +72,7 @@ impl Finding {
     }
 }
 
-/// All of a check, within a bound.
+/// A bounded list of findings, with total counts.
 #[derive(Debug, Default)]
 pub(crate) struct Findings {
     pub(crate) list: Vec<Finding>,

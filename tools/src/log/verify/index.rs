@@ -1,4 +1,4 @@
-//! A segment's index files against its batches, while those go by.
+//! Checks a segment's offset and time indexes against its batches in one pass.
 
 use std::io;
 use std::iter::Peekable;
@@ -21,15 +21,15 @@ pub(crate) struct IndexCheck {
     time_path: PathBuf,
     mend: String,
     torn: Severity,
-    /// The largest timestamp of the batches that went by.
+    /// The largest timestamp so far.
     largest_timestamp: i64,
-    /// Damage of each file is told once: the rest follows from it.
+    /// Only the first error per file is reported, since later ones follow from it.
     told: [bool; 2],
 }
 
 impl IndexCheck {
-    /// Reads the index files of a segment. One that is not there is made when it is needed.
-    /// `torn` is how serious a file is whose entries are not whole or do not ascend.
+    /// Loads a segment's indexes. The broker rebuilds a missing one on demand. `torn` is the
+    /// severity of incomplete or unordered entries.
     pub(crate) fn load(
         segment: &Path,
         base_offset: Offset,
@@ -139,7 +139,7 @@ impl IndexCheck {
         }
     }
 
-    /// A batch goes by.
+    /// Checks the entries that point into the next batch.
     pub(crate) fn observe(&mut self, batch: &Batch, findings: &mut Findings) {
         while let Some(entry) = self
             .offsets
@@ -214,7 +214,7 @@ impl IndexCheck {
     }
 }
 
-/// Kafka gives the files of an active segment their full length, and cuts them at a clean stop.
+/// Kafka preallocates the active segment's indexes and trims them on clean shutdown.
 fn without_padding<T>(mut entries: Vec<T>, is_padding: impl Fn(&T) -> bool) -> Vec<T> {
     while entries.last().is_some_and(&is_padding) {
         entries.pop();

@@ -1,4 +1,4 @@
-//! Checkpoints, saved blocks and journals.
+//! Verifies checkpoints, saved blocks and journals.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -23,29 +23,29 @@ const WINDOW_BYTES: usize = 4 << 20;
 /// Of a group beyond this only the first entries are read.
 const LARGEST_BODY: u64 = 256 << 20;
 
-/// What the journal folder says.
+/// The state recorded in the journal directory.
 #[derive(Debug, Default)]
 pub(crate) struct JournalFolder {
-    /// The checkpoint of the last start; without it nothing else means anything.
+    /// The checkpoint of the last startup, which all other files depend on.
     pub(crate) start: Option<Checkpoint>,
-    /// That one, overlaid by those of the shards.
+    /// Log positions from `start`, overridden by the shards' checkpoints.
     places: BTreeMap<TopicPartition, PartitionPlace>,
-    /// Of those whose checkpoint has one.
+    /// Segment manifests, for partitions whose checkpoint has one.
     manifests: BTreeMap<TopicPartition, SegmentManifest>,
-    /// What the groups say that no checkpoint covers.
+    /// Updates from journal groups that no checkpoint covers.
     news: BTreeMap<TopicPartition, News>,
     /// The partitions that the shards' checkpoints name.
     overlaid: BTreeSet<TopicPartition>,
-    /// The partitions that any group speaks of, covered or not.
+    /// The partitions in any journal group, checkpointed or not.
     touched: BTreeSet<TopicPartition>,
-    /// The partitions of whose begun block a journal or a file of saved blocks has a copy.
+    /// The partitions whose partial block has a copy in a journal or a saved-blocks file.
     saved_blocks: BTreeSet<TopicPartition>,
-    /// A flushed group is damaged or missing: it may have spoken of anyone.
+    /// An fsynced group is corrupt or missing, which could affect any partition.
     is_in_doubt: bool,
     shards: BTreeMap<u16, Shard>,
 }
 
-/// What the journals say of one partition beyond the checkpoints.
+/// A partition's journaled changes since its checkpoint.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct News {
     /// The newest log start.
@@ -55,10 +55,11 @@ pub(crate) struct News {
     is_deleted: bool,
 }
 
-/// What is known of one partition beside its own files. By default nothing, as of Kafka's.
+/// A partition's state according to checkpoints and journals. Empty by default, as for Kafka's
+/// directories.
 #[derive(Debug, Default, Clone, Copy)]
 pub(crate) struct Known<'a> {
-    /// Where our checkpoint says that the log stands.
+    /// The checkpointed log position.
     pub(crate) place: Option<&'a PartitionPlace>,
     /// The closed segments that this checkpoint lists.
     pub(crate) manifest: Option<&'a SegmentManifest>,
@@ -69,8 +70,8 @@ pub(crate) struct Known<'a> {
 }
 
 impl Known<'_> {
-    /// No checkpoint knows it and the journals do: the next start writes its segments anew from
-    /// there, whatever they hold.
+    /// Whether only the journals know the partition, so that replay will rewrite its segments
+    /// regardless of their contents.
     pub(crate) fn is_for_the_replay(&self) -> bool {
         self.place.is_none() && (self.news.is_some() || self.journal_is_in_doubt)
     }
@@ -91,7 +92,7 @@ impl Known<'_> {
         self.place.map(|place| place.log_start).max(news)
     }
 
-    /// The log may begin later than is known: what said so is lost.
+    /// Whether a lost journal group may have advanced the log start offset.
     pub(crate) fn may_begin_later(&self) -> bool {
         self.journal_is_in_doubt
     }
@@ -159,7 +160,7 @@ pub(super) fn check(
     for shard in found.shards.values_mut() {
         found.is_in_doubt |= shard.check(findings);
     }
-    // A shard's checkpoint names a suspect partition only once that has been copied anew.
+    // A shard's checkpoint includes a suspect partition only after it was replicated again.
     if let Some(start) = &mut found.start {
         start
             .suspects
@@ -168,7 +169,7 @@ pub(super) fn check(
     found
 }
 
-/// Reads all files of a journal folder without a word about what is wrong with them.
+/// Reads a journal directory, discarding the findings.
 pub(crate) fn read(folder: &Path, files: &[PathBuf]) -> JournalFolder {
     check(folder, files, &mut Findings::default(), &Progress::new(0))
 }
@@ -205,7 +206,7 @@ impl JournalFolder {
         }
     }
 
-    /// The partitions that hold records, each with a clause that says who knows that.
+    /// The non-empty partitions, each with a phrase naming the evidence.
     pub(super) fn partitions_with_records(&self) -> Vec<(TopicPartition, String)> {
         let ids: BTreeSet<_> = self.places.keys().chain(self.news.keys()).collect();
         let with_records = ids.into_iter().filter_map(|&id| {
@@ -230,7 +231,7 @@ impl JournalFolder {
             return false;
         };
         let is_suspect = start.suspects.iter().any(|it| it.topic_partition == id);
-        // A run that ended before its first checkpoint left its journals, which say everything.
+        // A run that ended before its first checkpoint is fully described by its journals.
         let may_lag = self.shards.values().any(|it| it.has_checkpoint)
             || self.shards.values().all(|it| it.files.is_empty());
         !is_suspect
@@ -327,8 +328,8 @@ impl JournalFolder {
         Ok(())
     }
 
-    /// Takes note of what a group says. The headers of entries have checksums of their own, so those of
-    /// a damaged group tell as much as is left of them.
+    /// Applies a group's entries. Entry headers have their own checksums, so the intact ones of a
+    /// corrupt group are used too.
     fn listen(
         &mut self,
         file: &File,
@@ -356,7 +357,8 @@ impl JournalFolder {
                 is_deleted: false,
             });
             said.log_start = said.log_start.max(entry.log_start);
-            // A partition's own checkpoint may be ahead of its shard's, after a cut or a departure.
+            // A partition's checkpoint may be ahead of its shard's after it was truncated or left
+            // the shard.
             let is_applied = self
                 .places
                 .get(&id)
@@ -388,12 +390,12 @@ fn body_is_intact(file: &File, position: u64, group: &JournalGroup) -> io::Resul
 }
 
 impl Shard {
-    /// Every group behind the covered one and up to the flushed one must be there, whole; says
-    /// whether one is not.
+    /// Returns whether any group after the checkpoint, up to the last fsynced one, is missing or
+    /// corrupt.
     fn check(&mut self, findings: &mut Findings) -> bool {
         const MEND: &str = "start the broker: it serves every partition that is in no doubt, and \
                             names the others";
-        // Of two with one number, the whole one first.
+        // Among groups with the same sequence number, prefer the intact one.
         self.groups
             .sort_by_key(|group| (group.sequence, !group.is_intact));
         self.groups.dedup_by_key(|group| group.sequence);

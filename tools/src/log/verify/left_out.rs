@@ -1,5 +1,5 @@
-//! Partitions that no shard's checkpoint names although one did. A start makes them suspect; see
-//! "A partition is in no shard's checkpoint" in `broker/docs/journal.md`.
+//! Detects partitions that were once in a shard's checkpoint but are now in none. Startup marks
+//! them suspect; see "A partition is in no shard's checkpoint" in `broker/docs/journal.md`.
 
 use corelog_broker::log::inspect::{BLOCK, PartitionPlace};
 use corelog_protocol::Offset;
@@ -8,7 +8,8 @@ use super::finding::Finding;
 use crate::log::place::PartitionFolder;
 use crate::log::small_file::{LARGEST_TEXT, leader_epochs, read_bounded};
 
-/// Looks for what only a checkpoint leaves in the folder. `start` is what `start.checkpoint` says of it.
+/// Looks for traces that only a checkpoint leaves in the directory. `start` is the partition's
+/// entry in `start.checkpoint`.
 pub(super) fn finding(folder: &PartitionFolder, start: Option<&PartitionPlace>) -> Option<Finding> {
     let sign = match start {
         Some(start) => segment_cut_behind(folder, start)?,

@@ -1,4 +1,4 @@
-//! The metadata of a data folder, and the partitions' folders against it.
+//! Verifies a data directory's metadata, and checks the partition directories against it.
 
 use std::collections::BTreeMap;
 use std::path::Path;

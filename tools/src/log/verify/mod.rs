@@ -160,7 +160,7 @@ impl Verify<'_> {
             self.findings.add(Finding::note(path, what));
         }
         let is_ours = is_corelogs(&folder.root);
-        // Before its first start has come that far, a folder has no checkpoint.
+        // A directory has no checkpoint until its first startup writes one.
         let is_journal = |path: &PathBuf| ShardFile::of(path).is_some();
         let has_log = !folder.partitions.is_empty() || folder.journal.iter().any(is_journal);
         let has_start = folder
@@ -174,7 +174,8 @@ impl Verify<'_> {
         } else {
             JournalFolder::default()
         };
-        // After the journals: beside a running broker it then knows all partitions that those name.
+        // Read after the journals, so that even with a running broker the metadata has every
+        // journaled partition.
         let assignment = is_ours.then(|| metadata::check(&folder.root, &mut self.findings));
         let assignment = assignment.flatten();
         let mut owners: BTreeMap<TopicPartition, &PartitionFolder> = BTreeMap::new();
@@ -244,7 +245,7 @@ impl Verify<'_> {
         }
     }
 
-    /// Whose a folder is, by its name and its `partition.metadata`.
+    /// Identifies a directory's partition from its name and `partition.metadata`.
     fn owner(&mut self, folder: &PartitionFolder, is_ours: bool) -> Option<TopicPartition> {
         let name = folder.name();
         let partition = name.rsplit_once('-').and_then(|(_, number)| {
@@ -312,7 +313,7 @@ impl Verify<'_> {
         }
     }
 
-    /// Files of a partition that are no segments.
+    /// Checks a partition's non-segment files.
     fn others(&mut self, folder: &PartitionFolder) {
         /// Names of Kafka's and our files.
         const KNOWN: [&str; 4] = [

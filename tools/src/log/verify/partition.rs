@@ -1,4 +1,4 @@
-//! The segments of one partition, in order.
+//! Verifies the segments of one partition, in order.
 
 use std::fs::File;
 use std::ops::Range;
@@ -34,7 +34,7 @@ const MOST_EPOCHS: usize = 1 << 20;
 
 const KNOWN_HOLE: &str = "a repair or a cut into a gap left them out, here or at a leader";
 
-/// What went by.
+/// Counts of the verified data.
 #[derive(Debug, Default, Clone, Serialize)]
 pub(super) struct Totals {
     pub(super) partitions: u64,
@@ -51,7 +51,7 @@ pub(super) struct PartitionCheck<'a> {
     /// What our checkpoints and journals say of it.
     pub(super) known: Known<'a>,
     pub(super) mend: String,
-    /// Of a lone file nobody knows whether it is the last one.
+    /// False for a single file, which may or may not be the last segment.
     pub(super) is_whole_log: bool,
     pub(super) read_records: bool,
     pub(super) findings: &'a mut Findings,
@@ -61,7 +61,7 @@ pub(super) struct PartitionCheck<'a> {
     pub(super) epoch: Option<LeaderEpoch>,
     /// Every epoch met, with its first and its next offset.
     pub(super) epochs: Vec<(LeaderEpoch, Offset, Offset)>,
-    /// The last bytes of the segment before are no batch, or damaged: where it ended is not known.
+    /// The previous segment ends in corrupt bytes, so its end offset is unknown.
     pub(super) end_is_lost: bool,
     /// The segment before the one that is read.
     pub(super) previous: Option<SegmentFile>,
@@ -73,10 +73,10 @@ pub(super) struct PartitionCheck<'a> {
     pub(super) torn_from: Option<u64>,
     /// Only compaction leaves gaps inside a segment.
     pub(super) is_compacted: bool,
-    /// Our compaction has been here. What it writes ends where its sources ended.
+    /// Compacted by Corelog, whose cleaned segments keep the end offset of their sources.
     pub(super) is_compacted_by_us: bool,
     pub(super) transactions: Transactions,
-    /// Something that was told of a segment is damage.
+    /// Whether any segment finding is corruption.
     pub(super) has_damaged_batches: bool,
 }
 
@@ -140,7 +140,7 @@ impl PartitionCheck<'_> {
         (!block.is_empty() && crc != place.block_crc).then_some((active, block.start))
     }
 
-    /// A segment that waits to take the place of others.
+    /// Reports a pending swap file.
     fn swap(&mut self, swap: &Swap) {
         let path = &swap.file.path;
         let damaged = |problem: &str, rest: &str| {
@@ -161,7 +161,7 @@ impl PartitionCheck<'_> {
         self.findings.add(finding.mended_by(&self.mend));
     }
 
-    /// What the checkpoint says of files.
+    /// Checks the segment files against the checkpoint.
     fn check_place(&mut self, folder: &PartitionFolder, segments: &[SegmentFile]) {
         let Some(place) = self.known.place else {
             return;
@@ -214,7 +214,7 @@ impl PartitionCheck<'_> {
         }
     }
 
-    /// Whether a start takes the hole for one that belongs to the log.
+    /// Whether startup accepts the hole as legitimate.
     fn is_known(&self, hole: Hole) -> bool {
         match self.known.manifest {
             Some(manifest) => hole.loss(manifest, self.previous.as_ref()).is_none(),
@@ -227,7 +227,8 @@ impl PartitionCheck<'_> {
         self.mend.replace(" --apply", " --accept --apply")
     }
 
-    /// What lies behind the checkpoint is the journal's to say, and so is a torn block of which it has a copy.
+    /// Journal replay restores data after the checkpoint and torn blocks that have a saved copy, so
+    /// errors there are only notes.
     fn severity(&self, segment: &SegmentFile, bytes: Range<u64>) -> Severity {
         let is_behind = self.known.place.is_some_and(|place| {
             (segment.base_offset, bytes.start) >= (place.segment_base, place.position)
@@ -255,7 +256,7 @@ impl PartitionCheck<'_> {
         );
     }
 
-    /// Something is wrong somewhere in these bytes.
+    /// Reports a problem within `bytes`.
     fn tell_of(&mut self, segment: &SegmentFile, bytes: Range<u64>, what: String) {
         self.told += 1;
         let position = bytes.start;
@@ -329,7 +330,7 @@ impl PartitionCheck<'_> {
                 let finding = finding.with_severity(severity);
                 self.findings.add(finding.mended_by(&self.mend));
             }
-            // What else was said of the segment is the same damage, and says more.
+            // An earlier finding describes the same corruption in more detail.
             Headers::Changed { .. } if self.told > told => {}
             Headers::Changed { from, to } => {
                 let what = format!(
@@ -342,8 +343,8 @@ impl PartitionCheck<'_> {
     }
 
     fn aborted_list(&mut self, segment: &SegmentFile, list: ListCheck) {
-        // Damaged batches, here or before, may have been markers. The list beside a swap is that of the
-        // segment which it replaces, and goes with that one.
+        // Corrupt batches, here or earlier, may have been markers. The transaction index next to a
+        // swap belongs to the replaced segment and is removed with it.
         let is_moot = self.has_damaged_batches || segment.is_swap();
         if is_moot || self.torn_from.is_some() || self.known.is_for_the_replay() {
             return;
@@ -442,8 +443,8 @@ impl PartitionCheck<'_> {
             self.records(segment, batch);
         }
         self.check_cut(segment, batch);
-        // One of the two is wrong, and only the next ones can tell which: from here on it is this
-        // one's word that counts, so that one wrong offset is told once.
+        // Only later batches can show which of the two offsets is wrong. Continue from this batch,
+        // so that one wrong offset is reported once.
         self.next_offset = Some(batch.next_offset());
     }
 
@@ -489,8 +490,8 @@ impl PartitionCheck<'_> {
         }
     }
 
-    /// The checkpoint's cut lies between two batches, and it knows the offset there: a higher one than the
-    /// batches if the log was cut back into a gap.
+    /// The checkpointed position must be a batch boundary with a matching offset. The offset may be
+    /// higher if the log was truncated into a gap.
     fn check_cut(&mut self, segment: &SegmentFile, batch: &Batch) {
         let Some(place) = self.known.place else {
             return;
@@ -538,7 +539,7 @@ impl PartitionCheck<'_> {
             return; // what lies before is about to be removed
         }
         let by_the_journal = "the journal says what belongs there";
-        // Of what we close, each segment ends where the next one begins, cleaned or not.
+        // Corelog's closed segments are contiguous, compacted or not.
         let closed_end = self
             .known
             .place
@@ -601,7 +602,7 @@ impl PartitionCheck<'_> {
         }
     }
 
-    /// What the bytes are that are no batch, and where the next one begins.
+    /// Classifies unparsable bytes, and returns the position of the next batch.
     fn after(&mut self, segment: &SegmentFile, broken: &Broken, is_last: bool) -> Option<u64> {
         let Broken { position, reason } = broken;
         let next = self.next_offset.unwrap_or(segment.base_offset);
@@ -637,7 +638,8 @@ impl PartitionCheck<'_> {
     }
 }
 
-/// A follower cuts its log where an epoch begins. If that lies in a gap, its segment ends before the next one begins.
+/// A follower truncates at an epoch's start offset. If that is in a gap, its segment ends before
+/// the next one begins.
 fn only_ends_an_epoch(epochs: &[(LeaderEpoch, Offset)], from: Offset, to: Offset) -> bool {
     let next = epochs.iter().find(|(_, first)| *first >= from);
     next.is_some_and(|(_, first)| *first == to)

@@ -1,4 +1,4 @@
-//! How far a check has come, for people at a terminal.
+//! The progress bar of `corelog log verify`.
 
 use indicatif::{ProgressBar, ProgressStyle};
 

@@ -1,7 +1,8 @@
-//! Where replicas should be. A replica stays wherever it may, and of several that could move, the smallest does.
+//! Plans replica placement. Replicas stay put where possible, and the smallest candidate moves
+//! first.
 //!
-//! Brokers are told apart by how many replicas they hold, first of the same topic and then of all: sizes and traffic change,
-//! and a topic's partitions tend to be alike.
+//! A broker's load is its replica count, first for the same topic and then overall: sizes and
+//! traffic change, and a topic's partitions tend to be alike.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,10 +15,10 @@ pub(super) struct Placed<'a> {
     pub(super) topic: &'a str,
     /// The preferred leader first.
     pub(super) replicas: Vec<BrokerId>,
-    /// Those that keep up. They are the last to be given up.
+    /// The ISR. Its members are removed last.
     pub(super) in_sync: &'a [BrokerId],
     pub(super) size_bytes: u64,
-    /// The others only count as load.
+    /// If false, the partition only counts as load.
     pub(super) may_move: bool,
 }
 
@@ -43,7 +44,8 @@ enum Round {
     Any,
 }
 
-/// What has to move in any case comes first. Otherwise a broker would give a replica away only to be filled up again.
+/// Unavoidable moves come first, so that a broker does not give up a replica only to receive
+/// another.
 const ROUNDS: [Round; 4] = [
     Round::TopicSurplus,
     Round::TopicGap,
@@ -51,10 +53,10 @@ const ROUNDS: [Round; 4] = [
     Round::Any,
 ];
 
-/// Gives the partitions their new replicas.
+/// Assigns new replicas to the partitions.
 ///
 /// # Errors
-/// The wish names a broker that there is not, or needs more brokers than take replicas.
+/// `wish` names an unknown broker, or needs more brokers than are eligible.
 pub(super) fn place(
     partitions: &mut [Placed<'_>],
     brokers: &[BrokerStanding],
@@ -96,7 +98,8 @@ pub(super) fn place(
     Ok(())
 }
 
-/// Takes all steps that there are with one partition before it goes to the next, larger one. True if there was any.
+/// Repeats `step` on each partition, smallest first, until it makes no change. Returns whether
+/// anything changed.
 fn sweep<'a>(
     partitions: &mut [&mut Placed<'a>],
     mut step: impl FnMut(&mut Placed<'a>) -> bool,
@@ -112,7 +115,7 @@ fn sweep<'a>(
 
 struct Planner<'a, 'b> {
     brokers: &'b [BrokerStanding],
-    /// Those that may get replicas and leaders.
+    /// Brokers eligible for replicas and leadership.
     takers: Vec<BrokerId>,
     replicas: Counts<'a>,
     leaders: Counts<'a>,
@@ -189,7 +192,7 @@ impl<'a, 'b> Planner<'a, 'b> {
         Ok(())
     }
 
-    /// Another rack if there is one, and there the broker that holds least.
+    /// The least loaded eligible broker, preferring another rack.
     fn best_taker(&self, topic: &'a str, beside: &[BrokerId]) -> Option<BrokerId> {
         let takers = self
             .takers
@@ -202,7 +205,7 @@ impl<'a, 'b> Planner<'a, 'b> {
         })
     }
 
-    /// Moves one replica if that makes the brokers more alike, and the partition no less spread over racks.
+    /// Moves one replica if that improves the balance without reducing rack diversity.
     fn even_out(&mut self, partition: &mut Placed<'a>, round: Round) -> bool {
         let topic = partition.topic;
         let steps = partition.replicas.iter().filter_map(|from| {
@@ -235,7 +238,7 @@ impl<'a, 'b> Planner<'a, 'b> {
         }
     }
 
-    /// Another order of the replicas copies nothing.
+    /// Balances preferred leaders by reordering replicas, which copies no data.
     fn even_out_leaders(&mut self, partition: &mut Placed<'a>) -> bool {
         let (topic, mut replicas) = (partition.topic, partition.replicas.clone());
         let others = (1..replicas.len()).filter(|at| self.takers.contains(&replicas[*at]));
@@ -249,7 +252,7 @@ impl<'a, 'b> Planner<'a, 'b> {
         true
     }
 
-    /// A broker without a rack counts as one of its own.
+    /// Counts distinct racks. A broker without a rack counts as its own.
     fn racks<'c>(&self, brokers: impl IntoIterator<Item = &'c BrokerId>) -> usize {
         let rack = |id: &BrokerId| {
             let broker = self.brokers.iter().find(|it| it.id == *id);
@@ -272,7 +275,7 @@ impl<'a> Counts<'a> {
         *self.in_all.entry(broker).or_default() += by;
     }
 
-    /// Of this topic, and of all.
+    /// The broker's count for `topic`, and its total.
     fn of(&self, topic: &'a str, broker: BrokerId) -> (isize, isize) {
         let count = |found: Option<&isize>| found.copied().unwrap_or(0);
         (
@@ -281,7 +284,7 @@ impl<'a> Counts<'a> {
         )
     }
 
-    /// Whether one fewer here and one more there brings the two closer. So every sweep comes to an end.
+    /// Whether the move strictly reduces the imbalance, which guarantees that sweeps terminate.
     fn is_evened(&self, topic: &'a str, from: BrokerId, to: BrokerId) -> bool {
         let (from, to) = (self.of(topic, from), self.of(topic, to));
         (from.0 - to.0, from.1 - to.1) > (1, 1)

@@ -1,4 +1,5 @@
-//! The throttle of a move, in Kafka's settings: a rate for all brokers, and with each topic the replicas that it holds for.
+//! Reassignment throttles, using Kafka's settings: a rate for all brokers and a list of throttled
+//! replicas per topic.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::str::FromStr;
@@ -16,7 +17,8 @@ const LISTS: [&str; 2] = [
     "leader.replication.throttled.replicas",
     "follower.replication.throttled.replicas",
 ];
-/// Of a topic with more throttled replicas, all are throttled. That holds back only those that catch up.
+/// Above this count, all of a topic's replicas are throttled. That slows only those that are
+/// catching up.
 const LISTED_MAX: usize = 200;
 
 /// Bytes a second.
@@ -45,7 +47,7 @@ pub(super) async fn set(
     for (partition, copying) in moves.filter(|(_, copying)| !copying.is_empty()) {
         let [leaders, followers] = topics.entry(partition.topic).or_default();
         let replica = |broker: &BrokerId| format!("{}:{broker}", partition.state.index);
-        // Any of them may come to lead meanwhile.
+        // Any replica may become the leader during the reassignment.
         leaders.extend(partition.state.replicas.iter().map(replica));
         followers.extend(copying.iter().map(replica));
     }
@@ -70,8 +72,8 @@ pub(super) async fn set(
     Ok(())
 }
 
-/// Lifts it from those of the topics in which nothing moves, and from the brokers with the last topic. Returns whether
-/// there was one.
+/// Removes the throttle from topics with no reassignment, and the broker rates with the last such
+/// topic. Returns whether there was a throttle.
 pub(super) async fn lift(admin: &Admin, replicas: &Replicas) -> Result<bool, AdminError> {
     let throttled = replicas.topics.iter().filter(|topic| topic.throttled);
     let idle = throttled.filter(|topic| topic.partitions.iter().all(|it| it.adding.is_empty()));

@@ -1,4 +1,4 @@
-//! One sound history, and copies of it that are spoilt in one place each.
+//! A valid history, and copies with one anomaly each.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! What can be judged only when the lists and the outputs have been read for the last time.
+//! The checks that need the final read of the lists and the outputs.
 
 use serde::Serialize;
 
@@ -7,7 +7,7 @@ use super::{
 };
 use crate::verify::faults::{FaultKind, Faults};
 
-/// What a history consists of.
+/// Counts over a whole history.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub(crate) struct Totals {
     /// Transactions, by what their clients were told.
@@ -15,13 +15,13 @@ pub(crate) struct Totals {
     pub(crate) aborts: u64,
     /// A commit was asked and not answered.
     pub(crate) unknown: u64,
-    /// Those of them that are in the lists.
+    /// Unknown transactions that turned out to be committed.
     pub(crate) unknown_committed: u64,
     /// Their clients died or were fenced before they could ask for a commit.
     pub(crate) left_open: u64,
     /// Numbers in the lists at the end.
     pub(crate) records: u64,
-    /// Numbers that the broker acknowledged, and has to hide since.
+    /// Acknowledged numbers of aborted transactions, which readers must not see.
     pub(crate) aborted_records: u64,
     /// Records that all readers of the lists were given together.
     pub(crate) polled: u64,
@@ -30,7 +30,7 @@ pub(crate) struct Totals {
 }
 
 impl History {
-    /// After both last passes.
+    /// Call after the final pass over both topics.
     pub(in crate::verify::transactions) fn finish(&mut self) -> (Totals, Faults) {
         let mut faults = std::mem::take(&mut self.faults);
         let mut totals = Totals {
@@ -108,7 +108,7 @@ fn judge_outputs(transaction: Transaction, elements: &[Element], faults: &mut Fa
         let has = |mark| element.marks & mark != 0;
         let wrong = match (has(READ_LAST), has(OUTPUT_ALONG), has(OUTPUT_LAST)) {
             (true, true, true) | (false, false, false) => continue,
-            // Compaction is no excuse: no two outputs have one key.
+            // Compaction cannot explain this, because output keys are unique.
             (true, false, true) => "has an output that the live reader was never given",
             (true, false, false) => "has no output",
             (true, true, false) => "had an output, which is gone",

@@ -1,6 +1,5 @@
-//! The leaders of a topic's partitions. Kafka answers the creation of a topic before every broker knows of it: for a
-//! moment a partition has no leader, or one that has not heard yet that it leads. Requests fail until then, with errors
-//! that pass by themselves.
+//! Waits for the leaders of a new topic. Kafka responds to CreateTopics before the metadata reaches
+//! every broker, so requests briefly fail with retriable errors.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -11,7 +10,7 @@ use rdkafka::ClientContext;
 use rdkafka::client::Client;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 
-/// Between two requests.
+/// Retry backoff.
 const STEP: Duration = Duration::from_millis(10);
 
 /// Waits until each partition has a leader that serves it.
@@ -29,7 +28,7 @@ pub(super) fn wait_for_leaders(
     Ok(())
 }
 
-/// The offset behind a partition's last record, which only its leader tells.
+/// Requests a partition's end offset from its leader.
 pub(super) fn end_of(
     client: &Client<impl ClientContext>,
     topic: &str,
@@ -43,8 +42,8 @@ pub(super) fn end_of(
             Ok((_, end)) => return Ok(Offset::new(end)),
             Err(error) if passes(&error) && !left().is_zero() => {
                 thread::sleep(STEP);
-                // librdkafka keeps in mind that there was no leader until it asks for the topic's metadata again. What
-                // comes of that shows in the next attempt.
+                // librdkafka caches the missing leader until a metadata refresh. The next attempt
+                // shows the result.
                 let _asked = client.fetch_metadata(Some(topic), left());
             }
             Err(error) => {
@@ -112,7 +111,7 @@ mod tests {
         config(&cluster.bootstrap_servers()).create().unwrap()
     }
 
-    /// The story: Kafka 4.4 names a leader at once, which then refuses the first requests.
+    /// Kafka 4.4 reports a leader at once, which then rejects the first requests.
     #[test]
     fn a_leader_that_does_not_know_yet_that_it_leads_is_asked_again() {
         let cluster = cluster();

@@ -1,5 +1,5 @@
-//! A repair that is interrupted after any of its steps: no byte is lost, what is in service is whole,
-//! and the next repair comes to the same end.
+//! Interrupts a repair after each step. No data may be lost, live files must be intact, and a rerun
+//! must reach the same result.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::collections::BTreeMap;
