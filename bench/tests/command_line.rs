@@ -192,7 +192,7 @@ fn the_knee_lies_below_a_rate_that_was_not_sustained() {
     assert_eq!(report["verdict"]["read_back"], report["verdict"]["sent"]);
 }
 
-/// The story: a workload is printed, changed and given back.
+/// Prints a built-in workload, edits it and runs it.
 #[test]
 fn a_workload_that_was_printed_is_a_file_to_run() {
     let print = |arguments: &[&str]| {
@@ -459,7 +459,7 @@ fn a_group_reads_everything_while_a_member_joins_and_leaves() {
             "{time}: {rebalance}"
         );
     }
-    // Members that say farewell commit before: nothing is delivered again.
+    // A member commits before it leaves, so nothing is redelivered.
     assert_eq!(rebalance["delivered_twice"], 0, "{rebalance}");
     // Three times what was written once, and all of the load.
     let load = rebalance["records"].as_u64().unwrap();
@@ -474,9 +474,8 @@ fn a_group_reads_everything_while_a_member_joins_and_leaves() {
     assert!(is_empty(folder.path()), "files were left behind");
 }
 
-/// The story: without acknowledgements a producer is done when its last bytes
-/// are in the socket. A reader that asked for the ends right then missed the
-/// records on their way, and the run called them lost.
+/// At acks=0 a producer is done once its bytes are in the socket. Reading the end offsets right
+/// away would miss the records in flight and report them as lost.
 #[test]
 fn records_sent_without_acknowledgements_are_waited_for() {
     let folder = folder();

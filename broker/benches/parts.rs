@@ -19,8 +19,8 @@ fn main() {
 /// Kafka's default, and ours.
 const INDEX_INTERVAL: u64 = 4096;
 
-/// In a segment of 1 GiB of batches of 64 records; the argument is a batch's bytes. Offsets are looked up
-/// all over the segment: what rests in a cache is what would rest there.
+/// Lookups in a 1 GiB segment of 64-record batches; the argument is the batch size. Offsets are
+/// spread over the segment for realistic cache behaviour.
 #[divan::bench(args = [4 << 10, 64 << 10, 1 << 20])]
 fn index_lookup(bencher: Bencher<'_, '_>, batch_bytes: usize) {
     const RECORDS: u32 = 64;

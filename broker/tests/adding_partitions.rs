@@ -18,7 +18,7 @@ fn config(broker: &BrokerProcess) -> ClientConfig {
     ClientConfig::new().set("bootstrap.servers", broker.native())
 }
 
-/// Looks at the metadata as often as it may.
+/// A client that refreshes its metadata as often as possible.
 fn curious(broker: &BrokerProcess) -> ClientConfig {
     config(broker).set("metadata.max.age.ms", 100)
 }
@@ -122,7 +122,7 @@ fn producers_and_consumers_go_on_and_use_the_added_partitions() {
         }
 
         grow(&broker, 4).await;
-        // Nobody is told: each finds out when its metadata has grown old.
+        // Clients discover the partitions at their next metadata refresh.
         let mut met = BTreeSet::new();
         while met.len() < 4 {
             met.insert(send(&in_turn, None).await);
@@ -144,7 +144,7 @@ fn producers_and_consumers_go_on_and_use_the_added_partitions() {
     });
 }
 
-/// Their metadata is minutes from being looked at again.
+/// The clients' next periodic metadata refresh is minutes away.
 #[test]
 fn who_names_an_added_partition_need_not_wait_for_it() {
     let folder = TempDir::new().unwrap();

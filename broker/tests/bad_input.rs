@@ -1,5 +1,5 @@
-//! Whatever comes out of a socket: the sender gets the specific error, or an orderly close where
-//! no reply is possible; it is counted; and no other connection notices.
+//! Malformed input gets a specific error, or a clean close if no response is possible. It is
+//! counted in the metrics and affects no other connection.
 
 use corelog_protocol::native::{
     ApiKey, ApiVersionsRequest, ApiVersionsResponse, ErrorResponse, FrameKind, Message,
@@ -65,7 +65,7 @@ fn altered(position: usize, bytes: &[u8]) -> Vec<u8> {
     frame
 }
 
-/// Every way not to be a frame: the bytes, the error they get, and how they are counted.
+/// Each kind of malformed frame, with its error code and metric label.
 fn broken_frames() -> Vec<(Vec<u8>, ErrorCode, &'static str)> {
     let megabytes = |count: u32| (count << 20).to_le_bytes();
     let mut too_much_metadata = altered(0, &megabytes(2));
@@ -495,7 +495,7 @@ fn a_frame_that_trickles_is_told_and_closed() {
     let whole = frame(7, &MetadataRequest { topics: None }, &[0; 10_000]);
     let mut sent = 0;
     until(|| {
-        // A byte each time: as fast as `/metrics` answers, and never the end.
+        // Send one byte per metrics poll, never completing the frame.
         sent += usize::from(stranger.try_send(&whole[sent..=sent]));
         bad_frames(&broker, "timed_out") == 1.0
     });

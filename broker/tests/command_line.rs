@@ -1,4 +1,4 @@
-//! What the broker's command says and how it ends, before any client connects.
+//! Output and exit codes of the broker's command line.
 
 use std::path::Path;
 use std::process::{Command, Output};

@@ -1,5 +1,5 @@
-//! A data folder that was copied is as good as the one it came from, also where the copy has holes for
-//! what was all zeros (`cp --sparse=always`, `rsync -S`).
+//! A copy of a data directory works like the original, even a sparse one (`cp --sparse=always`,
+//! `rsync -S`).
 
 use std::fs::Metadata;
 use std::os::unix::fs::MetadataExt;
@@ -13,11 +13,10 @@ use crate::harness::{BrokerProcess, NewTopicBuilder, batch_of, until};
 
 const SETTINGS: &str = "journal.file.bytes = '4 MiB'\njournal.files = 2\n";
 
-/// What takes its room on the disk before it is needed: two journals and the copy of the newest group, and
-/// what is held back for a full disk.
+/// Preallocated files: two journals, the copy of the newest group, and the reserve for a full disk.
 const HELD: usize = 3 + 4;
 
-/// Files that hold room, and how many of them have holes.
+/// The number of preallocated files, and how many of them have holes.
 fn held(folder: &Path) -> (usize, usize) {
     let data = folder.join("data");
     let folders = [data.join("journal"), data];

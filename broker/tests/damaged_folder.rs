@@ -1,5 +1,5 @@
-//! Whatever happened to the data folder between two runs: the broker starts, or says what to do; it
-//! says which partition is suspect and why, and serves the others; the next start does the same.
+//! After any corruption of the data directory, the broker either starts or says what to do. It
+//! reports suspect partitions with the reason and serves the others, consistently across restarts.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -112,7 +112,7 @@ fn assert_holds_all(connection: &mut Connection, topic: TopicId, partition: i32)
     }
 }
 
-/// Reads until the damage, and says where that was and what it was told there.
+/// Reads up to the corruption, and returns its offset and the error.
 fn read_up_to_the_damage(connection: &mut Connection, topic: TopicId) -> (i64, ErrorCode, String) {
     let mut offset = Offset::ZERO;
     loop {
@@ -334,7 +334,8 @@ fn what_another_version_left_of_an_older_run_does_not_matter() {
     assert!(broker.stop().success());
 }
 
-/// Without the checkpoint nobody knows what was acknowledged: an empty log would be a lie.
+/// Without the checkpoint the acknowledged offsets are unknown, so serving an empty log would hide
+/// data loss.
 #[test]
 fn a_missing_damaged_or_newer_checkpoint_is_refused_with_what_to_do() {
     let newer = newer_checkpoint();
@@ -367,8 +368,8 @@ fn a_missing_damaged_or_newer_checkpoint_is_refused_with_what_to_do() {
     }
 }
 
-/// Journals and the shard's checkpoint are gone, and what the start before wrote is there: the logs did
-/// not end where that says.
+/// The journals and the shard's checkpoint are gone. The previous startup's checkpoint remains, but
+/// its log end offsets are stale.
 #[test]
 fn an_older_checkpoint_is_not_taken_for_the_last_one() {
     let data = DataFolder::new();
@@ -385,7 +386,7 @@ fn an_older_checkpoint_is_not_taken_for_the_last_one() {
     data.assert_one_refused(&["no checkpoint names it, and one did once"]);
 }
 
-/// What a log would write that has lost sight of its partitions.
+/// Simulates the checkpoint of a shard that lost track of its partitions.
 #[test]
 fn a_checkpoint_that_names_no_partition_is_not_believed() {
     let data = DataFolder::new();

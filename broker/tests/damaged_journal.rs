@@ -1,5 +1,5 @@
-//! A damaged journal costs the partitions that it damages, and no others; nobody is told that lost
-//! records were never there.
+//! A corrupt journal affects only the partitions in the corrupt part, and never causes silent data
+//! loss.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;

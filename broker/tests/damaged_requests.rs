@@ -1,5 +1,5 @@
-//! No panic is reachable from a socket: requests of every kind with a few bytes damaged, the frame's
-//! own CRC made right again, so that the damage reaches what lies behind the frame.
+//! No request can panic the broker. Requests of every kind are mutated, with the frame CRC
+//! recomputed so that the mutation reaches the decoders.
 
 use corelog_protocol::native::{
     AlterTopic, AlterTopicConfigsRequest, ApiVersionsRequest, ConfigChange, ConfigResource,

@@ -1,4 +1,4 @@
-//! Deleted records are gone for good: for readers at once, over every restart, and their files soon.
+//! DeleteRecords takes effect immediately, survives restarts, and soon removes the files.
 
 use std::path::Path;
 use std::time::Duration;
@@ -76,7 +76,7 @@ fn the_log_starts_where_it_was_told_to_over_every_restart() {
         offsets_from_start(&mut connection, topic),
         Vec::from_iter(33..100)
     );
-    // Back is no way, and no error: what should be gone is gone.
+    // A lower offset is a successful no-op.
     let again = connection.delete_records(topic, 0, until_offset(5));
     assert_eq!(
         (again.error, again.log_start_offset),
@@ -195,7 +195,7 @@ fn a_leader_of_another_epoch_deletes_nothing() {
     assert_eq!(connection.log_start(topic, 0), Offset::ZERO);
 }
 
-/// What `auto.offset.reset` is for: a reader whose place was deleted under it.
+/// `auto.offset.reset` applies when the consumer's position was deleted.
 #[test]
 fn a_consumer_below_the_start_goes_on_as_its_reset_says() {
     let folder = TempDir::new().unwrap();

@@ -1,5 +1,5 @@
-//! After a write or a sync that failed nobody knows what the disk holds: the log directory takes no
-//! more writes and says so everywhere, and the broker goes on serving reads until it is restarted.
+//! After a failed write or fsync the disk's contents are unknown. The broker rejects further writes
+//! and reports the fault, but serves reads until it is restarted.
 
 use std::time::Duration;
 
@@ -79,8 +79,7 @@ fn a_file_system_that_turns_read_only_stops_the_log_and_not_the_broker() {
         disk.turn_read_only();
         load.join().unwrap()
     });
-    // A flush that was under way fails with the error itself; what comes later finds a disk that
-    // takes no more.
+    // An fsync in flight fails with the original error. Later writes find a read-only file system.
     let reasons = ["Read-only file system", "Input/output error"];
     assert!(
         reasons.iter().any(|reason| message.contains(reason)),
@@ -91,7 +90,7 @@ fn a_file_system_that_turns_read_only_stops_the_log_and_not_the_broker() {
     assert!(status.code().is_some(), "it ends by itself: {status}");
 }
 
-/// The device under the file system fails: here it is thin, its blocks lie on a disk that is full.
+/// The block device fails: it is thinly provisioned on a disk that fills up.
 #[test]
 fn a_device_that_fails_stops_the_log_and_the_next_start_finds_what_was_acknowledged() {
     let Some(thin) = SmallDisk::mount(160) else {

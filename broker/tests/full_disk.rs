@@ -1,5 +1,5 @@
-//! A disk that is full costs the produces that do not fit, and nothing else: no acknowledged record,
-//! no read, no restart, no deletion. The broker says so, and takes produces again by itself.
+//! A full disk fails only the produces that do not fit. Acknowledged records, reads, restarts and
+//! deletions are unaffected. The broker reports the condition and recovers automatically.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -164,7 +164,7 @@ fn a_full_disk_refuses_produces_serves_reads_and_recovers_by_itself() {
     assert!(broker.stop().success());
 }
 
-/// Is set when this is dropped.
+/// Sets the flag on drop.
 struct Ends<'a>(&'a AtomicBool);
 
 impl Drop for Ends<'_> {
@@ -173,8 +173,8 @@ impl Drop for Ends<'_> {
     }
 }
 
-/// The disk fills up, and is emptied, at whatever moment of a checkpoint, of a segment's
-/// preparation, of a small file's replacement the load brings about.
+/// Under load, the disk fills up and is freed at arbitrary points of checkpoints, segment
+/// preallocation and small-file replacement.
 #[test]
 fn a_disk_that_fills_up_again_and_again_under_load_loses_nothing() {
     let Some(disk) = SmallDisk::mount(96) else {
@@ -206,8 +206,8 @@ fn a_disk_that_fills_up_again_and_again_under_load_loses_nothing() {
         for round in 0..12 {
             more(&accepted, 30);
             disk.fill_but(round * 37 % 400);
-            // With retention the log itself makes room now and then, so both are seen; it may even go on
-            // in the room that it makes.
+            // Retention frees space from time to time, so produces may be both rejected and
+            // accepted.
             let goals = [(&refused, 10), (&accepted, 100)];
             let goals = goals.map(|(count, more)| (count, count.load(Ordering::Relaxed) + more));
             let reached = || {
@@ -272,7 +272,7 @@ fn a_start_on_a_full_disk_serves_reads_and_deletions() {
     assert!(broker.stop().success());
 }
 
-/// A neighbour takes the last byte, and every byte that the broker lets go for a moment.
+/// Another writer takes all free space, including any that the broker briefly releases.
 #[test]
 fn deleting_a_topic_makes_room_on_a_full_disk() {
     let Some(disk) = SmallDisk::mount(96) else {
@@ -333,8 +333,8 @@ fn a_small_disk_gets_small_journals_and_a_tiny_one_is_refused() {
     );
 }
 
-/// It has no room for its last checkpoint, says so, ends all the same, and leaves its journal to the next
-/// start. Now and then room comes back in that very moment.
+/// The broker reports that its final checkpoint does not fit, exits anyway, and leaves the journal
+/// for the next startup. Sometimes space is freed at that moment.
 #[test]
 fn a_clean_stop_on_a_full_disk_ends_soon_and_loses_nothing() {
     let Some(disk) = SmallDisk::mount(96) else {
@@ -369,7 +369,7 @@ fn a_clean_stop_on_a_full_disk_ends_soon_and_loses_nothing() {
     assert!(broker.stop().success());
 }
 
-/// The way out that needs no shell on the machine, and no segment that is closed already.
+/// This remedy needs neither shell access nor a closed segment.
 #[test]
 fn deleting_records_makes_room_on_a_full_disk() {
     let Some(disk) = SmallDisk::mount(64) else {

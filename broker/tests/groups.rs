@@ -293,7 +293,7 @@ fn what_cannot_be_committed_is_refused_partition_by_partition() {
     );
 }
 
-/// What a request names so often would be kept and answered so often.
+/// Duplicate entries would multiply the stored state and the response.
 #[test]
 fn what_is_named_twice_in_one_request_is_refused() {
     let folder = TempDir::new().unwrap();

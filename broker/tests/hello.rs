@@ -1,4 +1,4 @@
-//! The first frame of a connection: who may come in, and which core serves it.
+//! The Hello handshake: which connections are accepted, and which shard serves them.
 
 use std::time::Duration;
 

@@ -1,5 +1,4 @@
-//! What an idempotent producer sends stands in the log once, however often it is sent and however the
-//! broker ended in between.
+//! An idempotent producer's batch is appended once, across any retries and broker restarts.
 
 use bytes::Bytes;
 use corelog_protocol::native::{
@@ -53,9 +52,8 @@ fn values(connection: &mut Connection, topic: TopicId) -> Vec<String> {
     records.map(|(_, value)| value).collect()
 }
 
-/// The broker dies with every batch in its journal; then it is stopped, so that a checkpoint is all
-/// there is; and each time with another number of cores. Whatever the start reads them from, it knows
-/// them.
+/// Producer state is recovered from the journal after a kill and from the checkpoint after a clean
+/// shutdown, each time with a different shard count.
 #[test]
 fn a_batch_sent_again_after_kill_9_is_there_once_and_where_it_was() {
     let folder = TempDir::new().unwrap();
@@ -101,8 +99,8 @@ fn a_batch_sent_again_after_kill_9_is_there_once_and_where_it_was() {
     assert_eq!(offsets(&next), (6, 6));
 }
 
-/// A topic that promises little loses its last batches with the machine's memory, and with them what
-/// it remembers of their producers: here only the process dies, so what was written is there.
+/// At `written`, a power loss can lose the last batches and their producer state. A process crash
+/// loses neither.
 #[test]
 fn at_durability_written_a_killed_broker_remembers_what_it_wrote() {
     let folder = TempDir::new().unwrap();
@@ -138,7 +136,7 @@ fn no_producer_id_is_given_out_twice() {
         }
         broker.kill();
     }
-    // More than a block's.
+    // Allocate more than one block of producer ids.
     let broker = BrokerProcess::start(folder.path(), 1);
     let mut connection = broker.connect();
     given.extend((0..1001).map(|_| new_identity(&mut connection).0));
@@ -169,7 +167,7 @@ fn the_next_epoch_of_a_producer_fences_the_one_before() {
     let message = over.error_message.unwrap();
     assert!(message.contains("epoch 0 of producer"), "{message}");
 
-    // The epochs of an id are used up one day: then it is another id.
+    // An exhausted epoch yields a new producer id.
     let last = (producer.0, ProducerEpoch::new(i16::MAX - 1));
     let other = init(&mut connection, Some(last));
     assert_ne!(other.producer_id, producer.0);

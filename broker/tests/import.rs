@@ -51,7 +51,7 @@ fn batch_at(base: i64, key: &[u8], value: Option<&[u8]>, producer: Option<i64>) 
     bytes
 }
 
-/// Of a group that read `orders` up to `offset` in partition 0; in a transaction of the producer's.
+/// An offset commit record for `orders-0`, transactional if `producer` is given.
 fn commit(base: i64, offset: i64, producer: Option<i64>) -> Vec<u8> {
     let record = GroupRecord::OffsetCommit {
         group_id: "audit".to_owned(),
@@ -109,7 +109,7 @@ fn what_kafka_left_in_a_new_data_folder_is_served() {
         commit(2, 2, Some(8)),
         end_of_transaction(3, 7, true),
         end_of_transaction(4, 8, false),
-        // Its end never came.
+        // This transaction has no marker.
         commit(5, 2, Some(9)),
     ];
     partition(

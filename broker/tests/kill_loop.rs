@@ -1,16 +1,17 @@
-//! The broker is killed with -9 under load, again and again, and loses nothing it acknowledged.
+//! Repeated kill -9 under load loses no acknowledged record.
 //!
-//! The story: a broker that counts a write as done when it is only queued, that recycles a journal
-//! file one group too early, or that opens a segment at the wrong length after the third crash in
-//! a row, passes every test that restarts it once. So: producers send without pause, small and
-//! large batches over many partitions; the broker dies at a random moment; the next one must hold
-//! every acknowledged record at the offset that was promised, and nothing that was never sent.
+//! A single restart misses bugs such as acknowledging a write that is only queued, recycling a
+//! journal file one group early, or opening a segment at the wrong length after several crashes. So
+//! producers send small and large batches to many partitions, and the broker is killed at a random
+//! moment. It must then have every acknowledged record at its offset, and nothing that was never
+//! sent.
 //!
-//! A second story: segments that are closed and deleted all the time, by size, by age and on demand.
-//! Nothing above the log's start may be lost, nothing deleted come back, and the start never move
-//! back. A third, of compaction, is told in `kill_loop/compacting.rs`.
+//! A second scenario constantly rolls and deletes segments by size, age and DeleteRecords. No
+//! record above the log start offset may be lost, no deleted record may return, and the log start
+//! offset must never decrease. `kill_loop/compacting.rs` covers compaction.
 //!
-//! `CORELOG_TEST_KILL_ROUNDS` says how many rounds; `kill_loop.sh` runs many on a release build.
+//! `CORELOG_TEST_KILL_ROUNDS` sets the number of rounds; `kill_loop.sh` runs many on a release
+//! build.
 
 mod compacting;
 
@@ -81,7 +82,7 @@ struct Mode {
     name: &'static str,
     topic: &'static [(&'static str, &'static str)],
     settings: &'static str,
-    /// Records go: by retention, and by DeleteRecords beside the load.
+    /// Whether retention and concurrent DeleteRecords remove records.
     deletes: bool,
 }
 
@@ -104,7 +105,7 @@ struct Expected {
     acknowledged: BTreeMap<i64, u64>,
     /// Everything below was read and found right in an earlier round.
     verified: i64,
-    /// The log starts here or further on: it was seen, or promised, to.
+    /// The highest log start offset observed or acknowledged.
     log_start: i64,
 }
 
@@ -270,7 +271,7 @@ async fn load(config: ClientConfig, seed: u64, first_value: u64) -> (Vec<(i32, i
     (acknowledged, value - first_value)
 }
 
-/// Deletes records until the broker is gone; returns where it was told that which log starts.
+/// Deletes records until the broker dies. Returns the acknowledged log start offsets.
 async fn delete_now_and_then(
     config: ClientConfig,
     topic: &'static str,

@@ -1,4 +1,5 @@
-//! Large produces are received in the memory that is written. Nobody can tell but by the metrics.
+//! Large produces are received directly into the write buffer. Only the metrics show the
+//! difference.
 
 use bytes::Bytes;
 use corelog_protocol::native::messages::{ProducePartition, ProduceRequest, ProduceResponse};
@@ -103,7 +104,7 @@ fn a_sender_that_stops_half_way_or_sends_damage_harms_nobody() {
     slow.receive().unwrap();
     let received = || broker.metrics().total("corelog_receive_bytes");
 
-    // The log goes on meanwhile, and no longer ends where the berth expects.
+    // Other appends move the log end away from where the append reservation expects it.
     until(|| received() == 0.0);
     slow.send(first);
     until(|| received() > 0.0);
@@ -125,7 +126,7 @@ fn a_sender_that_stops_half_way_or_sends_damage_harms_nobody() {
     assert!(values(&mut other, topic, 0) == [&*large, &small, &large, &large]);
 }
 
-/// Together they ask for more berths than there are.
+/// Together the senders request more append reservations than there are.
 #[test]
 fn senders_that_stand_still_are_closed_and_their_berths_are_given_out_again() {
     let folder = TempDir::new().unwrap();

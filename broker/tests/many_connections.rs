@@ -1,4 +1,4 @@
-//! Thousands of connections at a time, and what one more than allowed is told.
+//! Thousands of concurrent connections, and the connection limit.
 
 use corelog_broker::runtime::raise_open_files_limit;
 use corelog_protocol::ErrorCode;

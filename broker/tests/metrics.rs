@@ -1,4 +1,4 @@
-//! What an operator sees at `/metrics`, and what is shown and watched of it.
+//! The `/metrics` endpoint, and the metrics that dashboards and alerts use.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -102,7 +102,7 @@ fn traffic_sizes_and_lag_are_told_by_name() {
     assert_eq!(metrics.sum("corelog_build_info", &built), 1.0);
 }
 
-/// A fetch that waits looks at its partitions again and again, and only what it saw last is sent.
+/// A delayed fetch reads its partitions repeatedly, but sends only the last result.
 #[test]
 fn what_a_waiting_fetch_saw_is_counted_when_it_is_sent() {
     let folder = TempDir::new().unwrap();

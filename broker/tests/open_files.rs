@@ -1,4 +1,5 @@
-//! Few open files cost connections, and never a record: what the log needs is set aside at the start.
+//! A low file descriptor limit rejects connections but never loses records: the log's descriptors
+//! are reserved at startup.
 
 use corelog_protocol::native::{ErrorResponse, FrameKind, Message, ProduceResponse};
 use corelog_protocol::{Acks, ErrorCode, TopicId};
@@ -36,8 +37,7 @@ fn try_to_connect(broker: &BrokerProcess) -> Result<Stranger, ErrorResponse> {
     }
 }
 
-/// Idle connections once took every file there was, and the first segment that did not open stopped all
-/// writes until a restart.
+/// Idle connections must not take every descriptor, or a failed segment open would stop all writes.
 #[test]
 fn idle_connections_leave_the_log_its_files_and_one_too_many_is_told_why() {
     let folder = TempDir::new().unwrap();
@@ -56,7 +56,7 @@ fn idle_connections_leave_the_log_its_files_and_one_too_many_is_told_why() {
     for told in [&*OPEN_FILES.to_string(), "ulimit -n", "LimitNOFILE"] {
         assert!(refused.message.contains(told), "{}", refused.message);
     }
-    // All that may be refused politely at the same time, and more.
+    // More connections than can be rejected with an error response at once.
     let others: Vec<_> = (0..50)
         .map(|_| Stranger::connect(broker.native()))
         .collect();
@@ -94,8 +94,8 @@ fn more_partitions_than_open_files_are_written_replayed_and_read() {
     assert!(broker.stop().success());
 }
 
-/// What is counted out at the start is not all that can happen: somebody lowers the limit, or the machine
-/// is at its own.
+/// The startup reservation does not help if the limit is lowered later, or the system-wide limit is
+/// reached.
 #[test]
 fn a_log_without_a_free_file_gives_up_idle_ones_waits_and_goes_on() {
     let folder = TempDir::new().unwrap();

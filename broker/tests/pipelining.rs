@@ -1,5 +1,5 @@
-//! Requests are sent without waiting for replies. Replies may overtake each other across
-//! partitions, never within one, and there is a bound to what is carried out at a time.
+//! Pipelined requests. Responses may be reordered across partitions but never within one, and the
+//! requests in flight are bounded.
 
 use std::time::Duration;
 
@@ -118,7 +118,7 @@ fn at_the_bound_of_bytes_in_flight_the_connection_is_read_no_further() {
     let broker = BrokerProcess::start_with(folder.path(), 1, "connection.memory.bytes = 65536\n");
     let mut client = broker.connect();
     let topic_id = client.create_topic(NewTopicBuilder::new("bounded", 1));
-    // What the fetch may be answered with counts from its start.
+    // A fetch's maximum response size is charged when it starts.
     let waiting = client.send_fetch(topic_id, 0, Offset::ZERO, LONG);
     let second = client.send(&MetadataRequest { topics: None }, &[]);
     let mut other = broker.connect();

@@ -1,5 +1,5 @@
-//! Records go in, and come back the same, in order, and only when they are acknowledged as the
-//! topic promises.
+//! Fetches return produced records unchanged and in order, and only once they have the topic's
+//! durability.
 
 use std::time::Duration;
 

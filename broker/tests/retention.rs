@@ -1,4 +1,4 @@
-//! Old segments go by themselves: by age, by size, and never while somebody may still need them.
+//! Retention deletes old segments by age and size, but never those that are still needed.
 
 use std::path::Path;
 

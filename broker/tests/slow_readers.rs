@@ -1,5 +1,5 @@
-//! Readers that ask for records and do not read them: what they hold of the broker's memory is
-//! bounded, so producers keep their pace, and other readers get on.
+//! Consumers that do not read their responses hold a bounded amount of broker memory, and block
+//! neither producers nor other consumers.
 
 use std::time::{Duration, Instant};
 
@@ -17,7 +17,7 @@ shard.memory.bytes = \"32 MiB\"
 socket.request.max.bytes = \"8 MiB\"
 ";
 const BATCH_BYTES: usize = 512 << 10;
-/// One for each reader that does not read: what they hold is not the same.
+/// One partition per stalled reader, so that they pin different memory.
 const PARTITIONS: i32 = 60;
 /// Batches of one partition.
 const BATCHES: usize = 6;
@@ -64,7 +64,7 @@ fn produce_round(broker: &BrokerProcess, topic_id: TopicId, round: usize) -> Dur
     longest
 }
 
-/// What readers hold, and what they may hold.
+/// Fetch memory in use, and its limit.
 fn lent(broker: &BrokerProcess) -> (f64, f64) {
     let metrics = broker.metrics();
     (
@@ -93,7 +93,7 @@ fn subscribers_that_do_not_read_hold_up_no_producer() {
         let (lent, limit) = lent(&broker);
         assert!(lent <= limit, "{lent} bytes are lent, the bound is {limit}");
     }
-    // Who reads gets everything, whoever else is in the way.
+    // An active reader gets everything despite the stalled ones.
     let mut reader = broker.connect();
     let id = subscribe(&mut reader, topic_id, 0);
     let mut found = Vec::new();
@@ -112,7 +112,7 @@ fn subscribers_that_do_not_read_hold_up_no_producer() {
     assert!(broker.stop().success());
 }
 
-/// The same by requests: replies that nobody takes.
+/// The same for fetch responses that are never read.
 #[test]
 fn fetchers_that_do_not_read_hold_up_neither_producers_nor_other_fetchers() {
     let folder = TempDir::new().unwrap();
@@ -141,8 +141,8 @@ fn fetchers_that_do_not_read_hold_up_neither_producers_nor_other_fetchers() {
     assert!(broker.stop().success());
 }
 
-/// All partitions of one fetch, more than readers may hold: it brings what there is room for, and
-/// going on from there brings all of it.
+/// A fetch larger than the fetch memory limit returns a partial result, and later fetches return
+/// the rest.
 #[test]
 fn a_fetch_of_more_than_readers_may_hold_brings_a_part() {
     let folder = TempDir::new().unwrap();

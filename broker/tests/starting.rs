@@ -1,4 +1,4 @@
-//! A start that takes long says what it is doing, to whoever asks.
+//! A broker reports its progress during a slow startup.
 
 use std::fs::OpenOptions;
 use std::net::{SocketAddr, TcpListener, TcpStream};

@@ -1,4 +1,4 @@
-//! A broker that could do harm does not start, and says why.
+//! An unsafe startup fails with an explanation.
 
 use std::path::Path;
 

@@ -74,8 +74,8 @@ fn values(client: &mut Connection, subscription: u32, count: usize) -> Vec<(Offs
     values
 }
 
-/// Passes when no push comes before the answers to a few questions: by then whatever an earlier
-/// append had set off has run its course.
+/// Asserts that no push arrives during a few round trips, by which time earlier appends have been
+/// processed.
 fn assert_no_push(client: &mut Connection) {
     for _ in 0..20 {
         client.metadata(None);
@@ -192,7 +192,7 @@ fn pushes_stop_at_the_credit_and_go_on_when_more_is_granted() {
     assert_eq!(found.len(), 3);
     assert_no_push(&mut reader);
 
-    // Half a batch to be even, half a batch of credit: one more.
+    // Half a batch repays the overdraft, and the other half allows one more batch.
     reader.send(
         &SubscribeCreditRequest {
             subscription: id,
@@ -273,7 +273,7 @@ fn nothing_is_pushed_after_unsubscribe() {
     producer.produce(topic_id, 0, &batch_of(["unheard"]));
     assert_no_push(&mut reader);
     assert_eq!(broker.metrics().total("corelog_subscriptions"), 0.0);
-    // Neither of these is an error: they may have crossed the end.
+    // Neither is an error, since both can race with the end of the subscription.
     reader.send(
         &SubscribeCreditRequest {
             subscription: id,

@@ -1,4 +1,4 @@
-//! Whose clock stamps a record, and how far a producer's clock may be off.
+//! CreateTime and LogAppendTime, and the limits on a producer's clock skew.
 
 use std::time::Duration;
 
@@ -27,7 +27,7 @@ fn now() -> i64 {
     Timestamp::now().get()
 }
 
-/// Timestamps of all records, and whose they are.
+/// The timestamp and timestamp type of every record.
 fn stored(connection: &mut Connection, topic: TopicId) -> Vec<(i64, TimestampType)> {
     let (answer, payload) = connection.fetch(topic, 0, Offset::ZERO, Duration::ZERO);
     assert_eq!(answer.error, ErrorCode::None, "{:?}", answer.error_message);

@@ -33,7 +33,7 @@ fn start(folder: &TempDir) -> (BrokerProcess, Connection, TopicId) {
     (broker, connection, topic_id)
 }
 
-/// Asks until the error is none that passes.
+/// Repeats the request while its error is retriable.
 fn patiently<T>(mut ask: impl FnMut() -> T, error: impl Fn(&T) -> ErrorCode) -> T {
     let mut answer = None;
     until(|| !error(answer.insert(ask())).is_retriable());

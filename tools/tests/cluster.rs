@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 /// `corelog cluster start`, under way.
 struct Cluster {
     command: Running,
-    /// What it has last said of its brokers.
+    /// Its most recently printed broker list.
     told: Value,
 }
 
@@ -153,7 +153,7 @@ fn signal(name: &str, pid: &Value) {
     assert!(sent.unwrap().success());
 }
 
-/// A process that has ended may wait a while for somebody to take notice.
+/// An exited process may linger as a zombie.
 fn runs(pid: &Value) -> bool {
     std::fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|stat| !stat.contains(") Z "))
 }

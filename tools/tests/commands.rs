@@ -53,7 +53,7 @@ fn next_about_connections(command: &mut Running) -> String {
     }
 }
 
-/// Whoever runs them sees why nothing happens, once, and nothing of it among the records.
+/// The stall is reported once, and not on stdout.
 #[test]
 fn produce_and_consume_tell_that_the_broker_is_gone_and_that_it_is_back() {
     let folder = tempfile::tempdir().unwrap();

@@ -19,7 +19,7 @@ fn stderr(output: &Output) -> String {
 /// A broker with a topic `orders` of two partitions.
 struct Shop {
     broker: BrokerProcess,
-    /// Goes when the broker has gone.
+    /// Dropped after the broker.
     _folder: tempfile::TempDir,
 }
 
@@ -119,8 +119,8 @@ fn only_what_was_printed_is_committed() {
     assert_eq!(described[0]["state"], "empty");
 }
 
-/// The positions stand behind all that was polled, and closing commits positions: what a full disk or a reader that has gone
-/// did not take must not count as read.
+/// Closing commits the positions after all polled records, but records lost to a full disk or a
+/// closed pipe must not count as consumed.
 #[test]
 fn what_could_not_be_printed_is_not_committed() {
     let shop = Shop::open();
@@ -149,7 +149,7 @@ fn what_could_not_be_printed_is_not_committed() {
     assert_eq!(shop.bill(&[]), ["1", "2", "3"]);
 }
 
-/// `corelog consume | less`: the lines wait, signals do not.
+/// `corelog consume | less`: a blocked stdout must not delay signals.
 #[test]
 fn a_reader_that_stands_still_holds_up_no_signal() {
     let shop = Shop::open();

@@ -1,6 +1,6 @@
-//! The story: an operator pipes a large file into a topic. In the middle of it the broker is killed, and started again.
-//! Every line that `produce` reported as acknowledged must be in the topic, exactly where its acknowledgement says. A line
-//! whose acknowledgement was lost on the way was sent again, and may stand there twice.
+//! The broker is killed and restarted while a large file is piped into a topic. Every line that
+//! `produce` reported must be at its acknowledged offset. A line whose acknowledgement was lost is
+//! resent and may appear twice.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod harness;
@@ -99,7 +99,7 @@ fn with_one_partition_and_no_kill_the_output_is_the_input_byte_for_byte() {
     let folder = tempfile::tempdir().unwrap();
     let broker = BrokerProcess::start(folder.path());
     let mut input = text(0..LINES).into_bytes();
-    // Not all that is a line is text.
+    // Lines may be binary.
     input.extend_from_slice(b"\xff\x00\xfe\r\n\n");
     for codec in ["none", "zstd"] {
         let topic = format!("lines-{codec}");

@@ -1,4 +1,4 @@
-//! `corelog log` on what a follower leaves: batches with gaps, cuts, and logs that began anew.
+//! `corelog log` on followers' logs: offset gaps, truncations and resets.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod log_folder;
@@ -129,7 +129,7 @@ fn offsets_that_are_missing_before_the_log_start_are_no_damage() {
         log.start_anew_at(Offset::new(500)).await.unwrap();
         log.append_as_is(&batches(500, 520, 2)).await.unwrap();
     });
-    // As a crash leaves it that comes before its removal.
+    // Simulates a crash before the segment's removal.
     let partition = folder.path().join("data/events-0");
     fs::write(segment(&partition, 0), batches(0, 20, 1)).unwrap();
     verify_log(folder.path());

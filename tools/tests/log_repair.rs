@@ -66,8 +66,8 @@ fn quarantined(root: &Path) -> BTreeMap<String, Vec<u8>> {
         .collect()
 }
 
-/// It says what it would do and does nothing, then does it; afterwards all is well, and a second
-/// time there is nothing to do.
+/// Asserts that a dry run changes nothing, the repair fixes everything, and a second repair is a
+/// no-op.
 #[track_caller]
 fn assert_mends(root: &Path, what: &str) {
     let before = files_below(root);
@@ -156,8 +156,8 @@ fn records(partition: &Path) -> Vec<i64> {
     offsets
 }
 
-/// The base offset and the leader epoch of a batch lie outside its CRC. One bit of one of them
-/// turned, and repair took everything behind that batch for damaged and out of the log.
+/// The CRC covers neither base offset nor leader epoch. A flipped bit in one must not make the
+/// repair drop all later batches.
 #[test]
 fn a_turned_bit_in_a_header_is_turned_back() {
     let (root, partition) = foreign();
@@ -218,7 +218,7 @@ fn a_turned_bit_at_the_end_of_a_segment_leaves_the_next_segment_alone() {
     assert_eq!(fs::read(&path).unwrap(), whole);
 }
 
-/// The length lies outside the CRC as well: a batch seemed to hold all that follow it.
+/// The CRC does not cover the length either, so a batch can appear to contain its successors.
 #[test]
 fn a_length_that_swallows_other_batches_takes_none_of_them_along() {
     let (root, partition) = foreign();
@@ -366,9 +366,8 @@ fn a_damaged_swap_whose_sources_are_gone_is_the_segment() {
     assert_eq!(kept["00000000000000000000.log"], source);
 }
 
-/// Created and written since the broker's last start, so that only the journal tells how far it
-/// goes. What its segment holds is rewritten from there; a repair that cut it would take the bytes
-/// of an extent along, which are nowhere else.
+/// The partition was created after the last startup, so only the journal knows its end and replay
+/// rewrites its segment. Truncating it would drop extents that exist nowhere else.
 #[test]
 fn a_partition_that_only_the_journal_knows_is_left_to_the_broker() {
     let folder = tempfile::tempdir().unwrap();
@@ -513,7 +512,7 @@ fn a_suspect_partition_is_accepted_by_the_command_that_the_broker_names() {
     assert_eq!(lines.last().unwrap(), "line 509", "it goes on, and lasts");
 }
 
-/// Turns a bit in the body of the first group of the last run.
+/// Flips a bit in the body of the last run's first journal group.
 fn damage_first_group(folder: &Path) {
     let mut found: Vec<(u64, u64, PathBuf, usize)> = Vec::new();
     for (path, bytes) in files_below(&folder.join("journal")) {

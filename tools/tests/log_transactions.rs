@@ -1,5 +1,6 @@
-//! `corelog log` on logs with transactions: markers and lists are shown, lists are compared with the batches
-//! and the checkpoint, and a repair never lets an aborted record pass for a committed one.
+//! `corelog log` on transactional logs: it dumps markers and transaction indexes, checks the
+//! indexes against batches and checkpoint, and never repairs an aborted record into a committed
+//! one.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod log_folder;

@@ -1,4 +1,4 @@
-//! `corelog log verify` on folders that are well, and on folders with every kind of damage.
+//! `corelog log verify` on intact directories and on every kind of corruption.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod harness;
@@ -81,8 +81,8 @@ fn a_damaged_batch_is_named_with_its_place_and_what_mends_it() {
     assert_eq!(report["batches"], 300, "the others were read");
 }
 
-/// Whatever bit turns, the command ends in order; and it is noticed, but for the fields that no
-/// checksum covers and nothing contradicts.
+/// No flipped bit crashes the command, and each is detected unless its field has no checksum and
+/// contradicts nothing.
 #[test]
 fn no_turned_bit_of_a_segment_goes_unnoticed() {
     let (_folder, partition) = partition();
@@ -338,7 +338,7 @@ fn without(path: &Path, check: impl FnOnce()) {
     fs::rename(elsewhere.path().join("moved"), path).unwrap();
 }
 
-/// An operator checks a backup with `verify`, and finds out only at the restore that no broker starts on it.
+/// A backup that passes `verify` must be one that a broker can start on.
 #[test]
 fn what_a_start_would_refuse_is_damage() {
     let folder = tempfile::tempdir().unwrap();

@@ -11,7 +11,7 @@ use tempfile::TempDir;
 
 struct Shop {
     broker: BrokerProcess,
-    /// Goes when the broker has gone.
+    /// Dropped after the broker.
     _folder: TempDir,
 }
 

@@ -12,7 +12,7 @@ use tokio::runtime::Runtime;
 
 /// A broker with a topic `orders` of two partitions.
 struct Shop {
-    /// The producers'. It runs only while the test waits for one of them.
+    /// The producers' runtime, which runs only while the test blocks on it.
     runtime: Runtime,
     broker: BrokerProcess,
     folder: tempfile::TempDir,

@@ -268,7 +268,7 @@ fn a_transaction_whose_decision_is_elsewhere_is_aborted_with_a_warning() {
     assert_eq!(lists(folder.path()), json!([[3, 1], [8, 1]]));
 }
 
-/// Or the next commit of producer 1 would take "aborted 2" along.
+/// Otherwise producer 1's next commit would also commit "aborted 2".
 #[test]
 fn an_abort_marker_that_is_given_up_with_the_end_is_written_again() {
     let folder = unpack("clean");

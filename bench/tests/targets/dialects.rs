@@ -1,4 +1,4 @@
-//! Produces in Corelog's own protocol and in Kafka's, as the proxy answers them.
+//! Fake produce responses for the proxy, in the native and the Kafka protocol.
 
 use std::io;
 use std::net::TcpStream;

@@ -1,4 +1,4 @@
-//! A proxy that makes a broker one which loses records: the first produce does not reach it, and is answered as if it had.
+//! A proxy that simulates data loss: it drops the first produce request but acknowledges it.
 
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
@@ -6,17 +6,17 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread;
 
-/// What frames look like, and produces in them.
+/// A protocol's framing and produce responses.
 pub(crate) trait Dialect: Copy + Send + 'static {
-    /// Reads one whole frame, with all that stands before it.
+    /// Reads one frame, including its prefix.
     fn read_frame(self, socket: &mut TcpStream) -> io::Result<Vec<u8>>;
 
-    /// If this frame is a produce: the answer of a broker that has appended its records to an empty log, and how many
-    /// they are.
+    /// For a produce request, returns the response for an append to an empty log, and the record
+    /// count.
     fn acknowledge(self, request: &[u8]) -> Option<(Vec<u8>, u64)>;
 }
 
-/// Stands between clients and a broker that names this proxy's port to them.
+/// Sits in front of a broker that advertises the proxy's port.
 pub(crate) struct ForgetfulProxy {
     listener: TcpListener,
     lost: Arc<AtomicU64>,
@@ -34,7 +34,7 @@ impl ForgetfulProxy {
         self.listener.local_addr().unwrap()
     }
 
-    /// Serves every connection from now on. Returns where the number of records lost will stand.
+    /// Starts serving. Returns the counter of dropped records.
     pub(crate) fn serve(self, broker: SocketAddr, dialect: impl Dialect) -> Arc<AtomicU64> {
         let lost = Arc::clone(&self.lost);
         thread::spawn(move || {

@@ -1,5 +1,5 @@
-//! The story: a broker acknowledges records and does not keep them. Whatever it was measured at is worth nothing, so the run
-//! ends with an error that names them, and without a report. A page says so as well.
+//! If a broker loses acknowledged records, the run fails with an error that names them, prints no
+//! report, and writes a failure page.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -19,7 +19,7 @@ fn records_that_the_broker_acknowledged_and_lost_are_named_instead_of_a_report()
     let (folder, proxy) = (folder(), ForgetfulProxy::bind());
     let broker = start(folder.path(), proxy.address());
     let brokers = proxy.address().to_string();
-    // Producers that number their records would be refused at the gap.
+    // Idempotent producers would be rejected at the sequence gap.
     let lost = proxy.serve(broker.addresses().native, Native);
     run_and_lose(&["--brokers", &brokers, "--acks", "1"], &lost);
     broker.stop().unwrap();

@@ -1,4 +1,4 @@
-//! What the tool measures besides the broker in its own process, and that it finds out what a broker does not keep.
+//! The load test against external targets, including one that loses records.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 

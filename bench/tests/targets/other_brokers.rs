@@ -1,5 +1,4 @@
-//! Brokers that are not Corelog, or not spoken to in its own protocol: the same flags, the same figures, the same check that
-//! every record came back.
+//! Other brokers and protocols get the same flags, measurements and read-back check.
 
 use serde_json::Value;
 
@@ -151,7 +150,7 @@ mod installed {
         let error = stderr(&refused);
         assert!(error.contains("sync_interval"), "{error}");
 
-        // The first could be measured, and would be lost.
+        // The first workload is supported, but a late error would discard its results.
         let both = ["--workload", "produce", "--workload", "many-partitions"];
         let began = Instant::now();
         let refused = bench(&[["--brokers", &brokers].as_slice(), &both].concat());

@@ -1,4 +1,4 @@
-//! Offset commits, against records produced as they come.
+//! Offset commit throughput, compared with unbatched produces.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! One connection with so many requests in flight.
+//! One connection with a fixed number of requests in flight.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -75,8 +75,8 @@ impl Pipeline {
         }
     }
 
-    /// Keeps so many requests in flight for so long; returns the answers a second. `check` looks at each
-    /// answer.
+    /// Keeps `in_flight` requests outstanding, passing each response to `check`. Returns responses
+    /// per second.
     pub(crate) fn run<Q: EncodeMessage>(
         &mut self,
         in_flight: usize,
@@ -101,7 +101,7 @@ impl Pipeline {
             }
             check(&self.receive()?)?;
             answered += 1;
-            // What came with it.
+            // Drain the responses that are already buffered.
             while let Some(frame) = decode_frame(&mut self.received, &FrameLimits::default())? {
                 check(&frame)?;
                 answered += 1;

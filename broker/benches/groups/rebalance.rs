@@ -20,7 +20,7 @@ const PACE: Duration = Duration::from_millis(200);
 /// No rebalance takes so long.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// What one member has, and when it last read something of each.
+/// A member's assignment, and its last read from each partition.
 #[derive(Default)]
 struct Seen {
     assigned: Vec<TopicPartition>,
@@ -72,7 +72,7 @@ async fn measure(rig: &Rig) -> anyhow::Result<String> {
     leaver.leaving.store(true, Ordering::Relaxed);
     let one_less = until_shared(&members).await?;
     leaver.task.await??;
-    // Dropped in the midst of it all, it says no farewell.
+    // Aborting the task simulates a crash: the member does not leave the group.
     let dead = members.remove(0);
     dead.task.abort();
     let repair = until_shared(&members).await?;

@@ -34,7 +34,7 @@ const UNDER_WAY: usize = 5;
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum Then {
     Done,
-    /// It is read, alone, as by who follows the tail.
+    /// Fetched on its own, as by a tailing consumer.
     Fetched,
 }
 

@@ -6,7 +6,7 @@ use anyhow::{Context, bail};
 
 /// Batches of the short run, for batches of one record.
 const BATCHES: u32 = 2_000;
-/// How often the long run is as long.
+/// Length of the long run, as a multiple of the short one.
 const TIMES: u32 = 3;
 /// Bytes of records that a short run holds, at most, if that is a few batches.
 const MOST_BYTES: u32 = 8 << 20;
@@ -47,7 +47,7 @@ impl Load {
         vec![b'x'; self.value_bytes as usize]
     }
 
-    /// More than a batch takes.
+    /// An upper bound on a batch's size.
     pub(crate) fn batch_bytes(self) -> u32 {
         self.records * (self.value_bytes + 32) + 128
     }
@@ -71,7 +71,7 @@ pub(crate) fn of_a_record(
 fn count(arguments: &[String]) -> anyhow::Result<u64> {
     let output = Command::new("valgrind")
         .args(["--tool=callgrind", "--callgrind-out-file=/dev/null"])
-        // Not what is within it: collecting would stop there.
+        // The pattern must not match nested functions, which would toggle collection off.
         .arg("--toggle-collect=*::measured")
         .arg(std::env::current_exe()?)
         .args(arguments)

@@ -1,4 +1,4 @@
-//! A start with many partitions and much data, of which nothing has to be replayed.
+//! Startup time with many partitions and much data, without journal replay.
 
 use std::fs::OpenOptions;
 use std::path::PathBuf;
@@ -24,7 +24,7 @@ pub(crate) fn run() -> anyhow::Result<String> {
     let create = root.clone();
     launch_shard(shard_options(), move || create_all(create))?.join()??;
     for partition in 0..PARTITIONS {
-        // As after a crash: room that was given and not used yet.
+        // Leave unused preallocated space, as a crash does.
         let name = format!("data/topic-{partition}/{:020}.log", 0);
         let path = root.join(name);
         let file = OpenOptions::new().write(true).open(&path);

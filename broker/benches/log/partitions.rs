@@ -14,8 +14,8 @@ const SLICE: Duration = Duration::from_millis(1000);
 pub(crate) async fn run(root: PathBuf) -> anyhow::Result<String> {
     let rig = open(root.join("all"), 1 + PARTITIONS, LogConfig::default()).await?;
     let (one, many) = rig.logs.split_at(1);
-    // Where one partition brings much, its records go straight to the segment. Without that, what is
-    // left is the price of spreading them.
+    // Large appends to one partition bypass the journal. Disabling that isolates the cost of many
+    // partitions.
     let no_bypass = LogOptions {
         bypass_bytes: 8 << 20,
         ..LogOptions::default()

@@ -1,4 +1,4 @@
-//! How long a follower waits for a cut of its log, which a checkpoint makes durable.
+//! How long a follower waits for a truncation, which a checkpoint makes durable.
 
 use std::path::PathBuf;
 use std::rc::Rc;
@@ -14,7 +14,7 @@ use crate::rig::{append_in_turn, dirty, median, open, record};
 const PARTITIONS: i32 = 1000;
 const BUSY_PARTITIONS: usize = 8;
 const ROUNDS: usize = 7;
-/// The cut comes after the first half.
+/// The truncation happens halfway through.
 const LOAD: Duration = Duration::from_secs(2);
 
 pub(crate) async fn run(root: PathBuf) -> anyhow::Result<String> {
@@ -50,7 +50,7 @@ pub(crate) async fn run(root: PathBuf) -> anyhow::Result<String> {
     ))
 }
 
-/// Appends a record to each, and returns the milliseconds until all of them are cut off again.
+/// Appends a record to each log, and returns the milliseconds needed to truncate them all again.
 async fn cut_last_record(logs: &[Rc<PartitionLog>]) -> anyhow::Result<f64> {
     dirty(logs).await?;
     let start = now();

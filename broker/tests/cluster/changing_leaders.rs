@@ -31,7 +31,8 @@ async fn clients_read_in_their_rack_and_leave_a_leader_that_stops_or_falls_silen
                 .metrics()
                 .total("corelog_fetch_records_total")
         };
-        // A follower that a busy machine has put out of sync is not named.
+        // On a busy machine the follower may drop out of the ISR, and is then not the preferred
+        // read replica.
         eventually("a follower serves", async || {
             let before = sent();
             read_twenty(&cluster, near, mode).await;

@@ -1,4 +1,5 @@
-//! Empty folders become one cluster whichever starts first, and a wrong configuration is told how to mend it.
+//! Empty data directories form one cluster in any startup order, and configuration errors name
+//! their fix.
 
 use std::collections::BTreeSet;
 
@@ -99,7 +100,8 @@ async fn each_broker_is_asked_for_what_it_alone_knows(operator: &Operator, homes
     assert_eq!(ids.collect::<Vec<_>>(), [Some(3), Some(1), Some(2), None]);
 }
 
-/// More replicas than brokers are refused, and a minimum above a topic's replicas counts as their number.
+/// A replication factor above the broker count is rejected, and min ISR is capped at the
+/// replication factor.
 async fn no_more_replicas_are_asked_for_than_there_can_be(cluster: &Cluster, operator: &Operator) {
     let copied = NewTopic {
         replication_factor: Some(4),

@@ -1,5 +1,5 @@
-//! Most voters are away: partitions are served, metadata stands still, and all goes on when they are back or the
-//! cluster is recovered.
+//! Without a majority of voters, partitions stay available but metadata cannot change, until the
+//! voters return or the cluster is recovered.
 
 use corelog_broker::metadata_copy::MetadataCopy;
 use corelog_client::{BrokerId, ErrorCode};

@@ -106,7 +106,7 @@ async fn an_empty_disk_takes_a_broker_s_place_only_when_its_partitions_are_given
         },
     )
     .await;
-    // It votes: without it, the one that is left would decide nothing.
+    // The replaced broker must be voting: the other survivor alone is no majority.
     cluster.kill(1);
     operator.sees(&[2, 3], &THREE).await;
     let later = Traffic::begin(&cluster, "later", 4).await;

@@ -1,4 +1,4 @@
-//! Clusters of real broker processes. A cluster is dear, so each test goes through several checks with one.
+//! Clusters of real broker processes. Starting one is expensive, so each test runs several checks.
 
 mod changing_leaders;
 mod coordinators;

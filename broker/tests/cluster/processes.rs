@@ -1,8 +1,8 @@
-//! Several brokers with one configuration file, and what can befall each.
+//! A cluster of broker processes that share a configuration file, with fault injection.
 //!
-//! Brokers must know each other's addresses before they start, and find theirs free again at a restart. So each has an
-//! address of 127.0.0.0/8 that no other test uses, with a port that the system picked there. Outgoing connections come
-//! from 127.0.0.1 and take none of these ports.
+//! Brokers must know each other's addresses before startup and keep them across restarts. So each
+//! has its own address in 127.0.0.0/8, with a port picked by the kernel. Outgoing connections use
+//! 127.0.0.1 and cannot take these ports.
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};

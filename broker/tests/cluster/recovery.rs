@@ -1,4 +1,4 @@
-//! Nodes that come back with their partitions and without their place in the quorum.
+//! Nodes that return with their partitions but without valid quorum state.
 
 use std::fs;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! With three replicas nothing goes away with a broker, or with its disk.
+//! With three replicas, losing a broker or its disk loses no data.
 
 use std::fs;
 
@@ -41,8 +41,8 @@ async fn records_commits_and_an_open_transaction_outlive_each_broker() {
     assert_eq!(committed(&cluster, whole.len()).await, [whole; PARTITIONS]);
 }
 
-/// The story: one broker comes back with half of a log, another with an empty disk. Had either counted as in sync, it
-/// could have led, and the others would have cut their logs to fit.
+/// One broker returns with half a log, another with an empty disk. If either stayed in the ISR it
+/// could become leader, and the others would truncate their logs to match.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_damaged_replica_and_an_empty_disk_are_filled_from_the_others() {
     let mut cluster = Cluster::replicated(3, "");

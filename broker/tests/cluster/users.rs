@@ -1,4 +1,4 @@
-//! What the users of a cluster do: an operator who looks at it, and programs that write and read a topic.
+//! Clients for cluster tests: an operator, and a producer and consumer of one topic.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -13,7 +13,7 @@ use crate::harness::NewTopicBuilder;
 
 pub(super) const ALL: [i32; 3] = [1, 2, 3];
 pub(super) const PATIENCE: Duration = Duration::from_secs(90);
-/// Between two looks, and the length of a poll.
+/// The retry interval and poll timeout.
 pub(super) const TURN: Duration = Duration::from_millis(20);
 
 pub(super) fn all_but(away: i32) -> Vec<i32> {
@@ -36,12 +36,12 @@ pub(super) async fn eventually(what: &str, mut holds: impl AsyncFnMut() -> bool)
     found(what, async || holds().await.then_some(())).await;
 }
 
-/// Waits until a broker has said these words.
+/// Waits until a broker has logged `words`.
 pub(super) async fn says(cluster: &Cluster, id: i32, words: &str) {
     eventually(words, async || cluster.broker(id).said().contains(words)).await;
 }
 
-/// No request and no dial times out within a test's patience: what goes on has not waited for that.
+/// Request and connect timeouts exceed the test's, so recovery cannot depend on them.
 pub(super) fn config(cluster: &Cluster) -> ClientConfig {
     ClientConfig::new()
         .set("bootstrap.servers", cluster.bootstrap())
@@ -180,7 +180,8 @@ impl Traffic {
         }
     }
 
-    /// Sends, and waits until all is acknowledged and read that is not for these brokers.
+    /// Sends records, and waits until all but those for the brokers in `away` are acknowledged and
+    /// read.
     pub(super) async fn flows_without(&mut self, away: &[i32]) {
         self.send().await;
         let wanted = self.partitions_without(away);

@@ -26,7 +26,7 @@ async fn what_is_handed_out_is_not_committed_before_the_next_poll() {
             stream.next().await.unwrap().unwrap()
         };
         assert_eq!(record.offset.get(), expected);
-        // Nothing to commit, but what goes by itself comes before.
+        // An empty commit waits for earlier auto-commits.
         consumer.commit_offsets(&[]).await.unwrap();
         let found = consumer.committed(std::slice::from_ref(&name)).await;
         let committed = found.unwrap()[&name].as_ref().map(|it| it.offset.get());
@@ -65,7 +65,7 @@ async fn more_commits_than_can_wait_are_refused() {
     rig.fill(topic, 0..1, 1);
     let mut reader = rig.member("billing", "orders").await;
     reader.until(|it| !it.read.is_empty()).await;
-    // This task does not wait, so the one that sends has no turn on the only thread.
+    // This task never yields, so the sender task cannot run on the single thread.
     let refused = (0..2_000).find_map(|_| reader.consumer.commit_async().err());
     let refused = refused.expect("a bound");
     assert!(

@@ -24,7 +24,7 @@ const SETTINGS: &str = "
     group.consumer.heartbeat.interval.ms = 30
     group.consumer.min.heartbeat.interval.ms = 30
 ";
-/// Nobody is put out because the disk or the machine is slow.
+/// Long enough that a slow machine expires no session.
 const LONG_SESSIONS: &str = "
     group.consumer.session.timeout.ms = 30000
     group.consumer.min.session.timeout.ms = 30000
@@ -237,7 +237,7 @@ pub(super) async fn until(readers: &mut [Reader], wanted: impl Fn(&[Reader]) -> 
     }
 }
 
-/// How many partitions of one topic each member has, fewest first; none while one is another's as well, or nobody's.
+/// Sorted partition counts per member. `None` while a partition has no owner or several.
 pub(super) fn shares(readers: &[Reader], partitions: usize) -> Option<Vec<usize>> {
     let all: Vec<String> = readers.iter().flat_map(Reader::assigned).collect();
     let distinct: BTreeSet<&String> = all.iter().collect();
@@ -257,7 +257,7 @@ pub(super) async fn committed(reader: &Reader, index: i32) -> Option<i64> {
     found[&name].as_ref().map(|it| it.offset.get())
 }
 
-/// A listener that writes everything down.
+/// A rebalance listener that records its callbacks.
 #[derive(Clone, Default)]
 pub(super) struct Heard {
     events: Arc<Mutex<Vec<String>>>,

@@ -1,4 +1,5 @@
-//! Who reads what: members that stop polling, static members, and what one member may do.
+//! Partition assignment: members that stop polling, static members, and what a member is allowed to
+//! do.
 
 use corelog_client::{CommittedOffset, GroupError, Offset, SeekTo};
 

@@ -1,4 +1,4 @@
-//! What members subscribe to, and what they are told of subscriptions that cannot be.
+//! Subscriptions, and the errors for invalid ones.
 
 use corelog_client::{ErrorCode, GroupConsumer, GroupError};
 

@@ -1,4 +1,4 @@
-//! Brokers that die, topics that are replaced, members that nobody lets in.
+//! Groups under faults: broker crashes, recreated topics and rejected members.
 
 use corelog_client::GroupError;
 

@@ -29,7 +29,7 @@ fn binary() -> PathBuf {
     }
 }
 
-/// What a broker is started with unless a test speaks of it: the words that it would use, the variable, the value.
+/// Defaults unless a test overrides them: setting prefix, environment variable and value.
 const DEFAULTS: [(&str, &str, &str); 2] = [
     // A start fills the journals with zeros: by default 256 MiB for each core, of which a test needs next to nothing.
     ("journal.file", "CORELOG_JOURNAL_FILE_BYTES", "4 MiB"),
@@ -57,11 +57,11 @@ pub(crate) struct BrokerProcess {
     data_dir: PathBuf,
     /// Known once it serves.
     ports: Option<Ports>,
-    /// Gets a message with the first line of standard output, and ends without one with the process.
+    /// Receives a message on the first line of stdout, or disconnects if the process exits first.
     first_line: Mutex<Receiver<()>>,
     /// Its standard error so far.
     said: Arc<Mutex<String>>,
-    /// They read on, so that the broker never blocks on a full pipe.
+    /// Threads that drain the pipes, so that the broker never blocks on them.
     readers: Vec<JoinHandle<()>>,
 }
 
@@ -291,7 +291,7 @@ impl BrokerProcess {
         (status, text)
     }
 
-    /// Has the process stand still (SIGSTOP): its connections stay open, and nothing is answered.
+    /// Sends SIGSTOP: connections stay open, but get no responses.
     pub(crate) fn pause(&self) {
         signal(self.pid(), "STOP");
     }
@@ -309,7 +309,7 @@ impl BrokerProcess {
 
 impl Drop for BrokerProcess {
     fn drop(&mut self) {
-        // Ended already after `stop` and `kill`; both calls then say so, harmlessly.
+        // Harmless if `stop` or `kill` already ended the process.
         drop(self.child.kill());
         drop(self.child.wait());
         let text = self.last_words();

@@ -18,7 +18,7 @@ use corelog_protocol::native::{
 };
 use corelog_protocol::{Acks, ErrorCode, IsolationLevel, Offset, PartitionIndex, ShardId, TopicId};
 
-/// No answer within this time is a failure of the test, not of its patience.
+/// Response timeout, long enough that reaching it is a real failure.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 pub(crate) struct Connection {
@@ -59,7 +59,7 @@ impl Connection {
         connection
     }
 
-    /// Has the kernel take next to nothing that this client does not read itself.
+    /// Shrinks the socket's receive buffer.
     pub(crate) fn buffer_little(&self) {
         let socket = socket2::SockRef::from(&self.stream);
         socket.set_recv_buffer_size(4096).unwrap();

@@ -66,7 +66,7 @@ impl SmallDisk {
         self.path().join("filler")
     }
 
-    /// Takes all room but so many kibibytes.
+    /// Fills the disk, leaving `kibibytes` free.
     pub(crate) fn fill_but(&self, kibibytes: usize) {
         let mut filler = File::options()
             .create(true)
@@ -83,18 +83,17 @@ impl SmallDisk {
         let length = filler.metadata().unwrap().len();
         let kept = length.saturating_sub((kibibytes as u64) << 10);
         filler.set_len(kept).unwrap();
-        // Room that was only promised so far is taken, or given back, now.
+        // The fsync resolves delayed allocations.
         filler.sync_all().unwrap();
     }
 
-    /// Gives all of that back.
+    /// Frees the space taken by `fill_but`.
     pub(crate) fn make_room(&self) {
         std::fs::remove_file(self.filler()).unwrap();
         File::open(self.path()).unwrap().sync_all().unwrap();
     }
 
-    /// Has the file system meet an error: it goes read-only, as it does when its device fails or
-    /// its structures turn out damaged.
+    /// Triggers a file system error, which remounts it read-only as a device failure would.
     pub(crate) fn turn_read_only(&self) {
         let source = Command::new("findmnt")
             .args(["-no", "SOURCE"])

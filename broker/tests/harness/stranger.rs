@@ -1,4 +1,4 @@
-//! A peer that keeps to no protocol: it sends the bytes it is told to.
+//! A raw client that sends arbitrary bytes.
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
@@ -18,7 +18,7 @@ pub(crate) struct Stranger {
 }
 
 impl Stranger {
-    /// A connection that has said nothing.
+    /// Connects without a handshake.
     pub(crate) fn connect(native: SocketAddr) -> Self {
         let stream = TcpStream::connect(native).unwrap();
         stream.set_nodelay(true).unwrap();

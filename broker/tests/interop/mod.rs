@@ -25,7 +25,7 @@ const BATCHES: usize = 60;
 const RECORDS: usize = 9;
 const LARGEST_BATCH: usize = 1 << 20;
 
-/// A record as everyone tells it.
+/// A record in an implementation-neutral form.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 struct Told {
     offset: i64,

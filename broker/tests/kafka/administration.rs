@@ -1,4 +1,4 @@
-//! What Kafka's admin clients ask for. The clients themselves are in `tools/conformance`; here is what they cannot show.
+//! The admin APIs, in cases that the real clients in `tools/conformance` cannot exercise.
 
 use corelog_protocol::ErrorCode;
 use corelog_protocol::kafka::messages::create_topics::{
@@ -116,7 +116,7 @@ fn topics_that_cannot_be_are_refused_one_by_one() {
         let what = format!("{asked:?}");
         assert_eq!(create(&mut client, vec![asked]), [expected], "{what}");
     }
-    // A name that comes twice is made not at all, and told so once; what stands beside it is.
+    // A duplicated name gets one error and is not created. The other topic is.
     let twice = vec![
         topic("twice", 1),
         topic("fine", 1),
@@ -229,7 +229,7 @@ pub(super) fn alter(
     ErrorCode::from_code(response.responses[0].error_code).unwrap()
 }
 
-/// What is set for brokers, groups and loggers counts at once, and for the next start, too.
+/// Broker, group and logger settings apply immediately and persist across restarts.
 #[test]
 fn what_brokers_groups_and_loggers_go_by_changes_while_they_run() {
     let folder = TempDir::new().unwrap();

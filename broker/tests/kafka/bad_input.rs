@@ -1,5 +1,5 @@
-//! Whatever comes out of a socket: Kafka's error codes where it can be answered, the end of the connection where it cannot,
-//! as Kafka does it; it is counted, and no other connection notices.
+//! As in Kafka, malformed input gets an error code, or closes the connection if no response is
+//! possible. It is counted in the metrics and affects no other connection.
 
 use std::time::Duration;
 
@@ -61,7 +61,8 @@ fn bytes_that_are_no_request_end_the_connection() {
     assert!(broker.stop().success());
 }
 
-/// Not only a produce may be large: a leader's plan for thousands of members is one request.
+/// Not only produces are large: a group leader sends the assignment of thousands of members in one
+/// request.
 #[test]
 fn a_request_of_any_kind_may_be_as_large_as_the_setting_says() {
     const MAX: usize = 8 << 20;
@@ -116,7 +117,8 @@ fn a_request_that_stands_still_and_a_connection_without_any_are_closed() {
     let mut silent = KafkaClient::connect(broker.kafka());
     let mut stranger = KafkaClient::connect(broker.kafka());
     stranger.send_raw(&frame(KafkaApi::Metadata.key(), 0, 1, &[0, 0, 0, 0])[..9]);
-    // Longer than a request may stand still, and than a connection may be idle: what waits here is the broker.
+    // Longer than the stalled-request and idle timeouts, which must not apply while the broker is
+    // the one waiting.
     let fetch = FetchRequest {
         max_wait_ms: 4_000,
         min_bytes: 1,
@@ -129,7 +131,7 @@ fn a_request_that_stands_still_and_a_connection_without_any_are_closed() {
     silent.assert_closed();
     let closed = "corelog_connections_idle_closed_total";
     assert_eq!(broker.metrics().total(closed), 2.0);
-    // It was answered a moment ago, however long that took. In this time a connection that is idle would be noticed.
+    // The response resets the idle timer. This sleep is long enough for an idle check to run.
     std::thread::sleep(Duration::from_millis(500));
     waiting.topic("orders");
 }
@@ -192,7 +194,7 @@ fn api_versions_of_the_future_are_answered_in_version_0() {
     let unsupported = ErrorCode::UnsupportedVersion.code();
     assert_eq!((id, response.error_code), (5, unsupported));
     assert_eq!(response.api_keys.len(), KafkaApi::ALL.len());
-    // The connection goes on, and a name that is none is refused.
+    // The connection stays open, and an invalid client software name is rejected.
     for (name, error) in [("librdkafka", 0), ("-", ErrorCode::InvalidRequest.code())] {
         let request = ApiVersionsRequest {
             client_software_name: name,
@@ -262,7 +264,7 @@ fn names_that_no_topic_may_have_are_refused_where_a_topic_would_be_made() {
         let expected = ErrorCode::InvalidTopicException.code();
         assert_eq!(response.topics[0].error_code, expected, "{name}");
     }
-    // The cluster's own are not made by asking.
+    // Internal topics are not auto-created.
     let body = client.ask(KafkaApi::Metadata, 9, &metadata_of("__consumer_offsets"));
     let response = MetadataResponse::decode(&body, 9).unwrap();
     let expected = ErrorCode::UnknownTopicOrPartition.code();

@@ -1,4 +1,4 @@
-//! A client that says what it is told to, over a plain socket.
+//! A minimal blocking client that sends exactly the given Kafka requests.
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
@@ -108,7 +108,7 @@ impl KafkaClient {
         assert_eq!(self.receive(), None, "an answer came instead of the end");
     }
 
-    /// Makes a topic by asking for it, and returns its id.
+    /// Auto-creates a topic with a Metadata request, and returns its id.
     pub(super) fn topic(&mut self, name: &str) -> TopicId {
         let body = self.ask(KafkaApi::Metadata, 12, &metadata_of(name));
         let response = MetadataResponse::decode(&body, 12).unwrap();

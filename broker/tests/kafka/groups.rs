@@ -1,4 +1,4 @@
-//! Groups of Kafka's clients: members of both protocols, and offsets that both dialects share.
+//! Classic and consumer protocol groups, and offsets shared with native clients.
 
 use corelog_protocol::kafka::messages::join_group::JoinGroupRequestProtocol;
 use corelog_protocol::kafka::messages::leave_group::MemberIdentity;
@@ -27,10 +27,10 @@ use super::client::fetch_of;
 use crate::harness::{BrokerProcess, until};
 
 const GROUP: &str = "billing";
-/// Rounds begin at once; otherwise the first waits for others to come.
+/// Disables the initial rebalance delay.
 const SETTINGS: &str = "group.initial.rebalance.delay.ms = 0\n";
 
-/// What a member learns of a round.
+/// A JoinGroup result.
 #[derive(Debug, PartialEq, Eq)]
 struct Joined {
     error: ErrorCode,
@@ -75,7 +75,7 @@ fn join(client: &mut KafkaClient, member: &str, instance: Option<&str>) -> Joine
     joined(&client.ask(KafkaApi::JoinGroup, 7, &join_of(member, instance)))
 }
 
-/// Joins as somebody new: the group draws an id first (KIP-394).
+/// Joins as a new member, which first has to obtain a member id (KIP-394).
 fn join_anew(client: &mut KafkaClient) -> Joined {
     let drawn = join(client, "", None);
     assert_eq!(drawn.error, ErrorCode::MemberIdRequired);
@@ -196,7 +196,7 @@ fn members_meet_and_get_what_their_leader_decides() {
     assert_eq!(synced(&body), (ErrorCode::None, b"all".to_vec()));
     assert_eq!(heartbeat(&mut first, &alone), ErrorCode::None);
 
-    // Somebody comes: a round begins, and ends when all have joined again.
+    // A second member starts a rebalance, which completes once all have rejoined.
     let drawn = join(&mut second, "", None);
     let asked = second.send(KafkaApi::JoinGroup, 7, &join_of(&drawn.member, None));
     until(|| heartbeat(&mut first, &alone) == ErrorCode::RebalanceInProgress);
@@ -214,7 +214,7 @@ fn members_meet_and_get_what_their_leader_decides() {
     let body = second.answer_to(asked, KafkaApi::SyncGroup, 5);
     assert_eq!(synced(&body), (ErrorCode::None, b"right".to_vec()));
 
-    // A generation that is over, and a member that nobody knows.
+    // A stale generation, and an unknown member.
     assert_eq!(heartbeat(&mut first, &alone), ErrorCode::IllegalGeneration);
     let stranger = Joined {
         member: "nobody".to_owned(),
@@ -267,7 +267,7 @@ fn a_classic_groups_description_tells_who_has_which_partitions() {
         user_data: None,
     };
     let assignment = assignment.encode(1).unwrap();
-    // The second is a text of the group's own, which is no reason to refuse the description.
+    // The second assignment has a custom format, which must not fail the request.
     for (assignment, expected) in [(&*assignment, Some([0, 2])), (b"what it got", None)] {
         let member = join(&mut client, &id, None);
         let sync = sync_of(&member, &[(&id, assignment)]);
@@ -340,7 +340,7 @@ fn a_group_has_one_protocol_at_a_time() {
         )
     };
     assert_ne!(beat(&mut client, 0).0, ErrorCode::None);
-    // When all have gone, it may have another.
+    // An empty group may switch protocols.
     assert_eq!(leave(&mut client, &classic.member), (0, 0));
     let (error, epoch) = beat(&mut client, 0);
     assert_eq!(error, ErrorCode::None);
@@ -370,7 +370,7 @@ fn a_broker_that_stops_waits_for_nobody_who_waits_for_others() {
     reader.send(KafkaApi::Fetch, 12, &fetch);
     assert!(broker.stop().success());
 
-    // The round was not over: nobody is a member of it. All join anew.
+    // The rebalance had not completed, so all members must rejoin.
     let broker = BrokerProcess::start(&folder.path().join("data"), 2);
     let mut client = KafkaClient::connect(broker.kafka());
     until(|| join(&mut client, &drawn.member, None).error == ErrorCode::UnknownMemberId);

@@ -1,4 +1,5 @@
-//! `kafka.shard.listeners`: each core is a node with a port of its own, and a client that goes by that needs no hop.
+//! `kafka.shard.listeners`: each shard is a Kafka node with its own port, so requests routed by the
+//! metadata need no mesh hop.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -44,7 +45,7 @@ fn requests_that_go_to_the_node_of_their_partition_need_no_hop() {
             )
         })
         .collect();
-    // Broker 1, times 1024, and the number of the core.
+    // Node id = broker id * 1024 + shard.
     assert_eq!(nodes.keys().copied().collect::<Vec<_>>(), [1024, 1025]);
     assert_ne!(nodes[&1024], nodes[&1025]);
     let topic = &metadata.topics[0];
@@ -79,7 +80,7 @@ fn requests_that_go_to_the_node_of_their_partition_need_no_hop() {
         send(partition, leader);
     }
     assert_eq!(hops() - before, 0.0);
-    // Who asks the wrong node is served all the same, with a hop.
+    // A request to the wrong node is still served, with a hop.
     let (partition, leader) = leaders[0];
     send(partition, 2049 - leader);
     assert!(hops() - before > 0.0);

@@ -92,7 +92,7 @@ fn end_of_epoch_in(
     (end.error_code, end.leader_epoch, end.end_offset)
 }
 
-/// A question about an epoch from somebody who does not say which one is the leader's.
+/// An epoch query without a current leader epoch.
 fn epoch(leader_epoch: i32) -> OffsetForLeaderPartition {
     OffsetForLeaderPartition {
         partition: 0,
@@ -123,7 +123,7 @@ fn the_end_of_an_epoch_is_told() {
     assert_eq!(nowhere.0, unknown);
 }
 
-/// Each start has a leader epoch of its own, from its first moment on.
+/// Every startup immediately begins a new leader epoch.
 #[test]
 fn an_epoch_ends_where_the_next_start_found_the_log() {
     let folder = TempDir::new().unwrap();
@@ -139,7 +139,7 @@ fn an_epoch_ends_where_the_next_start_found_the_log() {
         let found = end_of_epoch(&mut client, epoch(asked));
         assert_eq!(found, expected, "epoch {asked} before a record of epoch 1");
     }
-    // Who wrote the record that was found, and who writes the next one.
+    // The leader epochs of the record found and of the next record.
     assert_eq!(list_epoch(&mut client, -2), (0, 0));
     assert_eq!(list_epoch(&mut client, FIRST + 3), (3, 0));
     assert_eq!(list_epoch(&mut client, -1), (10, 1));
@@ -177,9 +177,9 @@ fn list_epoch(client: &mut KafkaClient, timestamp: i64) -> (i64, i32) {
     (listed.offset, listed.leader_epoch)
 }
 
-/// The story: a consumer waited on partitions that were still empty, the broker restarted, and a record went to each.
-/// librdkafka sees by the metadata that the leader has a new epoch, and asks where the one ended by which it knows its
-/// position. Had nobody an answer, it would go where `auto.offset.reset` says: behind the record.
+/// A consumer waits on empty partitions, the broker restarts, and each partition gets a record.
+/// librdkafka sees the new leader epoch and validates its position with OffsetForLeaderEpoch. If
+/// the old epoch were unknown, `auto.offset.reset` would skip the record.
 #[test]
 fn a_consumer_of_an_empty_partition_keeps_its_position_over_a_restart() {
     for is_killed in [false, true] {

@@ -1,4 +1,4 @@
-//! Records go in through one dialect and come out of the other as they were.
+//! Records produced over one protocol are fetched unchanged over the other.
 
 use std::time::{Duration, Instant};
 
@@ -22,7 +22,7 @@ const CODECS: [Compression; 5] = [
     Compression::Zstd,
 ];
 
-/// All of a batch but what the broker says of it: its offset and the leader's epoch.
+/// A batch without the broker-assigned base offset and leader epoch.
 fn content(batch: &[u8]) -> (&[u8], &[u8]) {
     (&batch[8..12], &batch[16..])
 }
@@ -69,7 +69,7 @@ fn every_level_of_acks_writes() {
         client.produce(1, "orders", &batch_of(["one"])).base_offset,
         0
     );
-    // It has no answer; that to what follows says that it came before.
+    // acks=0 has no response. The next response shows that it was appended first.
     client.send_produce(0, "orders", &batch_of(["none"]));
     assert_eq!(
         client.produce(-1, "orders", &batch_of(["all"])).base_offset,

@@ -1,4 +1,4 @@
-//! Fetch sessions (KIP-227): after the first fetch a client says, and is told, only what is new.
+//! Fetch sessions (KIP-227): after the first fetch, requests and responses are incremental.
 
 use corelog_protocol::ErrorCode;
 use corelog_protocol::kafka::messages::fetch::{FetchPartition, FetchTopic, ForgottenTopic};
@@ -73,7 +73,7 @@ fn a_session_tells_only_what_is_new() {
     client.produce(-1, "b", &batch);
     let told = fetch(&mut client, session, 2, &[], &[]);
     assert_eq!(told, (0, session, vec![("b".to_owned(), size)]));
-    // What is forgotten is not told of any more.
+    // Forgotten topics are omitted from responses.
     let told = fetch(&mut client, session, 3, &[], &["b"]);
     assert_eq!(told, (0, session, vec![]));
 }
@@ -89,7 +89,7 @@ fn a_step_that_is_out_of_turn_is_refused() {
     assert_eq!(error, ErrorCode::InvalidFetchSessionEpoch.code());
     let (error, ..) = fetch(&mut client, session + 1, 1, &[], &[]);
     assert_eq!(error, ErrorCode::FetchSessionIdNotFound.code());
-    // Sessions are their connection's.
+    // A session belongs to its connection.
     let mut other = KafkaClient::connect(broker.kafka());
     let (error, ..) = fetch(&mut other, session, 1, &[], &[]);
     assert_eq!(error, ErrorCode::FetchSessionIdNotFound.code());

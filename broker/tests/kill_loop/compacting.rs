@@ -1,12 +1,10 @@
-//! Kills while logs are compacted.
+//! Kills the broker during compaction.
 //!
-//! The story: a compaction replaces segments that hold acknowledged records by others, step by step,
-//! and each step is a moment to die in. A source removed one sync too early is lost; a half-written
-//! segment that counts brings nothing or too much; and a tombstone that goes before the values it
-//! deletes lets one of them come back at the next start, when nobody looks any more. So: keyed
-//! records and tombstones over many keys, some in every batch and some once in many rounds, segments
-//! of the smallest size, compaction and retention without a pause; the broker dies at a random moment,
-//! and what the next one holds is compared with all that was ever seen and promised.
+//! Compaction replaces segments in several steps, and a crash can hit any of them. Removing a
+//! source one fsync too early loses records, adopting a half-written segment corrupts the log, and
+//! dropping a tombstone before its values resurrects them. So the test writes hot and cold keys
+//! with tombstones to minimal segments, under continuous compaction and retention. After each
+//! random kill it compares the log with everything observed or acknowledged.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::Path;
@@ -29,17 +27,17 @@ const PARTITIONS: i32 = 3;
 const KEYS: u32 = 300;
 /// Records that wait for their acknowledgement. Bounds what a round writes, and so its length.
 const OUTSTANDING: usize = 60;
-/// So many records lie between one DeleteRecords and the next, ...
+/// Records between DeleteRecords requests.
 const DELETE_EVERY: u64 = 100;
-/// ... which spares so many before one that was acknowledged.
+/// Records that DeleteRecords keeps before an acknowledged one.
 const DELETE_BEHIND: i64 = 300;
 /// How long acknowledgements that came before the broker's death may take to be noticed; what takes
 /// longer counts as not acknowledged.
 const SETTLING: Duration = Duration::from_millis(50);
 /// One wait for records; an empty batch at a log's end makes the reader wait it out.
 const POLL: Duration = Duration::from_millis(20);
-/// A reader that is slower than `delete.retention.ms`, which is 0, may meet a value and then not its
-/// tombstone. What is still wrong after so many readings is wrong.
+/// Read attempts before a mismatch is a failure. `delete.retention.ms` is 0, so a reader may see a
+/// value but miss its tombstone.
 const READINGS: usize = 5;
 
 const SETTINGS: &str = "
@@ -63,7 +61,8 @@ const CONFIGS: &[(&str, &str)] = &[
     ("segment.jitter.ms", "20"),
     ("min.cleanable.dirty.ratio", "0"),
     ("min.compaction.lag.ms", "0"),
-    // Closes segments, too: smaller, and a start goes over hundreds that are nearly empty.
+    // This also rolls segments. A lower value would leave hundreds of nearly empty ones for
+    // startup.
     ("max.compaction.lag.ms", "30"),
     ("delete.retention.ms", "0"),
 ];
@@ -71,7 +70,7 @@ const CONFIGS: &[(&str, &str)] = &[
 struct Topic {
     name: &'static str,
     configs: &'static [(&'static str, &'static str)],
-    /// Records go by retention, too, and by DeleteRecords beside the load.
+    /// Whether retention and concurrent DeleteRecords also remove records.
     deletes: bool,
 }
 
@@ -107,7 +106,7 @@ fn kill_9_while_logs_are_compacted_loses_no_newest_record_and_brings_none_back()
     for round in 0..rounds {
         let context = format!("compacting, seed {seed:#x}, round {round}");
         let cores = random.random_range(1..=2);
-        // In half of the rounds nearly every append goes past the journal.
+        // In half of the rounds nearly every append bypasses the journal.
         let bypass = ["4 KiB", "64 KiB"][random.random_range(0..2)];
         let settings = format!("{SETTINGS}\njournal.bypass.bytes = '{bypass}'");
         let broker = BrokerProcess::start_with(folder.path(), cores, &settings);
@@ -169,7 +168,7 @@ async fn create_topics(config: &ClientConfig) {
     }
 }
 
-/// Whether there is a file that an exchange of segments left half done.
+/// Whether an interrupted segment swap left a file.
 fn a_compaction_was_under_way(data: &Path) -> bool {
     let mut folders = vec![data.to_owned()];
     while let Some(folder) = folders.pop() {
@@ -231,7 +230,7 @@ struct Load {
     end: u64,
     /// Numbers of records, and the offsets that they got.
     acknowledged: Vec<(u64, i64)>,
-    /// Where DeleteRecords was told that which log starts.
+    /// The log start offsets that DeleteRecords returned.
     deleted: Vec<(TopicPartition, i64)>,
 }
 
@@ -284,7 +283,7 @@ impl Load {
                 .key(&key)
                 .headers(&headers);
             record.value = sent.value.as_deref();
-            // It may be there whatever becomes of it from here on.
+            // From here on the record may be in the log, whatever the result.
             self.end += 1;
             let Ok(delivery) = producer.send(record).await else {
                 return;
@@ -344,7 +343,7 @@ struct Log {
     /// What the last reading found. Below its end nothing else may ever be there.
     present: Records,
     end: i64,
-    /// It starts here or further on: it was seen, or promised, to.
+    /// The highest log start offset observed or acknowledged.
     log_start: i64,
     /// The offset and number of the newest record of each key, of those seen and those acknowledged.
     /// A key that was seen to be gone has none.
@@ -461,7 +460,7 @@ impl Logs {
 }
 
 impl Log {
-    /// What holds of each record by itself.
+    /// Checks the per-record invariants.
     fn check_reading(&self, reading: &Reading, sent: u64, context: &str) {
         let promised = self
             .acknowledged

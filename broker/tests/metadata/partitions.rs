@@ -168,8 +168,8 @@ fn a_fetch_that_waits_goes_on_waiting_while_partitions_are_added() {
     );
 }
 
-/// Its one member has them with its next heartbeat. The topic that keeps the group stays as it is: the
-/// group is found by the number of its partitions.
+/// The member gets the new partitions with its next heartbeat. `__consumer_offsets` cannot grow,
+/// because its partition count determines the coordinator.
 #[test]
 fn a_group_that_reads_the_topic_is_given_the_added_partitions() {
     let folder = TempDir::new().unwrap();

@@ -191,7 +191,7 @@ fn a_fetch_that_waits_is_told_of_the_deletion() {
     });
     assert_eq!(delete(&mut admin, "doomed"), ErrorCode::None);
     let error = reader.join().unwrap();
-    // Whether the fetch came before or after the deletion is for the machine to decide.
+    // The fetch races with the deletion.
     assert!(
         matches!(
             error,

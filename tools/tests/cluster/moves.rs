@@ -1,4 +1,5 @@
-//! The commands that move replicas and leaders. A cluster is dear, so the test is a story of several steps.
+//! The commands that move replicas and leaders. Starting a cluster is expensive, so one test has
+//! several steps.
 
 use std::path::Path;
 

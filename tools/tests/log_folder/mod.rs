@@ -91,7 +91,7 @@ pub(crate) fn positions(path: &Path) -> Vec<usize> {
     ends.collect()
 }
 
-/// Turns one bit of a file.
+/// Flips one bit of a file.
 pub(crate) fn flip(path: &Path, position: usize, bit: u8) {
     let mut bytes = fs::read(path).unwrap();
     bytes[position] ^= 1 << bit;
@@ -132,7 +132,7 @@ pub(crate) fn damages(report: &Value) -> Vec<(String, String)> {
         .collect()
 }
 
-/// The folder is damaged, and somewhere in this file this is said.
+/// Asserts that `verify` reports this corruption in `file`.
 #[track_caller]
 pub(crate) fn assert_damage(folder: &Path, file: &str, what: &str) {
     let (code, report) = verify(folder);

@@ -40,7 +40,7 @@ impl Cluster {
     pub(super) async fn roll_back(&self, random: &mut StdRng) -> Result<()> {
         let _one_at_a_time = self.losing_data.lock().await;
         let copy = self.bad_broker().lock().await.folder.with_extension("copy");
-        // A copy that is used again lies several starts back.
+        // Reusing the copy rolls back across several restarts.
         if random.random::<bool>() || !copy.exists() {
             let mut node = self.stop_bad_broker(random).await?;
             copy_over(&node.data_dir(), &copy).await?;

@@ -1,4 +1,4 @@
-//! Where a group goes on, and the strategies of committing.
+//! Committed offsets and commit strategies.
 
 use corelog_client::{CommittedOffset, Offset};
 
@@ -54,7 +54,7 @@ async fn strategy_1_auto_commit_may_cause_duplicates() {
     let rig = Rig::start_where_members_die();
     let topic = rig.create("orders", 1);
     rig.fill(topic, 0..1, 10);
-    // The time to commit does not come.
+    // An auto-commit interval longer than the test.
     let config = rig.config(GROUP).set("auto.commit.interval.ms", 600_000);
     let mut reader = Reader::subscribed(&config, "orders").await;
     reader.until(|it| it.read.len() == 10).await;

@@ -1,4 +1,4 @@
-//! Six partitions and three consumers, and what makes them share anew.
+//! Rebalances of six partitions among three consumers.
 
 use corelog_client::MorePartitions;
 use corelog_protocol::native::GroupState;
@@ -34,8 +34,8 @@ async fn the_steps_when_consumer_4_joins() {
     while rig.describe(GROUP).epoch == epoch {
         fourth.turn().await;
     }
-    // 2. Nobody stops consuming: what a consumer keeps it reads on with, though the others have not even
-    // heard of the rebalance.
+    // 2. Consumers keep reading the partitions they retain, even before the others learn of the
+    //    rebalance.
     rig.fill(topic, 0..6, 1);
     for reader in &mut readers {
         reader.until(|it| !it.read.is_empty()).await;
@@ -47,7 +47,7 @@ async fn the_steps_when_consumer_4_joins() {
     for (reader, before) in readers.iter().zip(&before) {
         let kept = reader.assigned();
         assert!(kept.iter().all(|name| before.contains(name)));
-        // Only those who give something up hear of it, and only of that.
+        // Listeners are called only for the partitions that are revoked.
         let given: Vec<&String> = before.iter().filter(|name| !kept.contains(name)).collect();
         let heard = reader.heard.all();
         assert!(given.iter().all(|name| taken.contains(name)));
@@ -121,7 +121,7 @@ async fn trigger_consumer_session_timeout() {
     let rig = Rig::start_where_members_die();
     let topic = rig.create("orders", 6);
     let mut readers = consumers(&rig, 2).await;
-    // Dropped without a word.
+    // Crash without leaving the group.
     drop(readers.remove(0));
     until(&mut readers, |it| shares(it, 6) == Some(vec![6])).await;
     rig.fill(topic, 0..6, 1);

@@ -1,4 +1,4 @@
-//! What producers and consumers are told of brokers that differ, die and come back.
+//! The metadata and errors that clients see as brokers fail and return.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -40,7 +40,7 @@ fn clients_find_their_way_among_brokers_that_differ_die_and_come_back() {
 }
 
 fn all_brokers_tell_the_same(cluster: &Cluster) -> Seen {
-    // Asking makes the topic, whichever broker the controller is.
+    // Auto-creation works whichever broker is the controller.
     let (mut client, mut seen) = (connect(cluster, 3), None);
     until(|| {
         seen.insert(Seen::at(&mut client, "orders"))
@@ -153,7 +153,8 @@ fn coordinators(client: &mut KafkaClient, key_type: i8) -> BTreeMap<&'static str
     found.collect()
 }
 
-/// What only the coordinator of the key answers well: it knows no such member, or gives out an id.
+/// Sends a request that only the key's coordinator handles, with UNKNOWN_MEMBER_ID or a producer
+/// id.
 fn ask_coordinator(client: &mut KafkaClient, key_type: i8, key: &str) -> ErrorCode {
     if key_type == GROUP {
         let request = HeartbeatRequest {

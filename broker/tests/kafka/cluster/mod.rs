@@ -1,4 +1,5 @@
-//! Kafka's protocol on three brokers. A cluster is dear, so each test is a story of several steps.
+//! Kafka's protocol on three brokers. Starting a cluster is expensive, so each test has several
+//! steps.
 
 mod clients;
 mod moves;
@@ -21,7 +22,8 @@ use super::client::metadata_of;
 use crate::cluster::Cluster;
 use crate::harness::until;
 
-/// A busy machine fences nobody. A broker that ends is noticed without a time-out.
+/// A long session, so that a busy machine fences no broker. A broker's exit is detected without the
+/// timeout.
 const SETTINGS: &str = "broker.session.timeout.ms = 30000\n";
 
 /// What Metadata says, with one topic.
@@ -82,7 +84,7 @@ fn code(number: i16) -> ErrorCode {
 fn until_all_know(cluster: &Cluster, brokers: &[i32], nodes: usize) {
     for &broker in brokers {
         let mut client = connect(cluster, broker);
-        // Nobody makes an internal topic by asking for it.
+        // Internal topics are not auto-created.
         until(|| Seen::at(&mut client, "__transaction_state").nodes.len() == nodes);
     }
 }

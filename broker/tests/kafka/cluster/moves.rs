@@ -219,7 +219,7 @@ fn a_move_waits_for_its_broker_and_an_election_for_the_move(
     until(|| ongoing(client).is_none());
     assert_eq!(brokers(&partition(client).replica_nodes), [3, 1]);
     let elected = elect(client, PREFERRED);
-    // A slow hand-over is asked for twice.
+    // A slow leader transfer may be requested twice.
     assert!(
         matches!(elected, ErrorCode::None | ErrorCode::ElectionNotNeeded),
         "{elected}"

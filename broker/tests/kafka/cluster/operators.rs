@@ -1,4 +1,4 @@
-//! What Kafka's admin clients do to a cluster, at whichever broker.
+//! Cluster admin APIs, sent to any broker.
 
 use corelog_protocol::kafka::messages::create_partitions::{
     CreatePartitionsAssignment, CreatePartitionsTopic,

@@ -1,4 +1,4 @@
-//! How transactions end: by commit, by abort, by the id's next owner, by the clock.
+//! Transactions end by commit, abort, fencing or timeout.
 
 use corelog_protocol::ErrorCode;
 use corelog_protocol::kafka::messages::{ApiVersionsRequest, ApiVersionsResponse};
@@ -106,7 +106,7 @@ fn the_next_owner_of_an_id_aborts_what_is_open_and_fences_the_one_before() {
         assert_eq!(owner.id, zombie.id);
         assert!(owner.epoch > zombie.epoch);
         owner.write(0, "owner");
-        // Where the marker was, and where the partition has to ask.
+        // One partition has the marker. The other must verify with the coordinator.
         for partition in [0, 1] {
             let error = zombie.produce(partition, "zombie");
             assert_eq!(error, ErrorCode::InvalidProducerEpoch, "{versions:?}");

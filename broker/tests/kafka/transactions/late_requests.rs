@@ -1,5 +1,5 @@
-//! A client gives a connection up, repeats its request over a new one, and goes on. Then the first request arrives after
-//! all. It must not end the next transaction, nor become a part of it (Jepsen found both in Kafka's older protocol).
+//! A client retries a request on a new connection, and the original arrives later. It must neither
+//! end nor join the next transaction (Jepsen found both in Kafka's older protocol).
 
 use corelog_protocol::ErrorCode;
 use tempfile::TempDir;
@@ -10,8 +10,8 @@ use super::start;
 use crate::harness::BrokerProcess;
 use crate::kafka::KafkaClient;
 
-/// Connections go to the cores in turn. With and without one between two of them, the older is once on the same core as
-/// the newer and once on the other.
+/// Connections are assigned to shards round-robin, so an extra connection in between decides
+/// whether the old and the new one share a shard.
 fn reconnected(producer: &Producer, broker: &BrokerProcess, skip_a_core: bool) -> Producer {
     if skip_a_core {
         drop(KafkaClient::connect(broker.kafka()));
@@ -80,7 +80,7 @@ fn late_offsets_are_not_committed_with_the_next_transaction() {
     }
 }
 
-/// Nobody would ever end the transaction that it began (KIP-890).
+/// A late batch would open a hanging transaction (KIP-890).
 #[test]
 fn a_late_batch_opens_no_transaction() {
     let folder = TempDir::new().unwrap();

@@ -46,7 +46,7 @@ fn code(number: i16) -> ErrorCode {
     ErrorCode::from_code(number).unwrap()
 }
 
-/// Asks until the answer is not that a coordinator is busy, as every client does.
+/// Retries while the coordinator is busy, as real clients do.
 fn patiently<T>(mut ask: impl FnMut() -> (ErrorCode, T)) -> (ErrorCode, T) {
     let mut answer = None;
     until(|| {

@@ -68,7 +68,7 @@ pub(super) struct Producer {
     pub(super) name: &'static str,
     pub(super) id: i64,
     pub(super) epoch: i16,
-    /// The next one, by partition.
+    /// The next sequence number of each partition.
     pub(super) sequences: BTreeMap<i32, i32>,
 }
 
@@ -191,7 +191,7 @@ impl Producer {
         }))
     }
 
-    /// Produce, and nothing before it; the error and the batch's offset.
+    /// Sends Produce without AddPartitionsToTxn. Returns the error and the base offset.
     pub(super) fn send(&mut self, acks: i16, partition: i32, batch: &[u8]) -> (ErrorCode, i64) {
         let version = self.versions.produce;
         let request = ProduceRequest {
@@ -206,7 +206,7 @@ impl Producer {
         })
     }
 
-    /// Sends the next batch, and nothing before it.
+    /// Sends the next batch without AddPartitionsToTxn.
     pub(super) fn produce(&mut self, partition: i32, value: &str) -> ErrorCode {
         let (error, _) = self.send(-1, partition, &self.batch(partition, value));
         if error == ErrorCode::None {
@@ -223,7 +223,7 @@ impl Producer {
         assert_eq!(self.produce(partition, value), ErrorCode::None, "{value}");
     }
 
-    /// Commits an offset of partition 0 for [`GROUP`], as nobody's member.
+    /// A commit for partition 0 and [`GROUP`], without a member id.
     pub(super) fn offset_request(&self, offset: i64) -> TxnOffsetCommitRequest<'static> {
         TxnOffsetCommitRequest {
             transactional_id: self.name,
@@ -242,7 +242,7 @@ impl Producer {
         }
     }
 
-    /// TxnOffsetCommit, and nothing before it; what each partition is answered.
+    /// Sends TxnOffsetCommit without AddOffsetsToTxn. Returns each partition's error.
     pub(super) fn send_offsets(&mut self, request: &TxnOffsetCommitRequest<'_>) -> Vec<ErrorCode> {
         let version = self.versions.offsets;
         let (_, errors) = patiently(|| {

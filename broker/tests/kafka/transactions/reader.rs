@@ -1,4 +1,4 @@
-//! A reader that makes of a fetch what Kafka's clients do, and asks for a group's offset.
+//! A reader that filters fetches as Kafka's clients do, and fetches a group's offset.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! What readers of committed records are given, and when.
+//! What `read_committed` consumers see, and when.
 
 use corelog_protocol::kafka::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
 use corelog_protocol::kafka::messages::{
@@ -63,7 +63,8 @@ fn committed_readers_end_where_the_first_open_transaction_begins() {
     assert_eq!(reader.settled(0), ["before", "open", "behind"]);
 }
 
-/// A list that is cut at the wrong offset shows aborted records, or hides committed ones.
+/// An aborted transaction list that ends at the wrong offset exposes aborted records or hides
+/// committed ones.
 #[test]
 fn reads_of_every_size_at_every_offset_show_what_is_committed() {
     let folder = TempDir::new().unwrap();
@@ -73,7 +74,8 @@ fn reads_of_every_size_at_every_offset_show_what_is_committed() {
         .create_topic(NewTopicBuilder::new(TOPIC, 1));
     let mut producers = [("a", V1), ("b", V2), ("c", V2)]
         .map(|(name, versions)| (Producer::new(&broker, name, versions), Vec::new()));
-    // Who writes, commits (+) and aborts (-): transactions within, across and behind one another.
+    // Producers write, commit (+) and abort (-) in nested, overlapping and consecutive
+    // transactions.
     let script = "a b a c b- b b+ c a- a c- c b a+ b- c+ a b a- a b+ a+";
     let mut reader = Reader::new(&broker);
     // By offset; nothing for markers and what was aborted.

@@ -40,7 +40,8 @@ fn a_producer_goes_on_in_the_same_transaction() {
     }
 }
 
-/// The answer leaves before the markers are written. A start that did not write them would tear the transaction.
+/// EndTxn responds before the markers are written. Startup must write them, or the transaction is
+/// torn.
 #[test]
 fn an_end_that_was_answered_holds_and_is_answered_again() {
     for (versions, committed) in [(V1, true), (V2, true), (V2, false)] {
