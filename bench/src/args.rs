@@ -57,8 +57,8 @@ pub(crate) struct Args {
     pub(crate) command: Option<Command>,
 
     /// Measure these brokers instead of an embedded one: HOST:PORT,... in Corelog's own protocol,
-    /// kafka://HOST:PORT,... in Kafka's, nats://HOST:PORT,... (JetStream), redis://HOST:PORT (Streams);
-    /// each if built with the feature of that name
+    /// kafka://HOST:PORT,... in Kafka's, nats://HOST:PORT,... (JetStream), redis://HOST:PORT
+    /// (Streams); each if built with the feature of that name
     #[arg(long, value_name = "LIST")]
     pub(crate) brokers: Option<Servers>,
 
@@ -168,8 +168,8 @@ pub(crate) struct Args {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=100))]
     pub(crate) group: Option<u16>,
 
-    /// Send one record at a time to the partitions of a new topic in turn, and print a line for each:
-    /// topic, partition, and when it was sent and acknowledged, in seconds since 1970
+    /// Send one record at a time to the partitions of a new topic in turn, and print a line for
+    /// each: topic, partition, and when it was sent and acknowledged, in seconds since 1970
     #[arg(long, requires = "brokers", conflicts_with_all = ["verify", "transactions", "workloads", "against", "topic", "records", "producers", "consumers", "group", "batch_size", "linger_ms", "rate", "knee", "format", "output", "html", "histograms"])]
     pub(crate) probe: bool,
 

@@ -116,8 +116,8 @@ fn thread_of(stat: &str) -> Option<Thread> {
     parse(&fs::read_to_string(stat).ok()?)
 }
 
-/// `ID (NAME) STATE ...`: utime and stime are the twelfth and thirteenth field behind the name, which
-/// may hold blanks and parentheses (proc_pid_stat(5)).
+/// `ID (NAME) STATE ...`: utime and stime are the twelfth and thirteenth field after the name,
+/// which may hold blanks and parentheses (proc_pid_stat(5)).
 fn parse(stat: &str) -> Option<Thread> {
     let (head, fields) = stat.rsplit_once(')')?;
     let (id, name) = head.split_once(" (")?;

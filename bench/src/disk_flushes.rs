@@ -11,12 +11,12 @@ pub(crate) struct DiskFlushes {
 }
 
 impl DiskFlushes {
-    /// `None` if the folder is on no disk, or on one whose flushes the kernel does not count.
+    /// `None` if the directory is on no disk, or on one whose flushes the kernel does not count.
     pub(crate) fn beneath(folder: &Path) -> Option<Self> {
         let device = fs::metadata(folder).ok()?.dev();
         let (major, minor) = (libc::major(device), libc::minor(device));
         let device = PathBuf::from(format!("/sys/dev/block/{major}:{minor}"));
-        // Flushes are counted for whole disks only; a partition lies in the folder of its disk.
+        // Flushes are counted for whole disks only; a partition lies in the directory of its disk.
         let counters = match device.join("partition").exists() {
             true => device.join("../stat"),
             false => device.join("stat"),

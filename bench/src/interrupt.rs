@@ -11,7 +11,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 static REQUESTED: AtomicBool = AtomicBool::new(false);
 
-/// The folder that must not outlive this process.
+/// The directory that must not outlive this process.
 static SCRATCH: OnceLock<PathBuf> = OnceLock::new();
 
 /// How long an interrupted run may take to end by itself.
@@ -27,13 +27,13 @@ pub(crate) fn requested() -> bool {
 
 /// Registers the directory to remove on a forced exit.
 pub(crate) fn remove_at_exit(scratch: &Path) {
-    // There is one run and one folder in a process.
+    // There is one run and one directory in a process.
     let _first = SCRATCH.set(scratch.to_owned());
 }
 
-/// Watches for signals on a thread of its own. The first one asks the run to
-/// end; a second one, or a run that does not end in time, removes the run's
-/// folder and exits. To be called before that folder is made.
+/// Watches for signals on a thread of its own. The first one asks the run to end; a second one, or
+/// a run that does not end in time, removes the run's directory and exits. To be called before that
+/// directory is made.
 pub(crate) fn watch() -> Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()

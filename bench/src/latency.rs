@@ -80,7 +80,8 @@ impl RecentLatencies {
         self.0[bucket].fetch_add(1, Ordering::Relaxed);
     }
 
-    /// The p99 of what was counted since the last call, in microseconds; `None` if there was nothing.
+    /// The p99 of what was counted since the last call, in microseconds; `None` if there was
+    /// nothing.
     pub(crate) fn take_p99_us(&self) -> Option<f64> {
         let counts = self
             .0

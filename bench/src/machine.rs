@@ -57,7 +57,8 @@ fn bytes_of(path: &str, name: &str) -> Option<u64> {
     Some(kib.ok()? * 1024)
 }
 
-/// `/dev/vda (ext4)`, from the line of `/proc/self/mountinfo` (proc_pid_mountinfo(5)) with the folder's device number.
+/// `/dev/vda (ext4)`, from the line of `/proc/self/mountinfo` (proc_pid_mountinfo(5)) with the
+/// directory's device number.
 fn disk_of(folder: &Path) -> Option<String> {
     let device = fs::metadata(folder).ok()?.dev();
     let number = format!("{}:{}", libc::major(device), libc::minor(device));
@@ -175,8 +176,8 @@ impl Ticks {
     }
 }
 
-/// utime and stime of `/proc/self/stat` (proc_pid_stat(5)): the twelfth and
-/// thirteenth field behind the name, which may hold blanks.
+/// utime and stime of `/proc/self/stat` (proc_pid_stat(5)): the twelfth and thirteenth field after
+/// the name, which may hold blanks.
 fn own_ticks(stat: &str) -> u64 {
     let (_, fields) = stat.rsplit_once(')').unwrap_or_default();
     let ticks = fields.split_whitespace().skip(11).take(2);

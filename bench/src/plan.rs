@@ -75,7 +75,7 @@ pub(crate) struct Part {
     pub(crate) batch_size: ByteSize,
     pub(crate) slices: u32,
     pub(crate) slice: Slice,
-    /// How long the same load goes on before each slice.
+    /// How long the same load continues before each slice.
     pub(crate) warm_up: Duration,
     /// If set, records are sent round-robin, and the baseline is the same load on one partition
     /// instead of the bare loop.
@@ -120,7 +120,8 @@ impl KneePlan {
     /// Steps of a search, about.
     const STEPS: u32 = 16;
 
-    /// The searches take half as much time again as the rest of the run, at least a second for a step.
+    /// The searches take half as much time again as the rest of the run, at least a second for a
+    /// step.
     fn new(p99_ms: u64, total: Duration, searches: usize) -> Self {
         let steps = Self::STEPS * u32::try_from(searches).unwrap_or(1).max(1);
         Self {

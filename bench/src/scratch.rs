@@ -16,13 +16,13 @@ use crate::ceilings::ring::Handle;
 /// zero-filled and slice-sized files.
 pub(crate) const FREE_SPACE_NEEDED: u64 = 4 << 30;
 
-/// A temporary folder; deleted on drop.
+/// A temporary directory; deleted on drop.
 pub(crate) struct Scratch {
     folder: tempfile::TempDir,
 }
 
 impl Scratch {
-    /// Creates the folder below `parent`, if there is room.
+    /// Creates the directory below `parent`, if there is room.
     pub(crate) fn create(parent: &Path) -> Result<Self> {
         ensure_room(free_space(parent)?, parent)?;
         let folder = tempfile::Builder::new()
@@ -48,7 +48,7 @@ impl Scratch {
         }
     }
 
-    /// A path inside the folder.
+    /// A path inside the directory.
     pub(crate) fn join(&self, name: &str) -> PathBuf {
         self.folder.path().join(name)
     }

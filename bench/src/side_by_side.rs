@@ -125,7 +125,7 @@ impl Side {
         })
     }
 
-    /// Refuses what cannot be measured there.
+    /// Rejects what cannot be measured there.
     fn check(&self) -> Result<()> {
         let checked = Suite::new(&self.plan, self.servers.clone(), None).check();
         checked.with_context(|| format!("nothing was measured: {}", self.name))

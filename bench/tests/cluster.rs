@@ -1,4 +1,5 @@
-//! `--verify --cluster` as its users run it. The runs are short: each disturbance happens once or twice.
+//! `--verify --cluster` as its users run it. The runs are short: each disturbance happens once or
+//! twice.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 

@@ -29,8 +29,8 @@ fn is_empty(folder: &Path) -> bool {
     folder.read_dir().unwrap().next().is_none()
 }
 
-/// A folder on the file system of the repository, which supports direct I/O
-/// where `/tmp` may not.
+/// A directory on the file system of the repository, which supports direct I/O where `/tmp` may
+/// not.
 fn folder() -> tempfile::TempDir {
     tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap()
 }

@@ -1,6 +1,8 @@
-//! What single parts of the broker cost: an index lookup, a group of the journal, a hop from core to core.
+//! What single parts of the broker cost: an index lookup, a group of the journal, a hop from core
+//! to core.
 //!
-//! `cargo bench -p corelog-broker --bench parts [-- NAME]`. Those of the codecs: `corelog-protocol`'s `codec`.
+//! `cargo bench -p corelog-broker --bench parts [-- NAME]`. Those of the codecs:
+//! `corelog-protocol`'s `codec`.
 
 #![allow(clippy::unwrap_used, reason = "a bench fails by panicking")]
 
@@ -59,7 +61,8 @@ enum Shard {
 /// Long enough for a shard without work to fall asleep.
 const PAUSE: Duration = Duration::from_millis(1);
 
-/// A message to another core and the answer, after a pause: two hops and, of a shard that sleeps, its waking.
+/// A message to another core and the response, after a pause: two hops and, of a shard that sleeps,
+/// its waking.
 #[divan::bench(args = [Shard::Spins, Shard::Sleeps], sample_size = 1, sample_count = 1000)]
 fn mesh_round_trip(bencher: Bencher<'_, '_>, shard: &Shard) {
     let mut ports = Mesh::new::<u64>(2, 64).into_iter();

@@ -1,4 +1,4 @@
-//! Clients that run while partitions are added go on, and find the new ones.
+//! Clients that run while partitions are added continue, and find the new ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -265,7 +265,7 @@ fn payload_lengths_that_do_not_add_up_are_refused_and_append_nothing() {
             (ErrorCode::InvalidRequest, 3),
             "{lengths:?}"
         );
-        // The offsets go on without a gap.
+        // The offsets continue without a gap.
         bystander.assert_unharmed();
     }
     assert!(broker.stop().success());

@@ -14,7 +14,8 @@ const HARMED: i32 = 0;
 const WHOLE: i32 = 1;
 const RECORDS: usize = 200;
 
-/// A data folder with a topic of two partitions, each of several segments, left by a clean stop.
+/// A data directory with a topic of two partitions, each of several segments, left by a clean
+/// shutdown.
 struct DataFolder {
     folder: TempDir,
     topic: TopicId,
@@ -171,7 +172,7 @@ fn a_damaged_header_in_a_closed_segment_is_told_to_whoever_reads_it() {
     });
 }
 
-/// The begun block has a copy beside the checkpoint.
+/// The partial block has a copy beside the checkpoint.
 #[test]
 fn a_flipped_bit_in_the_last_block_is_mended() {
     let data = DataFolder::new();
@@ -392,7 +393,8 @@ fn a_checkpoint_that_names_no_partition_is_not_believed() {
     let data = DataFolder::new();
     let path = data.path().join("journal/shard-0.checkpoint");
     let mut checkpoint = fs::read(&path).unwrap();
-    // The header ends with the numbers of partitions and of suspects; a checksum covers what is behind it.
+    // The header ends with the numbers of partitions and of suspects; a checksum covers what is
+    // behind it.
     checkpoint.truncate(52);
     checkpoint[44..].fill(0);
     let crc = crc32c::crc32c(&checkpoint[12..]);

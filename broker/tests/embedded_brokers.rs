@@ -1,4 +1,4 @@
-//! A broker can live in another program, beside others, and start again on the same folder.
+//! A broker can live in another program, beside others, and start again on the same directory.
 
 use std::path::Path;
 

@@ -12,8 +12,8 @@ const SETTINGS: &str = "
     journal.files = 2
 ";
 
-/// Sends numbered records of 50 kB until one is refused; returns how many were acknowledged, and
-/// the refusal.
+/// Sends numbered records of 50 kB until one is rejected; returns how many were acknowledged, and
+/// the rejection.
 fn produce_until_refused(connection: &mut Connection, topic: TopicId) -> (i64, String) {
     let padding = "p".repeat(50_000);
     for number in 0.. {
@@ -49,7 +49,7 @@ fn assert_stopped(broker: &BrokerProcess, topic: TopicId, acknowledged: i64, mes
         "{}",
         health.body
     );
-    // Any other connection gets the same answer, at once.
+    // Any other connection gets the same response, at once.
     let mut connection = broker.connect();
     let refused = connection.produce(topic, 0, &batch_of(["late"]));
     assert_eq!(refused.error, ErrorCode::KafkaStorageError);

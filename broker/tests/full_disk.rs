@@ -13,7 +13,7 @@ use crate::harness::{BrokerProcess, Connection, NewTopicBuilder, SmallDisk, batc
 const PARTITIONS: i32 = 4;
 const VALUE_BYTES: usize = 20_000;
 
-/// A small journal, so that checkpoints and their small files are under way all the time.
+/// A small journal, so that checkpoints and their small files are in progress all the time.
 const SETTINGS: &str = "
     journal.file.bytes = '4 MiB'
     journal.files = 2
@@ -45,7 +45,7 @@ struct Acknowledged {
 }
 
 impl Acknowledged {
-    /// Sends one record; tells the refusal.
+    /// Sends one record; tells the rejection.
     fn produce(&mut self, connection: &mut Connection, topic: TopicId) -> Result<(), String> {
         let partition = (self.next_number % PARTITIONS as u64) as i32;
         self.produce_to(connection, topic, partition)

@@ -99,7 +99,7 @@ fn committed_offsets_are_there_after_a_kill() {
     let broker = BrokerProcess::start(folder.path(), 2);
     let mut connection = broker.connect();
     let topic = connection.create_topic(NewTopicBuilder::new("orders", 3));
-    // So many groups that both shards coordinate some.
+    // This many groups that both shards coordinate some.
     let groups: Vec<String> = (0..10).map(|number| format!("group-{number}")).collect();
     for (number, group) in groups.iter().enumerate() {
         for offset in [1, 10 + number as i64] {

@@ -139,7 +139,7 @@ fn a_stopping_broker_says_goodbye_and_waits_for_no_reader() {
     let topic_id = clients[0].create_topic(NewTopicBuilder::new("unread", 1));
     for client in &mut clients {
         client.send_fetch(topic_id, 0, Offset::ZERO, Duration::from_secs(300));
-        // Answered, so the fetch before it is under way.
+        // Answered, so the fetch before it is in progress.
         client.metadata(None);
     }
     assert!(broker.stop().success());

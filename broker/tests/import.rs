@@ -1,4 +1,4 @@
-//! Partitions that Kafka wrote are served after the next start, under their topics and offsets.
+//! Partitions that Kafka wrote are served after the next startup, under their topics and offsets.
 
 use std::fs::{self, File};
 use std::path::Path;
@@ -17,7 +17,8 @@ use crate::harness::{BrokerProcess, Connection, NewTopicBuilder, batch_of};
 
 const THEIR_ID: &str = "uxRC4BlhTvqiSqLrrZbv4g";
 
-/// A partition's folder as Kafka leaves it: one segment that begins at an offset, and small files.
+/// A partition's directory as Kafka leaves it: one segment that begins at an offset, and small
+/// files.
 fn partition(folder: &Path, topic_id: &str, batch: &[u8]) {
     fs::create_dir_all(folder).unwrap();
     fs::write(folder.join("00000000000000000000.log"), batch).unwrap();
@@ -81,7 +82,7 @@ fn end_of_transaction(base: i64, producer: i64, is_committed: bool) -> Vec<u8> {
     batch
 }
 
-/// The offset from which the group goes on in partition 0.
+/// The offset from which the group continues in partition 0.
 fn goes_on_from(connection: &mut Connection) -> Option<Offset> {
     let response: OffsetFetchResponse = connection.ask(&OffsetFetchRequest {
         group: "audit".to_owned(),
@@ -92,8 +93,8 @@ fn goes_on_from(connection: &mut Connection) -> Option<Offset> {
     response.topics.first()?.partitions.first()?.offset
 }
 
-/// Kafka's folders lie in `data/` before the first start. They are served with the offsets of their groups,
-/// and after a crash they are partitions like any others.
+/// Kafka's directories lie in `data/` before the first start. They are served with the offsets of
+/// their groups, and after a crash they are partitions like any others.
 #[test]
 fn what_kafka_left_in_a_new_data_folder_is_served() {
     let folder = TempDir::new().unwrap();

@@ -369,7 +369,7 @@ async fn verify(config: &ClientConfig, expected: &mut [Expected], mode: &Mode, c
         while next < end {
             let records = consumer.poll(POLL).await.unwrap();
             if mode.deletes && records.is_empty() {
-                // Retention goes on while this reads, and may have left nothing to read.
+                // Retention continues while this reads, and may have left nothing to read.
                 let begins = consumer
                     .beginning_offsets(std::slice::from_ref(&partition))
                     .await
@@ -379,7 +379,7 @@ async fn verify(config: &ClientConfig, expected: &mut [Expected], mode: &Mode, c
             for record in records {
                 let offset = record.offset.get();
                 if mode.deletes && offset > next {
-                    // Retention goes on while this reads; the start tells whether it was that.
+                    // Retention continues while this reads; the start tells whether it was that.
                     let begins = consumer
                         .beginning_offsets(std::slice::from_ref(&partition))
                         .await

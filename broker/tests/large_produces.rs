@@ -48,7 +48,8 @@ fn values(connection: &mut Connection, topic: TopicId, partition: usize) -> Vec<
     records.into_iter().map(|(_, value)| value).collect()
 }
 
-/// Of the four partitions some are the other core's, and in each request another one has a small share.
+/// Of the four partitions some are the other core's, and in each request another one has a small
+/// share.
 #[test]
 fn shares_of_every_size_come_back_whole_also_after_a_kill() {
     let folder = TempDir::new().unwrap();

@@ -84,7 +84,7 @@ fn without_acks_nothing_is_answered_and_the_records_arrive() {
     let mut connection = broker.connect();
     let topic = connection.create_topic(NewTopicBuilder::new("unanswered", 1));
     connection.send_produce(Acks::None, topic, 0, &batch_of(["silent"]));
-    // The next answer on the connection is this produce's: `produce` checks whose it is.
+    // The next response on the connection is this produce's: `produce` checks whose it is.
     let produced = connection.produce(topic, 0, &batch_of(["loud"]));
     assert_eq!(produced.base_offset.get(), 1);
     let values: Vec<String> = connection

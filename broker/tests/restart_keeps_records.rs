@@ -1,4 +1,4 @@
-//! What was acknowledged is there after the next start, however the broker ended.
+//! What was acknowledged is there after the next startup, however the broker ended.
 
 use corelog_protocol::{ErrorCode, Offset, TopicId};
 use tempfile::TempDir;

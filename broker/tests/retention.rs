@@ -26,7 +26,7 @@ fn fill(connection: &mut Connection, topic: TopicId, count: usize) {
     }
 }
 
-/// One record of 1,000 bytes, so many milliseconds old.
+/// One record of 1,000 bytes, this many milliseconds old.
 fn fill_aged(connection: &mut Connection, topic: TopicId, count: usize, age_ms: i64) {
     for _ in 0..count {
         let mut builder = BatchBuilder::new(Compression::None, 2048);
@@ -63,7 +63,8 @@ fn retention_bytes_keeps_the_newest_segments() {
     let mut connection = broker.connect();
     let topic = connection.create_topic(small_segments("sized").config("retention.bytes", "50000"));
     fill(&mut connection, topic, 300);
-    // 50,000 bytes (47 records) stay, and less than a segment (19) more. With more left, the start still moves.
+    // 50,000 bytes (47 records) stay, and less than a segment (19) more. With more left, the start
+    // still moves.
     until(|| connection.log_start(topic, 0) > Offset::new(300 - 47 - 19));
     let start = connection.log_start(topic, 0);
     assert!(start <= Offset::new(300 - 45), "{start}");
@@ -100,7 +101,7 @@ fn retention_ms_drops_what_is_old_and_an_idle_log_empties() {
     let read = connection.read_from_start(topic, 0);
     assert_eq!(read.len() as i64, 150 - start.get());
 
-    // Nobody writes any more: the last segment is closed and goes as well, and the log goes on
+    // Nobody writes any more: the last segment is closed and goes as well, and the log continues
     // behind it.
     let idle = connection
         .create_topic(small_segments("idle").config("retention.ms", &(2 * hour).to_string()));

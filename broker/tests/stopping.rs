@@ -75,7 +75,7 @@ fn clients_that_never_read_do_not_keep_the_broker_from_stopping() {
         stranger.send(bytes);
         stranger
     });
-    // The produces that nobody awaits are there, so what was sent before them is under way.
+    // The produces that nobody awaits are there, so what was sent before them is in progress.
     let readable = || {
         honest
             .fetch(topic_id, 0, end, Duration::ZERO)

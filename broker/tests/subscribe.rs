@@ -282,7 +282,7 @@ fn nothing_is_pushed_after_unsubscribe() {
         &[],
     );
     let _: UnsubscribeResponse = reader.ask(&UnsubscribeRequest { subscription: id });
-    // The id is free again, and the reader goes on where it was.
+    // The id is free again, and the reader continues where it was.
     let id = subscribe(&mut reader, u64::MAX, vec![position(topic_id, 0, 1)]);
     assert_eq!(values(&mut reader, id, 1)[0].1, "unheard");
 }

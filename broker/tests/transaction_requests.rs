@@ -1,4 +1,5 @@
-//! Transactions over the native protocol, request by request: hints, bad input, and what operators are told.
+//! Transactions over the native protocol, request by request: hints, bad input, and what operators
+//! are told.
 
 use corelog_protocol::native::FrameKind;
 use corelog_protocol::native::messages::{

@@ -192,7 +192,8 @@ pub(crate) enum TopicCommand {
         /// The topics' names.
         #[arg(required = true)]
         names: Vec<String>,
-        /// Also the first record at or after this time, as in 2026-12-01T10:00:00Z, -1h, or milliseconds since 1970.
+        /// Also the first record at or after this time, as in 2026-12-01T10:00:00Z, -1h, or
+        /// milliseconds since 1970.
         #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
         since: Option<Moment>,
     },

@@ -7,7 +7,7 @@ use anyhow::{Context, bail};
 use crate::output;
 
 /// # Errors
-/// The answer is not `yes`, or nobody is there to give one.
+/// The response is not `yes`, or nobody is there to give one.
 pub(crate) fn ask() -> anyhow::Result<()> {
     output::tell("Type `yes` to go on:");
     let mut answer = String::new();

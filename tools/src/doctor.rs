@@ -70,7 +70,7 @@ fn name_of(severity: Severity) -> &'static str {
     }
 }
 
-/// The folder itself need not exist yet; its file system does.
+/// The directory itself need not exist yet; its file system does.
 fn nearest_existing(path: &Path) -> PathBuf {
     let absolute = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
     absolute

@@ -1,4 +1,5 @@
-//! A record as a line of JSON: what `corelog consume --format json` prints, and `corelog produce --json` reads.
+//! A record as a line of JSON: what `corelog consume --format json` prints, and
+//! `corelog produce --json` reads.
 //!
 //! Bytes that are not UTF-8 come as hexadecimal digits under another name.
 

@@ -9,14 +9,15 @@ use tokio::sync::mpsc;
 const READ_BYTES: usize = 128 << 10;
 /// Channel capacity in chunks. Reading blocks while the producer is behind.
 const PORTIONS: usize = 8;
-/// The longest line: more than any topic's `max.message.bytes` is likely to allow, and a bound on what a file without
-/// line ends makes this process hold.
+/// The longest line: more than any topic's `max.message.bytes` is likely to allow, and a bound on
+/// what a file without line ends makes this process hold.
 const MAX_LINE_BYTES: usize = 256 << 20;
 
 /// Some whole lines, without their line ends.
 pub(crate) type Portion = io::Result<Vec<Bytes>>;
 
-/// Starts reading; the channel ends with the input. The thread may stay blocked in a read until the process ends.
+/// Starts reading; the channel ends with the input. The thread may stay blocked in a read until the
+/// process ends.
 pub(crate) fn read_stdin() -> io::Result<mpsc::Receiver<Portion>> {
     let (sender, receiver) = mpsc::channel(PORTIONS);
     std::thread::Builder::new()

@@ -1,6 +1,7 @@
 //! `corelog`: the operator's command line.
 //!
-//! Results go to stdout, everything else to stderr. Exit codes: 0 done, 1 something failed, 2 the command line is wrong.
+//! Results go to stdout, everything else to stderr. Exit codes: 0 done, 1 something failed, 2 the
+//! command line is wrong.
 
 mod acknowledgements;
 mod admin;

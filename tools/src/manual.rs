@@ -21,7 +21,7 @@ pub(crate) fn complete(shell: Shell) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// The page of the program or of one of its commands, or all pages into a folder.
+/// The page of the program or of one of its commands, or all pages into a directory.
 pub(crate) fn man(what: Option<&Path>) -> anyhow::Result<ExitCode> {
     let mut program = Cli::command();
     // It gives the commands their full names.

@@ -1,4 +1,5 @@
-//! A cluster on one machine, as `corelog cluster start` runs it, and the commands that look at it and change it.
+//! A cluster on one machine, as `corelog cluster start` runs it, and the commands that look at it
+//! and change it.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod harness;
@@ -15,14 +16,15 @@ use corelog_client::{ClientConfig, Producer};
 use harness::{Running, broker_binary, corelog};
 use serde_json::{Value, json};
 
-/// `corelog cluster start`, under way.
+/// `corelog cluster start`, in progress.
 struct Cluster {
     command: Running,
     /// Its most recently printed broker list.
     told: Value,
 }
 
-/// An address of 127.0.0.0/8 that is this test's own, so that nobody takes a port while its broker is away.
+/// An address of 127.0.0.0/8 that is this test's own, so that nobody takes a port while its broker
+/// is away.
 fn own_host(test: u8) -> String {
     let [.., high, low] = std::process::id().to_be_bytes();
     format!("127.{high}.{low}.{test}")
@@ -73,7 +75,8 @@ impl Cluster {
         );
     }
 
-    /// Describes the cluster until its brokers are in these states, and it has a controller or none.
+    /// Describes the cluster until its brokers are in these states, and it has a controller or
+    /// none.
     fn described(&self, states: &[&str], has_controller: bool) -> Value {
         let mut last = Value::Null;
         let holds = eventually(|| {
@@ -390,7 +393,7 @@ fn a_start_that_cannot_work_says_why() {
     );
     told(&new, &["--brokers", "3"], 2, "has 2 brokers");
     told(folder.path(), &[], 1, "is not empty");
-    // Broker 2 finds a file in the place of its folder.
+    // Broker 2 finds a file in the place of its directory.
     std::fs::remove_dir_all(new.join("broker-2")).unwrap();
     std::fs::write(new.join("broker-2"), "").unwrap();
     told(&new, &[], 1, "broker 2 did not start");

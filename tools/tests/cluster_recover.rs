@@ -1,4 +1,5 @@
-//! `corelog cluster recover` on the folder of one broker. `broker/tests/cluster` loses a real quorum.
+//! `corelog cluster recover` on the directory of one broker. `broker/tests/cluster` loses a real
+//! quorum.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod harness;
@@ -32,7 +33,7 @@ fn assert_refused(output: &Output, words: &str) {
     assert!(said.contains(words), "{said}");
 }
 
-/// A folder with what the command looks at, as it is now.
+/// A directory with what the command looks at, as it is now.
 fn copy_metadata(from: &Path, to: &Path) {
     fs::create_dir_all(to.join("metadata")).unwrap();
     fs::copy(from.join("meta.properties"), to.join("meta.properties")).unwrap();
@@ -81,7 +82,7 @@ fn the_furthest_copy_is_recovered_once_somebody_has_said_yes() {
     );
     assert_eq!(snapshot(), before);
 
-    // A folder that was prepared to join by mistake can still be recovered.
+    // A directory that was prepared to join by mistake can still be recovered.
     assert!(
         recover(&[&folder], &["--join", "--yes"], "")
             .status

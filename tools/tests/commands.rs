@@ -99,7 +99,8 @@ fn produce_and_consume_tell_that_the_broker_is_gone_and_that_it_is_back() {
     assert!(said.contains("interrupted"), "{said}");
 }
 
-/// The story: the file of a partition is lost. The broker serves the others, and whoever reads this one hears why it waits.
+/// Scenario: the file of a partition is lost. The broker serves the others, and whoever reads this
+/// one hears why it waits.
 #[test]
 fn consume_and_produce_tell_why_a_partition_is_not_served() {
     let folder = tempfile::tempdir().unwrap();
@@ -277,7 +278,7 @@ fn settings_are_shown_with_their_source_set_and_unset() {
     let documentation = retention["documentation"].as_str().unwrap();
     assert!(documentation.contains("older than this"), "{documentation}");
 
-    // One value that is refused keeps the others from being set.
+    // One value that is rejected keeps the others from being set.
     for (bad, expected) in [
         (
             "segment.bytes=1",

@@ -41,7 +41,8 @@ impl Shop {
         producing.finish();
     }
 
-    /// Reads as a member of group `billing` to the end, or as far as it is told; the lines in order.
+    /// Reads as a member of group `billing` to the end, or as far as it is told; the lines in
+    /// order.
     fn bill(&self, more: &[&str]) -> Vec<String> {
         let consume = ["consume", "orders", "--group", "billing", "--exit-at-end"];
         let printed = self.broker.run(&[&consume[..], more].concat());

@@ -48,8 +48,8 @@ fn every_acknowledged_line_is_read_back_where_it_was_acknowledged() {
     let half = LINES / 2;
     let go_on = producing.feed_in_two(text(0..half).into_bytes(), text(half..LINES).into_bytes());
     let mut acknowledged: Vec<String> = (0..1000).map(|_| producing.next_line()).collect();
-    // Lines of the first half are on their way. The second half is read while there is no broker: only the next one
-    // can acknowledge it.
+    // Lines of the first half are on their way. The second half is read while there is no broker:
+    // only the next one can acknowledge it.
     broker.kill();
     go_on.send(()).unwrap();
     acknowledged.extend(producing.lines_so_far());

@@ -15,7 +15,7 @@ use log_folder::{assert_damage, batches, damages, flip, log, segment, verify};
 use serde_json::Value;
 use tempfile::TempDir;
 
-/// A data folder with one partition, after these steps and a clean stop.
+/// A data directory with one partition, after these steps and a clean shutdown.
 fn folder_after(steps: impl AsyncFnOnce(&PartitionLog) + Send + 'static) -> TempDir {
     let folder = tempfile::tempdir().unwrap();
     let root = folder.path().to_owned();
@@ -56,7 +56,7 @@ fn dumped(path: &Path, kind: &str) -> Vec<Value> {
     lines.filter(|line| line["kind"] == kind).collect()
 }
 
-/// The report of a folder whose only damage is that it was written without a broker.
+/// The report of a directory whose only damage is that it was written without a broker.
 #[track_caller]
 fn verify_log(folder: &Path) -> Value {
     let (_, report) = verify(folder);

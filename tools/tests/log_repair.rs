@@ -1,4 +1,5 @@
-//! `corelog log repair` on damaged folders: what it says, what it does, and that no byte is lost.
+//! `corelog log repair` on damaged directories: what it says, what it does, and that no byte is
+//! lost.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod harness;
@@ -17,7 +18,7 @@ use log_folder::{
     batch, batches, flip, positions, segment, verify, write_partition, write_segment,
 };
 
-/// A folder as Kafka has it: one partition, no journal.
+/// A directory as Kafka has it: one partition, no journal.
 fn foreign() -> (tempfile::TempDir, PathBuf) {
     let root = tempfile::tempdir().unwrap();
     let partition = root.path().join("events-0");
@@ -165,7 +166,8 @@ fn a_turned_bit_in_a_header_is_turned_back() {
     let at = positions(&path)[50];
     let whole = fs::read(&path).unwrap();
     let all: Vec<i64> = (0..3000).collect();
-    // Of the base offset the bits of 2^63, 2^62, 2^40, 2^10 and 1; of the epoch those of 2^31, 2^20, 1.
+    // Of the base offset the bits of 2^63, 2^62, 2^40, 2^10 and 1; of the epoch those of 2^31,
+    // 2^20, 1.
     let base_offset = [(0, 7), (0, 6), (2, 0), (6, 2), (7, 0)];
     let leader_epoch = [(12, 7), (13, 4), (15, 0)];
     for (byte, bit) in base_offset.into_iter().chain(leader_epoch) {
@@ -398,8 +400,8 @@ fn a_partition_that_only_the_journal_knows_is_left_to_the_broker() {
     assert_eq!(consumed(&broker).len(), 100);
 }
 
-/// Compaction took the first batches of an epoch, or DeleteRecords those before the middle of a segment:
-/// the file then says where the epoch began, and is right.
+/// Compaction took the first batches of an epoch, or DeleteRecords those before the middle of a
+/// segment: the file then says where the epoch began, and is right.
 #[test]
 fn an_epoch_file_that_knows_more_than_the_batches_is_left_alone() {
     let kept = |epochs: &str| {
@@ -464,7 +466,7 @@ fn a_folder_in_use_is_refused() {
 }
 
 /// The journal loses a group that was flushed, so the partition is suspect. The broker names the
-/// command; after it the partition is served with what the segments hold, and goes on.
+/// command; after it the partition is served with what the segments hold, and continues.
 #[test]
 fn a_suspect_partition_is_accepted_by_the_command_that_the_broker_names() {
     let folder = tempfile::tempdir().unwrap();

@@ -50,8 +50,8 @@ fn list(entries: &[[i64; 4]]) -> Vec<u8> {
 
 const RIGHT: [[i64; 4]; 2] = [[7, 2, 5, 3], [8, 3, 7, 6]];
 
-/// Producer 7 commits, aborts and commits; producer 8 aborts meanwhile. Both aborted transactions begin in
-/// the first segment and end in the second.
+/// Producer 7 commits, aborts and commits; producer 8 aborts meanwhile. Both aborted transactions
+/// begin in the first segment and end in the second.
 fn folder() -> (tempfile::TempDir, PathBuf) {
     let root = tempfile::tempdir().unwrap();
     let partition = root.path().join("orders-0");
@@ -75,7 +75,7 @@ fn folder() -> (tempfile::TempDir, PathBuf) {
     (root, partition)
 }
 
-/// Repairs the folder, after which it is well, and returns what was said.
+/// Repairs the directory, after which it is well, and returns what was said.
 #[track_caller]
 fn mend(root: &Path) -> String {
     let output = log(&["repair", "--apply"], root);

@@ -26,7 +26,7 @@ fn partition() -> (tempfile::TempDir, PathBuf) {
 #[test]
 fn a_folder_that_is_well_passes_with_its_totals() {
     let (folder, partition) = partition();
-    // The folder of a broker that has several is found in the same way.
+    // The directory of a broker that has several is found in the same way.
     for path in [&partition, folder.path()] {
         let (code, report) = verify(path);
         assert_eq!(code, 0, "{report:#}");
@@ -189,7 +189,7 @@ fn swapped_overlapping_and_missing_segments_are_found() {
     assert_eq!(hole, 1, "{report:#}");
 }
 
-/// A broker's folder in which the log has several segments, written and read again at a start.
+/// A broker's directory in which the log has several segments, written and read again at a start.
 fn with_segments(folder: &Path) -> BrokerProcess {
     let mut broker = BrokerProcess::start(folder);
     broker.run(&[
@@ -253,7 +253,8 @@ fn a_closed_segment_of_ours_that_is_missing_is_damage() {
     assert_eq!(verify(folder.path()).0, 0);
 }
 
-/// Closed segments are lost in each way. Only `--accept` gives their records up, and the folder then serves the rest.
+/// Closed segments are lost in each way. Only `--accept` gives their records up, and the directory
+/// then serves the rest.
 #[test]
 fn a_folder_that_lost_closed_segments_is_served_after_a_repair() {
     let folder = tempfile::tempdir().unwrap();
@@ -301,7 +302,7 @@ fn a_folder_that_lost_closed_segments_is_served_after_a_repair() {
     }
 }
 
-/// Each folder is sound by itself, and both name the same topic.
+/// Each directory is sound by itself, and both name the same topic.
 #[test]
 fn swapped_folders_are_damage_that_no_repair_accepts() {
     let folder = tempfile::tempdir().unwrap();
@@ -330,7 +331,7 @@ fn swapped_folders_are_damage_that_no_repair_accepts() {
     assert_eq!(verify(root).0, 0);
 }
 
-/// Runs `check` while a file or folder is moved out of its data folder.
+/// Runs `check` while a file or directory is moved out of its data directory.
 fn without(path: &Path, check: impl FnOnce()) {
     let elsewhere = tempfile::tempdir().unwrap();
     fs::rename(path, elsewhere.path().join("moved")).unwrap();
@@ -396,7 +397,8 @@ fn metadata_that_is_older_than_the_records_is_damage() {
     assert_damage(folder.path(), "events-0", "the metadata is older");
 }
 
-/// Saves the begun block of the folder's only partition, as a broker does before it writes that block again.
+/// Saves the partial block of the directory's only partition, as a broker does before it writes
+/// that block again.
 fn save_block(root: &Path, block: &[u8]) {
     let start = fs::read(root.join("journal/start.checkpoint")).unwrap();
     let start = Checkpoint::decode(&start).unwrap();
@@ -418,7 +420,8 @@ fn save_block(root: &Path, block: &[u8]) {
     fs::write(root.join("journal/start.blocks"), file.concat()).unwrap();
 }
 
-/// Indexes and leader epochs are written without an fsync, and a block may be torn while it is written again.
+/// Indexes and leader epochs are written without an fsync, and a block may be torn while it is
+/// written again.
 #[test]
 fn what_a_power_cut_leaves_is_no_damage() {
     let folder = tempfile::tempdir().unwrap();
@@ -452,8 +455,8 @@ fn what_a_power_cut_leaves_is_no_damage() {
     assert_eq!(code, 0, "{report:#}");
 }
 
-/// The last batch of a segment says that it was written by a later leader. Nothing in the segment says
-/// otherwise, but the checksums beside it do.
+/// The last batch of a segment says that it was written by a later leader. Nothing in the segment
+/// says otherwise, but the checksums beside it do.
 #[test]
 fn a_header_that_is_not_what_was_written_is_damage() {
     let folder = tempfile::tempdir().unwrap();
@@ -474,8 +477,8 @@ fn a_header_that_is_not_what_was_written_is_damage() {
     assert_damage(folder.path(), &name(&checksums), "its checksum is wrong");
 }
 
-/// Records were deleted, the segments that held them went, and the broker was killed before the next
-/// checkpoint: only the journal knows where the log begins.
+/// Records were deleted, the segments that held them went, and the broker was killed before the
+/// next checkpoint: only the journal knows where the log begins.
 #[test]
 fn a_log_start_that_only_the_journal_knows_is_no_damage() {
     let folder = tempfile::tempdir().unwrap();
@@ -592,7 +595,7 @@ fn foreign_files_are_noted_and_are_no_damage() {
     assert_eq!(noted.len(), 2, "{report:#}");
 }
 
-/// A broker's folder after a clean stop is well; then its journal folder is damaged.
+/// A broker's directory after a clean shutdown is well; then its journal directory is damaged.
 #[test]
 fn a_brokers_folder_is_checked_with_its_journals_and_checkpoints() {
     let folder = tempfile::tempdir().unwrap();

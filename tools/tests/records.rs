@@ -1,4 +1,5 @@
-//! How records come in and out: keys, headers, tombstones, times, templates, several topics at once.
+//! How records come in and out: keys, headers, tombstones, times, templates, several topics at
+//! once.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod harness;

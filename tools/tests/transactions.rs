@@ -31,7 +31,8 @@ impl Shop {
         }
     }
 
-    /// A producer that has an open transaction, with its id as a record in each of these partitions.
+    /// A producer that has an open transaction, with its id as a record in each of these
+    /// partitions.
     fn begin(&self, id: &str, partitions: &[i32]) -> Producer {
         let config = ClientConfig::new()
             .set("bootstrap.servers", self.broker.address)
@@ -59,7 +60,7 @@ impl Shop {
         self.await_state(id, "complete-commit");
     }
 
-    /// Markers are written after the answer.
+    /// Markers are written after the response.
     fn await_state(&self, id: &str, state: &str) {
         let is_there = |_| self.json(&format!("transaction describe {id}"))[0]["state"] == state;
         assert!((0..1000).any(is_there), "{id} never is {state}");
@@ -169,7 +170,8 @@ fn an_open_transaction_is_listed_described_and_aborted_in_all_its_partitions() {
     }
 }
 
-/// A disk loses what the coordinator knew, and the operator accepts the loss. Nobody will end the transaction that was open.
+/// A disk loses what the coordinator knew, and the operator accepts the loss. Nobody will end the
+/// transaction that was open.
 #[test]
 fn a_transaction_that_its_coordinator_has_lost_is_found_and_aborted() {
     let mut shop = Shop::open();

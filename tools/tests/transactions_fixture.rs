@@ -1,6 +1,7 @@
-//! Data folders with committed, aborted and open transactions, as a broker left them after a clean stop and
-//! after kill -9. Every later build has to read them alike. `fixtures/write_transactions.py` wrote them:
-//! one pair in format 1 of the data folder, and one in format 2.
+//! Data directories with committed, aborted and open transactions, as a broker left them after a
+//! clean shutdown and after kill -9. Every later build has to read them alike.
+//! `fixtures/write_transactions.py` wrote them: one pair in format 1 of the data directory, and one
+//! in format 2.
 //!
 //! | offset in `orders-0` | producer | what | `billing`'s offset in `input` |
 //! |---|---|---|---|
@@ -137,7 +138,8 @@ fn a_folder_of_format_2_whose_broker_was_killed_holds_its_transactions() {
     assert_holds_what_was_written("format-2-killed");
 }
 
-/// What the checkpoint of the first core says of `orders-0`: these fields of its lines of this kind.
+/// What the checkpoint of the first core says of `orders-0`: these fields of its lines of this
+/// kind.
 fn checkpointed(folder: &Path, kind: &str, fields: [&str; 2]) -> Value {
     let checkpoint = folder.join("journal/shard-0.checkpoint");
     let dump = log(&["dump", "--format", "json"], &checkpoint).stdout;
@@ -171,7 +173,7 @@ fn lists_are_compared_with_the_checkpoint() {
     let list = |base| segment(&partition, base).with_extension("txnindex");
     let (closed, active) = (fs::read(list(3)).unwrap(), fs::read(list(7)).unwrap());
 
-    // A checkpoint that was cut short.
+    // A checkpoint that was interrupted.
     fs::write(list(7), [&active[..], &[0; 50]].concat()).unwrap();
     assert_eq!(verify(root).1["findings"], json!([]));
 
@@ -221,8 +223,8 @@ fn a_transaction_whose_marker_is_given_up_is_committed_again_and_an_open_one_goe
     );
 }
 
-/// The end of `orders-0` is lost from the marker of "committed 3" on, and so is the last segment's list, without
-/// which the checkpoint does not tell how that transaction ended.
+/// The end of `orders-0` is lost from the marker of "committed 3" on, and so is the last segment's
+/// list, without which the checkpoint does not tell how that transaction ended.
 fn without_marker_and_list() -> TempDir {
     let folder = unpack("clean");
     let last = segment(&folder.path().join("data/orders-0"), 7);

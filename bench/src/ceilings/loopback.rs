@@ -33,10 +33,10 @@ const RECEIVE: usize = 256 << 10;
 /// Bytes of a request, and of its reply, in the round trip.
 const PING: usize = 64;
 
-/// Operations that a server has under way at most.
+/// Operations that a server has in progress at most.
 const OPERATIONS: u32 = 32;
 
-/// Bytes a second from the server's core to the client's, over one connection.
+/// Bytes per second from the server's core to the client's, over one connection.
 pub(crate) fn stream(
     server_core: Option<usize>,
     client_core: Option<usize>,

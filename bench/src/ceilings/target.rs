@@ -85,7 +85,7 @@ impl Target {
         Some(position)
     }
 
-    /// The range to allocate now, if it is time; it is then under way until
+    /// The range to allocate now, if it is time; it is then in progress until
     /// [`Target::extension_done`].
     pub(super) fn next_extension(&mut self) -> Option<Range<u64>> {
         match &mut self.state {

@@ -30,9 +30,9 @@ pub(crate) struct GroupPlan {
     pub(crate) written: Slice,
     /// Read passes, for the group and for plain consumers each.
     pub(crate) slices: u32,
-    /// Records a second while a member joins and leaves.
+    /// Records per second while a member joins and leaves.
     pub(crate) rate: u64,
-    /// How long that load goes on before the member leaves, and after that; twice as long before
+    /// How long that load continues before the member leaves, and after that; twice as long before
     /// it joins.
     pub(crate) stretch: Duration,
 }

@@ -1,7 +1,7 @@
 //! Workloads: what `--workload` measures instead of the whole report.
 //!
-//! A file describes them ([`settings`]); those that are built in are such files too ([`presets`]). Each becomes a plan
-//! of its own, with the brokers and cores of the command line.
+//! A file describes them ([`settings`]); those that are built in are such files too ([`presets`]).
+//! Each becomes a plan of its own, with the brokers and cores of the command line.
 
 pub(crate) mod presets;
 mod settings;
@@ -40,7 +40,8 @@ const BACKLOG_TIME: Duration = Duration::from_secs(1);
 pub(crate) enum Kind {
     /// Producers at full speed.
     Produce,
-    /// Consumers at full speed: of what the broker still holds in memory, and of what it has to read from the disk.
+    /// Consumers at full speed: of what the broker still holds in memory, and of what it has to
+    /// read from the disk.
     Consume,
     /// Latency from a producer to a tailing consumer.
     EndToEnd,

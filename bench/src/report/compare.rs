@@ -22,7 +22,7 @@ pub(crate) struct Comparison {
     pub(super) runs: Vec<Run>,
 }
 
-/// One row of the table: a figure of each run that has it.
+/// One row of the table: a result of each run that has it.
 pub(super) struct Row {
     pub(super) what: String,
     pub(super) unit: &'static str,
@@ -173,7 +173,7 @@ fn knees(report: &Report) -> Vec<&Knee> {
     report.knees.iter().collect()
 }
 
-/// The names of all runs' figures, each once.
+/// The names of all runs' results, each once.
 fn names<T: Figure>(runs: &[Run], figures: fn(&Report) -> Vec<&T>) -> Vec<String> {
     let mut names: Vec<String> = Vec::new();
     for figure in runs.iter().flat_map(|run| figures(&run.report)) {

@@ -1,5 +1,5 @@
-//! The latencies of a run as a log of HdrHistograms (version 1.3 of the interval log format), which HdrHistogram's own
-//! tools read: one line for each figure, in nanoseconds.
+//! The latencies of a run as a log of HdrHistograms (version 1.3 of the interval log format), which
+//! HdrHistogram's own tools read: one line for each result, in nanoseconds.
 
 use std::io::{BufWriter, Write};
 use std::time::Duration;

@@ -128,7 +128,7 @@ pub(crate) struct Throughput {
     pub(crate) acknowledged_after: Option<LatencySummary>,
     /// How busy the cores were, where broker and clients have their own.
     pub(crate) busy: Option<Busy>,
-    /// CPU time for each GB (10^9 bytes) of it; absent for brokers elsewhere.
+    /// CPU time for each GB (10^9 bytes) of it; absent for external brokers.
     #[serde(default)]
     pub(crate) cpu_per_gb: Option<CpuPerGb>,
     pub(crate) slices_mb_per_s: Vec<f64>,
@@ -198,8 +198,8 @@ pub(crate) struct Latency {
     pub(crate) what: String,
     #[serde(default)]
     pub(crate) until: Until,
-    /// Records a second, counted from the time each was due; `None` when each
-    /// record waits for the acknowledgement of the one before.
+    /// Records per second, counted from the time each was due; `None` when each record waits for
+    /// the acknowledgement of the one before.
     pub(crate) rate: Option<u64>,
     /// The share of what was due that was sent.
     #[serde(default = "all_of_it")]
@@ -248,7 +248,7 @@ impl LatencyCeiling {
 pub(crate) struct Knee {
     pub(crate) what: String,
     pub(crate) p99_bound_us: f64,
-    /// Records a second; `None` if not even the first step was sustained.
+    /// Records per second; `None` if not even the first step was sustained.
     pub(crate) highest_rate: Option<u64>,
     /// In the order in which they were tried.
     pub(crate) steps: Vec<KneeStep>,
@@ -263,7 +263,7 @@ impl Knee {
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct KneeStep {
-    /// Records a second that were due.
+    /// Records per second that were due.
     pub(crate) rate: u64,
     /// Records that were sent.
     pub(crate) records: u64,

@@ -16,12 +16,12 @@ pub(crate) struct SideBySide {
     pub(super) runs: Comparison,
 }
 
-/// A figure, with its ratio in each round.
+/// A result, with its ratio in each round.
 #[derive(Debug, Serialize)]
 pub(super) struct Pair {
     pub(super) what: String,
     pub(super) unit: &'static str,
-    /// `None` where a target has no such figure.
+    /// `None` where a target has no such result.
     pub(super) medians: [Option<f64>; 2],
     /// The first median divided by the second.
     pub(super) ratio: Option<f64>,
@@ -157,7 +157,7 @@ impl SideBySide {
 }
 
 impl Pair {
-    /// The row's figures are those of the first target and of the second, round after round.
+    /// The row's results are those of the first target and of the second, round after round.
     fn of(row: Row) -> Self {
         let of = |side: usize| {
             let figures: Vec<f64> = row

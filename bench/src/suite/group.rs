@@ -123,7 +123,7 @@ impl Suite<'_> {
         Ok(Some((figure, verdict)))
     }
 
-    /// One slice: a new group reads the stretches once.
+    /// One slice: a new group reads the ranges once.
     fn read_as_group(
         &self,
         plan: &GroupPlan,
@@ -245,7 +245,8 @@ impl Suite<'_> {
         Ok(outcomes)
     }
 
-    /// Members that were interrupted may not have left: then the group stays until its offsets expire.
+    /// Members that were interrupted may not have left: then the group stays until its offsets
+    /// expire.
     fn delete_group(&self, group: &str) -> Result<()> {
         if interrupt::requested() {
             return Ok(());

@@ -15,7 +15,7 @@ use crate::latency::LatencySummary;
 use crate::plan::{KneePlan, Part};
 use crate::report::{Knee, KneeStep, SENT_IN_TIME};
 
-/// Records a second of the first step.
+/// Records per second of the first step.
 const FIRST: u64 = 1_000;
 /// Above this rate the load generator is the bottleneck.
 const HIGHEST: u64 = 50_000_000;

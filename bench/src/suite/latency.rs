@@ -109,7 +109,7 @@ impl Suite<'_> {
         Ok(exchanged)
     }
 
-    /// `backlog` is what one more consumer reads meanwhile, again and again.
+    /// `backlog` is what one more consumer reads meanwhile, repeatedly.
     pub(super) fn exchange_on(
         &mut self,
         topic: &Topic,

@@ -13,7 +13,7 @@ use crate::workload::ledger::Ledger;
 use crate::workload::payload::Payloads;
 
 impl Suite<'_> {
-    /// Reads the stretches with all consumers and notes how fast it went.
+    /// Reads the ranges with all consumers and notes how fast it went.
     pub(super) fn read_back_all(&mut self, stretches: &[Stretch]) -> Result<Ledger> {
         let (slice, ledger) = self.read_all(stretches)?;
         if !interrupt::requested() {
@@ -22,7 +22,7 @@ impl Suite<'_> {
         Ok(ledger)
     }
 
-    /// Reads the stretches with all consumers.
+    /// Reads the ranges with all consumers.
     pub(super) fn read_all(&self, stretches: &[Stretch]) -> Result<(Slice, Ledger)> {
         let consumers = self.plan.consumers.min(stretches.len());
         let payloads = &Payloads::new(self.plan.record_size);
@@ -42,7 +42,8 @@ impl Suite<'_> {
         Ok((Slice::of_consumers(&consumed, observed), all))
     }
 
-    /// Writes records and reads them slice after slice: nearly all have left the broker's memory by then.
+    /// Writes records and reads them slice after slice: nearly all have left the broker's memory by
+    /// then.
     pub(super) fn catch_up(&mut self, part: &Part) -> Result<Option<Throughput>> {
         if interrupt::requested() {
             return Ok(None);

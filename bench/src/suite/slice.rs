@@ -85,7 +85,7 @@ impl Suite<'_> {
         Ok((done?, observed))
     }
 
-    /// The medians of the slices. `ceiling` gets the megabytes a second.
+    /// The medians of the slices. `ceiling` gets the megabytes per second.
     pub(super) fn figure(
         &self,
         what: String,

@@ -1,10 +1,8 @@
-//! Consuming from the tail: the newest records, which the broker still holds
-//! in memory.
+//! Consuming from the tail: the newest records, which the broker still holds in memory.
 //!
-//! A reader that follows the tail is fed no faster than producers write. To
-//! see how fast the broker can feed one, the newest records of several
-//! partitions are read again and again. Slices of this and of a loopback stream
-//! alternate, as those of producing and of the bare loop do.
+//! A reader that follows the tail is fed no faster than producers write. To see how fast the broker
+//! can feed one, the newest records of several partitions are read repeatedly. Slices of this and
+//! of a loopback stream alternate, as those of producing and of the bare loop do.
 
 use std::ops::Range;
 use std::sync::atomic::AtomicU64;
@@ -32,7 +30,7 @@ const BYTES_EACH: usize = 2 << 20;
 
 const BATCH: usize = 256 << 10;
 
-/// Records between two looks at the deliveries.
+/// Records between checks of the deliveries.
 const STRIDE: u64 = 64;
 
 /// Slices per median.

@@ -68,7 +68,8 @@ impl Suite<'_> {
         Ok(())
     }
 
-    /// Producers at a rate and consumers that read along, while one more reads what was written before.
+    /// Producers at a rate and consumers that read along, while one more reads what was written
+    /// before.
     fn mix(&mut self, part: &Part, figures: &mut Figures) -> Result<()> {
         if interrupt::requested() {
             return Ok(());

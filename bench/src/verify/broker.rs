@@ -27,7 +27,7 @@ const CLEANER_BACKOFF: Duration = Duration::from_millis(500);
 pub(super) struct Setup {
     pub(super) folder: PathBuf,
     pub(super) cores: Vec<usize>,
-    /// A session time-out within which a run notices that a consumer has crashed.
+    /// A session timeout within which a run notices that a consumer has crashed.
     pub(super) session: Duration,
     /// The port of a proxy that clients are to go through; 0: none.
     pub(super) advertised_port: u16,
@@ -63,7 +63,8 @@ impl BrokerProcess {
         self.servers.clone()
     }
 
-    /// Kills the broker as a crash would, and starts another where it was. Returns when that one listens.
+    /// Kills the broker as a crash would, and starts another where it was. Returns when that one
+    /// listens.
     pub(super) fn kill_and_restart(&mut self) -> Result<()> {
         self.child.kill().context("cannot kill the broker")?;
         let status = self.child.wait().context("cannot wait for the broker")?;
@@ -137,8 +138,8 @@ fn call(setup: &Setup, port: u16) -> Result<(Child, String)> {
     Ok((child, line.trim().to_owned()))
 }
 
-/// In the child: serves until standard input ends, which it also does when the parent dies. `None` in any
-/// other process.
+/// In the child: serves until standard input ends, which it also does when the parent dies. `None`
+/// in any other process.
 pub(crate) fn serve_if_called() -> Option<ExitCode> {
     let mut arguments = std::env::args_os().skip(1);
     if arguments.next()? != CALL {

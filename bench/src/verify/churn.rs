@@ -64,8 +64,8 @@ impl Members {
         self.running.push(Member { orders, task });
     }
 
-    /// Does something to a random member, or adds one. One is always left, and there are never more than
-    /// twice as many as at first.
+    /// Does something to a random member, or adds one. One is always left, and there are never more
+    /// than twice as many as at first.
     pub(super) fn stir(&mut self) {
         let count = self.running.len();
         let (least, most) = (1.max(self.run.plan.group / 2), 2 * self.run.plan.group);

@@ -14,8 +14,8 @@ const TOLD_OF_EACH: u64 = 5;
 pub(crate) enum FaultKind {
     /// The producer failed to deliver a record.
     NotAcknowledged,
-    /// A record is not in the log though it was acknowledged, or though a later one of its key is there;
-    /// a transaction is not, though it was committed.
+    /// A record is not in the log though it was acknowledged, or though a later one of its key is
+    /// there; a transaction is not, though it was committed.
     Lost,
     /// A record is in the log twice.
     Duplicate,
@@ -34,10 +34,10 @@ pub(crate) enum FaultKind {
     /// A record took effect twice or never, although offsets were stored or committed atomically
     /// with the results.
     NotExactlyOnce,
-    /// A consumer failed for good.
+    /// A consumer failed permanently.
     ConsumerFailed,
-    /// A reader at `read_committed` was given a record of a transaction that was open or aborted; a record
-    /// that was refused is in the log.
+    /// A reader at `read_committed` was given a record of a transaction that was open or aborted; a
+    /// record that was rejected is in the log.
     AbortedRead,
     /// A transaction is in the log in part.
     TornTransaction,
@@ -47,11 +47,11 @@ pub(crate) enum FaultKind {
     PollSkipped,
     /// Two clients disagree on the record at an offset, or on a record's offset.
     InconsistentOffsets,
-    /// A client went on although a successor had taken its transactional id.
+    /// A client continued although a successor had taken its transactional id.
     NotFenced,
     /// A transaction is still open after its client died and its timeout expired.
     Hanging,
-    /// A client with a transactional id failed for good, or stood still, without a reason.
+    /// A client with a transactional id failed permanently, or stalled, without a reason.
     ProducerFailed,
     /// A record is in the log, and a reader was never given it.
     Unseen,

@@ -15,7 +15,7 @@ use crate::workload::payload::{Payloads, Stamp};
 
 /// Records of one producer that wait to be acknowledged, at most.
 const IN_FLIGHT: usize = 20_000;
-/// Between two looks at what is due.
+/// Interval between checks for due records.
 const TICK: Duration = Duration::from_millis(2);
 /// How long a producer may take to end: records wait for two minutes at most.
 const CLOSING: Duration = Duration::from_secs(130);

@@ -40,7 +40,8 @@ impl LogJudge {
         }
     }
 
-    /// The next record of a partition. `found` is its key and sequence number, if it is one of ours.
+    /// The next record of a partition. `found` is its key and sequence number, if it is one of
+    /// ours.
     pub(crate) fn read(&mut self, partition: i32, offset: i64, found: Option<(u32, u64)>) {
         self.records += 1;
         let at = || format!("partition {partition}, offset {offset}");
@@ -94,7 +95,8 @@ impl LogJudge {
 mod tests {
     use super::*;
 
-    /// Two keys of three records each, all acknowledged; the log as given: partition, key, sequence.
+    /// Two keys of three records each, all acknowledged; the log as given: partition, key,
+    /// sequence.
     fn judged(log: &[(i32, u32, u64)]) -> Vec<FaultKind> {
         let mut judge = LogJudge::new(2);
         for (offset, (partition, key, sequence)) in log.iter().enumerate() {

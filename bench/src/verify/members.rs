@@ -51,7 +51,8 @@ pub(super) struct Orders {
     pub(super) stall: AtomicBool,
 }
 
-/// The partitions that a member has, and the offset that comes next in each; `None` before the first.
+/// The partitions that a member has, and the offset that comes next in each; `None` before the
+/// first.
 type Held = Arc<Mutex<HashMap<i32, Option<usize>>>>;
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

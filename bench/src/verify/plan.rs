@@ -58,7 +58,7 @@ pub(crate) struct VerifyPlan {
     /// Members of each of the two groups; with `--transactions`, jobs.
     pub(crate) group: usize,
     pub(crate) keys: usize,
-    /// Records a second, of all producers together.
+    /// Records per second, of all producers together.
     pub(crate) rate: u64,
     pub(crate) record_size: usize,
     pub(crate) durability: Option<Durability>,

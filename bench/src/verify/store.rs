@@ -7,8 +7,8 @@ pub(crate) struct Store {
     next: Vec<usize>,
     /// The result: a record count per key.
     counted: Vec<u64>,
-    /// Records that came again from a member that did not know yet that it had lost the partition, or
-    /// from its successor.
+    /// Records that came again from a member that did not know yet that it had lost the partition,
+    /// or from its successor.
     refused: u64,
     faults: Faults,
 }
@@ -28,7 +28,7 @@ impl Store {
         self.next[partition]
     }
 
-    /// One record's result and its offset, in one step. What was stored before is refused.
+    /// One record's result and its offset, in one step. What was stored before is rejected.
     pub(crate) fn store(&mut self, partition: usize, offset: usize, key: u32, sequence: u64) {
         let next = &mut self.next[partition];
         if offset < *next {

@@ -61,7 +61,7 @@ impl Consumed {
     }
 }
 
-/// Which consumer reads which stretches.
+/// Which consumer reads which ranges.
 pub(crate) fn share_out(stretches: &[Stretch], consumer: usize, consumers: usize) -> Vec<Stretch> {
     let mine = stretches.iter().skip(consumer).step_by(consumers);
     mine.cloned().collect()
@@ -88,8 +88,8 @@ pub(crate) async fn read_back(
     Ok((consumed, ledger))
 }
 
-/// Reads all stretches again and again until it is over. Batches are
-/// validated, their CRC included, but the records in them are only counted.
+/// Reads all ranges repeatedly until it is over. Batches are validated, their CRC included, but the
+/// records in them are only counted.
 pub(crate) async fn read_repeatedly(
     receiver: &mut Receiver,
     stretches: &[Stretch],
@@ -136,7 +136,7 @@ pub(crate) async fn start_at(
     receiver.start_at(&places).await
 }
 
-/// How far a consumer has come through its stretches.
+/// How far a consumer has come through its ranges.
 struct Way {
     left: Vec<Stretch>,
     position_sum: i64,

@@ -26,7 +26,8 @@ const TIMER_STEP: Duration = Duration::from_millis(2);
 
 const POLL: Duration = Duration::from_millis(50);
 
-/// How long consumers wait for records after the last one was acknowledged, and producers for the first to arrive.
+/// How long consumers wait for records after the last one was acknowledged, and producers for the
+/// first to arrive.
 const PATIENCE: Duration = Duration::from_secs(10);
 
 /// When a producer sends.
@@ -105,7 +106,8 @@ pub(crate) struct Sent {
     pub(crate) acknowledged: u64,
 }
 
-/// Sends a first record, and when those of all producers have arrived, others until the time is over.
+/// Sends a first record, and when those of all producers have arrived, others until the time is
+/// over.
 pub(crate) async fn send(
     sender: &mut Sender<'_>,
     (topic, number): (&str, u32),
@@ -211,7 +213,7 @@ impl Answers<'_> {
         }
     }
 
-    /// Waits until a record is due, and takes each answer when it comes.
+    /// Waits until a record is due, and takes each response when it comes.
     async fn take_until(&mut self, due: Duration, sender: &mut Sender<'_>) -> Result<()> {
         loop {
             sender.take_ready().await?;
@@ -272,7 +274,7 @@ pub(crate) async fn receive(
         });
         polled.await?;
         if !ready {
-            // An empty poll has told the broker where to go on from.
+            // An empty poll has told the broker where to continue from.
             ready = true;
             exchange.awaited.fetch_sub(1, Ordering::AcqRel);
         }

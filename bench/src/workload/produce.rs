@@ -11,7 +11,7 @@ use super::start_line::Place;
 use crate::interrupt;
 use crate::latency::Latencies;
 
-/// Records between two looks at the clock and at the deliveries.
+/// Records between checks of the clock and at the deliveries.
 const STRIDE: u64 = 64;
 
 /// What a producer shall send.

@@ -27,7 +27,7 @@ const COMMIT_INTERVAL: Duration = Duration::from_millis(200);
 /// What a batch may need beyond the values of its records.
 const BATCH_OVERHEAD: usize = 4 << 10;
 
-/// How long brokers may take to answer the first call.
+/// How long brokers may take to respond the first call.
 const FIRST_CONTACT: Duration = Duration::from_secs(3);
 
 /// How long they may take to create or delete a topic.
@@ -37,7 +37,7 @@ const ANSWER: Duration = Duration::from_secs(60);
 const ARRIVAL: Duration = Duration::from_secs(30);
 const SHOWN: Duration = Duration::from_secs(5);
 
-/// Between two looks at the ends.
+/// Between checks of the ends.
 const ARRIVAL_STEP: Duration = Duration::from_millis(5);
 
 pub(crate) struct Session<'a> {
@@ -312,7 +312,8 @@ impl<'a> Session<'a> {
     }
 }
 
-/// The parts at durabilities that the target has, and `why` there are no others if some were planned.
+/// The parts at durabilities that the target has, and `why` there are no others if some were
+/// planned.
 #[cfg(any(feature = "kafka", feature = "nats"))]
 fn some_of(
     mut parts: Vec<Part>,

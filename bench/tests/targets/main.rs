@@ -26,8 +26,8 @@ fn stderr(output: &Output) -> String {
     String::from_utf8_lossy(&output.stderr).into_owned()
 }
 
-/// A folder on the file system of the repository, which supports direct I/O
-/// where `/tmp` may not.
+/// A directory on the file system of the repository, which supports direct I/O where `/tmp` may
+/// not.
 fn folder() -> tempfile::TempDir {
     tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap()
 }

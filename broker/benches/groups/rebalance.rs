@@ -163,8 +163,8 @@ impl Seen {
     }
 }
 
-/// How long it takes from now until the members have all partitions, in shares that differ by one at
-/// most.
+/// How long it takes from now until the members have all partitions, in shares that differ by one
+/// at most.
 async fn until_shared(members: &[Member]) -> anyhow::Result<Duration> {
     let began = Instant::now();
     loop {

@@ -1,5 +1,5 @@
-//! A broker of one core, on a folder in the target folder: the system's temporary directory may be
-//! memory, without direct I/O.
+//! A broker of one core, on a directory in the target directory: the system's temporary directory
+//! may be memory, without direct I/O.
 
 use std::time::Duration;
 

@@ -27,7 +27,7 @@ const ID: TopicPartition = TopicPartition {
     partition: PartitionIndex::new(0),
 };
 const EPOCH: LeaderEpoch = LeaderEpoch::new(0);
-/// As many as an idempotent producer has under way.
+/// As many as an idempotent producer has in flight.
 const UNDER_WAY: usize = 5;
 
 /// What becomes of a batch once it is acknowledged.

@@ -53,8 +53,8 @@ impl Load {
     }
 }
 
-/// Instructions a record: the difference between a long and a short run, whatever `load` says of the
-/// number of batches.
+/// Instructions per record: the difference between a long and a short run, whatever `load` says of
+/// the number of batches.
 pub(crate) fn of_a_record(
     load: Load,
     arguments: impl Fn(Load) -> Vec<String>,

@@ -1,13 +1,15 @@
 //! What idempotence costs, in instructions: times are too noisy for a few percent.
 //!
-//! `cargo bench -p corelog-broker --bench idempotence` counts with callgrind (valgrind has to be installed)
+//! `cargo bench -p corelog-broker --bench idempotence` counts with callgrind (valgrind has to be
+//! installed)
 //!
 //! * `client`: from `send` to the acknowledgement, the whole process of a producer;
-//! * `broker`: from a partition's mailbox to the answer, with its log on a simulated disk (the listener's share, which is
-//!   the same with and without, is left out).
+//! * `broker`: from a partition's mailbox to the response, with its log on a simulated disk (the
+//!   listener's share, which is the same with and without, is left out).
 //!
-//! Each count is the difference between a long and a short run over the records more, so that what a process does
-//! once is not in it. System calls count as far as they are this process's own instructions.
+//! Each count is the difference between a long and a short run over the records more, so that what
+//! a process does once is not in it. System calls count as far as they are this process's own
+//! instructions.
 
 mod append;
 mod counting;
@@ -46,7 +48,7 @@ fn main() -> anyhow::Result<()> {
     }
 }
 
-/// Instructions a record.
+/// Instructions per record.
 struct Cost {
     without: f64,
     with: f64,
@@ -59,7 +61,7 @@ impl fmt::Display for Cost {
     }
 }
 
-/// Counts with batches of so many records.
+/// Counts with batches of this many records.
 fn cost(records: u32, arguments: impl Fn(Load) -> Vec<String>) -> anyhow::Result<Cost> {
     let load = |idempotent| Load {
         idempotent,

@@ -87,7 +87,8 @@ fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
         .build()
 }
 
-/// One batch after the other: how many leave in one request would depend on how fast the broker answers.
+/// One batch after the other: how many leave in one request would depend on how fast the broker
+/// answers.
 #[inline(never)]
 fn measured(runtime: &tokio::runtime::Runtime, servers: &str, load: Load) -> anyhow::Result<()> {
     let config = ClientConfig::new()

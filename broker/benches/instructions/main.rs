@@ -1,8 +1,8 @@
 //! What a record costs on its way, in instructions: times are too noisy to see a few percent.
 //!
-//! `cargo bench -p corelog-broker --bench instructions [-- STEP]` counts with callgrind (valgrind has to be installed) and
-//! prints the rows of `docs/instructions.md`, which says what each step is. STEP is one of them: `send`, `append`, `read` or
-//! `poll`.
+//! `cargo bench -p corelog-broker --bench instructions [-- STEP]` counts with callgrind (valgrind
+//! has to be installed) and prints the rows of `docs/instructions.md`, which says what each step
+//! is. STEP is one of them: `send`, `append`, `read` or `poll`.
 
 #[path = "../idempotence/append.rs"]
 mod append;
@@ -42,7 +42,7 @@ impl Step {
         }
     }
 
-    /// Instructions a record.
+    /// Instructions per record.
     fn cost(self, broker: &send::Broker, load: Load) -> anyhow::Result<f64> {
         let run = |what: &'static str| {
             move |load: Load| {

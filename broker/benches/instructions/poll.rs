@@ -1,4 +1,5 @@
-//! The client's side of reading: a consumer, against a broker in a process of its own, which is not counted.
+//! The client's side of reading: a consumer, against a broker in a process of its own, which is not
+//! counted.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! Compaction of 1 KiB records, of which three of four are superseded, uncompressed and without a bound
-//! on its share: alone, and beside durable appends to another log of the same core.
+//! Compaction of 1 KiB records, of which three of four are superseded, uncompressed and without a
+//! bound on its share: alone, and beside durable appends to another log of the same core.
 
 use std::path::PathBuf;
 use std::rc::Rc;
@@ -63,7 +63,7 @@ pub(crate) async fn run(root: PathBuf) -> anyhow::Result<String> {
 /// Compacts what is dirty; returns the seconds and the bytes of input a second.
 async fn compact(rig: &Rig) -> anyhow::Result<(f64, f64)> {
     let everything = |_| Some(Offset::new(i64::MAX));
-    // The first look asks for the checkpoint that closes the segments for good.
+    // The first look asks for the checkpoint that closes the segments permanently.
     let (before, start) = loop {
         let (before, start) = (rig.shard.stats(), now());
         if rig.shard.compact_next(everything).await? {

@@ -1,4 +1,4 @@
-//! How long single appends to one partition take to be durable, while something else goes on.
+//! How long single appends to one partition take to be durable, while something else continues.
 
 use std::cell::Cell;
 use std::rc::Rc;

@@ -2,17 +2,19 @@
 //!
 //! `cargo bench -p corelog-broker --bench log [-- FIGURE]`, where FIGURE is one of
 //!
-//! * `partitions`: records a second at `sync` of 1,000 partitions that get 1 KiB records in turn,
+//! * `partitions`: records per second at `sync` of 1,000 partitions that get 1 KiB records in turn,
 //!   against one partition that gets them all, with as many records in flight;
-//! * `checkpoints`: how long an append takes to be durable while checkpoints of 1,000 dirty partitions
-//!   run, against the same load without;
+//! * `checkpoints`: how long an append takes to be durable while checkpoints of 1,000 dirty
+//!   partitions run, against the same load without;
 //! * `deletion`: the same while a log start moves up and segments are deleted;
-//! * `compaction`: bytes of a log that one core compacts in a second, and the same while it compacts;
-//! * `truncation`: how long a cut waits for its checkpoint, on an idle core and on a busy one;
+//! * `compaction`: bytes of a log that one core compacts in a second, and the same while it
+//!   compacts;
+//! * `truncation`: how long a truncation waits for its checkpoint, on an idle core and on a busy
+//!   one;
 //! * `opening`: how long 10,000 partitions with 100 GB (sparse) take to open, and their memory.
 //!
-//! The logs lie in the target folder, because the system's temporary directory may be memory, without
-//! direct I/O.
+//! The logs lie in the target directory, because the system's temporary directory may be memory,
+//! without direct I/O.
 
 mod checkpoints;
 mod compaction;
@@ -57,7 +59,7 @@ fn main() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Runs a figure on one core, in a folder that is deleted afterwards.
+/// Runs a figure on one core, in a directory that is deleted afterwards.
 fn on_a_shard<F>(figure: impl FnOnce(PathBuf) -> F + Send + 'static) -> anyhow::Result<String>
 where
     F: Future<Output = anyhow::Result<String>> + 'static,

@@ -12,7 +12,8 @@ use corelog_broker::runtime::{launch_shard, now, sleep};
 use crate::rig::{append, folder, open, record, until_durable};
 use crate::shard_options;
 
-/// The argument with which this program calls itself, so that its memory is that of the start alone.
+/// The argument with which this program calls itself, so that its memory is that of the start
+/// alone.
 pub(crate) const CHILD: &str = "open-again";
 
 const PARTITIONS: i32 = 10_000;

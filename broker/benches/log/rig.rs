@@ -1,4 +1,4 @@
-//! Logs on a real folder.
+//! Logs on a real directory.
 
 use std::collections::VecDeque;
 use std::path::PathBuf;
@@ -31,7 +31,7 @@ pub(crate) struct Rig {
     pub(crate) logs: Vec<Rc<PartitionLog>>,
 }
 
-/// Opens this many partitions in `root`, as a start of the broker does.
+/// Opens this many partitions in `root`, as startup of the broker does.
 pub(crate) async fn open(root: PathBuf, partitions: i32, config: LogConfig) -> anyhow::Result<Rig> {
     open_with(root, partitions, config, LogOptions::default()).await
 }
@@ -69,7 +69,7 @@ pub(crate) async fn open_with(
     Ok(Rig { shard, logs })
 }
 
-/// One record with a value of so many bytes.
+/// One record with a value of this many bytes.
 pub(crate) fn record(value_bytes: usize) -> Bytes {
     let mut builder = BatchBuilder::new(Compression::None, value_bytes + 128);
     let time = Timestamp::new(1_700_000_000_000);
@@ -105,9 +105,9 @@ pub(crate) async fn dirty(logs: &[Rc<PartitionLog>]) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Appends to the logs in turn for this long, and returns the appends a second until all were durable.
-/// As in a broker, an append that waits for room in its own segment holds up no other partition: each
-/// appender has a share of the logs.
+/// Appends to the logs in turn for this long, and returns the appends a second until all were
+/// durable. As in a broker, an append that waits for room in its own segment holds up no other
+/// partition: each appender has a share of the logs.
 pub(crate) async fn append_in_turn(
     logs: &[Rc<PartitionLog>],
     batch: &Bytes,

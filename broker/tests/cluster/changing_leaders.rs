@@ -1,4 +1,5 @@
-//! The native client where partitions have three replicas: it reads in its rack, and follows leaders that change.
+//! The native client where partitions have three replicas: it reads in its rack, and follows
+//! leaders that change.
 
 use corelog_client::Consumer;
 
@@ -47,7 +48,7 @@ async fn clients_read_in_their_rack_and_leave_a_leader_that_stops_or_falls_silen
     traffic.flows_without(&[]).await;
     cluster.run(&[stopping]);
 
-    // Neither the producer nor the reader has a time-out that would save it.
+    // Neither the producer nor the reader has a timeout that would save it.
     let silent = leader_of_three(&operator).await;
     traffic.flows_without(&[]).await;
     cluster.broker(silent).pause();

@@ -1,4 +1,5 @@
-//! Groups and transactions whose coordinators and partitions are on different brokers, also while one is dead.
+//! Groups and transactions whose coordinators and partitions are on different brokers, also while
+//! one is dead.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -137,7 +138,8 @@ async fn a_transaction_is_whole_across_brokers_though_its_coordinator_or_a_parti
     assert_eq!(offsets.len(), PARTITIONS);
 }
 
-/// For each broker a name whose coordinator it is. `find` tells the coordinators of names, as far as there are some yet.
+/// For each broker a name whose coordinator it is. `find` tells the coordinators of names, as far
+/// as there are some yet.
 async fn one_on_each_broker(
     find: impl Fn(Vec<String>) -> BTreeMap<i32, String>,
 ) -> BTreeMap<i32, String> {
@@ -159,7 +161,7 @@ pub(super) async fn member_of(cluster: &Cluster, group: &str, topic: &str) -> Gr
     member
 }
 
-/// Reads exactly so many records, and returns their partitions.
+/// Reads exactly this many records, and returns their partitions.
 pub(super) async fn read(member: &mut GroupConsumer, count: usize) -> BTreeSet<usize> {
     let mut read = Vec::new();
     eventually(&format!("{count} records are read"), async || {

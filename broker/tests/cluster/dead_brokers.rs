@@ -1,5 +1,6 @@
-//! Where partitions have one replica, a broker that dies or falls silent takes only its own away, and brings them back
-//! with every record that it has acknowledged. The controller is such a broker too.
+//! Where partitions have one replica, a broker that dies or falls silent takes only its own away,
+//! and brings them back with every record that it has acknowledged. The controller is such a broker
+//! too.
 
 use std::collections::BTreeSet;
 
@@ -100,8 +101,8 @@ impl Spread {
         spread
     }
 
-    /// The producers find out by themselves which brokers there are. From then on each record is acknowledged by one
-    /// of them, and each of them gets some.
+    /// The producers find out by themselves which brokers there are. From then on each record is
+    /// acknowledged by one of them, and each of them gets some.
     async fn reaches(&self, brokers: &[i32]) {
         for producer in &self.producers {
             eventually("the producer knows the leaders", async || {

@@ -48,7 +48,8 @@ async fn without_a_quorum_the_first_producer_of_a_broker_gets_an_id() {
     let operator = Operator::of(&cluster).await;
     operator.sees(&ALL, &ALL).await;
     let left = operator.controller().await;
-    // With the first the shards have asked for their blocks, and the second is decided behind those.
+    // With the first the shards have asked for their blocks, and the second is decided behind
+    // those.
     operator.create("first", 3).await;
     operator.create("second", 3).await;
     all_but(left).into_iter().for_each(|id| cluster.kill(id));
@@ -71,8 +72,8 @@ fn create_is_refused(cluster: &Cluster, id: i32) -> ErrorResponse {
     ErrorResponse::decode(&frame.metadata).unwrap()
 }
 
-/// The story: two of three machines lose their disks. Started empty they are a majority of the list, and must not found
-/// a second cluster beside the one that the third still holds.
+/// Scenario: two of three machines lose their disks. Started empty they are a majority of the list,
+/// and must not found a second cluster beside the one that the third still holds.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_whose_other_voters_are_gone_for_good_is_recovered_from_the_last() {
     let mut cluster = Cluster::start(3, "");
@@ -84,7 +85,8 @@ async fn a_cluster_whose_other_voters_are_gone_for_good_is_recovered_from_the_la
         cluster.kill(id);
         cluster.wipe(id);
     }
-    // Broker 3 may have taken over between the kills. While its lease lasts, it refuses an empty disk for good.
+    // Broker 3 may have taken over between the kills. While its lease lasts, it refuses an empty
+    // disk permanently.
     eventually("no controller", async || {
         operator.status().await.controller.is_none()
     })

@@ -63,8 +63,9 @@ async fn two_brokers_join_one_that_has_data_and_a_fourth_takes_a_vote_over() {
     old.is_whole_without(&cluster, &[]).await;
 }
 
-/// The story: a disk is replaced, and the broker comes back under its id with an empty folder. If it led its old
-/// partitions, they would begin at offset 0 again, and nobody would have been told that records are lost.
+/// Scenario: a disk is replaced, and the broker comes back under its id with an empty directory. If
+/// it led its old partitions, they would begin at offset 0 again, and nobody would have been told
+/// that records are lost.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_empty_disk_takes_a_broker_s_place_only_when_its_partitions_are_given_up() {
     let mut cluster = Cluster::plan(&THREE, "");

@@ -16,7 +16,8 @@ use crate::harness::{BrokerProcess, Refused};
 /// So that requests cross cores as well as brokers.
 const CORES: usize = 2;
 
-/// Few partitions of the cluster's own topics, which still reach every broker, and a short wait for absent voters.
+/// Few partitions of the cluster's own topics, which still reach every broker, and a short wait for
+/// absent voters.
 const SETTINGS: &str = "offsets.topic.num.partitions = 6\n\
                         transaction.state.log.num.partitions = 6\n\
                         controller.quorum.restart.timeout.ms = 300\n";
@@ -26,7 +27,7 @@ const ONE_REPLICA: &str = "default.replication.factor = 1\n\
                            offsets.topic.replication.factor = 1\n\
                            transaction.state.log.replication.factor = 1\n";
 
-/// Dropped, it kills its brokers and removes their folders.
+/// Dropped, it kills its brokers and removes their directories.
 pub(crate) struct Cluster {
     running: BTreeMap<i32, BrokerProcess>,
     addresses: BTreeMap<i32, SocketAddr>,
@@ -35,8 +36,8 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    /// Brokers 1 to `brokers`, all serving, whose topics have one replica unless they ask for more. `settings` are lines
-    /// of their configuration file.
+    /// Brokers 1 to `brokers`, all serving, whose topics have one replica unless they ask for more.
+    /// `settings` are lines of their configuration file.
     pub(crate) fn start(brokers: i32, settings: &str) -> Self {
         let ids: Vec<i32> = (1..=brokers).collect();
         let mut cluster = Self::plan(&ids, settings);
@@ -187,7 +188,8 @@ impl Cluster {
     }
 }
 
-/// An address that this process has not given out before. Its middle is the process's id, which keeps test runs apart.
+/// An address that this process has not given out before. Its middle is the process's id, which
+/// keeps test runs apart.
 pub(crate) fn unused_address() -> SocketAddr {
     static GIVEN: AtomicU8 = AtomicU8::new(0);
     let last = GIVEN.fetch_add(1, Ordering::Relaxed) % 250 + 2;

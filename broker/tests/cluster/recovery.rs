@@ -28,8 +28,8 @@ fn assert_refused(cluster: &mut Cluster, ids: &[i32], words: &str) {
     }
 }
 
-/// The story: two voters are taken for lost and the third is recovered. Then their machines come back. With their
-/// old logs they are a majority, and would serve as a second cluster.
+/// Scenario: two voters are taken for lost and the third is recovered. Then their machines come
+/// back. With their old logs they are a majority, and would serve as a second cluster.
 #[tokio::test(flavor = "multi_thread")]
 async fn old_voters_are_refused_beside_a_recovered_cluster_and_join_it_with_their_partitions() {
     let mut cluster = Cluster::start(3, "");
@@ -51,7 +51,8 @@ async fn old_voters_are_refused_beside_a_recovered_cluster_and_join_it_with_thei
     traffic.is_whole_without(&cluster, &[]).await;
 }
 
-/// Each partition has one replica, so every record that is read was kept by the broker whose metadata was harmed.
+/// Each partition has one replica, so every record that is read was kept by the broker whose
+/// metadata was harmed.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_whose_metadata_is_lost_old_or_another_s_keeps_its_partitions() {
     let mut cluster = Cluster::start(3, "");

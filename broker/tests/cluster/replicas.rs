@@ -76,7 +76,7 @@ async fn a_damaged_replica_and_an_empty_disk_are_filled_from_the_others() {
     .await;
     operator.sees_all_in_sync().await;
 
-    // Only the two that were mended are left.
+    // Only the two that were repaired are left.
     cluster.stop(1);
     traffic.is_whole_without(&cluster, &[]).await;
     cluster.stop(2);
@@ -87,8 +87,8 @@ async fn a_damaged_replica_and_an_empty_disk_are_filled_from_the_others() {
     }
 }
 
-/// The story: somebody removes the partitions of a broker that runs. Its next write to a segment fails, which is final
-/// for that run.
+/// Scenario: somebody removes the partitions of a broker that runs. Its next write to a segment
+/// fails, which is final for that run.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_broker_whose_partitions_disappear_restarts_itself_and_copies_them() {
     let mut cluster = Cluster::replicated(3, "");

@@ -20,7 +20,7 @@ pub(super) fn all_but(away: i32) -> Vec<i32> {
     ALL.into_iter().filter(|id| *id != away).collect()
 }
 
-/// Looks again and again until `look` finds something.
+/// Looks repeatedly until `look` finds something.
 pub(super) async fn found<T>(what: &str, mut look: impl AsyncFnMut() -> Option<T>) -> T {
     let deadline = Instant::now() + PATIENCE;
     loop {
@@ -95,7 +95,8 @@ impl Operator {
         .await
     }
 
-    /// Waits until every partition, those of the cluster's own topics too, has three replicas in sync.
+    /// Waits until every partition, those of the cluster's own topics too, has three replicas in
+    /// sync.
     pub(super) async fn sees_all_in_sync(&self) {
         eventually("three replicas of everything are in sync", async || {
             let topics = self.0.describe_replicas(None).await.unwrap().topics;
@@ -140,8 +141,8 @@ impl Operator {
     }
 }
 
-/// A topic with one producer and one reader that live through everything. Each partition gets the numbers from 0 on, so
-/// that a record which is lost, doubled or out of order has the wrong offset.
+/// A topic with one producer and one reader that live through everything. Each partition gets the
+/// numbers from 0 on, so that a record which is lost, doubled or out of order has the wrong offset.
 pub(super) struct Traffic {
     topic: &'static str,
     /// The broker of each partition.
@@ -203,7 +204,8 @@ impl Traffic {
             .await;
     }
 
-    /// Waits until the producer knows that this broker leads nothing, so that it gives it no records without a key.
+    /// Waits until the producer knows that this broker leads nothing, so that it gives it no
+    /// records without a key.
     pub(super) async fn producer_gives_up(&self, away: i32) {
         eventually("the producer knows that the broker is away", async || {
             let partitions = self.producer.partitions_for(self.topic).await.unwrap();

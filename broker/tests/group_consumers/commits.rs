@@ -93,7 +93,8 @@ async fn what_is_another_members_cannot_be_committed() {
     );
 }
 
-/// Commits what was processed when partitions are to be given up, as a program does that commits by hand.
+/// Commits what was processed when partitions are to be given up, as a program does that commits by
+/// hand.
 struct CommitsWhenRevoked;
 
 impl RebalanceListener for CommitsWhenRevoked {

@@ -17,7 +17,7 @@ use super::metrics::{Health, Metrics};
 /// Far beyond what a stop takes: its bounds add up to ten seconds with the default settings.
 const STOP_PATIENCE: Duration = Duration::from_secs(40);
 
-/// Far beyond what a start takes, also that of a whole cluster on a busy machine.
+/// Far beyond what startup takes, also that of a whole cluster on a busy machine.
 const START_PATIENCE: Duration = Duration::from_secs(180);
 
 /// The broker built with the tests, or the one that `CORELOG_TEST_BROKER` names: a release build,
@@ -31,9 +31,11 @@ fn binary() -> PathBuf {
 
 /// Defaults unless a test overrides them: setting prefix, environment variable and value.
 const DEFAULTS: [(&str, &str, &str); 2] = [
-    // A start fills the journals with zeros: by default 256 MiB for each core, of which a test needs next to nothing.
+    // Startup fills the journals with zeros: by default 256 MiB for each core, of which a test
+    // needs next to nothing.
     ("journal.file", "CORELOG_JOURNAL_FILE_BYTES", "4 MiB"),
-    // The first check comes at any moment of its interval, and would delete records that tests stamp with past times.
+    // The first check comes at any moment of its interval, and would delete records that tests
+    // stamp with past times.
     (
         "log.retention.check",
         "CORELOG_LOG_RETENTION_CHECK_INTERVAL_MS",
@@ -106,12 +108,13 @@ impl BrokerProcess {
         Self::spawn(data_dir, cores, options).serving()
     }
 
-    /// As [`BrokerProcess::try_start`], without waiting: a broker of a cluster serves only when others run.
+    /// As [`BrokerProcess::try_start`], without waiting: a broker of a cluster serves only when
+    /// others run.
     pub(crate) fn spawn(data_dir: &Path, cores: usize, options: &[&str]) -> Self {
         Self::launch(Command::new(binary()), data_dir, cores, options)
     }
 
-    /// As [`BrokerProcess::try_start`], in a process that may open so many files.
+    /// As [`BrokerProcess::try_start`], in a process that may open this many files.
     pub(crate) fn try_start_with_files(
         open_files: u64,
         data_dir: &Path,
@@ -267,8 +270,8 @@ impl BrokerProcess {
         super::metrics::readiness(self.ports().http)
     }
 
-    /// Asks for a clean stop (SIGTERM) and waits for the end. A broker that does not come to it is
-    /// killed, which its status tells.
+    /// Asks for a clean shutdown (SIGTERM) and waits for the end. A broker that does not come to it
+    /// is killed, which its status tells.
     pub(crate) fn stop(self) -> ExitStatus {
         self.stop_and_tell().0
     }

@@ -134,7 +134,7 @@ impl Connection {
         response.topics
     }
 
-    /// Creates one topic that must not be refused.
+    /// Creates one topic that must not be rejected.
     pub(crate) fn create_topic(&mut self, topic: NewTopicBuilder) -> TopicId {
         let created = self.create_topics(vec![topic.0]).remove(0);
         assert_eq!(
@@ -233,7 +233,7 @@ impl Connection {
         self.send_fetch_request(topic_id, partitions, Offset::ZERO, max_wait, 4 << 20)
     }
 
-    /// As [`Connection::send_fetch`], without waiting and for up to so many bytes.
+    /// As [`Connection::send_fetch`], without waiting and for up to this many bytes.
     pub(crate) fn send_fetch_up_to(
         &mut self,
         max_bytes: u32,
@@ -317,7 +317,7 @@ impl Connection {
         listed.offset.expect("a log has a start")
     }
 
-    /// Asks for one offset, which must not be refused.
+    /// Asks for one offset, which must not be rejected.
     pub(crate) fn list_offset(
         &mut self,
         topic_id: TopicId,

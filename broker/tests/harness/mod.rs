@@ -1,7 +1,7 @@
 //! Starts, stops and kills real brokers, and talks to them.
 //!
 //! Every broker listens on ports the system picks and tells them in `ports.json`. Nothing here
-//! sleeps: a start waits for the broker's first line of output, an end for the process to end.
+//! sleeps: startup waits for the broker's first line of output, an end for the process to end.
 
 mod broker_process;
 mod connection;

@@ -14,7 +14,7 @@ pub(crate) struct SmallDisk {
 }
 
 impl SmallDisk {
-    /// Mounts a new file system of so many mebibytes. `None`, with a note, where this process may
+    /// Mounts a new file system of this many mebibytes. `None`, with a note, where this process may
     /// not mount; the simulated disk of `log::tests` then is all that fills up and fails.
     pub(crate) fn mount(mebibytes: u64) -> Option<Self> {
         let folder = TempDir::new().unwrap();
@@ -109,7 +109,7 @@ impl SmallDisk {
 
 impl Drop for SmallDisk {
     fn drop(&mut self) {
-        // Nothing is mounted where mounting was refused.
+        // Nothing is mounted where mounting was rejected.
         drop(
             Command::new("umount")
                 .args(["-q", "-l"])

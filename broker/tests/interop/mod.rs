@@ -95,8 +95,8 @@ fn our_batch(first: usize, compression: Compression) -> Bytes {
     builder.finish(None)
 }
 
-/// A clean broker's folder with the samples in many segments, of all codecs. Returns the folder of
-/// the partition.
+/// A clean broker's directory with the samples in many segments, of all codecs. Returns the
+/// directory of the partition.
 fn folder_of_ours(folder: &Path) -> PathBuf {
     let broker = BrokerProcess::start(folder, 1);
     let mut connection = broker.connect();
@@ -225,7 +225,8 @@ fn their_batch(first: usize, compression: Compression) -> BytesMut {
     out
 }
 
-/// Has `write` lay segments into a folder, and a broker take them over when their topic is created.
+/// Has `write` lay segments into a directory, and a broker take them over when their topic is
+/// created.
 fn adopt(folder: &Path, write: impl FnOnce(&Path) -> Vec<Told>) {
     assert!(BrokerProcess::start(folder, 1).stop().success());
     let expected = write(&folder.join("data/theirs-0"));
@@ -241,7 +242,7 @@ fn adopt(folder: &Path, write: impl FnOnce(&Path) -> Vec<Told>) {
         next,
         "the log goes on behind them"
     );
-    // The next start finds it all, whatever it has to replay.
+    // The next startup finds it all, whatever it has to replay.
     broker.kill();
     let broker = BrokerProcess::start(folder, 1);
     let mut connection = broker.connect();

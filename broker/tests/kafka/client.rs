@@ -127,7 +127,7 @@ impl KafkaClient {
         self.produced(asked)
     }
 
-    /// The answer to a produce.
+    /// The response to a produce.
     pub(super) fn produced(&mut self, asked: i32) -> Produced {
         let body = self.answer_to(asked, KafkaApi::Produce, 9);
         let response = ProduceResponse::decode(&body, 9).unwrap();

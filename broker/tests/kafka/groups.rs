@@ -409,7 +409,7 @@ fn committed_offsets_outlive_members_and_the_broker() {
     let broker = start(&folder);
     let mut client = KafkaClient::connect(broker.kafka());
     assert_eq!(committed(&mut client), (7, Some("by a test".to_owned())));
-    // The member is remembered too, and goes on.
+    // The member is remembered too, and continues.
     assert_eq!(heartbeat(&mut client, &member), ErrorCode::None);
     let id: TopicId = client.topic("orders");
     assert_eq!(broker.connect().topic("orders").id, id);

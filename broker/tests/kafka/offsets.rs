@@ -69,7 +69,8 @@ fn offsets_are_found_by_time() {
     }
 }
 
-/// What OffsetForLeaderEpoch answers of a partition: the error, the epoch that was found, and its end.
+/// What OffsetForLeaderEpoch answers of a partition: the error, the epoch that was found, and its
+/// end.
 fn end_of_epoch(client: &mut KafkaClient, asked: OffsetForLeaderPartition) -> (i16, i32, i64) {
     end_of_epoch_in(client, "orders", asked)
 }

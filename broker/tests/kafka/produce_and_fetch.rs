@@ -103,7 +103,7 @@ fn produces_that_are_sent_together_are_answered_in_order() {
     for topic in &topics {
         client.topic(topic);
     }
-    // Topics of both cores in turn, and a refusal that is known at once between them.
+    // Topics of both cores in turn, and a rejection that is known at once between them.
     let mut asked = Vec::new();
     for round in 0..20 {
         for topic in &topics {

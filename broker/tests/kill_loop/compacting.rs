@@ -226,7 +226,7 @@ impl Sent {
 
 /// What a round did.
 struct Load {
-    /// The number behind its last record.
+    /// The number after its last record.
     end: u64,
     /// Numbers of records, and the offsets that they got.
     acknowledged: Vec<(u64, i64)>,
@@ -345,8 +345,8 @@ struct Log {
     end: i64,
     /// The highest log start offset observed or acknowledged.
     log_start: i64,
-    /// The offset and number of the newest record of each key, of those seen and those acknowledged.
-    /// A key that was seen to be gone has none.
+    /// The offset and number of the newest record of each key, of those seen and those
+    /// acknowledged. A key that was seen to be gone has none.
     newest: BTreeMap<u32, (i64, u64)>,
     /// Acknowledged since the last reading.
     acknowledged: Records,
@@ -358,7 +358,7 @@ struct Log {
 
 struct Logs {
     logs: Vec<Log>,
-    /// The number behind the last record sent.
+    /// The number after the last record sent.
     sent: u64,
 }
 
@@ -442,8 +442,8 @@ impl Logs {
         }
     }
 
-    /// Verifies again and again until compaction has left one record of each key, and the logs of
-    /// topics that delete no longer start at 0. A slow disk may have kept both waiting.
+    /// Verifies repeatedly until compaction has left one record of each key, and the logs of topics
+    /// that delete no longer start at 0. A slow disk may have kept both waiting.
     async fn verify_until_settled(&mut self, config: &ClientConfig) {
         let deadline = Instant::now() + PATIENCE;
         loop {

@@ -194,7 +194,7 @@ fn only_what_is_asked_for_is_described_and_what_is_unknown_is_named() {
     }
 }
 
-/// What one request may name fits a reply; one more is refused before it is described.
+/// What one request may name fits a reply; one more is rejected before it is described.
 #[test]
 fn a_request_names_a_bounded_number_of_resources() {
     let folder = TempDir::new().unwrap();

@@ -69,8 +69,8 @@ fn added_partitions_are_there_on_every_shard_when_the_reply_arrives() {
     }
 }
 
-/// The story: partitions are added and acknowledged, records go to them, the process is killed. Were
-/// the partitions gone at the next start, their acknowledged records would be gone with them.
+/// Scenario: partitions are added and acknowledged, records go to them, the process is killed. Were
+/// the partitions gone at the next startup, their acknowledged records would be gone with them.
 #[test]
 fn added_partitions_and_their_records_survive_a_kill() {
     let folder = TempDir::new().unwrap();

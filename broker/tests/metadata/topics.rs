@@ -140,8 +140,8 @@ fn a_deleted_topic_is_gone_and_its_name_starts_anew() {
     }
 }
 
-/// A broker that dies right after it recorded a deletion leaves the partition's folder behind. Were it
-/// not removed before the id is forgotten, no later topic of that name could be opened.
+/// A broker that dies right after it recorded a deletion leaves the partition's directory behind.
+/// Were it not removed before the id is forgotten, no later topic of that name could be opened.
 #[test]
 fn a_deletion_that_a_crash_cut_short_is_finished_by_the_next_start() {
     let folder = TempDir::new().unwrap();

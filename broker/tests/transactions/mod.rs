@@ -32,8 +32,8 @@ async fn write(producer: &Producer, topic: &str, index: i32, value: &str) {
     delivery.await.unwrap();
 }
 
-/// What a committed reader finds in the first partitions of a topic, one partition after the other. It waits until every
-/// transaction that is in them now has ended.
+/// What a `read_committed` consumer finds in the first partitions of a topic, one partition after
+/// the other. It waits until every transaction that is in them now has ended.
 async fn committed(config: &ClientConfig, topic: &str, partitions: i32) -> Vec<String> {
     let mut values = Vec::new();
     let all: Vec<_> = (0..partitions).map(|it| partition(topic, it)).collect();

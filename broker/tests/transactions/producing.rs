@@ -64,7 +64,7 @@ async fn transactions_that_follow_each_other_at_once_keep_their_records_apart() 
     let rig = rig();
     rig.create("orders", 3);
     let config = connecting(&rig).set("transactional.id", "billing-1");
-    // Many batches are under way when a transaction ends.
+    // Many batches are in flight when a transaction ends.
     let config = config.set("batch.size", 200).set("max.request.size", 1024);
     let producer = Producer::new(&config).await.unwrap();
     let mut expected = Vec::new();
@@ -177,7 +177,8 @@ async fn a_time_out_above_the_broker_s_maximum_is_refused_by_name() {
     );
 }
 
-/// The broker is killed within a transaction, before a commit, and before an abort. The producer notices none of it.
+/// The broker is killed within a transaction, before a commit, and before an abort. The producer
+/// notices none of it.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_transaction_outlives_its_broker() {
     let mut rig = rig();

@@ -1,4 +1,5 @@
-//! Every record has its output once, while instances of a transform come, go, die and stall, and the broker is killed.
+//! Every record has its output once, while instances of a transform come, go, die and stall, and
+//! the broker is killed.
 
 use corelog_client::{
     ClientConfig, Producer, ProducerRecord, TransactionError, Transform, TransformError,
@@ -135,8 +136,8 @@ async fn instances_come_and_go_and_the_broker_is_killed() {
     .await;
 }
 
-/// An instance stands still within a transaction until the group has given its partitions to another. When it wakes, what
-/// it wrote must not count, and it joins again.
+/// An instance stalls within a transaction until the group has given its partitions to another.
+/// When it wakes, what it wrote must not count, and it joins again.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_instance_that_stalls_loses_its_transaction_with_its_partitions() {
     patiently(async {

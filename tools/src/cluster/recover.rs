@@ -38,7 +38,7 @@ pub(crate) struct RecoverArguments {
 struct Plan {
     cluster_id: String,
     copies: Vec<Planned>,
-    /// Members whose folders were not given.
+    /// Members whose directories were not given.
     other_members: Vec<i32>,
     done: bool,
 }

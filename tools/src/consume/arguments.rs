@@ -18,14 +18,15 @@ A template has the words of kcat's -f:
 #[derive(Debug, Args)]
 #[command(after_help = TOKENS)]
 pub(crate) struct ConsumeArguments {
-    /// The topics' names; one that begins with `^` is a regular expression, as in '^orders-', for all topics that match.
+    /// The topics' names; one that begins with `^` is a regular expression, as in '^orders-', for
+    /// all topics that match.
     #[arg(value_name = "TOPIC", required_unless_present = "more_topics")]
     topics: Vec<TopicArgument>,
     /// A topic, in kcat's syntax. May be repeated.
     #[arg(short = 't', long = "topic", value_name = "TOPIC")]
     more_topics: Vec<TopicArgument>,
-    /// Where to begin: `beginning`, `end`, an offset, -N for the last N of each partition, or @ and a time, as in
-    /// @2026-12-01T10:00:00Z, @-1h, or @ and milliseconds since 1970.
+    /// Where to begin: `beginning`, `end`, an offset, -N for the last N of each partition, or @ and
+    /// a time, as in @2026-12-01T10:00:00Z, @-1h, or @ and milliseconds since 1970.
     #[arg(
         short = 'o',
         long,
@@ -44,8 +45,8 @@ pub(crate) struct ConsumeArguments {
     /// at --from, which must be `beginning` or `end`.
     #[arg(short, long, value_name = "GROUP", conflicts_with = "partition")]
     pub(crate) group: Option<String>,
-    /// With `read_committed`, records of aborted transactions are left out, and a partition ends where its first open
-    /// transaction begins.
+    /// With `read_committed`, records of aborted transactions are left out, and a partition ends
+    /// where its first open transaction begins.
     #[arg(
         long,
         value_name = "LEVEL",
@@ -121,7 +122,7 @@ pub(crate) enum Place {
     Beginning,
     End,
     Offset(i64),
-    /// So many records before the end.
+    /// This many records before the end.
     Last(i64),
     Time(Moment),
 }

@@ -83,7 +83,8 @@ pub(crate) struct ResetTo {
     /// This offset.
     #[arg(long, value_name = "OFFSET", value_parser = clap::value_parser!(i64).range(0..))]
     to_offset: Option<i64>,
-    /// The first record at or after this time, as in 2026-12-01T10:00:00Z, -1h, or milliseconds since 1970.
+    /// The first record at or after this time, as in 2026-12-01T10:00:00Z, -1h, or milliseconds
+    /// since 1970.
     #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
     to_timestamp: Option<Moment>,
     /// The first record that is not older than this, as in `PT1H30M` or `P7D`.

@@ -48,7 +48,7 @@ pub(crate) struct RepairArguments {
     /// A data directory (also that of a stopped Kafka broker), or a partition directory.
     #[arg(value_name = "PATH")]
     pub(crate) path: PathBuf,
-    /// Only this partition, by its folder's name, such as `events-0`. May be repeated.
+    /// Only this partition, by its directory's name, such as `events-0`. May be repeated.
     #[arg(long, value_name = "NAME")]
     pub(crate) partition: Vec<String>,
     /// Accept data loss: serve a suspect partition from the verified contents of its segments.

@@ -9,12 +9,12 @@ use std::path::Path;
 
 use corelog_broker::log::inspect::{BLOCK, PartitionPlace};
 
-/// Where the begun block lies in a segment of `length` bytes.
+/// Where the partial block lies in a segment of `length` bytes.
 pub(crate) fn range(length: u64) -> Range<u64> {
     length - length % BLOCK as u64..length
 }
 
-/// The CRC of the begun block of a segment of `length` bytes; 0 if that ends with a whole block.
+/// The CRC of the partial block of a segment of `length` bytes; 0 if that ends with a whole block.
 pub(crate) fn crc(segment: &Path, length: u64) -> io::Result<u32> {
     let mut bytes = vec![0; size(length)];
     if !bytes.is_empty() {
@@ -23,7 +23,7 @@ pub(crate) fn crc(segment: &Path, length: u64) -> io::Result<u32> {
     Ok(crc32c::crc32c(&bytes))
 }
 
-/// Whether `saved` begins with the begun block that the checkpoint names.
+/// Whether `saved` begins with the partial block that the checkpoint names.
 pub(crate) fn is_copy(saved: &[u8], place: &PartitionPlace) -> bool {
     let block = saved.get(..size(place.position));
     block.is_some_and(|block| crc32c::crc32c(block) == place.block_crc)

@@ -59,7 +59,7 @@ pub(crate) fn lists(manifest: &SegmentManifest, segment: &SegmentFile) -> bool {
 pub(crate) const FOREIGN: &str = "it holds batches of another log: its first batch is intact, and not the one that \
     was written there. Put the right file back, or move this one out of the folder";
 
-/// Those of `segments` that a read would refuse for their first batch.
+/// Those of `segments` that a read would reject for their first batch.
 pub(crate) fn foreign_segments<'a>(
     manifest: &SegmentManifest,
     segments: &'a [SegmentFile],

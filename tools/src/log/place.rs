@@ -32,13 +32,13 @@ impl NotALog {
 pub(crate) enum Place {
     /// A Corelog or Kafka data directory.
     Data(DataFolder),
-    /// The folder of one partition.
+    /// The directory of one partition.
     Partition(PartitionFolder),
     /// One file.
     File(PathBuf),
 }
 
-/// A broker's folder.
+/// A broker's directory.
 #[derive(Debug)]
 pub(crate) struct DataFolder {
     pub(crate) root: PathBuf,
@@ -49,7 +49,7 @@ pub(crate) struct DataFolder {
     pub(crate) strangers: Vec<PathBuf>,
 }
 
-/// The folder of one partition.
+/// The directory of one partition.
 #[derive(Debug)]
 pub(crate) struct PartitionFolder {
     pub(crate) path: PathBuf,
@@ -232,7 +232,7 @@ impl DataFolder {
     }
 }
 
-/// Whether a Corelog broker has run in this folder, whichever of its files are lost.
+/// Whether a Corelog broker has run in this directory, whichever of its files are lost.
 pub(crate) fn is_corelogs(root: &Path) -> bool {
     let traces = [
         JOURNAL_FOLDER,
@@ -264,7 +264,7 @@ fn list_if_there(path: &Path) -> anyhow::Result<Vec<PathBuf>> {
     }
 }
 
-/// The entries of a folder, by name.
+/// The entries of a directory, by name.
 fn list(path: &Path) -> anyhow::Result<Vec<PathBuf>> {
     let failed = || format!("cannot list {}", path.display());
     let mut entries = Vec::new();

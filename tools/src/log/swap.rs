@@ -31,7 +31,7 @@ pub(crate) struct Swap {
     pub(crate) fate: Fate,
 }
 
-/// A partition's log as the next start will have it.
+/// A partition's log as the next startup will have it.
 #[derive(Debug)]
 pub(crate) struct SettledLog {
     /// By base offset; some of them are swaps.
@@ -40,7 +40,8 @@ pub(crate) struct SettledLog {
 }
 
 impl SettledLog {
-    /// Reads the swaps of a folder. The closed segments lie below `closed_end`, if that is known.
+    /// Reads the swaps of a directory. The closed segments lie below `closed_end`, if that is
+    /// known.
     pub(crate) fn of(
         folder: &PartitionFolder,
         closed_end: Option<Offset>,

@@ -20,7 +20,8 @@ pub(crate) struct ProduceArguments {
         conflicts_with = "topic"
     )]
     topic_by_flag: Option<String>,
-    /// Splits each line, at its first occurrence, into key and value; \t is a tab. A line without it has no key.
+    /// Splits each line, at its first occurrence, into key and value; \t is a tab. A line without
+    /// it has no key.
     #[arg(short = 'K', long, value_name = "TEXT")]
     pub(crate) key_separator: Option<Escapable>,
     /// The key of all records.

@@ -53,7 +53,8 @@ pub(crate) struct ReassignArguments {
     /// such as 50MiB. Also applies to reassignments in progress.
     #[arg(long, value_name = "BYTES")]
     throttle: Option<Rate>,
-    /// Wait until the moves are complete, and then lift the topics' throttle, also one that was set by hand.
+    /// Wait until the moves are complete, and then lift the topics' throttle, also one that was set
+    /// by hand.
     #[arg(long, conflicts_with = "dry_run")]
     watch: bool,
     /// Only show the plan.

@@ -164,7 +164,7 @@ fn an_unclean_election_says_what_is_lost_and_asks(cluster: &mut Cluster, folder:
         "none of its replicas answers",
     );
 
-    // Broker 4 finds a file in the place of its folder, and does not start.
+    // Broker 4 finds a file in the place of its directory, and does not start.
     std::fs::remove_dir_all(folder.join("broker-4")).unwrap();
     std::fs::write(folder.join("broker-4"), "").unwrap();
     signal("USR1", &cluster.told["pid"]);

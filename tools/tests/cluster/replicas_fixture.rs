@@ -1,9 +1,10 @@
-//! The data folders of three brokers at feature level 2, after kill -9. Every later build has to go on from them.
-//! `fixtures/write_replicas.py` wrote them.
+//! The data directories of three brokers at feature level 2, after kill -9. Every later build has
+//! to continue from them. `fixtures/write_replicas.py` wrote them.
 //!
-//! Each of the three partitions of `orders` has three replicas, and the records below. The gaps are markers. After
-//! offset 1 the brokers were restarted in turn. After offset 4 broker 3 was killed: it is in no in-sync set, and lacks
-//! the rest. The group `billing` has committed 1 and then 5 in transactions, and 7 in the one that was aborted.
+//! Each of the three partitions of `orders` has three replicas, and the records below. The gaps are
+//! markers. After offset 1 the brokers were restarted in turn. After offset 4 broker 3 was killed:
+//! it is in no ISR, and lacks the rest. The group `billing` has committed 1 and then 5 in
+//! transactions, and 7 in the one that was aborted.
 
 use std::fs;
 use std::net::TcpListener;
@@ -53,7 +54,8 @@ fn the_folders_of_a_killed_cluster_hold_everything_and_the_broker_that_was_behin
     assert_eq!(verify(folder.path()), json!([[], [], []]));
 }
 
-/// As a folder of `corelog cluster start`, in which the brokers have other addresses than they had.
+/// As a directory of `corelog cluster start`, in which the brokers have other addresses than they
+/// had.
 fn unpack(folder: &Path) {
     let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures");
     let mut tar = Command::new("tar");
@@ -69,7 +71,7 @@ fn unpack(folder: &Path) {
     fs::write(folder.join("cluster.toml"), nodes + small).unwrap();
 }
 
-/// No broker's folder is damaged. Returns what `corelog log verify` notes of each.
+/// No broker's directory is damaged. Returns what `corelog log verify` notes of each.
 fn verify(folder: &Path) -> Value {
     let findings = ["broker-1", "broker-2", "broker-3"].map(|name| {
         let mut command = corelog(&["log", "verify", "--records", "--format", "json"]);

@@ -47,14 +47,14 @@ impl BrokerProcess {
         self.child.wait().unwrap();
     }
 
-    /// A clean stop: SIGTERM.
+    /// A clean shutdown: SIGTERM.
     pub(crate) fn terminate(&mut self) {
         let pid = self.child.id().to_string();
         assert!(Command::new("kill").arg(pid).status().unwrap().success());
         assert!(self.child.wait().unwrap().success());
     }
 
-    /// Starts it again on the same folder and ports, and waits until it serves.
+    /// Starts it again on the same directory and ports, and waits until it serves.
     pub(crate) fn start_again(&mut self) {
         let (child, address, kafka) = spawn(&self.data_dir, self.address, self.kafka);
         assert_eq!((address, kafka), (self.address, self.kafka));
@@ -113,14 +113,15 @@ fn spawn(
         .args(["--kafka-listen", &kafka_listen])
         .args(["--http-listen", "127.0.0.1:0"])
         .args(["--cores", "2"])
-        // A start fills the journals with zeros: no test needs those of a machine in service.
+        // Startup fills the journals with zeros: no test needs those of a machine in service.
         .args([
             "--set",
             "journal.file.bytes=4MiB",
             "--set",
             "journal.files=2",
         ])
-        // The first check comes at any moment of its interval, and would delete the old records of fixtures.
+        // The first check comes at any moment of its interval, and would delete the old records of
+        // fixtures.
         .args(["--set", "log.retention.check.interval.ms=86400000"])
         .env("RUST_LOG", "error")
         .stdout(Stdio::piped())
@@ -142,8 +143,8 @@ fn spawn(
     panic!("the broker ended with {status} instead of starting; it printed {addresses:?}");
 }
 
-/// The broker that `CORELOG_TEST_BROKER` names, as for the broker's own tests. Otherwise cargo builds it next to this binary
-/// where that was not done yet: it is another package's.
+/// The broker that `CORELOG_TEST_BROKER` names, as for the broker's own tests. Otherwise cargo
+/// builds it next to this binary where that was not done yet: it is another package's.
 pub(crate) fn broker_binary() -> &'static Path {
     static BUILT: LazyLock<PathBuf> = LazyLock::new(|| {
         if let Some(path) = std::env::var_os("CORELOG_TEST_BROKER") {
@@ -151,8 +152,9 @@ pub(crate) fn broker_binary() -> &'static Path {
         }
         let folder = Path::new(env!("CARGO_BIN_EXE_corelog")).parent().unwrap();
         let mut build = Command::new(env!("CARGO"));
-        // With the whole workspace and a test, which is built already, the dependencies get the features that
-        // `cargo test --workspace` gave them, and nothing is compiled again for others.
+        // With the whole workspace and a test, which is built already, the dependencies get the
+        // features that `cargo test --workspace` gave them, and nothing is compiled again for
+        // others.
         build.args(["build", "--quiet", "--locked", "--workspace"]);
         build.args(["--bin", "corelog-broker", "--test", "commands"]);
         // The same goes for features that were asked for.
@@ -182,7 +184,7 @@ fn lines_of(pipe: impl Read + Send + 'static) -> mpsc::Receiver<String> {
     lines
 }
 
-/// A `corelog` command under way, which prints as long as it runs.
+/// A `corelog` command in progress, which prints as long as it runs.
 pub(crate) struct Running {
     child: Child,
     stdin: Option<ChildStdin>,
@@ -260,8 +262,8 @@ impl Running {
         self.wait()
     }
 
-    /// Ends its stdin and waits for it, which was started with its stderr piped; returns its exit code and what it said there.
-    /// It must fail.
+    /// Ends its stdin and waits for it, which was started with its stderr piped; returns its exit
+    /// code and what it said there. It must fail.
     pub(crate) fn fail(mut self) -> (Option<i32>, String) {
         drop(self.stdin.take());
         let said: Vec<String> = self.errors.as_ref().unwrap().iter().collect();
@@ -283,7 +285,7 @@ impl Running {
 }
 
 impl Drop for Running {
-    /// After a failed test it may go on for minutes, trying to reach a broker that is gone.
+    /// After a failed test it may continue for minutes, trying to reach a broker that is gone.
     fn drop(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();

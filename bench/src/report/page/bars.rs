@@ -39,7 +39,7 @@ pub(super) fn table(report: &Report, figures: &[&Throughput]) -> String {
     format!("<table class=\"rows\">\n{rows}</table>\n")
 }
 
-/// Without a ceiling the bar is a share of the `highest` figure.
+/// Without a ceiling the bar is a share of the `highest` result.
 fn row(report: &Report, figure: &Throughput, highest: f64) -> String {
     let words = figure.words(report);
     let (bar, said) = match &figure.ceiling {
@@ -62,7 +62,7 @@ fn row(report: &Report, figure: &Throughput, highest: f64) -> String {
     )
 }
 
-/// A figure beyond its ceiling fills the bar, and a mark shows where the ceiling is.
+/// A result beyond its ceiling fills the bar, and a mark shows where the ceiling is.
 fn against(ceiling: &RateCeiling) -> String {
     match is_beyond(ceiling) {
         false => bar(ceiling.share),

@@ -1,4 +1,5 @@
-//! Lines over a grid. The SVG has no text, so that it can be stretched to any width: labels are HTML around it.
+//! Lines over a grid. The SVG has no text, so that it can be stretched to any width: labels are
+//! HTML around it.
 
 use std::fmt;
 
@@ -38,7 +39,7 @@ pub(super) struct Tick {
 /// The CSS class of a standalone ceiling line.
 pub(super) const MACHINE: &str = "m";
 
-/// The colour of a chart's figure with that number.
+/// The colour of a chart's result with that number.
 pub(super) fn colour(number: usize) -> &'static str {
     COLOURS[number % COLOURS.len()]
 }

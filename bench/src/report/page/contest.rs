@@ -21,7 +21,7 @@ pub(super) struct Contest {
 
 pub(super) struct Entry {
     pub(super) name: String,
-    /// `None` if that run has no such figure.
+    /// `None` if that run has no such result.
     pub(super) figure: Option<f64>,
     /// The formatted value.
     pub(super) shown: String,
@@ -63,7 +63,7 @@ impl Contest {
         }
     }
 
-    /// Nothing if no run has that figure.
+    /// Nothing if no run has that result.
     pub(super) fn to_html(&self) -> String {
         if self.ranked().is_empty() {
             return String::new();

@@ -116,7 +116,8 @@ fn points(distribution: &Distribution) -> Vec<(f64, f64)> {
         .collect()
 }
 
-/// Round latencies within the bounds: 1, 10, 100 µs and so on, with steps between them if these are few.
+/// Round latencies within the bounds: 1, 10, 100 µs and so on, with steps between them if these are
+/// few.
 fn decades(least: f64, most: f64) -> Vec<f64> {
     let steps: &[f64] = match (most / least).log10() {
         span if span < 2.0 => &[1.0, 2.0, 5.0],

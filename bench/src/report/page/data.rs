@@ -36,7 +36,8 @@ impl fmt::Display for Data {
     }
 }
 
-/// The runs of a page, or of a report's JSON. A single one is called `name`; those of a comparison have their own names.
+/// The runs of a page, or of a report's JSON. A single one is called `name`; those of a comparison
+/// have their own names.
 ///
 /// # Errors
 /// It holds no run.

@@ -11,7 +11,7 @@ const DEEP: f64 = 0.5;
 /// A flush explains a dip if it takes at least this share of a step,
 const LONG: f64 = 0.8;
 
-/// and so many times what flushes usually take in a step.
+/// and this many times what flushes usually take in a step.
 const UNUSUAL: f64 = 2.0;
 
 /// The steps of each dip.
@@ -68,7 +68,8 @@ pub(super) fn told(timeline: &Timeline, flushed_s: &Timeline, step_s: f64) -> St
     told
 }
 
-/// The steps of flushes that took about a step or more. The kernel counts a flush when it ends, and carries out one at a time.
+/// The steps of flushes that took about a step or more. The kernel counts a flush when it ends, and
+/// carries out one at a time.
 fn long_flushes(flushed_s: &Timeline, step_s: f64) -> Vec<Range<usize>> {
     let usual = median(flushed_s.0.clone());
     let steps = flushed_s.0.iter().enumerate();

@@ -40,7 +40,7 @@ pub(super) fn main_figure(report: &Report) -> Option<&Throughput> {
     safe.or(all.first()).copied()
 }
 
-/// The headline with its sentences, and a few figures in large print.
+/// The headline with its sentences, and a few results in large print.
 pub(super) fn top(report: &Report) -> String {
     let is_good = report.is_good();
     let class = if is_good { "" } else { " class=\"bad\"" };
@@ -107,7 +107,7 @@ fn all_came_back(report: &Report) -> String {
     format!("<strong class=\"bad\">✗ {faults}The figures below are worth nothing.</strong>")
 }
 
-/// One figure of each kind, if there are several kinds.
+/// One result of each kind, if there are several kinds.
 fn tiles(report: &Report) -> String {
     let written = main_figure(report).filter(|it| it.is_produced());
     let written = written.map(|it| {

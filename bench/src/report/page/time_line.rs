@@ -18,7 +18,7 @@ pub(super) struct Course<'a> {
     pub(super) timeline: &'a Timeline,
     /// Disk flush time per step, which may explain dips. Empty if unknown.
     pub(super) flushed_s: &'a Timeline,
-    /// What it is compared with, in megabytes a second.
+    /// What it is compared with, in megabytes per second.
     pub(super) beside: Option<f64>,
 }
 
@@ -45,7 +45,7 @@ pub(super) fn charts(courses: &[Course<'_>], step_s: f64) -> String {
     together(charts.collect())
 }
 
-/// The same to one scale, for figures that are compared.
+/// The same to one scale, for results that are compared.
 pub(super) fn charts_to_scale(courses: &[Course<'_>], step_s: f64) -> String {
     let highest = courses.iter().map(Course::highest).fold(0.0, f64::max);
     let charts = courses.iter().map(|it| chart(it, step_s, highest));

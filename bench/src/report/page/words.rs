@@ -8,7 +8,7 @@ use std::fmt;
 use crate::quantity::{ByteSize, Thousands};
 use crate::report::{Latency, RateCeiling, Report, Throughput};
 
-/// A figure in words.
+/// A result in words.
 pub(super) struct Words {
     pub(super) title: String,
     /// In small print below the title.
@@ -179,7 +179,7 @@ impl Latency {
     }
 }
 
-/// What a figure is compared with.
+/// What a result is compared with.
 pub(super) struct Beside<'a> {
     /// The name used after a ratio such as `1.7 ×`.
     short: &'a str,

@@ -1,7 +1,7 @@
 //! `--damage-every` and `--roll-back-every`: one broker of the run has a bad disk.
 //!
-//! It is always the same broker, because damage may stay unnoticed until somebody reads it. The next fault of its disk
-//! waits until it has recovered from the last one, without an operator.
+//! It is always the same broker, because damage may stay unnoticed until somebody reads it. The
+//! next fault of its disk waits until it has recovered from the last one, without an operator.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -105,7 +105,8 @@ impl Cluster {
         .await
     }
 
-    /// A start does not read every batch, so a consumer reads the damaged partition from this broker.
+    /// Startup does not read every batch, so a consumer reads the damaged partition from this
+    /// broker.
     async fn recover_from(&self, damage: &Damage, id: i32) -> Result<()> {
         self.wait_for_bad_broker().await?;
         let Some(folder) = damage.partition() else {
@@ -132,8 +133,9 @@ impl Cluster {
         }
     }
 
-    /// Reads a partition to its end, from this broker while that is in sync. False if other disturbances are in the way.
-    /// The consumer checks every CRC: a damaged batch that reaches it is an error.
+    /// Reads a partition to its end, from this broker while that is in sync. False if other
+    /// disturbances are in the way. The consumer checks every CRC: a damaged batch that reaches it
+    /// is an error.
     async fn read_from(&self, id: i32, partition: &TopicPartition) -> Result<bool> {
         let config = ClientConfig::new()
             .set("bootstrap.servers", &self.servers)

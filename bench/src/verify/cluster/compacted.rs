@@ -149,8 +149,8 @@ mod tests {
     use super::super::replicas::tests::on_disk;
     use super::*;
 
-    /// A word for each offset: `a1` gives a key a value, `a` deletes it, `a1?` does so in a transaction, `+` commits that
-    /// and `-` aborts it. Compaction has taken `.`.
+    /// A word for each offset: `a1` gives a key a value, `a` deletes it, `a1?` does so in a
+    /// transaction, `+` commits that and `-` aborts it. Compaction has taken `.`.
     fn segment(log: &str) -> Vec<u8> {
         let (id, epoch, time) = (ProducerId::ZERO, ProducerEpoch::ZERO, Timestamp::new(1));
         let marker = |outcome| EndMarker {

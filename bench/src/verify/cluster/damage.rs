@@ -14,7 +14,8 @@ use rand::{Rng, SeedableRng};
 
 /// Bytes before a flipped bit by which its place is recognized later.
 const CONTEXT_BYTES: usize = 64;
-/// Half of the flipped bits lie in so many bytes at the end of a file, where damage looks like a torn write.
+/// Half of the flipped bits lie in this many bytes at the end of a file, where damage looks like a
+/// torn write.
 const END_BYTES: usize = 256;
 
 /// The kind of file that is damaged.
@@ -48,7 +49,8 @@ pub(super) struct Damage {
 }
 
 impl Damage {
-    /// Damages one file or partition folder. The seed chooses the kind, unless the folder has no such file.
+    /// Damages one file or partition directory. The seed chooses the kind, unless the directory has
+    /// no such file.
     pub(super) fn inflict(data_dir: &Path, seed: u64) -> Result<Self> {
         use Target::*;
         let random = &mut StdRng::seed_from_u64(seed);
@@ -156,7 +158,8 @@ impl Damage {
         format!("{harm} {target}")
     }
 
-    /// The name of the partition's folder, if a file of one was damaged: a start need not notice that.
+    /// The name of the partition's directory, if a file of one was damaged: startup need not notice
+    /// that.
     pub(super) fn partition(&self) -> Option<&str> {
         let folder = self.path.parent()?.file_name()?.to_str();
         folder.filter(|_| matches!(self.target, Target::Segment | Target::Index))
@@ -200,7 +203,7 @@ impl Target {
     }
 }
 
-/// Makes `to` a copy of the folder `from`, whatever it was before.
+/// Makes `to` a copy of the directory `from`, whatever it was before.
 pub(super) fn copy_folder(from: &Path, to: &Path) -> io::Result<()> {
     if to.exists() {
         fs::remove_dir_all(to)?;

@@ -41,7 +41,7 @@ pub(super) struct Disk {
 pub(super) struct Stalled(Child);
 
 impl Disk {
-    /// Makes the folder, with a new ext4 in it.
+    /// Makes the directory, with a new ext4 in it.
     pub(super) fn mount(_: &OwnMounts, folder: &Path, bytes: u64) -> Result<Self> {
         let image = folder.with_extension("image");
         let made = File::create(&image).and_then(|file| file.set_len(bytes));

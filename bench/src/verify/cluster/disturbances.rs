@@ -30,7 +30,8 @@ const KILLS_FOR_ALL: u32 = 10;
 const ASKING: Duration = Duration::from_millis(500);
 
 impl Cluster {
-    /// Disturbs until `is_over`, and until each kind has happened once: of restarts, one for each broker.
+    /// Disturbs until `is_over`, and until each kind has happened once: of restarts, one for each
+    /// broker.
     pub(crate) async fn disturb(&self, is_over: &impl Fn() -> bool) -> Result<()> {
         let kinds = self.plan.disturbances.iter();
         let loops = kinds.map(|&(kind, every)| self.repeat(kind, every, is_over));

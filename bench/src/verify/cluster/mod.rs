@@ -125,7 +125,8 @@ impl Cluster {
         plan.needs_disks().then(OwnMounts::enter).transpose()
     }
 
-    /// Starts the brokers in a folder, and waits until all are ready. `session` is that of groups' members.
+    /// Starts the brokers in a directory, and waits until all are ready. `session` is that of
+    /// groups' members.
     pub(crate) async fn start(
         (plan, of_cluster): (&VerifyPlan, &ClusterPlan),
         (folder, mounts): (&Path, Option<OwnMounts>),
@@ -227,7 +228,8 @@ impl Cluster {
         .await
     }
 
-    /// Stops all brokers and compares their files. Nobody writes to or compacts `topic`; all others are compacted.
+    /// Stops all brokers and compares their files. Nobody writes to or compacts `topic`; all others
+    /// are compacted.
     pub(crate) async fn stop_and_compare(
         &self,
         topic: &str,

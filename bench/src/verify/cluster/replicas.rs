@@ -19,7 +19,7 @@ struct Batch {
     is_marker: bool,
 }
 
-/// The folders of one partition, on brokers that have stopped.
+/// The directories of one partition, on brokers that have stopped.
 pub(super) struct Replicas {
     pub(super) name: String,
     /// The leader's last reported end offset. All replicas were in the ISR afterwards.

@@ -65,7 +65,7 @@ impl fmt::Display for Moment {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
-    /// No answer has come, or none that says whether the record was written.
+    /// No response has come, or none that says whether the record was written.
     Unknown,
     /// The record never left the producer.
     Refused,
@@ -389,7 +389,8 @@ impl History {
         }
     }
 
-    /// From a moment to the first acknowledgement of a record that was sent to this partition after it.
+    /// From a moment to the first acknowledgement of a record that was sent to this partition after
+    /// it.
     pub(super) fn wait_after(&self, partition: usize, moment: Moment) -> Option<Duration> {
         let first = self.sends.iter().filter_map(|sends| {
             let later = &sends[sends.partition_point(|send| send.at < moment)..];

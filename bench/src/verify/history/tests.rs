@@ -6,8 +6,8 @@ use Step::*;
 
 use super::*;
 
-/// What happens in the only partition, a millisecond after the step before. Letters are records: small ones of one
-/// producer, capitals of another. `?` is what nobody has sent.
+/// What happens in the only partition, a millisecond after the step before. Letters are records:
+/// small ones of one producer, capitals of another. `?` is what nobody has sent.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Step {
     Sent(char),

@@ -20,7 +20,7 @@ use crate::workload::payload::{Payloads, Stamp};
 
 /// Records of one producer that wait to be acknowledged, at most.
 const IN_FLIGHT: usize = 20_000;
-/// Between two looks at what is due.
+/// Interval between checks for due records.
 const TICK: Duration = Duration::from_millis(2);
 /// Well below a segment.
 const BATCH_BYTES: usize = 64 << 10;
@@ -44,7 +44,7 @@ pub(super) async fn start(run: &Arc<Run>) -> Result<JoinSet<Result<()>>> {
     Ok(producers)
 }
 
-/// Sends at the run's pace until it ends, and waits for every answer.
+/// Sends at the run's pace until it ends, and waits for every response.
 async fn produce(run: Arc<Run>, producer: Producer, number: u16) -> Result<()> {
     let plan = &run.plan;
     let mut payloads = Payloads::new(plan.record_size);

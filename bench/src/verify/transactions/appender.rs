@@ -22,11 +22,12 @@ use crate::workload::payload::Payloads;
 const LONGEST: usize = 8;
 /// The share of transactions that are aborted on purpose.
 const ABORTED: f64 = 0.2;
-/// The share that wait for their deliveries before they end; the others end with records under way.
+/// The share that wait for their deliveries before they end; the others end with records in
+/// progress.
 const AWAITED: f64 = 0.5;
-/// An appender polls so many lists,
+/// An appender polls this many lists,
 const POLLED_LISTS: usize = 2;
-/// and begins up to so many offsets before their ends: mostly inside others' transactions.
+/// and begins up to this many offsets before their ends: mostly inside others' transactions.
 const POLLED_AGAIN: u64 = 2_000;
 /// Maximum yields before a crash during commit, so that it may come before or after the request is
 /// sent.

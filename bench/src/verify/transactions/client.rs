@@ -35,7 +35,7 @@ pub(super) enum Ending {
 pub(super) enum Order {
     /// Exit cleanly between transactions.
     Finish,
-    /// Crash after asking for a commit, before the answer.
+    /// Crash after asking for a commit, before the response.
     CrashInCommit,
     /// Crash in a transaction whose records are in the log.
     Abandon,
@@ -141,7 +141,7 @@ mod tests {
 
     use super::*;
 
-    /// A client that waits for ever, and has a task that counts.
+    /// A client that waits forever, and has a task that counts.
     async fn counting() -> (Client, Arc<AtomicU64>) {
         let count = Arc::new(AtomicU64::new(0));
         let counter = Arc::clone(&count);

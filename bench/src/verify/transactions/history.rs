@@ -25,7 +25,8 @@ pub(super) type Number = u32;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct TransactionId(u32);
 
-/// One client of a transactional id. The next one starts when this one has ended, or has committed at least once.
+/// One client of a transactional id. The next one starts when this one has ended, or has committed
+/// at least once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Owner {
     /// Index of the transactional id.
@@ -319,7 +320,7 @@ impl History {
         self.waiting_for_output
     }
 
-    /// The offset behind the last that anybody has read, in each list.
+    /// The offset after the last that anybody has read, in each list.
     pub(super) fn read_until(&self) -> Vec<u64> {
         self.lists.iter().map(|list| list.len() as u64).collect()
     }

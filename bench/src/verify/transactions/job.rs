@@ -1,4 +1,5 @@
-//! A program that reads the lists and writes one output for each number: a `Transform`, as its users would run it.
+//! A program that reads the lists and writes one output for each number: a `Transform`, as its
+//! users would run it.
 
 use anyhow::{Context, Result};
 use corelog_client::{PartitionIndex, ProducerRecord, TransactionError, Transform, TransformError};

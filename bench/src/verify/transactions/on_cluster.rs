@@ -1,4 +1,5 @@
-//! The same clients on a cluster, whose disturbances take the place of the kills and the late requests.
+//! The same clients on a cluster, whose disturbances take the place of the kills and the late
+//! requests.
 
 use std::sync::Arc;
 use std::time::Instant;

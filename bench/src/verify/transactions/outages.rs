@@ -50,7 +50,7 @@ pub(super) async fn set_traps(run: Arc<Run>) {
     proxy.remove_traps();
 }
 
-/// Kills the broker again and again, each time after something was committed. Gives it back at the end.
+/// Kills the broker repeatedly, each time after something was committed. Gives it back at the end.
 pub(super) fn kill(run: &Run, mut broker: BrokerProcess) -> Result<BrokerProcess> {
     let Some(every) = run.plan.kill_every else {
         return Ok(broker);

@@ -64,8 +64,8 @@ struct Shared {
 }
 
 impl Proxy {
-    /// Listens on a free port. It closes every connection until it is told where the broker is, which in turn has to be
-    /// told this port.
+    /// Listens on a free port. It closes every connection until it is told where the broker is,
+    /// which in turn has to be told this port.
     pub(super) async fn start() -> Result<Self> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await;
         let listener = listener.context("the proxy cannot listen")?;
@@ -86,7 +86,8 @@ impl Proxy {
         first.expect("a proxy has one broker");
     }
 
-    /// For the next request of this API, on any connection. It replaces a trap that has caught nothing.
+    /// For the next request of this API, on any connection. It replaces a trap that has caught
+    /// nothing.
     pub(super) fn set_trap(&self, api: ApiKey, trap: Trap) {
         lock(&self.shared.traps).insert(api, trap);
     }
@@ -112,7 +113,8 @@ async fn accept(listener: TcpListener, shared: Arc<Shared>) {
         match listener.accept().await {
             Ok((client, _)) => {
                 let shared = Arc::clone(&shared);
-                // Clients crash and the broker is killed: either side's error only ends the connection.
+                // Clients crash and the broker is killed: either side's error only ends the
+                // connection.
                 connections.spawn(async move { relay(client, &shared).await.is_ok() });
             }
             Err(error) => {

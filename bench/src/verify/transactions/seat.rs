@@ -101,7 +101,7 @@ impl Seat {
             Role::Job => run.caught_up.load(Ordering::Relaxed) || interrupt::requested(),
         };
         let client = self.watch(client, is_done).await?;
-        // One transaction is left to its time-out.
+        // One transaction is left to its timeout.
         client.order(match (self.role, self.next.id) {
             (Role::Appender, 0) => Order::Abandon,
             _ => Order::Finish,
@@ -162,7 +162,8 @@ impl Seat {
             Mishap::Zombie => {
                 let stopped = client.stop().await;
                 let successor = self.start().await?;
-                // Mostly short, so that it meets the successor's first transactions; at times as long as a stall.
+                // Mostly short, so that it meets the successor's first transactions; at times as
+                // long as a stall.
                 let beside = STALL.mul_f64(self.random.random::<f64>().powi(3));
                 self.run.sleep_unless_over(beside).await;
                 drop(stopped);
@@ -174,7 +175,8 @@ impl Seat {
         self.replace(client).await
     }
 
-    /// A job learns that it is fenced only when it has something to write, which it may not have after the load.
+    /// A job learns that it is fenced only when it has something to write, which it may not have
+    /// after the load.
     async fn await_fence(&self, zombie: Client) -> Result<()> {
         if !until(|| zombie.has_ended() || self.run.is_over()).await {
             self.run.fault(FaultKind::NotFenced, || {

@@ -30,7 +30,7 @@ use crate::latency::Latencies;
 use crate::plan::IN_FLIGHT;
 use crate::topics::Change;
 
-/// How long a broker may take to answer.
+/// How long a broker may take to respond.
 const ANSWER: Duration = Duration::from_secs(30);
 /// Timeout for DescribeConfigs.
 const SETTINGS: Duration = Duration::from_secs(10);
@@ -80,7 +80,7 @@ impl ProducerContext<NoCustomPartitioner> for Acknowledgements {
     }
 }
 
-/// Sends records, and knows what became of each.
+/// A producer that tracks its acknowledgements.
 pub(crate) struct KafkaSender<'a> {
     producer: ThreadedProducer<Acknowledgements>,
     told: Arc<Told>,
@@ -242,10 +242,10 @@ impl<'a> KafkaSender<'a> {
     }
 }
 
-/// Reads records, from where it is told on.
+/// A consumer with manually assigned partitions and offsets.
 pub(crate) struct KafkaReceiver {
     consumer: StreamConsumer,
-    /// What is read, and how far it has come.
+    /// The assigned partitions and their positions.
     places: Vec<(TopicPartition, Offset)>,
     /// Index into `places` of the last record, which usually matches the next one too.
     last: usize,
@@ -447,8 +447,8 @@ impl KafkaAdmin {
         let durability = topic.durability.to_string();
         let levels = self.levels().await?;
         ensure!(levels.have(topic.durability), "{}", levels.why());
-        // As many replicas as the cluster gives by default, as in Corelog's own protocol. Not every single broker
-        // understands -1 for that (KIP-464).
+        // As many replicas as the cluster gives by default, as in Corelog's own protocol. Not every
+        // single broker understands -1 for that (KIP-464).
         let brokers = self.0.inner().fetch_metadata(None, ANSWER)?.brokers().len();
         let replicas = TopicReplication::Fixed(if brokers > 1 { -1 } else { 1 });
         let new = NewTopic::new(topic.name, topic.partitions, replicas)

@@ -59,7 +59,7 @@ pub(crate) struct Received {
     pub(crate) bytes: u64,
 }
 
-/// Sends records, and knows what became of each.
+/// A producer that tracks its acknowledgements.
 pub(crate) enum Sender<'a> {
     Native(native::NativeSender<'a>),
     #[cfg(feature = "kafka")]
@@ -91,7 +91,7 @@ impl Sender<'_> {
         each!(self, client => client.prepare(topic).await)
     }
 
-    /// Hands a record over, once there is room for it. `None`: to a partition of the producer's choice.
+    /// Queues a record, waiting for buffer space. `None`: to a partition of the producer's choice.
     pub(crate) async fn send(
         &mut self,
         topic: &str,
@@ -147,13 +147,13 @@ impl Sender<'_> {
         each!(self, client => client.flush().await)
     }
 
-    /// Ends, and fails if any record did. Returns how long those took that were timed.
+    /// Ends, and fails if any record did. Returns the latencies of the timed records.
     pub(crate) async fn close(self) -> Result<Latencies> {
         each!(self, client => client.close().await)
     }
 }
 
-/// Reads records, from where it is told on.
+/// A consumer with manually assigned partitions and offsets.
 #[allow(
     clippy::large_enum_variant,
     reason = "there are few, and each lives long; whether they differ much depends on the features"
@@ -174,7 +174,7 @@ impl Receiver {
         each!(self, client => client.start_at(places).await)
     }
 
-    /// Gives each record's partition and value to `take`. Waits so long for the first.
+    /// Gives each record's partition and value to `take`. Waits up to `patience` for the first.
     pub(crate) async fn poll(
         &mut self,
         patience: Duration,
@@ -183,8 +183,8 @@ impl Receiver {
         each!(self, client => client.poll(patience, take).await)
     }
 
-    /// Reads without looking at records: whole batches where the client gives them, their CRC checked, whose bytes are
-    /// counted then.
+    /// Reads without looking at records: whole batches where the client gives them, their CRC
+    /// checked, whose bytes are counted then.
     pub(crate) async fn poll_batches(&mut self, patience: Duration) -> Result<Received> {
         each!(self, client => client.poll_batches(patience).await)
     }
@@ -194,7 +194,7 @@ impl Receiver {
         each!(self, client => client.position(partition))
     }
 
-    /// The offset behind the last record of each partition.
+    /// The offset after the last record of each partition.
     pub(crate) async fn ends(&self, partitions: &[TopicPartition]) -> Result<Vec<Offset>> {
         each!(self, client => client.ends(partitions).await)
     }

@@ -29,7 +29,7 @@ const BATCHES: usize = 64;
 /// How long a producer may take to end.
 const CLOSING: Duration = Duration::from_secs(30);
 
-/// Sends records, and knows what became of each.
+/// A producer that tracks its acknowledgements.
 pub(crate) struct NativeSender<'a> {
     producer: Producer,
     /// The acknowledgements awaited, in the order of sending.
@@ -71,7 +71,7 @@ impl<'a> NativeSender<'a> {
         Ok(())
     }
 
-    /// Hands a record over, once there is room for it. `None`: to a partition of the producer's choice.
+    /// Queues a record, waiting for buffer space. `None`: to a partition of the producer's choice.
     pub(crate) async fn send(
         &mut self,
         topic: &str,
@@ -147,7 +147,7 @@ impl<'a> NativeSender<'a> {
         self.take_all().await
     }
 
-    /// Ends, and fails if any record did. Returns how long those took that were timed.
+    /// Ends, and fails if any record did. Returns the latencies of the timed records.
     pub(crate) async fn close(self) -> Result<Latencies> {
         let closed = self.producer.close(CLOSING).await;
         closed.context("cannot close a producer")?;
@@ -164,7 +164,7 @@ fn acknowledged(settled: SettledRecords) -> Result<u64> {
     Ok(settled.records as u64)
 }
 
-/// Reads records, from where it is told on.
+/// A consumer with manually assigned partitions and offsets.
 pub(crate) struct NativeReceiver(Consumer);
 
 impl NativeReceiver {
@@ -186,7 +186,7 @@ impl NativeReceiver {
         Ok(())
     }
 
-    /// Gives each record's partition and value to `take`. Waits so long for the first.
+    /// Gives each record's partition and value to `take`. Waits up to `patience` for the first.
     pub(crate) async fn poll(
         &mut self,
         patience: Duration,
@@ -206,8 +206,8 @@ impl NativeReceiver {
         Ok(received)
     }
 
-    /// Takes whole batches: validates them, their CRC included, and counts the records in them. The bytes are those of
-    /// the batches.
+    /// Takes whole batches: validates them, their CRC included, and counts the records in them. The
+    /// bytes are those of the batches.
     pub(crate) async fn poll_batches(&mut self, patience: Duration) -> Result<Received> {
         let batches = self.0.poll_batches(patience, BATCHES).await;
         let mut received = Received::default();
@@ -223,7 +223,7 @@ impl NativeReceiver {
         Ok(self.0.position(partition)?)
     }
 
-    /// The offset behind the last record of each partition.
+    /// The offset after the last record of each partition.
     pub(crate) async fn ends(&self, partitions: &[TopicPartition]) -> Result<Vec<Offset>> {
         let ends = self.0.end_offsets(partitions).await;
         let ends = ends.context("cannot tell the ends of the partitions")?;
@@ -239,7 +239,7 @@ impl NativeReceiver {
 pub(crate) struct NativeAdmin(Admin);
 
 impl NativeAdmin {
-    /// `patience`: how long brokers may take to answer each call.
+    /// `patience`: how long brokers may take to respond each call.
     pub(crate) async fn new(config: ClientConfig, patience: Duration) -> Result<Self> {
         let config = config.set("default.api.timeout.ms", patience.as_millis());
         let admin = Admin::new(&config).await;

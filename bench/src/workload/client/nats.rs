@@ -25,7 +25,7 @@ use super::{Received, SenderOptions, Standing, TopicOptions};
 use crate::latency::Latencies;
 use crate::plan::IN_FLIGHT;
 
-/// How long the servers may take to answer.
+/// How long the servers may take to respond.
 const ANSWER: Duration = Duration::from_secs(30);
 /// Messages that a consumer asks for at a time, at most, and their bytes.
 const PULL_RECORDS: usize = 5_000;
@@ -50,7 +50,7 @@ fn name(topic: &str, partition: i32) -> String {
 
 type Acknowledgement = <PublishAckFuture as IntoFuture>::IntoFuture;
 
-/// Sends records, and knows what became of each.
+/// A producer that tracks its acknowledgements.
 pub(crate) struct NatsSender<'a> {
     context: Context,
     /// The topic that was sent to last, and the subjects of its partitions.
@@ -83,7 +83,7 @@ impl<'a> NatsSender<'a> {
         })
     }
 
-    /// The first record asks for what it needs to know.
+    /// A no-op: the first send fetches the metadata.
     pub(crate) async fn prepare(&self, _topic: &str) -> Result<()> {
         Ok(())
     }
@@ -168,10 +168,10 @@ impl<'a> NatsSender<'a> {
 
 type Messages = BoxStream<'static, (usize, Result<Message, pull::MessagesError>)>;
 
-/// Reads records, from where it is told on.
+/// A consumer with manually assigned partitions and offsets.
 pub(crate) struct NatsReceiver {
     context: Context,
-    /// What is read, and how far it has come.
+    /// The assigned partitions and their positions.
     places: Vec<(TopicPartition, Offset)>,
     /// Messages, each with its index into `places`.
     messages: SelectAll<Messages>,

@@ -1,7 +1,7 @@
 //! Redis Streams: each partition is a stream, each record an entry of one field.
 //!
-//! Entries are numbered by the server as `0-1`, `0-2`, … (Redis 7 and later do so for the id `0-*`): their place in the
-//! stream is their offset, as everywhere else.
+//! Entries are numbered by the server as `0-1`, `0-2`, … (Redis 7 and later do so for the id
+//! `0-*`): their place in the stream is their offset, as everywhere else.
 
 use std::collections::VecDeque;
 use std::sync::atomic::AtomicU64;
@@ -19,7 +19,7 @@ use super::{Received, SenderOptions, Standing, TopicOptions};
 use crate::latency::Latencies;
 use crate::plan::IN_FLIGHT;
 
-/// How long the server may take to answer.
+/// How long the server may take to respond.
 const ANSWER: Duration = Duration::from_secs(30);
 /// Entries of one poll, at most, and the bytes of their values.
 const POLL_RECORDS: usize = 5_000;
@@ -59,7 +59,7 @@ impl Batch {
     }
 }
 
-/// Sends records, and knows what became of each.
+/// A producer that tracks its acknowledgements.
 pub(crate) struct RedisSender<'a> {
     connection: MultiplexedConnection,
     batch_size: usize,
@@ -93,7 +93,7 @@ impl<'a> RedisSender<'a> {
         })
     }
 
-    /// The first record asks for what it needs to know.
+    /// A no-op: the first send fetches the metadata.
     pub(crate) async fn prepare(&self, _topic: &str) -> Result<()> {
         Ok(())
     }
@@ -205,10 +205,10 @@ impl<'a> RedisSender<'a> {
     }
 }
 
-/// Reads records, from where it is told on.
+/// A consumer with manually assigned partitions and offsets.
 pub(crate) struct RedisReceiver {
     connection: MultiplexedConnection,
-    /// What is read, and how far it has come.
+    /// The assigned partitions and their positions.
     places: Vec<(TopicPartition, Offset)>,
     /// Entries of a partition that one poll asks for.
     count: usize,
@@ -235,7 +235,7 @@ impl RedisReceiver {
     ) -> Result<Received> {
         let mut received = Received::default();
         let mut read = cmd("XREAD");
-        // 0 would wait for ever.
+        // 0 would wait forever.
         let patience_ms = u64::try_from(patience.as_millis()).unwrap_or(u64::MAX);
         read.arg("COUNT").arg(self.count);
         read.arg("BLOCK").arg(patience_ms.max(1)).arg("STREAMS");
@@ -318,7 +318,7 @@ fn named(value: &Value) -> Result<(&[u8], &Value)> {
     }
 }
 
-/// The offset behind the entry of this id.
+/// The offset after the entry of this id.
 fn place_of(id: &[u8]) -> Result<Offset> {
     let number = std::str::from_utf8(id)
         .ok()

@@ -6,7 +6,7 @@ use crate::group_consumers::rig::{Reader, Rig, shares, until};
 
 const GROUP: &str = "order-processors";
 
-/// So many consumers, once the three partitions are theirs.
+/// This many consumers, once the three partitions are theirs.
 async fn consumers(rig: &Rig, count: usize, expected: &[usize]) -> Vec<Reader> {
     let mut readers = Vec::new();
     for _ in 0..count {
@@ -19,7 +19,7 @@ async fn consumers(rig: &Rig, count: usize, expected: &[usize]) -> Vec<Reader> {
     readers
 }
 
-/// Appends so many records to each partition, and reads until everybody together has them.
+/// Appends this many records to each partition, and reads until everybody together has them.
 async fn fill_and_read(rig: &Rig, topic: TopicId, readers: &mut [Reader], records: usize) {
     let count = |it: &[Reader]| it.iter().map(|reader| reader.read.len()).sum::<usize>();
     let wanted = count(readers) + 3 * records;

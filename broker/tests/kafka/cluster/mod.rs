@@ -80,7 +80,7 @@ fn code(number: i16) -> ErrorCode {
     ErrorCode::from_code(number).unwrap()
 }
 
-/// Waits until these brokers know so many nodes.
+/// Waits until these brokers know this many nodes.
 fn until_all_know(cluster: &Cluster, brokers: &[i32], nodes: usize) {
     for &broker in brokers {
         let mut client = connect(cluster, broker);

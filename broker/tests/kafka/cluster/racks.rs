@@ -17,7 +17,7 @@ use crate::kafka::client::fetch_of;
 
 const WEST: &[&str] = &["--set", "broker.rack=west"];
 
-/// Broker 1 in the east leads `orders`, with so many batches, and 2 in the west follows.
+/// Broker 1 in the east leads `orders`, with this many batches, and 2 in the west follows.
 fn east_and_west(batches: usize, value: &str) -> Cluster {
     let mut cluster = Cluster::plan(&[1, 2], SETTINGS);
     cluster.spawn(1, &["--set", "broker.rack=east"]);
@@ -71,7 +71,7 @@ fn the_leader_names_a_follower_in_the_rack_and_keeps_the_word_on_positions() {
     until(|| fetch(1, "west", 9) == (ErrorCode::OffsetOutOfRange, -1, 0));
 }
 
-/// The story: the leader knows nothing of the damage, and would send the reader there for ever.
+/// Scenario: the leader knows nothing of the damage, and would send the reader there forever.
 #[test]
 fn a_follower_that_meets_damage_for_a_reader_is_copied_anew() {
     const BATCHES: usize = 100;

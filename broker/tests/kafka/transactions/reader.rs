@@ -113,7 +113,8 @@ impl Reader {
         self.fetch_in(FETCH, &request)
     }
 
-    /// All that is committed, once no transaction is open in the partition: markers follow the answer to EndTxn.
+    /// All that is committed, once no transaction is open in the partition: markers follow the
+    /// response to EndTxn.
     pub(super) fn settled(&mut self, partition: i32) -> Vec<String> {
         until(|| {
             let read = self.committed(partition);

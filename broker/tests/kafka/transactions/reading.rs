@@ -130,7 +130,7 @@ fn a_fetch_that_waits_is_answered_when_the_transaction_ends() {
     for (partition, others) in [(0, 0), (1, PARTITIONS - 2)] {
         producer.write(partition, "first");
         let mut request = committed_from(partition, 0);
-        // Longer than the client's patience.
+        // Longer than the client's timeout.
         request.max_wait_ms = 120_000;
         for other in 1..=others {
             let more = committed_from(partition + other, 0).topics.remove(0);

@@ -1,4 +1,5 @@
-//! The broker is killed in the middle of a transaction, and comes back with one core in place of two.
+//! The broker is killed in the middle of a transaction, and comes back with one core in place of
+//! two.
 
 use corelog_protocol::ErrorCode;
 use tempfile::TempDir;
@@ -7,7 +8,8 @@ use super::producer::{Producer, V1, V2};
 use super::reader::Reader;
 use super::{PARTITIONS, crash, start};
 
-/// A start that forgot the open transaction would show its records and offsets, or never let its producer end it.
+/// A broker that forgot the open transaction would show its records and offsets, or never let its
+/// producer end it.
 #[test]
 fn a_producer_goes_on_in_the_same_transaction() {
     for versions in [V1, V2] {
@@ -68,7 +70,7 @@ fn an_end_that_was_answered_holds_and_is_answered_again() {
     }
 }
 
-/// A start that forgot an epoch would let a zombie write again.
+/// A broker that forgot an epoch would let a zombie write again.
 #[test]
 fn a_zombie_stays_fenced() {
     let folder = TempDir::new().unwrap();

@@ -71,7 +71,7 @@ struct Copies {
     lag_records: Option<u64>,
     disk_bytes: Option<u64>,
     disk_free_bytes: Option<u64>,
-    /// Folders in its `quarantine` that stay until an operator removes them.
+    /// Directories in its `quarantine` that stay until an operator removes them.
     quarantined_folders: u32,
 }
 

@@ -41,7 +41,8 @@ pub(crate) struct StartArguments {
     /// For a new cluster: the address that the brokers listen on [default: 127.0.0.1].
     #[arg(long, value_name = "HOST")]
     host: Option<String>,
-    /// For a new cluster: let the system pick the ports [default: from 9190 for native clients, from 9092 for Kafka's].
+    /// For a new cluster: let the system pick the ports [default: from 9190 for native clients,
+    /// from 9092 for Kafka's].
     #[arg(long)]
     free_ports: bool,
     /// A setting for all brokers in this run, overriding cluster.toml. May be repeated.

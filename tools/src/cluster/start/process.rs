@@ -25,7 +25,8 @@ pub(super) struct Process {
 }
 
 impl Process {
-    /// To be called on the main thread: the kernel kills the broker when the thread that started it ends.
+    /// To be called on the main thread: the kernel kills the broker when the thread that started it
+    /// ends.
     pub(super) fn start(
         layout: &Layout,
         broker: &Broker,
@@ -69,7 +70,8 @@ impl Process {
     )]
     pub(super) fn ask_to_stop(&self) {
         for signal in [libc::SIGTERM, libc::SIGCONT] {
-            // SAFETY: kill(2) touches no memory. The child was not waited for, so the id is still its own.
+            // SAFETY: kill(2) touches no memory. The child was not waited for, so the id is still
+            // its own.
             unsafe { libc::kill(self.pid().cast_signed(), signal) };
         }
     }

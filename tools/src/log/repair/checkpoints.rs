@@ -1,4 +1,4 @@
-//! The checkpoints of a data folder, as a repair reads and changes them.
+//! The checkpoints of a data directory, as a repair reads and changes them.
 
 use std::path::{Path, PathBuf};
 

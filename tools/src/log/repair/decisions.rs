@@ -139,7 +139,8 @@ struct Recorded {
     follows_gap: bool,
 }
 
-/// The transactions that the coordinator has recorded in the producer epoch of one [`OpenTransaction`].
+/// The transactions that the coordinator has recorded in the producer epoch of one
+/// [`OpenTransaction`].
 #[derive(Debug, Default)]
 struct History(Vec<Recorded>);
 
@@ -198,7 +199,8 @@ impl History {
         }
     }
 
-    /// Before KIP-890 a producer has many transactions in one epoch, and only times tell them apart.
+    /// Before KIP-890 a producer has many transactions in one epoch, and only times tell them
+    /// apart.
     fn decision(&self, open: &OpenTransaction) -> Decision {
         let own_epoch = self.0.iter().find(|it| it.has_own_epoch);
         let found = own_epoch.or_else(|| {
@@ -225,8 +227,8 @@ impl History {
     }
 }
 
-/// The decision of each of `open`, by the partitions of `__transaction_state` in `state`. `folder` is the
-/// name of the repaired partition.
+/// The decision of each of `open`, by the partitions of `__transaction_state` in `state`. `folder`
+/// is the name of the repaired partition.
 pub(super) fn recorded(
     state: &[PartitionFolder],
     folder: &str,

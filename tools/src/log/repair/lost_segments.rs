@@ -1,4 +1,5 @@
-//! Closed segments that are missing or shortened. Their records were acknowledged, so only `--accept` gives them up.
+//! Closed segments that are missing or shortened. Their records were acknowledged, so only
+//! `--accept` gives them up.
 
 use corelog_protocol::Offset;
 
@@ -30,7 +31,8 @@ pub(super) fn first_loss(
             return None;
         }
         let why = match (known.manifest, before) {
-            // Damaged batches at a segment's end leave a hole too, and a repair takes those out by itself.
+            // Damaged batches at a segment's end leave a hole too, and a repair takes those out by
+            // itself.
             (Some(listed), Some((segment, _))) if manifest::lists(listed, segment) => {
                 let from = Offset::new(from.get().max(segment.base_offset.get() + 1));
                 let mut others = listed.segments.iter();

@@ -131,7 +131,7 @@ pub(super) fn run(arguments: &RepairArguments, format: Format) -> anyhow::Result
     Ok(ExitCode::from(u8::from(!is_mended)))
 }
 
-/// The partitions of `__transaction_state` in a data folder.
+/// The partitions of `__transaction_state` in a data directory.
 fn transaction_state(root: &Path) -> anyhow::Result<Vec<PartitionFolder>> {
     let Place::Data(mut data) = Place::find(root)? else {
         return Ok(Vec::new());

@@ -33,7 +33,7 @@ pub(super) struct Repair<'a> {
     pub(super) folder: &'a PartitionFolder,
     /// `None` outside a Corelog data directory.
     pub(super) checkpoints: Option<&'a Checkpoints>,
-    /// The partitions of `__transaction_state` in the same data folder, with `accept`.
+    /// The partitions of `__transaction_state` in the same data directory, with `accept`.
     pub(super) transaction_state: &'a [PartitionFolder],
     pub(super) accept: bool,
     pub(super) apply: bool,
@@ -41,7 +41,7 @@ pub(super) struct Repair<'a> {
     pub(super) left: &'a mut Vec<Left>,
 }
 
-/// A log as it is when its segments are mended.
+/// A log as it is when its segments are repaired.
 #[derive(Default)]
 struct Mended {
     /// Base offset and length of its last segment.
@@ -102,7 +102,8 @@ impl Repair<'_> {
                 return Ok(());
             }
         };
-        // A repair resets the manifest, and nothing would tell these from the log's own segments afterwards.
+        // A repair resets the manifest, and nothing would tell these from the log's own segments
+        // afterwards.
         if let Some(listed) = known.manifest {
             let foreign = foreign_segments(listed, &log.segments);
             for segment in &foreign {
@@ -238,7 +239,7 @@ impl Repair<'_> {
         Ok((follower.end_open(end, &outcomes), told))
     }
 
-    /// Mends the segments and their lists of aborted transactions. A log without transactions needs no
+    /// Repairs the segments and their transaction indexes. A log without transactions needs no
     /// `follower`.
     fn segments(
         &mut self,
@@ -262,7 +263,7 @@ impl Repair<'_> {
             let is_whole = found.is_whole(segment.bytes);
             let is_left = found.unreadable.is_some()
                 || (freedom(base) == Freedom::IndexesOnly && !is_whole)
-                // The next start removes the list of the segment that it replaces.
+                // The next startup removes the list of the segment that it replaces.
                 || (segment.is_swap() && is_whole);
             if let Some(list) = list.filter(|_| !is_left) {
                 self.list(segment, &list, is_whole, quarantine)?;
@@ -337,7 +338,7 @@ impl Repair<'_> {
         )
     }
 
-    /// Mends one segment and returns its length afterwards; `None` when it is gone.
+    /// Repairs one segment and returns its length afterwards; `None` when it is gone.
     fn segment(
         &mut self,
         segment: &SegmentFile,

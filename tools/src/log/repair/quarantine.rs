@@ -33,7 +33,7 @@ const COMPANIONS: [&str; 3] = ["index", "timeindex", "checksums"];
 const BASE_OFFSET_AT: u64 = 0;
 const LEADER_EPOCH_AT: u64 = 12;
 
-/// One step of a mend.
+/// One step of a repair.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Act {
     /// Hard-links a file into the quarantine, if it exists.
@@ -122,7 +122,7 @@ pub(super) struct Quarantine {
 }
 
 impl Quarantine {
-    /// `root` is the data folder; the folder is made when the first file goes there.
+    /// `root` is the data directory; the directory is made when the first file goes there.
     pub(super) fn new(root: &Path, partition: &str) -> Quarantine {
         let since = SystemTime::now().duration_since(UNIX_EPOCH);
         let millis = since.map_or(0, |since| since.as_millis());

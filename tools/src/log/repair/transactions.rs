@@ -22,7 +22,7 @@ use crate::log::survey::{Field, Restored, Survey};
 pub(super) struct List {
     /// What is wrong with its file.
     pub(super) problem: Option<String>,
-    /// What the file is to hold, if it is wrong or its segment is mended.
+    /// What the file is to hold, if it is wrong or its segment is repaired.
     pub(super) entries: Vec<Aborted>,
     /// Summary of the corrected file.
     pub(super) summary: Summary,
@@ -104,8 +104,9 @@ impl<'a> Follower<'a> {
         endings
     }
 
-    /// Reads what is kept of a segment, and notes in `found` the markers that it is to get back. The next
-    /// segment begins at `end`; what the last one has lost at its end is for [`Follower::end_open`].
+    /// Reads what is kept of a segment, and notes in `found` the markers that it is to get back.
+    /// The next segment begins at `end`; what the last one has lost at its end is for
+    /// [`Follower::end_open`].
     pub(super) fn segment(
         &mut self,
         segment: &SegmentFile,

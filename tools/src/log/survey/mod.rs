@@ -54,7 +54,7 @@ pub(crate) struct Survey {
     first_problem: Option<(u64, String)>,
 }
 
-/// A header that is put right.
+/// A header that is corrected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Fix {
     /// Where the batch begins in its segment.
@@ -92,7 +92,7 @@ impl Survey {
         self.parts.iter().map(|part| part.end - part.start).sum()
     }
 
-    /// Its length when it is mended.
+    /// Its length when it is repaired.
     pub(crate) fn mended_bytes(&self) -> u64 {
         let markers = self.restored.iter().map(|it| it.bytes.len() as u64);
         self.kept_bytes() + markers.sum::<u64>()

@@ -9,8 +9,8 @@ use super::finding::Finding;
 use super::journal::Known;
 use crate::log::small_file::{LARGEST_TEXT, epochs_contradicted, leader_epochs, read_bounded};
 
-/// What is wrong with the file in `folder`. `batches` has each of their epochs, with its first and its next
-/// offset.
+/// What is wrong with the file in `folder`. `batches` has each of their epochs, with its first and
+/// its next offset.
 pub(super) fn finding(
     folder: &Path,
     batches: &[(LeaderEpoch, Offset, Offset)],

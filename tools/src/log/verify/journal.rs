@@ -65,7 +65,7 @@ pub(crate) struct Known<'a> {
     pub(crate) manifest: Option<&'a SegmentManifest>,
     news: Option<News>,
     journal_is_in_doubt: bool,
-    /// A start restores its begun block if a power cut tore it.
+    /// Startup restores its partial block if a power loss tore it.
     pub(crate) has_saved_block: bool,
 }
 
@@ -76,7 +76,7 @@ impl Known<'_> {
         self.place.is_none() && (self.news.is_some() || self.journal_is_in_doubt)
     }
 
-    /// A checkpoint or a journal knows it, so a start does not take it over from its files.
+    /// A checkpoint or a journal knows it, so startup does not take it over from its files.
     pub(crate) fn is_brokers(&self) -> bool {
         self.place.is_some() || self.is_for_the_replay()
     }
@@ -116,7 +116,7 @@ struct Group {
     position: u64,
 }
 
-/// Reads all files of a journal folder and tells what is wrong with them.
+/// Reads all files of a journal directory and tells what is wrong with them.
 pub(super) fn check(
     folder: &Path,
     files: &[PathBuf],
@@ -188,7 +188,7 @@ fn read_checkpoint(
 }
 
 impl JournalFolder {
-    /// Whether a start would find something in the journals that is not in the segments.
+    /// Whether startup would find something in the journals that is not in the segments.
     pub(crate) fn has_uncovered_groups(&self) -> bool {
         self.shards.values().any(|shard| {
             let mut groups = shard.groups.iter();
@@ -225,7 +225,7 @@ impl JournalFolder {
         with_records.collect()
     }
 
-    /// Whether a start looks into the partition's folder for signs of a checkpoint that is lost.
+    /// Whether startup looks into the partition's directory for signs of a checkpoint that is lost.
     pub(super) fn may_leave_out(&self, id: TopicPartition) -> bool {
         let Some(start) = &self.start else {
             return false;

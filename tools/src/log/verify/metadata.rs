@@ -33,7 +33,7 @@ pub(super) fn check(root: &Path, findings: &mut Findings) -> Option<Assignment> 
     None
 }
 
-/// Every partition with records must have its folder, and the metadata must know it.
+/// Every partition with records must have its directory, and the metadata must know it.
 pub(super) fn check_folders(
     root: &Path,
     assignment: Option<&Assignment>,

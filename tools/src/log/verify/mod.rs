@@ -322,7 +322,7 @@ impl Verify<'_> {
             "cleaner-offset-checkpoint",
             ".kafka_cleanshutdown",
         ];
-        /// Left by an operation that was cut short; a start removes or finishes it.
+        /// Left by an operation that was interrupted; startup removes or finishes it.
         const TRANSIENT: [&str; 4] = ["deleted", "cleaned", "swap", "tmp"];
         let bases: BTreeSet<String> = folder
             .segments

@@ -69,7 +69,8 @@ pub(super) struct PartitionCheck<'a> {
     pub(super) was_repaired: bool,
     /// Findings about segments.
     pub(super) told: u64,
-    /// Where the active segment's begun block starts, if a power cut tore it and a start restores it.
+    /// Where the active segment's partial block starts, if a power loss tore it and startup
+    /// restores it.
     pub(super) torn_from: Option<u64>,
     /// Only compaction leaves gaps inside a segment.
     pub(super) is_compacted: bool,
@@ -126,7 +127,8 @@ impl PartitionCheck<'_> {
         }
     }
 
-    /// The active segment and the start of its begun block, if that block lacks the checkpoint's CRC.
+    /// The active segment and the start of its partial block, if that block lacks the checkpoint's
+    /// CRC.
     fn changed_begun_block<'s>(
         &self,
         segments: &'s [SegmentFile],
@@ -239,7 +241,7 @@ impl PartitionCheck<'_> {
         }
     }
 
-    /// Whether the bytes before `end` reach into a begun block that a start has yet to restore.
+    /// Whether the bytes before `end` reach into a partial block that startup has yet to restore.
     fn is_torn(&self, segment: &SegmentFile, end: u64) -> bool {
         let is_active = self
             .known
@@ -448,12 +450,13 @@ impl PartitionCheck<'_> {
         self.next_offset = Some(batch.next_offset());
     }
 
-    /// Whether a gap within a segment that ends at `end` is one that a read would refuse.
+    /// Whether a gap within a segment that ends at `end` is one that a read would reject.
     fn is_unknown_gap(&self, segment: &SegmentFile, end: Offset) -> bool {
         let Some(listed) = self.known.manifest else {
             return false;
         };
-        // A damaged batch before it explains the gap, and so does a compaction since the checkpoint.
+        // A damaged batch before it explains the gap, and so does a compaction since the
+        // checkpoint.
         let is_active = self
             .known
             .place
@@ -532,8 +535,8 @@ impl PartitionCheck<'_> {
         }
     }
 
-    /// Offsets are missing between two segments, or before where the checkpoint says the log goes
-    /// on.
+    /// Offsets are missing between two segments, or before where the checkpoint says the log
+    /// continues.
     fn hole(&mut self, file: &Path, from: Offset, to: Offset) {
         if self.known.log_start().is_some_and(|start| to <= start) {
             return; // what lies before is about to be removed
@@ -587,7 +590,7 @@ impl PartitionCheck<'_> {
             .add(finding.of_offset(from.get()).mended_by(&self.accept()));
     }
 
-    /// The log goes on where the checkpoint says, in a segment that may have no file yet.
+    /// The log continues where the checkpoint says, in a segment that may have no file yet.
     fn end(&mut self, folder: &PartitionFolder, last: Option<&SegmentFile>) {
         let (Some(place), Some(last), Some(next)) = (self.known.place, last, self.next_offset)
         else {

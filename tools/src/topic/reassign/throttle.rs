@@ -21,7 +21,7 @@ const LISTS: [&str; 2] = [
 /// catching up.
 const LISTED_MAX: usize = 200;
 
-/// Bytes a second.
+/// Bytes per second.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Rate(i64);
 

@@ -14,8 +14,8 @@ const SUCCESSOR: Owner = Owner {
 /// Partition, offset and number.
 type Read = (usize, u64, Number);
 
-/// Five transactions over two lists; each appends an even number to the first list, the next to the second, and a marker
-/// to both.
+/// Five transactions over two lists; each appends an even number to the first list, the next to the
+/// second, and a marker to both.
 ///
 /// | numbers | offset | its client was told | in the lists |
 /// |---|---|---|---|

@@ -81,7 +81,7 @@ fn judge_lists(transaction: Transaction, elements: &[Element], faults: &mut Faul
         State::Committed | State::Unknown if there == elements.len() => return,
         State::Committed | State::Unknown if there > 0 => FaultKind::TornTransaction,
         State::Unknown if read == 0 => return,
-        // What a committed reader has seen is committed, whether or not the answer came.
+        // What a `read_committed` consumer has seen is committed, whether or not the response came.
         State::Committed | State::Unknown => FaultKind::Lost,
     };
     faults.note(kind, || {

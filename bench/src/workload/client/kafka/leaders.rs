@@ -55,7 +55,8 @@ pub(super) fn end_of(
     }
 }
 
-/// Whether the same request may succeed later: those of Kafka's retriable errors that have to do with leaders.
+/// Whether the same request may succeed later: those of Kafka's retriable errors that have to do
+/// with leaders.
 fn passes(error: &KafkaError) -> bool {
     use RDKafkaErrorCode::{
         BrokerNotAvailable, BrokerTransportFailure, FencedLeaderEpoch, LeaderNotAvailable,

@@ -33,7 +33,7 @@ struct Folder {
 }
 
 impl Folder {
-    /// A folder as Kafka has it, with two segments and their indexes.
+    /// A directory as Kafka has it, with two segments and their indexes.
     fn new() -> Folder {
         let root = tempfile::tempdir().unwrap();
         let folder = Folder { root };
@@ -73,7 +73,7 @@ impl Folder {
         fs::write(path, bytes).unwrap();
     }
 
-    /// All steps that the folder needs.
+    /// All steps that the directory needs.
     fn acts(&self, freedom: Freedom) -> Vec<Act> {
         let log = SettledLog::of(&self.read(), None).unwrap();
         let found = survey(log.segments.iter());

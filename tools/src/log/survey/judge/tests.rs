@@ -167,7 +167,7 @@ fn several_wrong_offsets_leave_the_others_in_service() {
     let verdicts = judged(&log);
     for (n, verdict) in verdicts.iter().enumerate() {
         let says = stays(whole[n].base_offset, 4);
-        // Only one whose neighbours are both right is put right.
+        // Only one whose neighbours are both right is corrected.
         let expected_to_go = [5, 6, 40, 41, 42].contains(&n);
         assert_eq!(goes(verdict), expected_to_go, "batch {n}");
         assert!(goes(verdict) || *verdict == says, "batch {n}");
