@@ -1,22 +1,22 @@
-//! How long a disk has been emptying its own cache, by the kernel's count.
+//! Time that a disk spent on cache flushes, from the kernel's block statistics.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// The disk beneath a folder.
+/// The flush counter of the disk that holds a directory.
 pub(crate) struct DiskFlushes {
     counters: PathBuf,
 }
 
 impl DiskFlushes {
-    /// `None` if the folder is on no disk, or on one whose flushes the kernel does not count.
+    /// `None` if the directory is on no disk, or on one whose flushes the kernel does not count.
     pub(crate) fn beneath(folder: &Path) -> Option<Self> {
         let device = fs::metadata(folder).ok()?.dev();
         let (major, minor) = (libc::major(device), libc::minor(device));
         let device = PathBuf::from(format!("/sys/dev/block/{major}:{minor}"));
-        // Flushes are counted for whole disks only; a partition lies in the folder of its disk.
+        // Flushes are counted for whole disks only; a partition lies in the directory of its disk.
         let counters = match device.join("partition").exists() {
             true => device.join("../stat"),
             false => device.join("stat"),
@@ -25,7 +25,7 @@ impl DiskFlushes {
         disk.so_far().is_some().then_some(disk)
     }
 
-    /// All flushes that have ended, since the machine started.
+    /// Total duration of completed flushes since boot.
     pub(crate) fn so_far(&self) -> Option<Duration> {
         parse(&fs::read_to_string(&self.counters).ok()?)
     }

@@ -11,29 +11,29 @@ use tokio::signal::unix::{SignalKind, signal};
 
 static REQUESTED: AtomicBool = AtomicBool::new(false);
 
-/// The folder that must not outlive this process.
+/// The directory that must not outlive this process.
 static SCRATCH: OnceLock<PathBuf> = OnceLock::new();
 
 /// How long an interrupted run may take to end by itself.
 const GRACE: Duration = Duration::from_secs(5);
 
-/// The exit code of a run that a signal ended, as shells count it.
+/// The shell's conventional exit code for an interrupt.
 pub(crate) const EXIT_CODE: u8 = 130;
 
-/// Every measuring loop asks this and ends at once when it is true.
+/// Whether a signal arrived. Every measuring loop polls this.
 pub(crate) fn requested() -> bool {
     REQUESTED.load(Ordering::Relaxed)
 }
 
-/// Names the folder that goes even if the run does not end by itself.
+/// Registers the directory to remove on a forced exit.
 pub(crate) fn remove_at_exit(scratch: &Path) {
-    // There is one run and one folder in a process.
+    // There is one run and one directory in a process.
     let _first = SCRATCH.set(scratch.to_owned());
 }
 
-/// Watches for signals on a thread of its own. The first one asks the run to
-/// end; a second one, or a run that does not end in time, removes the run's
-/// folder and exits. To be called before that folder is made.
+/// Watches for signals on a thread of its own. The first one asks the run to end; a second one, or
+/// a run that does not end in time, removes the run's directory and exits. To be called before that
+/// directory is made.
 pub(crate) fn watch() -> Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()

@@ -1,6 +1,8 @@
-//! What single parts of the broker cost: an index lookup, a group of the journal, a hop from core to core.
+//! What single parts of the broker cost: an index lookup, a group of the journal, a hop from core
+//! to core.
 //!
-//! `cargo bench -p corelog-broker --bench parts [-- NAME]`. Those of the codecs: `corelog-protocol`'s `codec`.
+//! `cargo bench -p corelog-broker --bench parts [-- NAME]`. Those of the codecs:
+//! `corelog-protocol`'s `codec`.
 
 #![allow(clippy::unwrap_used, reason = "a bench fails by panicking")]
 
@@ -19,8 +21,8 @@ fn main() {
 /// Kafka's default, and ours.
 const INDEX_INTERVAL: u64 = 4096;
 
-/// In a segment of 1 GiB of batches of 64 records; the argument is a batch's bytes. Offsets are looked up
-/// all over the segment: what rests in a cache is what would rest there.
+/// Lookups in a 1 GiB segment of 64-record batches; the argument is the batch size. Offsets are
+/// spread over the segment for realistic cache behaviour.
 #[divan::bench(args = [4 << 10, 64 << 10, 1 << 20])]
 fn index_lookup(bencher: Bencher<'_, '_>, batch_bytes: usize) {
     const RECORDS: u32 = 64;
@@ -59,7 +61,8 @@ enum Shard {
 /// Long enough for a shard without work to fall asleep.
 const PAUSE: Duration = Duration::from_millis(1);
 
-/// A message to another core and the answer, after a pause: two hops and, of a shard that sleeps, its waking.
+/// A message to another core and the response, after a pause: two hops and, of a shard that sleeps,
+/// its waking.
 #[divan::bench(args = [Shard::Spins, Shard::Sleeps], sample_size = 1, sample_count = 1000)]
 fn mesh_round_trip(bencher: Bencher<'_, '_>, shard: &Shard) {
     let mut ports = Mesh::new::<u64>(2, 64).into_iter();

@@ -1,5 +1,5 @@
-//! After a write or a sync that failed nobody knows what the disk holds: the log directory takes no
-//! more writes and says so everywhere, and the broker goes on serving reads until it is restarted.
+//! After a failed write or fsync the disk's contents are unknown. The broker rejects further writes
+//! and reports the fault, but serves reads until it is restarted.
 
 use std::time::Duration;
 
@@ -12,8 +12,8 @@ const SETTINGS: &str = "
     journal.files = 2
 ";
 
-/// Sends numbered records of 50 kB until one is refused; returns how many were acknowledged, and
-/// the refusal.
+/// Sends numbered records of 50 kB until one is rejected; returns how many were acknowledged, and
+/// the rejection.
 fn produce_until_refused(connection: &mut Connection, topic: TopicId) -> (i64, String) {
     let padding = "p".repeat(50_000);
     for number in 0.. {
@@ -49,7 +49,7 @@ fn assert_stopped(broker: &BrokerProcess, topic: TopicId, acknowledged: i64, mes
         "{}",
         health.body
     );
-    // Any other connection gets the same answer, at once.
+    // Any other connection gets the same response, at once.
     let mut connection = broker.connect();
     let refused = connection.produce(topic, 0, &batch_of(["late"]));
     assert_eq!(refused.error, ErrorCode::KafkaStorageError);
@@ -79,8 +79,7 @@ fn a_file_system_that_turns_read_only_stops_the_log_and_not_the_broker() {
         disk.turn_read_only();
         load.join().unwrap()
     });
-    // A flush that was under way fails with the error itself; what comes later finds a disk that
-    // takes no more.
+    // An fsync in flight fails with the original error. Later writes find a read-only file system.
     let reasons = ["Read-only file system", "Input/output error"];
     assert!(
         reasons.iter().any(|reason| message.contains(reason)),
@@ -91,7 +90,7 @@ fn a_file_system_that_turns_read_only_stops_the_log_and_not_the_broker() {
     assert!(status.code().is_some(), "it ends by itself: {status}");
 }
 
-/// The device under the file system fails: here it is thin, its blocks lie on a disk that is full.
+/// The block device fails: it is thinly provisioned on a disk that fills up.
 #[test]
 fn a_device_that_fails_stops_the_log_and_the_next_start_finds_what_was_acknowledged() {
     let Some(thin) = SmallDisk::mount(160) else {

@@ -1,4 +1,4 @@
-//! Partitions that Kafka wrote are served after the next start, under their topics and offsets.
+//! Partitions that Kafka wrote are served after the next startup, under their topics and offsets.
 
 use std::fs::{self, File};
 use std::path::Path;
@@ -17,7 +17,8 @@ use crate::harness::{BrokerProcess, Connection, NewTopicBuilder, batch_of};
 
 const THEIR_ID: &str = "uxRC4BlhTvqiSqLrrZbv4g";
 
-/// A partition's folder as Kafka leaves it: one segment that begins at an offset, and small files.
+/// A partition's directory as Kafka leaves it: one segment that begins at an offset, and small
+/// files.
 fn partition(folder: &Path, topic_id: &str, batch: &[u8]) {
     fs::create_dir_all(folder).unwrap();
     fs::write(folder.join("00000000000000000000.log"), batch).unwrap();
@@ -51,7 +52,7 @@ fn batch_at(base: i64, key: &[u8], value: Option<&[u8]>, producer: Option<i64>) 
     bytes
 }
 
-/// Of a group that read `orders` up to `offset` in partition 0; in a transaction of the producer's.
+/// An offset commit record for `orders-0`, transactional if `producer` is given.
 fn commit(base: i64, offset: i64, producer: Option<i64>) -> Vec<u8> {
     let record = GroupRecord::OffsetCommit {
         group_id: "audit".to_owned(),
@@ -81,7 +82,7 @@ fn end_of_transaction(base: i64, producer: i64, is_committed: bool) -> Vec<u8> {
     batch
 }
 
-/// The offset from which the group goes on in partition 0.
+/// The offset from which the group continues in partition 0.
 fn goes_on_from(connection: &mut Connection) -> Option<Offset> {
     let response: OffsetFetchResponse = connection.ask(&OffsetFetchRequest {
         group: "audit".to_owned(),
@@ -92,8 +93,8 @@ fn goes_on_from(connection: &mut Connection) -> Option<Offset> {
     response.topics.first()?.partitions.first()?.offset
 }
 
-/// Kafka's folders lie in `data/` before the first start. They are served with the offsets of their groups,
-/// and after a crash they are partitions like any others.
+/// Kafka's directories lie in `data/` before the first start. They are served with the offsets of
+/// their groups, and after a crash they are partitions like any others.
 #[test]
 fn what_kafka_left_in_a_new_data_folder_is_served() {
     let folder = TempDir::new().unwrap();
@@ -109,7 +110,7 @@ fn what_kafka_left_in_a_new_data_folder_is_served() {
         commit(2, 2, Some(8)),
         end_of_transaction(3, 7, true),
         end_of_transaction(4, 8, false),
-        // Its end never came.
+        // This transaction has no marker.
         commit(5, 2, Some(9)),
     ];
     partition(

@@ -1,4 +1,5 @@
-//! Transactions over the native protocol, request by request: hints, bad input, and what operators are told.
+//! Transactions over the native protocol, request by request: hints, bad input, and what operators
+//! are told.
 
 use corelog_protocol::native::FrameKind;
 use corelog_protocol::native::messages::{
@@ -33,7 +34,7 @@ fn start(folder: &TempDir) -> (BrokerProcess, Connection, TopicId) {
     (broker, connection, topic_id)
 }
 
-/// Asks until the error is none that passes.
+/// Repeats the request while its error is retriable.
 fn patiently<T>(mut ask: impl FnMut() -> T, error: impl Fn(&T) -> ErrorCode) -> T {
     let mut answer = None;
     until(|| !error(answer.insert(ask())).is_retriable());

@@ -1,4 +1,4 @@
-//! `corelog doctor`: what this machine lacks to run a broker.
+//! `corelog doctor`: checks whether this machine can run a broker.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -70,7 +70,7 @@ fn name_of(severity: Severity) -> &'static str {
     }
 }
 
-/// The folder itself need not exist yet; its file system does.
+/// The directory itself need not exist yet; its file system does.
 fn nearest_existing(path: &Path) -> PathBuf {
     let absolute = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
     absolute

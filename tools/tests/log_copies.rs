@@ -1,4 +1,4 @@
-//! `corelog log` on what a follower leaves: batches with gaps, cuts, and logs that began anew.
+//! `corelog log` on followers' logs: offset gaps, truncations and resets.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod log_folder;
@@ -15,7 +15,7 @@ use log_folder::{assert_damage, batches, damages, flip, log, segment, verify};
 use serde_json::Value;
 use tempfile::TempDir;
 
-/// A data folder with one partition, after these steps and a clean stop.
+/// A data directory with one partition, after these steps and a clean shutdown.
 fn folder_after(steps: impl AsyncFnOnce(&PartitionLog) + Send + 'static) -> TempDir {
     let folder = tempfile::tempdir().unwrap();
     let root = folder.path().to_owned();
@@ -56,7 +56,7 @@ fn dumped(path: &Path, kind: &str) -> Vec<Value> {
     lines.filter(|line| line["kind"] == kind).collect()
 }
 
-/// The report of a folder whose only damage is that it was written without a broker.
+/// The report of a directory whose only damage is that it was written without a broker.
 #[track_caller]
 fn verify_log(folder: &Path) -> Value {
     let (_, report) = verify(folder);
@@ -129,7 +129,7 @@ fn offsets_that_are_missing_before_the_log_start_are_no_damage() {
         log.start_anew_at(Offset::new(500)).await.unwrap();
         log.append_as_is(&batches(500, 520, 2)).await.unwrap();
     });
-    // As a crash leaves it that comes before its removal.
+    // Simulates a crash before the segment's removal.
     let partition = folder.path().join("data/events-0");
     fs::write(segment(&partition, 0), batches(0, 20, 1)).unwrap();
     verify_log(folder.path());

@@ -1,5 +1,6 @@
-//! `corelog log` on logs with transactions: markers and lists are shown, lists are compared with the batches
-//! and the checkpoint, and a repair never lets an aborted record pass for a committed one.
+//! `corelog log` on transactional logs: it dumps markers and transaction indexes, checks the
+//! indexes against batches and checkpoint, and never repairs an aborted record into a committed
+//! one.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod log_folder;
@@ -49,8 +50,8 @@ fn list(entries: &[[i64; 4]]) -> Vec<u8> {
 
 const RIGHT: [[i64; 4]; 2] = [[7, 2, 5, 3], [8, 3, 7, 6]];
 
-/// Producer 7 commits, aborts and commits; producer 8 aborts meanwhile. Both aborted transactions begin in
-/// the first segment and end in the second.
+/// Producer 7 commits, aborts and commits; producer 8 aborts meanwhile. Both aborted transactions
+/// begin in the first segment and end in the second.
 fn folder() -> (tempfile::TempDir, PathBuf) {
     let root = tempfile::tempdir().unwrap();
     let partition = root.path().join("orders-0");
@@ -74,7 +75,7 @@ fn folder() -> (tempfile::TempDir, PathBuf) {
     (root, partition)
 }
 
-/// Repairs the folder, after which it is well, and returns what was said.
+/// Repairs the directory, after which it is well, and returns what was said.
 #[track_caller]
 fn mend(root: &Path) -> String {
     let output = log(&["repair", "--apply"], root);

@@ -1,10 +1,8 @@
-//! Consuming from the tail: the newest records, which the broker still holds
-//! in memory.
+//! Consuming from the tail: the newest records, which the broker still holds in memory.
 //!
-//! A reader that follows the tail is fed no faster than producers write. To
-//! see how fast the broker can feed one, the newest records of several
-//! partitions are read again and again. Slices of this and of a loopback stream
-//! alternate, as those of producing and of the bare loop do.
+//! A reader that follows the tail is fed no faster than producers write. To see how fast the broker
+//! can feed one, the newest records of several partitions are read repeatedly. Slices of this and
+//! of a loopback stream alternate, as those of producing and of the bare loop do.
 
 use std::ops::Range;
 use std::sync::atomic::AtomicU64;
@@ -24,19 +22,18 @@ use crate::workload::clients;
 use crate::workload::consume::{Consumed, Stretch, read_ahead, read_repeatedly, share_out};
 use crate::workload::payload::{Epoch, Payloads, Stamp};
 
-/// Partitions at least: one pass through all is long beside the round trip
-/// that starts it.
+/// Minimum partition count, so that a pass is long compared with the round trip that starts it.
 const LEAST_PARTITIONS: i32 = 16;
 
-/// Record bytes of each partition: well within what the broker holds of it.
+/// Bytes per partition: well within the broker's in-memory tail.
 const BYTES_EACH: usize = 2 << 20;
 
 const BATCH: usize = 256 << 10;
 
-/// Records between two looks at the deliveries.
+/// Records between checks of the deliveries.
 const STRIDE: u64 = 64;
 
-/// Slices of which the median is told.
+/// Slices per median.
 const SLICES: u32 = 3;
 
 /// What each of several consumers reads.
@@ -63,7 +60,7 @@ impl Suite<'_> {
         self.progress.step("consume from the tail", time);
         let filled = self.fill(&before)?;
         let stretches = self.written_since(&before, filled)?;
-        // Batches are only counted below: here each record is looked at.
+        // Check every record once here, since the timed passes only count batches.
         let (_, ledger) = self.read_all(&stretches)?;
         if !interrupt::requested() {
             let verdict = ledger.account(&[filled], filled);

@@ -68,7 +68,8 @@ impl Suite<'_> {
         Ok(())
     }
 
-    /// Producers at a rate and consumers that read along, while one more reads what was written before.
+    /// Producers at a rate and consumers that read along, while one more reads what was written
+    /// before.
     fn mix(&mut self, part: &Part, figures: &mut Figures) -> Result<()> {
         if interrupt::requested() {
             return Ok(());
@@ -122,7 +123,7 @@ impl Suite<'_> {
         }
     }
 
-    /// What a figure is called: by the workload, or in the whole report as usual.
+    /// The workload's name, or `usual` in the default suite.
     pub(super) fn title(&self, usual: &'static str) -> &str {
         self.plan.name.as_deref().unwrap_or(usual)
     }

@@ -1,4 +1,4 @@
-//! A broker in a process of its own, which can be killed: this very program, called again.
+//! A killable broker child process, started by re-executing this program.
 
 use std::ffi::OsString;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -17,7 +17,7 @@ use crate::embedded::{Embedded, Options};
 /// The first argument of the child.
 const CALL: &str = "--serve-broker";
 
-/// How long a broker may take to end by itself.
+/// Timeout for a clean shutdown.
 const STOPPING: Duration = Duration::from_secs(30);
 
 /// Shorter than the time between two kills, so that some of them meet a compaction.
@@ -27,15 +27,15 @@ const CLEANER_BACKOFF: Duration = Duration::from_millis(500);
 pub(super) struct Setup {
     pub(super) folder: PathBuf,
     pub(super) cores: Vec<usize>,
-    /// A session time-out within which a run notices that a consumer has crashed.
+    /// A session timeout within which a run notices that a consumer has crashed.
     pub(super) session: Duration,
     /// The port of a proxy that clients are to go through; 0: none.
     pub(super) advertised_port: u16,
 }
 
 pub(super) struct BrokerProcess {
-    /// Bound and never listening: while the broker is dead, no connection of anybody's may begin at its
-    /// port, which would then be in use.
+    /// Bound but not listening, so that no outgoing connection takes the port while the broker is
+    /// down.
     _port: TcpSocket,
     setup: Setup,
     child: Child,
@@ -63,7 +63,8 @@ impl BrokerProcess {
         self.servers.clone()
     }
 
-    /// Kills the broker as a crash would, and starts another where it was. Returns when that one listens.
+    /// Kills the broker as a crash would, and starts another where it was. Returns when that one
+    /// listens.
     pub(super) fn kill_and_restart(&mut self) -> Result<()> {
         self.child.kill().context("cannot kill the broker")?;
         let status = self.child.wait().context("cannot wait for the broker")?;
@@ -105,7 +106,7 @@ impl BrokerProcess {
 
 impl Drop for BrokerProcess {
     fn drop(&mut self) {
-        // It has ended where it was stopped.
+        // No-ops if the broker was already stopped.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
@@ -137,15 +138,15 @@ fn call(setup: &Setup, port: u16) -> Result<(Child, String)> {
     Ok((child, line.trim().to_owned()))
 }
 
-/// In the child: serves until standard input ends, which it also does when the parent dies. `None` in any
-/// other process.
+/// In the child: serves until standard input ends, which it also does when the parent dies. `None`
+/// in any other process.
 pub(crate) fn serve_if_called() -> Option<ExitCode> {
     let mut arguments = std::env::args_os().skip(1);
     if arguments.next()? != CALL {
         return None;
     }
     let arguments: Vec<OsString> = arguments.collect();
-    // After a kill, what a start warns of is expected.
+    // Recovery warnings are expected after a kill.
     crate::start_logging("error");
     Some(match serve(&arguments) {
         Ok(()) => ExitCode::SUCCESS,

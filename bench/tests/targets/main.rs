@@ -1,4 +1,4 @@
-//! What the tool measures besides the broker in its own process, and that it finds out what a broker does not keep.
+//! The load test against external targets, including one that loses records.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -26,8 +26,8 @@ fn stderr(output: &Output) -> String {
     String::from_utf8_lossy(&output.stderr).into_owned()
 }
 
-/// A folder on the file system of the repository, which supports direct I/O
-/// where `/tmp` may not.
+/// A directory on the file system of the repository, which supports direct I/O where `/tmp` may
+/// not.
 fn folder() -> tempfile::TempDir {
     tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap()
 }

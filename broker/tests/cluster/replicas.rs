@@ -1,4 +1,4 @@
-//! With three replicas nothing goes away with a broker, or with its disk.
+//! With three replicas, losing a broker or its disk loses no data.
 
 use std::fs;
 
@@ -41,8 +41,8 @@ async fn records_commits_and_an_open_transaction_outlive_each_broker() {
     assert_eq!(committed(&cluster, whole.len()).await, [whole; PARTITIONS]);
 }
 
-/// The story: one broker comes back with half of a log, another with an empty disk. Had either counted as in sync, it
-/// could have led, and the others would have cut their logs to fit.
+/// One broker returns with half a log, another with an empty disk. If either stayed in the ISR it
+/// could become leader, and the others would truncate their logs to match.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_damaged_replica_and_an_empty_disk_are_filled_from_the_others() {
     let mut cluster = Cluster::replicated(3, "");
@@ -76,7 +76,7 @@ async fn a_damaged_replica_and_an_empty_disk_are_filled_from_the_others() {
     .await;
     operator.sees_all_in_sync().await;
 
-    // Only the two that were mended are left.
+    // Only the two that were repaired are left.
     cluster.stop(1);
     traffic.is_whole_without(&cluster, &[]).await;
     cluster.stop(2);
@@ -87,8 +87,8 @@ async fn a_damaged_replica_and_an_empty_disk_are_filled_from_the_others() {
     }
 }
 
-/// The story: somebody removes the partitions of a broker that runs. Its next write to a segment fails, which is final
-/// for that run.
+/// Scenario: somebody removes the partitions of a broker that runs. Its next write to a segment
+/// fails, which is final for that run.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_broker_whose_partitions_disappear_restarts_itself_and_copies_them() {
     let mut cluster = Cluster::replicated(3, "");

@@ -17,7 +17,7 @@ use super::metrics::{Health, Metrics};
 /// Far beyond what a stop takes: its bounds add up to ten seconds with the default settings.
 const STOP_PATIENCE: Duration = Duration::from_secs(40);
 
-/// Far beyond what a start takes, also that of a whole cluster on a busy machine.
+/// Far beyond what startup takes, also that of a whole cluster on a busy machine.
 const START_PATIENCE: Duration = Duration::from_secs(180);
 
 /// The broker built with the tests, or the one that `CORELOG_TEST_BROKER` names: a release build,
@@ -29,11 +29,13 @@ fn binary() -> PathBuf {
     }
 }
 
-/// What a broker is started with unless a test speaks of it: the words that it would use, the variable, the value.
+/// Defaults unless a test overrides them: setting prefix, environment variable and value.
 const DEFAULTS: [(&str, &str, &str); 2] = [
-    // A start fills the journals with zeros: by default 256 MiB for each core, of which a test needs next to nothing.
+    // Startup fills the journals with zeros: by default 256 MiB for each core, of which a test
+    // needs next to nothing.
     ("journal.file", "CORELOG_JOURNAL_FILE_BYTES", "4 MiB"),
-    // The first check comes at any moment of its interval, and would delete records that tests stamp with past times.
+    // The first check comes at any moment of its interval, and would delete records that tests
+    // stamp with past times.
     (
         "log.retention.check",
         "CORELOG_LOG_RETENTION_CHECK_INTERVAL_MS",
@@ -57,11 +59,11 @@ pub(crate) struct BrokerProcess {
     data_dir: PathBuf,
     /// Known once it serves.
     ports: Option<Ports>,
-    /// Gets a message with the first line of standard output, and ends without one with the process.
+    /// Receives a message on the first line of stdout, or disconnects if the process exits first.
     first_line: Mutex<Receiver<()>>,
     /// Its standard error so far.
     said: Arc<Mutex<String>>,
-    /// They read on, so that the broker never blocks on a full pipe.
+    /// Threads that drain the pipes, so that the broker never blocks on them.
     readers: Vec<JoinHandle<()>>,
 }
 
@@ -106,12 +108,13 @@ impl BrokerProcess {
         Self::spawn(data_dir, cores, options).serving()
     }
 
-    /// As [`BrokerProcess::try_start`], without waiting: a broker of a cluster serves only when others run.
+    /// As [`BrokerProcess::try_start`], without waiting: a broker of a cluster serves only when
+    /// others run.
     pub(crate) fn spawn(data_dir: &Path, cores: usize, options: &[&str]) -> Self {
         Self::launch(Command::new(binary()), data_dir, cores, options)
     }
 
-    /// As [`BrokerProcess::try_start`], in a process that may open so many files.
+    /// As [`BrokerProcess::try_start`], in a process that may open this many files.
     pub(crate) fn try_start_with_files(
         open_files: u64,
         data_dir: &Path,
@@ -267,8 +270,8 @@ impl BrokerProcess {
         super::metrics::readiness(self.ports().http)
     }
 
-    /// Asks for a clean stop (SIGTERM) and waits for the end. A broker that does not come to it is
-    /// killed, which its status tells.
+    /// Asks for a clean shutdown (SIGTERM) and waits for the end. A broker that does not come to it
+    /// is killed, which its status tells.
     pub(crate) fn stop(self) -> ExitStatus {
         self.stop_and_tell().0
     }
@@ -291,7 +294,7 @@ impl BrokerProcess {
         (status, text)
     }
 
-    /// Has the process stand still (SIGSTOP): its connections stay open, and nothing is answered.
+    /// Sends SIGSTOP: connections stay open, but get no responses.
     pub(crate) fn pause(&self) {
         signal(self.pid(), "STOP");
     }
@@ -309,7 +312,7 @@ impl BrokerProcess {
 
 impl Drop for BrokerProcess {
     fn drop(&mut self) {
-        // Ended already after `stop` and `kill`; both calls then say so, harmlessly.
+        // Harmless if `stop` or `kill` already ended the process.
         drop(self.child.kill());
         drop(self.child.wait());
         let text = self.last_words();

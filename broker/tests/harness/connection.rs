@@ -18,7 +18,7 @@ use corelog_protocol::native::{
 };
 use corelog_protocol::{Acks, ErrorCode, IsolationLevel, Offset, PartitionIndex, ShardId, TopicId};
 
-/// No answer within this time is a failure of the test, not of its patience.
+/// Response timeout, long enough that reaching it is a real failure.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 pub(crate) struct Connection {
@@ -59,7 +59,7 @@ impl Connection {
         connection
     }
 
-    /// Has the kernel take next to nothing that this client does not read itself.
+    /// Shrinks the socket's receive buffer.
     pub(crate) fn buffer_little(&self) {
         let socket = socket2::SockRef::from(&self.stream);
         socket.set_recv_buffer_size(4096).unwrap();
@@ -134,7 +134,7 @@ impl Connection {
         response.topics
     }
 
-    /// Creates one topic that must not be refused.
+    /// Creates one topic that must not be rejected.
     pub(crate) fn create_topic(&mut self, topic: NewTopicBuilder) -> TopicId {
         let created = self.create_topics(vec![topic.0]).remove(0);
         assert_eq!(
@@ -233,7 +233,7 @@ impl Connection {
         self.send_fetch_request(topic_id, partitions, Offset::ZERO, max_wait, 4 << 20)
     }
 
-    /// As [`Connection::send_fetch`], without waiting and for up to so many bytes.
+    /// As [`Connection::send_fetch`], without waiting and for up to this many bytes.
     pub(crate) fn send_fetch_up_to(
         &mut self,
         max_bytes: u32,
@@ -317,7 +317,7 @@ impl Connection {
         listed.offset.expect("a log has a start")
     }
 
-    /// Asks for one offset, which must not be refused.
+    /// Asks for one offset, which must not be rejected.
     pub(crate) fn list_offset(
         &mut self,
         topic_id: TopicId,

@@ -1,4 +1,5 @@
-//! The commands that move replicas and leaders. A cluster is dear, so the test is a story of several steps.
+//! The commands that move replicas and leaders. Starting a cluster is expensive, so one test has
+//! several steps.
 
 use std::path::Path;
 
@@ -163,7 +164,7 @@ fn an_unclean_election_says_what_is_lost_and_asks(cluster: &mut Cluster, folder:
         "none of its replicas answers",
     );
 
-    // Broker 4 finds a file in the place of its folder, and does not start.
+    // Broker 4 finds a file in the place of its directory, and does not start.
     std::fs::remove_dir_all(folder.join("broker-4")).unwrap();
     std::fs::write(folder.join("broker-4"), "").unwrap();
     signal("USR1", &cluster.told["pid"]);

@@ -1,17 +1,18 @@
-//! Lines over a grid. The SVG has no text, so that it can be stretched to any width: labels are HTML around it.
+//! Lines over a grid. The SVG has no text, so that it can be stretched to any width: labels are
+//! HTML around it.
 
 use std::fmt;
 
 use super::escape::Escaped;
 
-/// Classes of the style sheet, one for each figure; more figures than that begin anew.
+/// CSS classes for the series, reused cyclically.
 const COLOURS: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
 
 /// Points of a line, at most: a screen shows no more.
 const MOST_POINTS: usize = 1_000;
 
 pub(super) struct Chart {
-    /// For those who cannot see it.
+    /// Alternative text for screen readers.
     pub(super) about: String,
     pub(super) lines: Vec<Line>,
     pub(super) up: Vec<Tick>,
@@ -35,10 +36,10 @@ pub(super) struct Tick {
     pub(super) is_minor: bool,
 }
 
-/// That of the machine, where it stands for itself.
+/// The CSS class of a standalone ceiling line.
 pub(super) const MACHINE: &str = "m";
 
-/// The colour of a chart's figure with that number.
+/// The colour of a chart's result with that number.
 pub(super) fn colour(number: usize) -> &'static str {
     COLOURS[number % COLOURS.len()]
 }

@@ -1,4 +1,4 @@
-//! What a reader takes home: the most important figure, and whether the run can be believed.
+//! The top of the page: the main result, and whether the run is valid.
 
 use super::escape::Escaped;
 use super::words::{Time, beside, counted, is_beyond, times};
@@ -33,14 +33,14 @@ pub(super) fn headline(report: &Report) -> String {
     }
 }
 
-/// What is safe on the disk, else the first there is.
+/// The `sync` throughput, or else the first one.
 pub(super) fn main_figure(report: &Report) -> Option<&Throughput> {
     let all = report.all_throughput();
     let safe = all.iter().find(|it| it.is_safe());
     safe.or(all.first()).copied()
 }
 
-/// The headline with its sentences, and a few figures in large print.
+/// The headline with its sentences, and a few results in large print.
 pub(super) fn top(report: &Report) -> String {
     let is_good = report.is_good();
     let class = if is_good { "" } else { " class=\"bad\"" };
@@ -107,7 +107,7 @@ fn all_came_back(report: &Report) -> String {
     format!("<strong class=\"bad\">✗ {faults}The figures below are worth nothing.</strong>")
 }
 
-/// One figure of each kind, if there are several kinds.
+/// One result of each kind, if there are several kinds.
 fn tiles(report: &Report) -> String {
     let written = main_figure(report).filter(|it| it.is_produced());
     let written = written.map(|it| {
@@ -143,7 +143,7 @@ fn tiles(report: &Report) -> String {
     format!("<ul class=\"tiles\">\n{tiles}</ul>\n")
 }
 
-/// What the median of a latency says, and its p99 if that says something.
+/// Describes the median latency, and the p99 if it is reliable.
 fn waited(report: &Report, latency: &Latency) -> String {
     let until = super::run::until(latency.until);
     match latency.measured.count >= 100 && !report.tails_are_void() {

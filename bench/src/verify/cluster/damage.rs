@@ -1,4 +1,4 @@
-//! What a bad disk does to the data folder of a stopped broker. Blocking file calls.
+//! Corrupts the data directory of a stopped broker. Uses blocking file I/O.
 
 use std::fmt;
 use std::fs::{self, File};
@@ -14,7 +14,8 @@ use rand::{Rng, SeedableRng};
 
 /// Bytes before a flipped bit by which its place is recognized later.
 const CONTEXT_BYTES: usize = 64;
-/// Half of the flipped bits lie in so many bytes at the end of a file, where damage looks like a torn write.
+/// Half of the flipped bits lie in this many bytes at the end of a file, where damage looks like a
+/// torn write.
 const END_BYTES: usize = 256;
 
 /// The kind of file that is damaged.
@@ -48,7 +49,8 @@ pub(super) struct Damage {
 }
 
 impl Damage {
-    /// Damages one file or partition folder. The seed chooses the kind, unless the folder has no such file.
+    /// Damages one file or partition directory. The seed chooses the kind, unless the directory has
+    /// no such file.
     pub(super) fn inflict(data_dir: &Path, seed: u64) -> Result<Self> {
         use Target::*;
         let random = &mut StdRng::seed_from_u64(seed);
@@ -138,7 +140,7 @@ impl Damage {
         Ok(Some(damage))
     }
 
-    /// What the report counts it under.
+    /// The category in the report.
     pub(super) fn kind(&self) -> String {
         let harm = match self.harm {
             Harm::FlipBit => "flipped bit in",
@@ -156,7 +158,8 @@ impl Damage {
         format!("{harm} {target}")
     }
 
-    /// The name of the partition's folder, if a file of one was damaged: a start need not notice that.
+    /// The name of the partition's directory, if a file of one was damaged: startup need not notice
+    /// that.
     pub(super) fn partition(&self) -> Option<&str> {
         let folder = self.path.parent()?.file_name()?.to_str();
         folder.filter(|_| matches!(self.target, Target::Segment | Target::Index))
@@ -185,7 +188,7 @@ impl fmt::Display for Damage {
 }
 
 impl Target {
-    /// By the file's path in the data folder.
+    /// Whether `path`, relative to the data directory, is of this kind.
     fn has(self, path: &Path) -> bool {
         let (folder, extensions): (_, &[&str]) = match self {
             Self::Segment | Self::PartitionFolder => ("data", &["log"]),
@@ -200,7 +203,7 @@ impl Target {
     }
 }
 
-/// Makes `to` a copy of the folder `from`, whatever it was before.
+/// Makes `to` a copy of the directory `from`, whatever it was before.
 pub(super) fn copy_folder(from: &Path, to: &Path) -> io::Result<()> {
     if to.exists() {
         fs::remove_dir_all(to)?;
@@ -231,7 +234,7 @@ fn files_below(folder: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-/// Behind the whole batches, a killed broker leaves bytes that belong to no log.
+/// The end of the intact batches. A killed broker may leave garbage after them.
 fn end_of_batches(segment: &[u8]) -> usize {
     let mut end = 0;
     while let Ok((batch, _)) = BatchView::parse(&segment[end..])

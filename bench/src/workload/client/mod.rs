@@ -1,5 +1,5 @@
-//! The clients that carry the load. What a target is measured by is the same for all of them: records sent and
-//! acknowledged in order, records read from where one says.
+//! A common interface to the clients of all targets: send records with ordered acknowledgements,
+//! and read from given offsets.
 
 #[cfg(feature = "kafka")]
 pub(crate) mod kafka;
@@ -24,7 +24,7 @@ pub(crate) struct SenderOptions {
     pub(crate) acks: Acks,
     pub(crate) compression: Compression,
     pub(crate) batch_size: usize,
-    /// The largest record with all that is around it, at least the batch.
+    /// Size of the largest record including overhead, and at least `batch_size`.
     pub(crate) largest: usize,
     pub(crate) linger_ms: u32,
     /// Bytes of each record's value.
@@ -39,13 +39,12 @@ const LEAST_MESSAGE: usize = 1_048_588;
 pub(crate) struct TopicOptions<'a> {
     pub(crate) name: &'a str,
     pub(crate) partitions: i32,
-    /// Of another broker that has no such setting, what comes nearest to it.
+    /// Other brokers use their closest equivalent.
     pub(crate) durability: Durability,
     /// Bytes of the largest batch.
     pub(crate) largest: usize,
 }
 
-/// A topic that stands.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Standing {
     pub(crate) partitions: usize,
@@ -60,7 +59,7 @@ pub(crate) struct Received {
     pub(crate) bytes: u64,
 }
 
-/// Sends records, and knows what became of each.
+/// A producer that tracks its acknowledgements.
 pub(crate) enum Sender<'a> {
     Native(native::NativeSender<'a>),
     #[cfg(feature = "kafka")]
@@ -71,7 +70,7 @@ pub(crate) enum Sender<'a> {
     Redis(redis::RedisSender<'a>),
 }
 
-/// Does the same to whichever client it is.
+/// Dispatches a call to the underlying client.
 macro_rules! each {
     ($self:expr, $client:ident => $done:expr) => {
         match $self {
@@ -92,7 +91,7 @@ impl Sender<'_> {
         each!(self, client => client.prepare(topic).await)
     }
 
-    /// Hands a record over, once there is room for it. `None`: to a partition of the producer's choice.
+    /// Queues a record, waiting for buffer space. `None`: to a partition of the producer's choice.
     pub(crate) async fn send(
         &mut self,
         topic: &str,
@@ -118,7 +117,7 @@ impl Sender<'_> {
         Ok(())
     }
 
-    /// Its threads need a turn on this core while the caller waits for them.
+    /// Whether the client has background threads that the caller must yield this core to.
     pub(crate) fn has_threads(&self) -> bool {
         !matches!(self, Self::Native(_))
     }
@@ -148,13 +147,13 @@ impl Sender<'_> {
         each!(self, client => client.flush().await)
     }
 
-    /// Ends, and fails if any record did. Returns how long those took that were timed.
+    /// Ends, and fails if any record did. Returns the latencies of the timed records.
     pub(crate) async fn close(self) -> Result<Latencies> {
         each!(self, client => client.close().await)
     }
 }
 
-/// Reads records, from where it is told on.
+/// A consumer with manually assigned partitions and offsets.
 #[allow(
     clippy::large_enum_variant,
     reason = "there are few, and each lives long; whether they differ much depends on the features"
@@ -175,7 +174,7 @@ impl Receiver {
         each!(self, client => client.start_at(places).await)
     }
 
-    /// Gives each record's partition and value to `take`. Waits so long for the first.
+    /// Gives each record's partition and value to `take`. Waits up to `patience` for the first.
     pub(crate) async fn poll(
         &mut self,
         patience: Duration,
@@ -184,8 +183,8 @@ impl Receiver {
         each!(self, client => client.poll(patience, take).await)
     }
 
-    /// Reads without looking at records: whole batches where the client gives them, their CRC checked, whose bytes are
-    /// counted then.
+    /// Reads without looking at records: whole batches where the client gives them, their CRC
+    /// checked, whose bytes are counted then.
     pub(crate) async fn poll_batches(&mut self, patience: Duration) -> Result<Received> {
         each!(self, client => client.poll_batches(patience).await)
     }
@@ -195,7 +194,7 @@ impl Receiver {
         each!(self, client => client.position(partition))
     }
 
-    /// The offset behind the last record of each partition.
+    /// The offset after the last record of each partition.
     pub(crate) async fn ends(&self, partitions: &[TopicPartition]) -> Result<Vec<Offset>> {
         each!(self, client => client.ends(partitions).await)
     }

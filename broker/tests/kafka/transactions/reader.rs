@@ -1,4 +1,4 @@
-//! A reader that makes of a fetch what Kafka's clients do, and asks for a group's offset.
+//! A reader that filters fetches as Kafka's clients do, and fetches a group's offset.
 
 use std::collections::BTreeSet;
 
@@ -113,7 +113,8 @@ impl Reader {
         self.fetch_in(FETCH, &request)
     }
 
-    /// All that is committed, once no transaction is open in the partition: markers follow the answer to EndTxn.
+    /// All that is committed, once no transaction is open in the partition: markers follow the
+    /// response to EndTxn.
     pub(super) fn settled(&mut self, partition: i32) -> Vec<String> {
         until(|| {
             let read = self.committed(partition);

@@ -1,4 +1,5 @@
-//! Closed segments that are missing or shortened. Their records were acknowledged, so only `--accept` gives them up.
+//! Closed segments that are missing or shortened. Their records were acknowledged, so only
+//! `--accept` gives them up.
 
 use corelog_protocol::Offset;
 
@@ -9,7 +10,8 @@ use crate::log::small_file::FIRST_DIRTY;
 use crate::log::survey::Survey;
 use crate::log::verify::journal::Known;
 
-/// The first loss for which a start would not serve the partition, in words. `found` has a survey of each segment.
+/// Describes the first loss that would keep the partition offline at startup. `found` has a scan of
+/// each segment.
 pub(super) fn first_loss(
     folder: &PartitionFolder,
     known: Known<'_>,
@@ -29,7 +31,8 @@ pub(super) fn first_loss(
             return None;
         }
         let why = match (known.manifest, before) {
-            // Damaged batches at a segment's end leave a hole too, and a repair takes those out by itself.
+            // Damaged batches at a segment's end leave a hole too, and a repair takes those out by
+            // itself.
             (Some(listed), Some((segment, _))) if manifest::lists(listed, segment) => {
                 let from = Offset::new(from.get().max(segment.base_offset.get() + 1));
                 let mut others = listed.segments.iter();

@@ -1,4 +1,4 @@
-//! The metadata of a data folder, and the partitions' folders against it.
+//! Verifies a data directory's metadata, and checks the partition directories against it.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -33,7 +33,7 @@ pub(super) fn check(root: &Path, findings: &mut Findings) -> Option<Assignment> 
     None
 }
 
-/// Every partition with records must have its folder, and the metadata must know it.
+/// Every partition with records must have its directory, and the metadata must know it.
 pub(super) fn check_folders(
     root: &Path,
     assignment: Option<&Assignment>,

@@ -1,5 +1,5 @@
-//! A repair that is interrupted after any of its steps: no byte is lost, what is in service is whole,
-//! and the next repair comes to the same end.
+//! Interrupts a repair after each step. No data may be lost, live files must be intact, and a rerun
+//! must reach the same result.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::collections::BTreeMap;
@@ -33,7 +33,7 @@ struct Folder {
 }
 
 impl Folder {
-    /// A folder as Kafka has it, with two segments and their indexes.
+    /// A directory as Kafka has it, with two segments and their indexes.
     fn new() -> Folder {
         let root = tempfile::tempdir().unwrap();
         let folder = Folder { root };
@@ -73,7 +73,7 @@ impl Folder {
         fs::write(path, bytes).unwrap();
     }
 
-    /// All steps that the folder needs.
+    /// All steps that the directory needs.
     fn acts(&self, freedom: Freedom) -> Vec<Act> {
         let log = SettledLog::of(&self.read(), None).unwrap();
         let found = survey(log.segments.iter());
