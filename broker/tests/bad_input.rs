@@ -2,9 +2,9 @@
 //! no reply is possible; it is counted; and no other connection notices.
 
 use corelog_protocol::native::{
-    ApiKey, ApiVersionsRequest, ApiVersionsResponse, ErrorResponse, FrameKind, Message,
-    MetadataRequest, MetadataResponse, ProducePartition, ProduceRequest, ProduceResponse,
-    encode_frame,
+    ApiKey, ApiVersionsRequest, ApiVersionsResponse, DescribeTopicsRequest, DescribeTopicsResponse,
+    ErrorResponse, FrameKind, Message, MetadataRequest, MetadataResponse, ProducePartition,
+    ProduceRequest, ProduceResponse, TopicSelector, encode_frame,
 };
 use corelog_protocol::record::BATCH_HEADER_BYTES;
 use corelog_protocol::{Acks, ErrorCode, Offset, PartitionIndex, TopicId};
@@ -590,4 +590,21 @@ fn a_peer_that_takes_nothing_is_dropped() {
     until(gone);
     bystander.assert_unharmed();
     assert!(broker.stop().success());
+}
+
+#[test]
+fn only_the_first_hundred_duplicate_topics_are_described() {
+    let folder = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(folder.path(), 1);
+    let mut client = broker.connect();
+    client.create_topic(NewTopicBuilder::new("orders", 1));
+    for (requested, answered) in [(2, 2), (101, 101), (1000, 101)] {
+        let mut topics = vec![TopicSelector::Name("orders".to_owned()); requested];
+        topics.push(TopicSelector::Name("last".to_owned()));
+        let topics = Some(topics);
+        let metadata = client.metadata(topics.clone());
+        assert_eq!(metadata.topics[answered].name, "last");
+        let described: DescribeTopicsResponse = client.ask(&DescribeTopicsRequest { topics });
+        assert_eq!(described.topics[answered].name, "last");
+    }
 }

@@ -6,6 +6,7 @@
 //! translates and bounds; it decides nothing about partitions, topics or offsets.
 
 mod close;
+mod duplicates;
 mod flow;
 mod frame_buffer;
 mod groups;

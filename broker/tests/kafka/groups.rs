@@ -414,3 +414,49 @@ fn committed_offsets_outlive_members_and_the_broker() {
     let id: TopicId = client.topic("orders");
     assert_eq!(broker.connect().topic("orders").id, id);
 }
+
+#[test]
+fn only_the_first_hundred_duplicate_groups_and_partitions_are_answered() {
+    use corelog_protocol::kafka::messages as kafka;
+
+    let folder = TempDir::new().unwrap();
+    let broker = BrokerProcess::start_with(folder.path(), 1, SETTINGS);
+    let mut client = KafkaClient::connect(broker.kafka());
+    client.topic("orders");
+    join_anew(&mut client);
+    for (requested, answered) in [(2, 2), (101, 101), (150, 101)] {
+        let request = kafka::DescribeGroupsRequest {
+            groups: vec![GROUP; requested],
+            ..Default::default()
+        };
+        let body = client.ask(KafkaApi::DescribeGroups, 5, &request);
+        let response = kafka::DescribeGroupsResponse::decode(&body, 5).unwrap();
+        assert_eq!(response.groups.len(), answered);
+
+        let request = kafka::ConsumerGroupDescribeRequest {
+            group_ids: vec![GROUP; requested],
+            ..Default::default()
+        };
+        let body = client.ask(KafkaApi::ConsumerGroupDescribe, 0, &request);
+        let response = kafka::ConsumerGroupDescribeResponse::decode(&body, 0).unwrap();
+        assert_eq!(response.groups.len(), answered);
+
+        let groups = (0..requested).map(|_| OffsetFetchRequestGroup {
+            group_id: GROUP,
+            topics: Some(vec![OffsetFetchRequestTopics {
+                name: "orders",
+                partition_indexes: vec![0; requested],
+                ..Default::default()
+            }]),
+            ..Default::default()
+        });
+        let request = OffsetFetchRequest {
+            groups: groups.collect(),
+            ..Default::default()
+        };
+        let body = client.ask(KafkaApi::OffsetFetch, 8, &request);
+        let response = OffsetFetchResponse::decode(&body, 8).unwrap();
+        assert_eq!(response.groups.len(), answered);
+        assert_eq!(response.groups[0].topics[0].partitions.len(), answered);
+    }
+}

@@ -103,7 +103,11 @@ pub(super) async fn answer(call: &Call) -> Result<Answer, Close> {
 /// A topic asked for twice is answered once.
 fn each_once(mut topics: Vec<MetadataRequestTopic<'_>>) -> Vec<MetadataRequestTopic<'_>> {
     let mut seen = HashSet::new();
-    topics.retain(|topic| seen.insert((topic.topic_id, topic.name)));
+    topics.retain(|topic| {
+        // The lookup ignores the name if there is an id.
+        let name = topic.name.filter(|_| topic.topic_id == TopicId::ZERO);
+        seen.insert((topic.topic_id, name))
+    });
     topics
 }
 

@@ -9,6 +9,7 @@ use futures_util::{StreamExt, stream};
 
 use super::metadata::{find, leader_shard, missing, names_unknown_topic};
 use crate::config::{ConfigDescription, ValueSource};
+use crate::listener::duplicates;
 use crate::log::TopicPartition;
 use crate::metadata::{MetadataImage, PartitionImage, TopicImage};
 use crate::partition::DescribeOutcome;
@@ -31,7 +32,8 @@ pub(super) async fn answer(
                 topics.push(describe(&router, &image, topic).await);
             }
         }
-        Some(selectors) => {
+        Some(mut selectors) => {
+            duplicates::limit(&mut selectors, TopicSelector::clone);
             for selector in selectors {
                 topics.push(match find(&image, &selector) {
                     Some(topic) => describe(&router, &image, topic).await,

@@ -5,6 +5,7 @@ use corelog_protocol::native::messages::{
 };
 use corelog_protocol::{BrokerId, Durability, ErrorCode, PartitionIndex, ShardId, TopicId};
 
+use crate::listener::duplicates;
 use crate::listener::reached_by::ReachedBy;
 use crate::metadata::{MetadataImage, PartitionImage, TopicImage, shard_of};
 use crate::shard::Router;
@@ -29,13 +30,16 @@ pub(super) fn answer(
             .topics()
             .map(|topic| describe(router, &image, topic))
             .collect(),
-        Some(selectors) => selectors
-            .into_iter()
-            .map(|selector| match find(&image, &selector) {
-                Some(topic) => describe(router, &image, topic),
-                None => unknown(selector),
-            })
-            .collect(),
+        Some(mut selectors) => {
+            duplicates::limit(&mut selectors, TopicSelector::clone);
+            selectors
+                .into_iter()
+                .map(|selector| match find(&image, &selector) {
+                    Some(topic) => describe(router, &image, topic),
+                    None => unknown(selector),
+                })
+                .collect()
+        }
     };
     MetadataResponse {
         cluster_id: image.cluster_id.to_string(),

@@ -8,6 +8,7 @@ use corelog_protocol::{ErrorCode, TopicId};
 
 use crate::controller::{ClusterView, ControllerError, MemberView};
 use crate::listener::close::Close;
+use crate::listener::duplicates;
 use crate::listener::kafka::call::{Answer, Call};
 use crate::listener::kafka::nodes::NodeMap;
 use crate::runtime::unix_millis;
@@ -16,7 +17,11 @@ use crate::runtime::unix_millis;
 const METADATA_TOPIC: &str = "__cluster_metadata";
 
 pub(in crate::listener::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
-    let request: DescribeQuorumRequest<'_> = call.decode()?;
+    let mut request: DescribeQuorumRequest<'_> = call.decode()?;
+    duplicates::limit(&mut request.topics, |topic| topic.topic_name);
+    for topic in &mut request.topics {
+        duplicates::limit(&mut topic.partitions, |it| it.partition_index);
+    }
     let router = &call.server().router;
     let view = match router.quorum().await {
         Ok(view) => view,

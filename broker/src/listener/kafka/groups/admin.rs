@@ -13,6 +13,7 @@ use futures_util::{StreamExt, stream};
 use crate::group::classic::{GroupDescription, GroupState};
 use crate::group::coordinator::{self, Command, Description, GroupKind};
 use crate::listener::close::Close;
+use crate::listener::duplicates;
 use crate::listener::groups::{self, CONCURRENT_GROUPS};
 use crate::listener::kafka::call::{Answer, Call};
 use crate::listener::kafka::operations;
@@ -60,7 +61,8 @@ fn kind_name(kind: GroupKind) -> &'static str {
 
 /// Only groups of the classic protocol are described here, as in Kafka; the others by ConsumerGroupDescribe.
 pub(in crate::listener::kafka) async fn describe(call: &Call) -> Result<Answer, Close> {
-    let request: DescribeGroupsRequest<'_> = call.decode()?;
+    let mut request: DescribeGroupsRequest<'_> = call.decode()?;
+    duplicates::limit(&mut request.groups, |group| *group);
     let router = &call.server().router;
     let described: Vec<_> = stream::iter(&request.groups)
         .map(|group| groups::ask(router, group, Command::Describe))

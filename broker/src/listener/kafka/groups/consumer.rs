@@ -19,6 +19,7 @@ use crate::group::consumer::{
 };
 use crate::group::coordinator::{self, Command, Description};
 use crate::listener::close::Close;
+use crate::listener::duplicates;
 use crate::listener::groups::{self, CONCURRENT_GROUPS, check_text, group_id, member_id};
 use crate::listener::kafka::call::{Answer, Call};
 use crate::listener::kafka::operations;
@@ -136,7 +137,8 @@ fn by_topic(
 }
 
 pub(in crate::listener::kafka) async fn describe(call: &Call) -> Result<Answer, Close> {
-    let request: ConsumerGroupDescribeRequest<'_> = call.decode()?;
+    let mut request: ConsumerGroupDescribeRequest<'_> = call.decode()?;
+    duplicates::limit(&mut request.group_ids, |group| *group);
     let router = &call.server().router;
     let described: Vec<_> = stream::iter(&request.group_ids)
         .map(async |group| {

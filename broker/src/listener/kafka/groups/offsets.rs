@@ -17,6 +17,7 @@ use super::{NO_EPOCH, ask, claim};
 use crate::group::GroupId;
 use crate::group::coordinator::{self, Command, CommittedTopic};
 use crate::listener::close::Close;
+use crate::listener::duplicates;
 use crate::listener::groups::{
     CONCURRENT_GROUPS, check_deletion, check_named_once, group_id_or_none,
 };
@@ -51,7 +52,8 @@ struct FetchedOffset {
 pub(in crate::listener::kafka) async fn fetch(call: &Call) -> Result<Answer, Close> {
     /// From this version on one request is about several groups.
     const FIRST_WITH_MANY: i16 = 8;
-    let request: OffsetFetchRequest<'_> = call.decode()?;
+    let mut request: OffsetFetchRequest<'_> = call.decode()?;
+    limit_duplicates(&mut request);
     if call.version < FIRST_WITH_MANY {
         let asked = Asked {
             group: request.group_id,
@@ -182,6 +184,18 @@ async fn fetch_of_group(call: &Call, asked: &Asked<'_>) -> Fetched {
         }),
         Ok(other) => unreachable!("offsets were asked for, and it says {other:?}"),
         Err(refusal) => Err(refusal.code),
+    }
+}
+
+/// Partitions are limited too, because each committed offset can carry kilobytes of metadata.
+fn limit_duplicates(request: &mut OffsetFetchRequest<'_>) {
+    let topics = request.topics.iter_mut().flatten();
+    duplicates::limit_partitions(topics.map(|it| (it.name, &mut it.partition_indexes)));
+    duplicates::limit(&mut request.groups, |group| group.group_id);
+    for group in &mut request.groups {
+        let topics = group.topics.iter_mut().flatten();
+        let topics = topics.map(|it| ((it.name, it.topic_id), &mut it.partition_indexes));
+        duplicates::limit_partitions(topics);
     }
 }
 
