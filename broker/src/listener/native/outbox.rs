@@ -182,6 +182,8 @@ pub(super) struct Outgoing {
     pub(super) in_flight: Option<InFlight>,
     /// It holds records, and so memory that other readers may want.
     pub(super) holds_records: bool,
+    /// Bytes counted against the push limit. Stored because an error may replace `reply` later.
+    push_bytes: usize,
 }
 
 impl Outgoing {
@@ -194,6 +196,7 @@ impl Outgoing {
         Self {
             api,
             correlation_id,
+            push_bytes: push_bytes(&reply),
             reply,
             in_flight,
             holds_records,
@@ -227,7 +230,7 @@ impl Outbox {
 
     pub(super) fn push(&self, outgoing: Outgoing) {
         self.push_bytes
-            .set(self.push_bytes.get() + push_bytes(&outgoing));
+            .set(self.push_bytes.get() + outgoing.push_bytes);
         self.queue.borrow_mut().push_back(outgoing);
     }
 
@@ -237,7 +240,7 @@ impl Outbox {
     }
 
     pub(super) fn note_sent(&self, outgoing: &Outgoing) {
-        let sent = push_bytes(outgoing);
+        let sent = outgoing.push_bytes;
         if sent > 0 {
             self.push_bytes.set(self.push_bytes.get() - sent);
             self.pushes_sent.notify_waiters();
@@ -261,8 +264,8 @@ impl Outbox {
     }
 }
 
-fn push_bytes(outgoing: &Outgoing) -> usize {
-    match &outgoing.reply {
+fn push_bytes(reply: &Reply) -> usize {
+    match reply {
         Reply::Push(_, payload) => payload.iter().map(FetchedData::len).sum(),
         _ => 0,
     }

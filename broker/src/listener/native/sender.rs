@@ -194,3 +194,37 @@ fn encode(outgoing: &mut Outgoing, encoder: &mut Encoder, out: &mut BytesMut) ->
         .expect("a sentence fits every limit");
     0
 }
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use corelog_protocol::native::{ApiKey, FetchResponse, FrameLimits};
+    use futures_util::FutureExt;
+
+    use super::super::outbox::Outbox;
+    use super::*;
+    use crate::log::Loan;
+    use crate::partition::CopiedData;
+
+    #[test]
+    fn a_push_replaced_by_an_error_releases_its_bytes() {
+        let data = CopiedData::new(Bytes::from_static(&[0; 100]), Loan::default(), None);
+        let response = FetchResponse {
+            partitions: Vec::new(),
+        };
+        let push = Reply::Push(response, vec![FetchedData::Forwarded(data)]);
+        let outbox = Outbox::new(100);
+        outbox.push(Outgoing::new((ApiKey::Subscribe.code(), 1), push, None));
+        assert!(outbox.room_for_pushes().now_or_never().is_none());
+
+        let mut encoder = Encoder::new(FrameLimits {
+            max_payload: 99,
+            ..FrameLimits::default()
+        });
+        let mut outgoing = outbox.pop().expect("a push is queued");
+        encode(&mut outgoing, &mut encoder, &mut BytesMut::new());
+        assert!(matches!(outgoing.reply, Reply::Error(_)));
+        outbox.note_sent(&outgoing);
+        assert!(outbox.room_for_pushes().now_or_never().is_some());
+    }
+}
