@@ -12,6 +12,7 @@ use futures_util::future::join;
 use super::rig::{EPOCH, Rig, batch, small_options, start, storage, synced};
 use crate::log::partition::Reach;
 use crate::log::{LogConfig, PartitionLog, ReadError, RearrangeError};
+use crate::runtime::sim::{Fault, Operation};
 use crate::runtime::{BLOCK, BufferPool, OpenMode, Simulator, Storage, sleep, spawn};
 
 /// Segments of about five of the batches that [`append`] makes.
@@ -542,4 +543,38 @@ fn a_cut_below_the_log_start_is_refused() {
         assert_eq!(log.truncate(Offset::new(9)).await.unwrap(), Offset::new(4));
         assert_eq!(read_from(&log, 2).await.unwrap(), [2, 3]);
     });
+}
+
+/// A truncation syncs the partition's directory after it removes the indexes, and again after it
+/// lowers the cleaner's checkpoint.
+#[test]
+fn a_failed_fsync_before_a_truncation_is_final_and_a_full_disk_is_not() {
+    for (failing, first_failing, fault, is_final) in [
+        (Operation::SyncDirectory, 1, Fault::Device, true),
+        (Operation::SyncDirectory, 2, Fault::Device, true),
+        (Operation::SyncDirectory, 1, Fault::NoSpace, true),
+        (Operation::Remove, 1, Fault::Device, true),
+        (Operation::Remove, 1, Fault::NoSpace, false),
+    ] {
+        let mut simulator = Simulator::new(1);
+        let disk = storage(&simulator);
+        let faults = simulator.disk();
+        simulator.run(async {
+            let (rig, log) = rig(&disk).await;
+            append(&log, 3).await;
+            log.resources.checkpoints.anew().await.unwrap();
+            log.compaction.set_first_dirty(Offset::new(2));
+            let mut seen = 0;
+            faults.set_fault_hook(move |operation, path| {
+                let is_hit = operation == failing && path.starts_with("data/topic-0");
+                seen += u32::from(is_hit);
+                (is_hit && seen >= first_failing).then_some(fault)
+            });
+            assert!(log.truncate(Offset::new(1)).await.is_err());
+            assert_eq!(rig.shard.failure().is_some(), is_final);
+            assert_eq!(log.compaction.first_dirty(), Offset::new(2));
+            faults.clear_faults();
+            assert_eq!(log.truncate(Offset::new(1)).await.is_err(), is_final);
+        });
+    }
 }

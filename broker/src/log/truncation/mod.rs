@@ -7,6 +7,7 @@ mod anew;
 mod lost_producers;
 
 use std::io;
+use std::path::Path;
 use std::rc::Rc;
 
 use corelog_protocol::Offset;
@@ -134,7 +135,8 @@ impl PartitionLog {
     /// The log is cut back into the segment that begins at `base`; what grows there then was not
     /// compacted. Durably, before the cut is. By whoever holds `rearranging`.
     async fn compacted_only_below(&self, base: Offset) -> Result<(), LogFailure> {
-        if base >= self.compaction.first_dirty() {
+        let previous = self.compaction.first_dirty();
+        if base >= previous {
             return Ok(());
         }
         self.compaction.set_first_dirty(base);
@@ -145,7 +147,11 @@ impl PartitionLog {
             }
             written => written,
         };
-        written.map_err(|error| LogFailure::new("write", folder, &error))
+        written.map_err(|error| {
+            // A retry must not skip the write.
+            self.compaction.set_first_dirty(previous);
+            self.fail_truncation("write", folder, &error)
+        })
     }
 
     /// Removes the files beside a segment that is to be cut back: the log will grow again,
@@ -156,13 +162,38 @@ impl PartitionLog {
             let path = segment.path().with_extension(extension);
             match storage.remove_file(&path).await {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                    return Err(LogFailure::new("removal", &path, &error));
+                    return Err(self.fail_truncation("removal", &path, &error));
                 }
                 _ => {}
             }
         }
         let synced = storage.sync_dir(self.folder()).await;
-        synced.map_err(|error| LogFailure::new("sync", self.folder(), &error))
+        synced.map_err(|error| {
+            let failure = LogFailure::new("sync", self.folder(), &error);
+            // A failed fsync is final even on a full disk. A deleted partition has no directory.
+            if error.kind() != io::ErrorKind::NotFound {
+                self.resources.fail(failure.clone());
+            }
+            failure
+        })
+    }
+
+    /// Takes the log directory offline, because an fsync that is retried can succeed although the
+    /// data is lost. A full disk, or a partition deleted meanwhile, fails only the truncation.
+    fn fail_truncation(
+        &self,
+        operation: &'static str,
+        path: &Path,
+        error: &io::Error,
+    ) -> LogFailure {
+        let failure = LogFailure::new(operation, path, error);
+        if !matches!(
+            error.kind(),
+            io::ErrorKind::StorageFull | io::ErrorKind::NotFound
+        ) {
+            self.resources.fail(failure.clone());
+        }
+        failure
     }
 
     async fn remove_cut_off(
