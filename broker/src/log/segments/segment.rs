@@ -439,6 +439,10 @@ impl Segment {
         *self.checksums.borrow_mut() = Checksums::new(size);
         self.size.set(size);
         self.sealed.set(false);
+        if size == 0 {
+            self.first_timestamp.set(None);
+            self.first_append_ms.set(None);
+        }
     }
 
     /// Gives back what the file holds behind the segment's end, in whole blocks: cutting inside a
@@ -459,12 +463,16 @@ impl Segment {
         if let Some(known) = self.first_timestamp.get() {
             return Some(known);
         }
+        let revision = self.index_revision.get();
         let file = self.file(storage).await.ok()?;
         let bytes = file.read_at(0, size_of::<BatchHeader>()).await.ok()?;
         // Not the base timestamp: compaction may have put the delete horizon there.
         let header = BatchHeader::ref_from_bytes(&bytes).ok()?;
         let timestamp = header.max_timestamp.get();
-        self.first_timestamp.set(Some(timestamp));
+        // A truncation during the read may have removed the batch.
+        if self.index_revision.get() == revision {
+            self.first_timestamp.set(Some(timestamp));
+        }
         Some(timestamp)
     }
 

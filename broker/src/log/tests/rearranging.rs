@@ -578,3 +578,19 @@ fn a_failed_fsync_before_a_truncation_is_final_and_a_full_disk_is_not() {
         });
     }
 }
+
+#[test]
+fn a_segment_truncated_to_nothing_forgets_its_age() {
+    let mut simulator = Simulator::new(1);
+    let disk = storage(&simulator);
+    simulator.run(async {
+        let (_rig, log) = rig(&disk).await;
+        append(&log, 3).await;
+        log.resources.checkpoints.anew().await.unwrap();
+        assert_eq!(log.active_segment().first_timestamp(&disk).await, Some(1));
+        log.truncate(Offset::new(1)).await.unwrap();
+        assert_eq!(log.active_segment().begun_ms(), Some(1));
+        log.truncate(Offset::ZERO).await.unwrap();
+        assert_eq!(log.active_segment().begun_ms(), None);
+    });
+}
