@@ -150,3 +150,21 @@ calls! {
     VoterChange = 26 => Result<(), ControllerError>,
     AskingHeartbeat = 30 => Voucher,
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::peer::assert_matches_fixtures;
+
+    #[test]
+    fn field_and_variant_names_match_the_fixtures() {
+        assert_matches_fixtures::<Identify>();
+        assert_matches_fixtures::<Join>();
+        assert_matches_fixtures::<Register>();
+        assert_matches_fixtures::<Heartbeat>();
+        assert_matches_fixtures::<Execute>();
+        assert_matches_fixtures::<ViewCluster>();
+        assert_matches_fixtures::<VoterChange>();
+        assert_matches_fixtures::<AskingHeartbeat>();
+    }
+}

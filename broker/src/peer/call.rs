@@ -137,3 +137,33 @@ pub(super) fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, rmp_serde::d
     reader.set_max_depth(64);
     T::deserialize(&mut reader)
 }
+
+/// Checks a call's field and variant names against `broker/tests/fixtures/calls`, where each line
+/// is one value as JSON. Brokers of other versions depend on these names, so a rename in the code
+/// needs `#[serde(rename)]`.
+///
+/// Add a line for a new variant. `CORELOG_TEST_REGENERATE=1` adds new fields that have a default.
+#[cfg(test)]
+pub(crate) fn assert_matches_fixtures<C: Call>() {
+    assert_matches_fixture::<C>(C::KIND, "request");
+    assert_matches_fixture::<C::Answer>(C::KIND, "response");
+}
+
+#[cfg(test)]
+fn assert_matches_fixture<T: Serialize + DeserializeOwned>(kind: u16, direction: &str) {
+    let root = env!("CARGO_MANIFEST_DIR");
+    let path = format!("{root}/tests/fixtures/calls/{kind}-{direction}.jsonl");
+    let expected = std::fs::read_to_string(&path).expect(&path);
+    let mut actual = String::new();
+    for line in expected.lines() {
+        let sent: T = serde_json::from_str(line).expect(line);
+        let received: T = decode(&encode(&sent).expect(line)).expect(line);
+        actual.push_str(&serde_json::to_string(&received).expect(line));
+        actual.push('\n');
+    }
+    if std::env::var_os("CORELOG_TEST_REGENERATE").is_some() {
+        std::fs::write(&path, actual).expect(&path);
+    } else {
+        assert_eq!(actual, expected, "{path}");
+    }
+}

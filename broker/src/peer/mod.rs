@@ -26,6 +26,8 @@ mod tests;
 mod waiting_room;
 mod wire;
 
+#[cfg(test)]
+pub(crate) use call::assert_matches_fixtures;
 pub(crate) use call::{Call, IDENTIFY, LinkError, Reply, Request, Seat};
 pub(crate) use door::{Arrivals, Door, accept, door};
 pub(crate) use peers::Peers;

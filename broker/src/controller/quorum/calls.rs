@@ -112,3 +112,17 @@ impl Call for HandOver {
     const KIND: u16 = 4;
     type Answer = Answer<()>;
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::peer::assert_matches_fixtures;
+
+    #[test]
+    fn field_and_variant_names_match_the_fixtures() {
+        assert_matches_fixtures::<Append>();
+        assert_matches_fixtures::<AskVote>();
+        assert_matches_fixtures::<SnapshotPiece>();
+        assert_matches_fixtures::<HandOver>();
+    }
+}

@@ -253,6 +253,10 @@ mod tests {
         }
         let marker =
             json!({"producer": producer, "epoch_after": 6, "outcome": 1, "coordinator_epoch": 7});
+        assert_kept::<Marker>(json!({
+            "producer": producer, "epoch_after": 6, "outcome": 1,
+            "coordinator_epoch": 7, "leader_epoch": 8
+        }));
         let round = json!({"epoch": 7, "number": 8});
         assert_kept::<WriteMarkers>(
             json!({"ledger": partition, "round": round, "markers": [[partition, marker]]}),
