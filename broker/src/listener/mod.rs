@@ -6,6 +6,7 @@
 //! about partitions, topics or offsets.
 
 mod close;
+mod duplicates;
 mod flow;
 mod frame_buffer;
 mod groups;
