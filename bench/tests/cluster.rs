@@ -1,7 +1,5 @@
 //! `--verify --cluster` as its users run it. The runs are short: each disturbance happens once or twice.
 
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 use std::process::Command;
 
 use serde_json::Value;

@@ -1,7 +1,5 @@
 //! The tool as its users run it: arguments, exit codes, and what it leaves behind.
 
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 use std::io::Read;
 use std::path::Path;
 use std::process::{Command, Output, Stdio};

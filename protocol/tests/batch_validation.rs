@@ -1,5 +1,4 @@
 //! Every way in which a producer's batch can lie is refused by its own name.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use corelog_protocol::record::*;
 use corelog_protocol::{

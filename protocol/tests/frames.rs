@@ -1,10 +1,9 @@
 //! Frames: every lie of a header is refused by its own name, before anything of the body arrives.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
-mod samples;
 
 use bytes::BytesMut;
 use corelog_protocol::native::*;
+
+use crate::samples;
 
 const LIMITS: FrameLimits = FrameLimits {
     max_metadata: 4096,

@@ -1,5 +1,4 @@
 //! The committed FlatBuffers code is that of the committed schemas.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::path::Path;
 

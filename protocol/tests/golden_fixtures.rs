@@ -2,10 +2,7 @@
 //! breaks clients and logs that exist.
 //!
 //! New fixtures are written by `CORELOG_WRITE_FIXTURES=1 cargo test -p corelog-protocol --test
-//! golden_fixtures`; files that exist are never overwritten.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
-mod samples;
+//! formats golden_fixtures`; files that exist are never overwritten.
 
 use std::path::PathBuf;
 
@@ -18,6 +15,8 @@ use corelog_protocol::{
     Timestamp,
 };
 use kafka_protocol::records::RecordBatchEncoder;
+
+use crate::samples;
 
 fn fixture(name: &str, make: impl FnOnce() -> Vec<u8>) -> Vec<u8> {
     // Tests run in their package's folder.

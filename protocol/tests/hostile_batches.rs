@@ -1,17 +1,14 @@
 //! Thousands of damaged batches: no reader panics, and none takes more memory than the limit it was
 //! given. (What zstd takes is not counted here: it has an allocator of its own. It is called in one
 //! piece, which takes a context of fixed size and no window.)
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
-mod counting_allocator;
-mod damage;
 
 use bytes::Bytes;
 use corelog_protocol::record::*;
 use corelog_protocol::{Compression, ProducerEpoch, ProducerId, Sequence, Timestamp};
-use counting_allocator::measure;
-use damage::{damage, seeded};
 use rand::Rng;
+
+use crate::counting_allocator::measure;
+use crate::damage::{damage, seeded};
 
 /// Output doubles while it grows.
 const DECOMPRESSION_FACTOR: usize = 3;

@@ -1,15 +1,12 @@
 //! Thousands of damaged messages and frames: no decoder panics, and none takes more memory than its
 //! input can justify.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
-mod counting_allocator;
-mod damage;
-mod samples;
 
 use bytes::{Bytes, BytesMut};
 use corelog_protocol::native::*;
-use counting_allocator::measure;
-use damage::{damage, seeded};
+
+use crate::counting_allocator::measure;
+use crate::damage::{damage, seeded};
+use crate::samples;
 
 /// A table takes at least 8 bytes and turns into a struct of up to 300; what it refers to may be
 /// counted sixteen times before the verifier refuses.

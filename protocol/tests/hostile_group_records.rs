@@ -1,15 +1,12 @@
 //! Thousands of damaged records of `__consumer_offsets` and blobs of the consumer protocol: no
 //! reader panics, and none takes more memory than a small multiple of what it was given.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
-mod counting_allocator;
-mod damage;
 
 use bytes::Bytes;
 use corelog_protocol::kafka::*;
 use corelog_protocol::{PartitionIndex, Timestamp, TopicId};
-use counting_allocator::measure;
-use damage::{damage, seeded};
+
+use crate::counting_allocator::measure;
+use crate::damage::{damage, seeded};
 
 /// An empty compact string is one byte on the wire and 24 in memory; the rest is room for the
 /// texts themselves.

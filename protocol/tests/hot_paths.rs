@@ -1,14 +1,12 @@
 //! What happens per record, or per request of a producer, takes nothing from the allocator.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
-mod counting_allocator;
-mod samples;
 
 use bytes::BytesMut;
 use corelog_protocol::native::*;
 use corelog_protocol::record::*;
 use corelog_protocol::{Compression, LeaderEpoch, Offset, Timestamp};
-use counting_allocator::{Taken, measure};
+
+use crate::counting_allocator::{Taken, measure};
+use crate::samples;
 
 const NOTHING: Taken = Taken {
     calls: 0,

@@ -1,5 +1,4 @@
 //! Record batches against an encoder and a decoder that are not ours: the `kafka-protocol` crate.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use bytes::{Bytes, BytesMut};
 use corelog_protocol::record::*;

@@ -1,11 +1,10 @@
 //! Every native message comes back from its bytes as it went in, and nothing else does.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
-mod samples;
 
 use bytes::{Bytes, BytesMut};
 use corelog_protocol::native::*;
 use corelog_protocol::{ErrorCode, IsolationLevel, PartitionIndex, TopicId};
+
+use crate::samples;
 
 fn metadata_of<M: EncodeMessage>(message: &M) -> Bytes {
     let frame = encode_frame(FrameKind::Request, 1, message, 0).unwrap();

@@ -1,5 +1,4 @@
 //! What goes into a batch comes out of it, for every codec, and leaders patch what they may.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use bytes::{Bytes, BytesMut};
 use corelog_protocol::record::*;

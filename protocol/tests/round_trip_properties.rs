@@ -1,5 +1,4 @@
 //! Whatever a type can hold survives its encoding, in whatever pieces it arrives.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use bytes::BytesMut;
 use corelog_protocol::native::*;

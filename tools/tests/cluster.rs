@@ -1,10 +1,6 @@
 //! A cluster on one machine, as `corelog cluster start` runs it, and the commands that look at it and change it.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-mod harness;
-#[path = "cluster/moves.rs"]
 mod moves;
-#[path = "cluster/replicas_fixture.rs"]
 mod replicas_fixture;
 
 use std::path::Path;
@@ -12,8 +8,9 @@ use std::process::{Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
 use corelog_client::{ClientConfig, Producer};
-use harness::{Running, broker_binary, corelog};
 use serde_json::{Value, json};
+
+use crate::harness::{Running, broker_binary, corelog};
 
 /// `corelog cluster start`, under way.
 struct Cluster {

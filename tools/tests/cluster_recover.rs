@@ -1,15 +1,13 @@
 //! `corelog cluster recover` on the folder of one broker. `broker/tests/cluster` loses a real quorum.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
-mod harness;
 
 use std::fs;
 use std::io::Write;
 use std::path::Path;
 use std::process::{Output, Stdio};
 
-use harness::{BrokerProcess, corelog};
 use serde_json::{Value, json};
+
+use crate::harness::{BrokerProcess, corelog};
 
 fn recover(folders: &[&Path], options: &[&str], answer: &str) -> Output {
     let mut command = corelog(&[&["cluster", "recover"], options].concat());

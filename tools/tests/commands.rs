@@ -1,12 +1,10 @@
 //! What each command prints and how it ends, against a real broker.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
-mod harness;
 
 use std::process::{Output, Stdio};
 
-use harness::{BrokerProcess, Running, corelog};
 use serde_json::Value;
+
+use crate::harness::{BrokerProcess, Running, corelog};
 
 fn json(output: &[u8]) -> Value {
     serde_json::from_slice(output).unwrap()

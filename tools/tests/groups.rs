@@ -1,12 +1,10 @@
 //! `corelog group` and `corelog consume --group`, against a real broker.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
-mod harness;
 
 use std::process::Output;
 
-use harness::{BrokerProcess, Running};
 use serde_json::Value;
+
+use crate::harness::{BrokerProcess, Running};
 
 fn json(output: &[u8]) -> Value {
     serde_json::from_slice(output).unwrap()

@@ -1,16 +1,14 @@
 //! The story: an operator pipes a large file into a topic. In the middle of it the broker is killed, and started again.
 //! Every line that `produce` reported as acknowledged must be in the topic, exactly where its acknowledgement says. A line
 //! whose acknowledgement was lost on the way was sent again, and may stand there twice.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
-mod harness;
 
 use std::collections::{HashMap, HashSet};
 use std::fmt::Write;
 use std::process::Stdio;
 
-use harness::{BrokerProcess, Running};
 use serde::Deserialize;
+
+use crate::harness::{BrokerProcess, Running};
 
 const LINES: usize = 500_000;
 

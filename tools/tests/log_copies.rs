@@ -1,7 +1,4 @@
 //! `corelog log` on what a follower leaves: batches with gaps, cuts, and logs that began anew.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
-mod log_folder;
 
 use std::fs;
 use std::path::Path;
@@ -11,9 +8,10 @@ use corelog_broker::log::{
 };
 use corelog_broker::runtime::{BufferPool, ExecutorOptions, Storage, launch_shard};
 use corelog_protocol::{LeaderEpoch, Offset, PartitionIndex, ShardId, TopicId};
-use log_folder::{assert_damage, batches, damages, flip, log, segment, verify};
 use serde_json::Value;
 use tempfile::TempDir;
+
+use crate::log_folder::{assert_damage, batches, damages, flip, log, segment, verify};
 
 /// A data folder with one partition, after these steps and a clean stop.
 fn folder_after(steps: impl AsyncFnOnce(&PartitionLog) + Send + 'static) -> TempDir {

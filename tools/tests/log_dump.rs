@@ -1,14 +1,12 @@
 //! What `corelog log dump` prints.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
-mod log_folder;
 
 use std::fs;
 
 use corelog_protocol::record::{BatchBuilder, patch_base_offset};
 use corelog_protocol::{Compression, LeaderEpoch, Offset, Timestamp};
-use log_folder::{batch, flip, log, segment, write_partition, write_segment};
 use serde_json::Value;
+
+use crate::log_folder::{batch, flip, log, segment, write_partition, write_segment};
 
 fn lines(output: &[u8]) -> Vec<Value> {
     let text = std::str::from_utf8(output).unwrap();

@@ -1,8 +1,4 @@
 //! `corelog log repair` on damaged folders: what it says, what it does, and that no byte is lost.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
-mod harness;
-mod log_folder;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -12,8 +8,10 @@ use std::process::{Command, Output};
 use corelog_broker::log::inspect::{BLOCK, GROUP_HEADER_BYTES, JournalGroup};
 use corelog_protocol::Compression;
 use corelog_protocol::record::split_batches;
-use harness::{BrokerProcess, Running};
-use log_folder::{
+
+use crate::harness::{BrokerProcess, Running};
+use crate::log_folder;
+use crate::log_folder::{
     batch, batches, flip, positions, segment, verify, write_partition, write_segment,
 };
 

@@ -1,8 +1,5 @@
 //! `corelog log` on logs with transactions: markers and lists are shown, lists are compared with the batches
 //! and the checkpoint, and a repair never lets an aborted record pass for a committed one.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
-mod log_folder;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -13,8 +10,11 @@ use corelog_protocol::record::{
     EndMarker, coordinator_batch, empty_batch, patch_base_offset, split_batches,
 };
 use corelog_protocol::{Compression, LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
-use log_folder::{assert_damage, batch, flip, log, positions, segment, verify, write_segment};
 use serde_json::{Value, json};
+
+use crate::log_folder::{
+    assert_damage, batch, flip, log, positions, segment, verify, write_segment,
+};
 
 const LIST: &str = "00000000000000000004.txnindex";
 

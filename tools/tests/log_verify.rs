@@ -1,8 +1,4 @@
 //! `corelog log verify` on folders that are well, and on folders with every kind of damage.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
-mod harness;
-mod log_folder;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -10,8 +6,9 @@ use std::time::{Duration, Instant};
 
 use corelog_broker::log::inspect::Checkpoint;
 use corelog_protocol::Compression;
-use harness::{BrokerProcess, Running};
-use log_folder::{
+
+use crate::harness::{BrokerProcess, Running};
+use crate::log_folder::{
     assert_damage, batch, batches, flip, log, positions, segment, verify, write_partition,
     write_segment,
 };

@@ -1,13 +1,11 @@
 //! How records come in and out: keys, headers, tombstones, times, templates, several topics at once.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
-mod harness;
 
 use std::process::Stdio;
 
-use harness::{BrokerProcess, Running};
 use serde_json::{Value, json};
 use tempfile::TempDir;
+
+use crate::harness::{BrokerProcess, Running};
 
 struct Shop {
     broker: BrokerProcess,

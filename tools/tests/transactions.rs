@@ -1,14 +1,12 @@
 //! `corelog transaction` and `corelog consume --isolation-level`, against a real broker.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
-mod harness;
 
 use std::fs::{self, File};
 
 use corelog_client::{ClientConfig, PartitionIndex, Producer, ProducerRecord};
-use harness::{BrokerProcess, corelog};
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
+
+use crate::harness::{BrokerProcess, corelog};
 
 /// A broker with a topic `orders` of two partitions.
 struct Shop {

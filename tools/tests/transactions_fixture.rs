@@ -12,10 +12,6 @@
 //! | 9, marker 10 | 1 | aborted 2 | 5 |
 //!
 //! Its segments begin at 0, 3 and 7. `orders-1` lacks "committed 3". `balances` was compacted.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
-mod harness;
-mod log_folder;
 
 use std::fs;
 use std::io::{Read, Write};
@@ -24,10 +20,11 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use harness::BrokerProcess;
-use log_folder::{assert_damage, flip, log, positions, segment, verify};
 use serde_json::{Value, json};
 use tempfile::TempDir;
+
+use crate::harness::BrokerProcess;
+use crate::log_folder::{assert_damage, flip, log, positions, segment, verify};
 
 const BEFORE_THE_OPEN_ONE: &str = "0 committed 1\n3 committed 2\n";
 

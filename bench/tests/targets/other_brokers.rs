@@ -59,7 +59,7 @@ mod installed {
     use std::time::{Duration, Instant};
 
     use super::*;
-    use crate::{folder, free_port};
+    use crate::targets::{folder, free_port};
 
     /// A server of this machine's, which ends with the test.
     struct Server {

@@ -12,8 +12,8 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 
-use super::harness::corelog;
 use super::{Cluster, column, eventually, json_of, own_host, until_brokers_have};
+use crate::harness::corelog;
 
 const TEST: u8 = 23;
 const COMMITTED: &str =

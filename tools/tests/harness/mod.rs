@@ -1,5 +1,4 @@
 //! A real broker process, and the `corelog` binary against it.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 #![allow(dead_code, reason = "each test file uses its part")]
 
 use std::collections::BTreeMap;

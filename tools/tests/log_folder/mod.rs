@@ -1,5 +1,4 @@
 //! Partition folders as a broker leaves them, written here, and `corelog log` run on them.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 #![allow(dead_code, reason = "each test file uses its part")]
 
 use std::fs;

@@ -1,7 +1,5 @@
 //! What the tool measures besides the broker in its own process, and that it finds out what a broker does not keep.
 
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 mod dialects;
 mod forgetful_proxy;
 mod lost_records;

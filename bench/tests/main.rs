@@ -1,0 +1,8 @@
+//! `corelog-bench`, run as a process.
+//!
+//! One binary, so that the dependencies are linked once and not once per file.
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+mod cluster;
+mod command_line;
+mod targets;

@@ -1,0 +1,20 @@
+//! The `corelog` command, run against real brokers and data directories.
+//!
+//! One binary, so that the dependencies are linked once and not once per file.
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+mod cluster;
+mod cluster_recover;
+mod commands;
+mod groups;
+mod harness;
+mod lines_survive_a_kill;
+mod log_copies;
+mod log_dump;
+mod log_folder;
+mod log_repair;
+mod log_transactions;
+mod log_verify;
+mod records;
+mod transactions;
+mod transactions_fixture;
