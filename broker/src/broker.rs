@@ -104,6 +104,7 @@ struct Running {
 
 /// Why a broker did not start.
 #[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum StartError {
     #[error(transparent)]
     Config(#[from] ConfigError),

@@ -43,6 +43,7 @@ struct Logging {
 
 /// Why a level was refused.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum LevelError {
     #[error("there is no logger `{0}`: there are `{ROOT}`, `corelog_broker` and its modules")]
     Unknown(String),

@@ -200,6 +200,19 @@ fn an_unknown_api_is_refused_and_the_connection_goes_on() {
     assert_eq!(refused, 1.0);
 }
 
+/// A handler rejects an empty request as invalid. An API without one gets UNSUPPORTED_VERSION.
+#[test]
+fn every_api_has_a_handler() {
+    let folder = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(folder.path(), 1);
+    let mut stranger = Stranger::greeted(broker.native());
+    for api in ApiKey::ALL {
+        stranger.send(&raw_frame(FrameKind::Request, api.code(), 5, &[]));
+        let (error, _) = stranger.error();
+        assert_eq!(error.code, ErrorCode::InvalidRequest, "{api}");
+    }
+}
+
 #[test]
 fn metadata_that_is_no_table_is_refused_and_the_connection_goes_on() {
     let folder = TempDir::new().unwrap();

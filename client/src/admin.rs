@@ -53,6 +53,7 @@ pub struct Admin {
 
 /// A topic of the cluster, in short.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct TopicListing {
     /// The topic's name.
     pub name: String,

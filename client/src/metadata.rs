@@ -6,6 +6,7 @@ use crate::cluster::Topic;
 
 /// A partition and where it is led.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct PartitionInfo {
     /// The partition's index in its topic.
     pub partition: PartitionIndex,

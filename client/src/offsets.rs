@@ -16,6 +16,7 @@ use crate::record::TopicPartition;
 
 /// What a leader found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct ListedOffset {
     /// The offset; for a time, of the first record at or after it.
     pub offset: Offset,

@@ -116,6 +116,7 @@ impl<'a> ProducerRecord<'a> {
 
 /// Where an acknowledged record stands.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct RecordMetadata {
     /// The topic's name.
     pub topic: Arc<str>,

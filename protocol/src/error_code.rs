@@ -9,6 +9,7 @@ macro_rules! error_codes {
         /// as of Kafka 4); the sentences are ours.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[repr(i16)]
+        #[non_exhaustive]
         pub enum ErrorCode {
             $(#[doc = $message] $name = $code,)*
         }

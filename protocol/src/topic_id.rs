@@ -82,6 +82,7 @@ impl fmt::Debug for TopicId {
 
 /// A text is not a topic id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
 pub enum ParseTopicIdError {
     /// The text is too short or too long.
     #[error("a topic id has {TEXT_LENGTH} characters, found {found} bytes")]

@@ -90,6 +90,7 @@ pub(super) struct Files {
 
 /// There is too little for what was asked of the broker.
 #[derive(Debug, PartialEq, thiserror::Error)]
+#[non_exhaustive]
 pub enum ResourceError {
     #[error(transparent)]
     Cores(#[from] CoresError),

@@ -96,6 +96,7 @@ pub(super) struct Found {
 
 /// Why a shard did not start.
 #[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum ShardError {
     #[error("cannot open the data folder: {0}")]
     Storage(io::Error),

@@ -124,6 +124,7 @@ config_table! {
 
 /// Why a dynamic setting was rejected.
 #[derive(Clone, PartialEq, Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum SettingError {
     #[error("there is no setting `{name}` of {of}")]
     Unknown { name: String, of: &'static str },

@@ -19,6 +19,7 @@ pub enum Cores {
 
 /// The machine does not have the cores that were asked for.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum CoresError {
     #[error(
         "`cores` asks for {wanted} cores, but this process may use {}: {}",

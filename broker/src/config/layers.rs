@@ -31,6 +31,7 @@ pub enum Origin {
 
 /// Why a configuration was rejected.
 #[derive(Clone, PartialEq, Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum ConfigError {
     #[error("{origin}: {error}")]
     Invalid {

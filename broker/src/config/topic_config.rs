@@ -344,6 +344,7 @@ impl ConfigValue for ReplicaList {
 
 /// Why a topic's settings were rejected.
 #[derive(Clone, PartialEq, Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum TopicConfigError {
     #[error("`{key}` is not a topic setting{}", DidYouMean(nearest_setting(.key)))]
     UnknownKey { key: String },

@@ -6,6 +6,7 @@ use crate::config::ByteSize;
 
 /// Why a data folder cannot be used.
 #[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum DataDirError {
     #[error("cannot {what} `{path}`: {source}")]
     Io {

@@ -196,6 +196,7 @@ impl Close {
                     "too_long"
                 }
                 FrameError::Crc { .. } => "crc",
+                _ => "other",
             },
             Self::NotARequest(_) => "not_a_request",
             Self::HelloExpected { .. } => "hello_expected",

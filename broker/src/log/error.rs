@@ -55,6 +55,7 @@ impl LogFailure {
 
 /// Opening, deleting or closing a log failed.
 #[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum LogError {
     /// The log directory has stopped.
     #[error(transparent)]
@@ -140,6 +141,7 @@ impl LogError {
 
 /// An append was refused; nothing was stored.
 #[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum AppendError {
     /// The log directory has stopped.
     #[error(transparent)]
@@ -170,6 +172,7 @@ pub enum AppendError {
 
 /// The log start was not moved, or the end not cut back.
 #[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum RearrangeError {
     /// The log directory has stopped.
     #[error(transparent)]
@@ -196,6 +199,7 @@ pub enum RearrangeError {
 
 /// A read failed.
 #[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum ReadError {
     /// The offset is not in the log.
     #[error(
@@ -244,6 +248,7 @@ impl ReadError {
 
 /// The start could not establish what the logs hold.
 #[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum RecoveryError {
     /// A file could not be used.
     #[error("cannot {operation} {}: {source}{}", .path.display(), remedy(source))]

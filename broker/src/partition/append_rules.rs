@@ -221,6 +221,7 @@ fn refuse_old_formats(payload: &[u8]) -> Result<(), Refusal> {
 
 /// Kafka's clients retry CORRUPT_MESSAGE, so only damage on the way gets it; a batch that was
 /// built wrong would be wrong again.
+#[warn(clippy::wildcard_enum_match_arm)]
 pub(super) fn refuse_batch(error: BatchError) -> Refusal {
     let code = match error {
         BatchError::Truncated { .. }
@@ -237,6 +238,7 @@ pub(super) fn refuse_batch(error: BatchError) -> Refusal {
         | BatchError::LogAppendTime
         | BatchError::DeleteHorizon
         | BatchError::Producer { .. } => ErrorCode::InvalidRecord,
+        _ => ErrorCode::UnknownServerError,
     };
     Refusal::new(code, error.to_string())
 }

@@ -327,12 +327,14 @@ fn not_rewritten(error: io::Error) -> Refusal {
     Refusal::new(ErrorCode::KafkaStorageError, reason)
 }
 
+#[warn(clippy::wildcard_enum_match_arm)]
 pub(super) fn refuse_append(error: &AppendError) -> Refusal {
     let code = match error {
         AppendError::TooLarge { .. } => ErrorCode::RecordListTooLarge,
         AppendError::Stopped(_) | AppendError::DiskFull { .. } => ErrorCode::KafkaStorageError,
         AppendError::Malformed(_) => ErrorCode::CorruptMessage,
         AppendError::Deleted => ErrorCode::UnknownTopicOrPartition,
+        _ => ErrorCode::UnknownServerError,
     };
     Refusal::new(code, error.to_string())
 }

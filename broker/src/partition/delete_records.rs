@@ -90,11 +90,13 @@ impl Shared {
     }
 }
 
+#[warn(clippy::wildcard_enum_match_arm)]
 pub(super) fn refuse_rearrangement(error: &RearrangeError) -> Refusal {
     let code = match error {
         RearrangeError::Stopped(_) | RearrangeError::Read(_) => ErrorCode::KafkaStorageError,
         RearrangeError::OutOfRange { .. } => ErrorCode::OffsetOutOfRange,
         RearrangeError::Deleted => ErrorCode::UnknownTopicOrPartition,
+        _ => ErrorCode::UnknownServerError,
     };
     Refusal::new(code, error.to_string())
 }

@@ -248,11 +248,13 @@ pub(crate) fn has_more(data: &FetchedData, until: Offset) -> bool {
     next_offset(data).is_some_and(|next| next < until)
 }
 
+#[warn(clippy::wildcard_enum_match_arm)]
 pub(super) fn refuse_read(error: &ReadError) -> Refusal {
     let code = match error {
         ReadError::OutOfRange { .. } => ErrorCode::OffsetOutOfRange,
         ReadError::Corrupt { .. } => ErrorCode::CorruptMessage,
         ReadError::Io { .. } => ErrorCode::KafkaStorageError,
+        _ => ErrorCode::UnknownServerError,
     };
     Refusal::new(code, error.to_string())
 }

@@ -181,6 +181,23 @@ fn a_client_that_takes_no_answers_is_dropped() {
     assert!(broker.stop().success());
 }
 
+/// A handler answers an empty request or finds it damaged. An API without one counts as unknown.
+#[test]
+fn every_api_has_a_handler() {
+    let folder = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(folder.path(), 1);
+    let mut closed = 0.0;
+    for api in KafkaApi::ALL {
+        let mut client = KafkaClient::connect(broker.kafka());
+        client.send_raw(&frame(api.key(), *api.versions().end(), 1, &[]));
+        if client.receive().is_none() {
+            closed += 1.0;
+            until(|| counted(&broker, "damaged") + counted(&broker, "unknown_api") >= closed);
+            assert_eq!(counted(&broker, "unknown_api"), 0.0, "{api:?}");
+        }
+    }
+}
+
 #[test]
 fn api_versions_of_the_future_are_answered_in_version_0() {
     let folder = TempDir::new().unwrap();

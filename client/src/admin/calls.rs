@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use super::Admin;
 use crate::backoff::Backoff;
 use crate::cluster::{Cluster, Node, SILENCE};
-use crate::connection::{Request, name_of};
+use crate::connection::Request;
 use crate::coordinator::{Coordinator, FromCoordinator};
 use crate::error::{AdminError, ConnectionError, RequestError, words};
 
@@ -139,7 +139,7 @@ impl Destination<StableOffsetFetchRequest> for UntilStable {
         for topic in &response.0.topics {
             if let Some(held) = topic.partitions.iter().find(|it| it.error == code) {
                 return Err(RequestError::Broker {
-                    request: name_of(ApiKey::StableOffsetFetch),
+                    request: ApiKey::StableOffsetFetch.name(),
                     code,
                     message: format!(
                         "an open transaction holds the offset of {}-{}",
@@ -161,7 +161,7 @@ fn unless_it_passes<R: Request<Response: FromCoordinator>>(
         return Ok(response);
     }
     Err(RequestError::Broker {
-        request: name_of(R::API),
+        request: R::API.name(),
         code,
         message: words(code, response.error_message()),
     })

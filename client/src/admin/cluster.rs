@@ -9,11 +9,11 @@ use futures_util::future::join_all;
 
 use super::calls::Repeat;
 use super::{Admin, BrokerInfo};
-use crate::connection::name_of;
 use crate::error::{AdminError, RequestError, words};
 
 /// The cluster and its live brokers.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct ClusterDescription {
     /// The cluster's id.
     pub cluster_id: String,
@@ -192,7 +192,7 @@ pub(super) fn accept_for_all(
     match code {
         ErrorCode::None => Ok(()),
         code => Err(RequestError::Broker {
-            request: name_of(api),
+            request: api.name(),
             code,
             message: words(code, message),
         }

@@ -22,6 +22,7 @@ const GROUPS_AT_ONCE: usize = 32;
 
 /// Everything about one group.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct GroupDescription {
     /// Its name.
     pub group: String,
@@ -43,6 +44,7 @@ pub struct GroupDescription {
 
 /// One member of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct GroupMember {
     /// Its id.
     pub member_id: String,

@@ -27,7 +27,7 @@ use tokio::time::Instant;
 use tracing::debug;
 
 pub(crate) use dial::{Dial, dial};
-pub(crate) use reply::{PendingReply, PendingWrite, name_of};
+pub(crate) use reply::{PendingReply, PendingWrite};
 
 use crate::error::{ConnectionError, RequestError};
 
@@ -225,7 +225,7 @@ impl Connection {
         M::decode(metadata).map_err(|error| {
             let error = ConnectionError::Malformed {
                 address: self.address().to_owned(),
-                what: name_of(what),
+                what: what.name(),
                 reason: error.to_string(),
             };
             self.shared().fail(error.clone());
@@ -260,7 +260,7 @@ impl Connection {
 
     /// Gives the connection up: the broker's message does not fit itself.
     pub(crate) fn malformed(&self, what: ApiKey, reason: impl ToString) -> ConnectionError {
-        self.shared().malformed(name_of(what), reason)
+        self.shared().malformed(what.name(), reason)
     }
 }
 
@@ -319,7 +319,7 @@ impl Shared {
             waiting.subscriptions.remove(&correlation_id);
             return Err(ConnectionError::Unsendable {
                 address: self.address.clone(),
-                request: name_of(M::API),
+                request: M::API.name(),
                 reason: error.to_string(),
             });
         }
@@ -373,7 +373,7 @@ impl Shared {
     fn give_up(&self, request: ApiKey, waited: Duration) -> ConnectionError {
         let error = ConnectionError::RequestTimeout {
             address: self.address.clone(),
-            request: name_of(request),
+            request: request.name(),
             waited,
         };
         self.fail(error.clone());

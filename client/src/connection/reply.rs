@@ -55,7 +55,7 @@ impl PendingReply {
             FrameKind::Response if frame.header.api == self.request.code() => Ok(frame),
             FrameKind::Error => match ErrorResponse::decode(&frame.metadata) {
                 Ok(error) => Err(RequestError::Broker {
-                    request: name_of(self.request),
+                    request: self.request.name(),
                     code: error.code,
                     message: error.message,
                 }),
@@ -69,55 +69,5 @@ impl PendingReply {
                 )
                 .into()),
         }
-    }
-}
-
-/// The API's name as errors show it.
-pub(crate) fn name_of(api: ApiKey) -> &'static str {
-    match api {
-        ApiKey::Hello => "Hello",
-        ApiKey::ApiVersions => "ApiVersions",
-        ApiKey::Metadata => "Metadata",
-        ApiKey::CreateTopics => "CreateTopics",
-        ApiKey::DeleteTopics => "DeleteTopics",
-        ApiKey::DescribeTopics => "DescribeTopics",
-        ApiKey::AlterTopicConfigs => "AlterTopicConfigs",
-        ApiKey::Goodbye => "Goodbye",
-        ApiKey::CreatePartitions => "CreatePartitions",
-        ApiKey::DescribeConfigs => "DescribeConfigs",
-        ApiKey::Produce => "Produce",
-        ApiKey::Fetch => "Fetch",
-        ApiKey::Subscribe => "Subscribe",
-        ApiKey::SubscribeCredit => "SubscribeCredit",
-        ApiKey::Unsubscribe => "Unsubscribe",
-        ApiKey::ListOffsets => "ListOffsets",
-        ApiKey::DeleteRecords => "DeleteRecords",
-        ApiKey::InitProducerId => "InitProducerId",
-        ApiKey::FindCoordinator => "FindCoordinator",
-        ApiKey::ConsumerGroupHeartbeat => "ConsumerGroupHeartbeat",
-        ApiKey::OffsetCommit => "OffsetCommit",
-        ApiKey::OffsetFetch => "OffsetFetch",
-        ApiKey::OffsetDelete => "OffsetDelete",
-        ApiKey::ListGroups => "ListGroups",
-        ApiKey::DescribeGroups => "DescribeGroups",
-        ApiKey::DeleteGroups => "DeleteGroups",
-        ApiKey::FindTransactionCoordinator => "FindTransactionCoordinator",
-        ApiKey::InitTransactions => "InitTransactions",
-        ApiKey::EndTransaction => "EndTransaction",
-        ApiKey::TransactionOffsetCommit => "TransactionOffsetCommit",
-        ApiKey::StableOffsetFetch => "StableOffsetFetch",
-        ApiKey::ListTransactions => "ListTransactions",
-        ApiKey::DescribeTransactions => "DescribeTransactions",
-        ApiKey::DescribeProducers => "DescribeProducers",
-        ApiKey::AbortTransaction => "AbortTransaction",
-        ApiKey::DescribeCluster => "DescribeCluster",
-        ApiKey::ChangeVoter => "ChangeVoter",
-        ApiKey::RemoveBroker => "RemoveBroker",
-        ApiKey::DescribeReplicas => "DescribeReplicas",
-        ApiKey::ElectLeaders => "ElectLeaders",
-        ApiKey::Reassign => "Reassign",
-        ApiKey::DrainBroker => "DrainBroker",
-        ApiKey::FinalizeUpgrade => "FinalizeUpgrade",
-        ApiKey::AlterBrokerConfigs => "AlterBrokerConfigs",
     }
 }

@@ -8,7 +8,7 @@ use corelog_protocol::native::{
 };
 use tokio::sync::mpsc;
 
-use super::{Connection, PendingReply, Shared, name_of};
+use super::{Connection, PendingReply, Shared};
 use crate::error::{ConnectionError, RequestError};
 
 /// The reader's side of a subscription.
@@ -120,7 +120,7 @@ impl Shared {
         if before <= 0 && bytes > 0 {
             return Err(ConnectionError::Malformed {
                 address: self.address.clone(),
-                what: name_of(ApiKey::Subscribe),
+                what: ApiKey::Subscribe.name(),
                 reason: format!("a push of {bytes} bytes beyond the credit granted"),
             });
         }

@@ -15,6 +15,7 @@ pub(super) const MAX_DECOMPRESSED_BYTES: usize = 256 << 20;
 
 /// A whole record batch, as it lies in the log. Its header was checked, and its CRC with `check.crcs`.
 #[derive(Clone)]
+#[non_exhaustive]
 pub struct ConsumerBatch {
     /// The topic's name.
     pub topic: Arc<str>,

@@ -54,6 +54,7 @@ struct Run {
 
 /// What became of records that were sent one after the other into one partition: all of them were written, or none.
 #[derive(Clone, Debug)]
+#[non_exhaustive]
 pub struct SettledRecords {
     /// The partition they were put into.
     pub partition: TopicPartition,

@@ -14,6 +14,7 @@ const DIGITS: u8 = 2;
 /// How long records took from the first record of their batch, lingering included, to their acknowledgement. Each record
 /// counts as its batch. Figures are right to a hundredth; zero where nothing was acknowledged yet.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct DeliveryLatency {
     /// The average.
     pub mean: Duration,

@@ -115,6 +115,7 @@ impl Drop for Handle {
 /// Counts since the producer was built. A batch is `bytes / batches` full on average, and its records wait in
 /// `buffered_bytes`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct ProducerMetrics {
     /// Records acknowledged.
     pub records: u64,

@@ -7,6 +7,7 @@ use crate::record::varint::put_unsigned;
 
 /// A field that cannot be written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
 pub enum WriteError {
     /// It is longer than its encoding can say.
     #[error("field {field} has length {length}, the format ends at {max}")]

@@ -7,6 +7,7 @@ macro_rules! api_keys {
         /// What a request asks for, and what its response answers.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[repr(u16)]
+        #[non_exhaustive]
         pub enum ApiKey {
             $($(#[$about])* $name = $code,)*
         }
@@ -14,6 +15,13 @@ macro_rules! api_keys {
         impl ApiKey {
             /// Every API, in order of its number.
             pub const ALL: &[Self] = &[$(Self::$name,)*];
+
+            /// The API's name, for example `Produce`.
+            pub const fn name(self) -> &'static str {
+                match self {
+                    $(Self::$name => stringify!($name),)*
+                }
+            }
         }
     };
 }

@@ -104,6 +104,7 @@ impl FrameLimits {
 /// Why bytes are not an acceptable frame. After any of these the stream cannot be trusted to be
 /// at a frame's start: close it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
 pub enum FrameError {
     /// The peer speaks something else.
     #[error("frame magic is {found:#06x}, expected {FRAME_MAGIC:#06x}")]

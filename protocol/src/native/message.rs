@@ -45,6 +45,7 @@ pub trait Message: EncodeMessage + Sized {
 
 /// Why metadata is not the message it should be.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
+#[non_exhaustive]
 pub enum DecodeError {
     /// The bytes are no valid FlatBuffers table of this kind.
     #[error("metadata is no valid table: {}", first_line(.0))]

@@ -4,6 +4,7 @@ use super::header::{BATCH_HEADER_BYTES, BATCH_MAGIC, BATCH_PREFIX_BYTES};
 
 /// Why bytes are not an acceptable record batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
 pub enum BatchError {
     /// The bytes end before the batch does.
     #[error("a record batch needs {needed} bytes, {available} are there")]

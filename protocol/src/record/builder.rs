@@ -24,6 +24,7 @@ const CHECKSUM_STRIDE: usize = 16 * 1024;
 
 /// Why a record cannot be appended to a batch. The batch is as before.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
 pub enum AppendError {
     /// The batch would exceed [`MAX_BATCH_BYTES`].
     #[error("record batch would grow to {size} bytes, the limit is {MAX_BATCH_BYTES}")]

@@ -31,6 +31,7 @@ const ZSTD_OUTPUT_TOO_SMALL: usize = 70_usize.wrapping_neg();
 
 /// Why compressed records cannot be decompressed.
 #[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum CompressionError {
     /// The output would be larger than the caller allows.
     #[error("decompressed records exceed the limit of {limit} bytes")]

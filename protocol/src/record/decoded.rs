@@ -10,6 +10,7 @@ use crate::{Compression, LeaderEpoch, Offset, ProducerId, Timestamp};
 
 /// Why a batch cannot be read.
 #[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum ReadBatchError {
     /// The batch itself is not acceptable.
     #[error(transparent)]

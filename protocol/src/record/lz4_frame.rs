@@ -18,6 +18,7 @@ const USUAL_EXPANSION: usize = 4;
 
 /// Why bytes are not an LZ4 frame.
 #[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum Lz4FrameError {
     /// The frame does not start with its magic.
     #[error("no frame magic")]

@@ -82,6 +82,7 @@ impl ExactSizeIterator for Headers<'_> {}
 /// A record cannot be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("record {index} of the batch: {problem}")]
+#[non_exhaustive]
 pub struct RecordError {
     /// Which record, counted from 0.
     pub index: u32,
@@ -91,6 +92,7 @@ pub struct RecordError {
 
 /// What is wrong with a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
 pub enum RecordProblem {
     /// The bytes end before the record does.
     #[error("the bytes end within it")]

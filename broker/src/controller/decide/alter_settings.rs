@@ -117,10 +117,12 @@ fn kept(owner: &SettingsOwner, name: &str, value: &str) -> Result<String, Settin
 }
 
 /// Kafka's codes.
+#[warn(clippy::wildcard_enum_match_arm)]
 fn code(owner: &SettingsOwner, error: &SettingError) -> ErrorCode {
     match error {
         SettingError::Fixed { .. } => ErrorCode::InvalidRequest,
         SettingError::Unknown { .. } | SettingError::Invalid(_) => code_of_values(owner),
+        _ => ErrorCode::UnknownServerError,
     }
 }
 

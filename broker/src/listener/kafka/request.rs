@@ -88,5 +88,10 @@ async fn carry_out(call: Call, in_flight: &mut InFlight) -> Result<Answer, Close
         KafkaApi::SaslHandshake => sasl::handshake(&call),
         KafkaApi::SaslAuthenticate => sasl::authenticate(&call),
         KafkaApi::Produce => unreachable!("a produce is started, not carried out"),
+        // The test `every_api_has_a_handler` fails if an API ends here.
+        _ => Err(Close::UnknownApi {
+            key: call.api.key(),
+            version: call.version,
+        }),
     }
 }

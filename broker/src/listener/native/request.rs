@@ -343,6 +343,13 @@ fn begin(
                 "Goodbye is the broker's; a client closes its connection",
             ));
         }
+        // The test `every_api_has_a_handler` fails if an API ends here.
+        _ => {
+            return Err(Refusal::new(
+                ErrorCode::UnsupportedVersion,
+                format!("this broker does not serve {api}"),
+            ));
+        }
     };
     Ok(Begun::UnderWay(Either::Right(boxed)))
 }

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use super::state::Transactions;
 use crate::backoff::Backoff;
-use crate::connection::{Request, name_of};
+use crate::connection::Request;
 use crate::coordinator::FromCoordinator;
 use crate::error::{RequestError, TransactionError, words};
 use crate::group::{GroupOffsets, NotTaken};
@@ -230,7 +230,7 @@ where
     match response.error() {
         ErrorCode::None => Ok(response),
         code => Err(RequestError::Broker {
-            request: name_of(R::API),
+            request: R::API.name(),
             code,
             message: words(code, response.error_message()),
         }),

@@ -136,6 +136,7 @@ pub enum DecodedGroupRecord {
 
 /// A key or value that cannot be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
 pub enum GroupRecordError {
     /// The key is not as its type says.
     #[error("the key of a record of __consumer_offsets is damaged: {0}")]

@@ -74,6 +74,7 @@ macro_rules! apis {
         /// What can be asked for.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[repr(i16)]
+        #[non_exhaustive]
         pub enum KafkaApi {
             $($name = $key,)*
         }

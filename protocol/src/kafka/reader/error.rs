@@ -3,6 +3,7 @@
 /// Why a field could not be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("field {field} at byte {position}: {problem}")]
+#[non_exhaustive]
 pub struct ReadError {
     /// The field's name, as Kafka's schema spells it.
     pub field: &'static str,
@@ -14,6 +15,7 @@ pub struct ReadError {
 
 /// What can be wrong with a field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
 pub enum ReadProblem {
     /// The bytes end within the field.
     #[error("needs {needed} bytes, {available} are left")]

@@ -23,6 +23,7 @@ use crate::{Compression, Timestamp, TimestampType};
 
 /// Why records cannot be taken out of a batch.
 #[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum FilterError {
     /// The batch cannot be read.
     #[error(transparent)]
