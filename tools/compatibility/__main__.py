@@ -1,0 +1,51 @@
+"""Fails if a public interface lost or changed a recorded entry. Additions pass."""
+
+import argparse
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+from interface import read_list, write_list
+from programs import ProgramError, Programs
+from rustdoc import Crate
+
+RECORDED = Path(__file__).parent / "recorded"
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("binaries", type=Path, help="the three programs, such as target/debug")
+    parser.add_argument("doc", type=Path, help="rustdoc's output, such as target/doc")
+    parser.add_argument("--record", action="store_true", help="add new entries to the lists")
+    arguments = parser.parse_args()
+
+    recorded = {path.stem: read_list(path) for path in RECORDED.glob("*.txt")}
+    found = {
+        name: Crate(arguments.doc / name, plain_only=name == "corelog_broker").interface
+        for name in ("corelog_protocol", "corelog_client", "corelog_broker")
+    }
+    with tempfile.TemporaryDirectory(prefix="corelog-compatibility-") as folder:
+        programs = Programs(arguments.binaries.resolve(), Path(folder), recorded)
+        programs.read_all()
+    found |= programs.found
+
+    failed = False
+    for name, interface in found.items():
+        breaks, additions = interface.breaks(recorded[name]), interface.additions(recorded[name])
+        print(f"{name}: {len(recorded[name])} recorded, {len(breaks)} broken, {len(additions)} new")
+        for message in breaks:
+            print(f"  {message}")
+            failed = True
+        if arguments.record and not breaks:
+            write_list(RECORDED / f"{name}.txt", recorded[name] | additions)
+    if failed:
+        print(f"Users rely on the entries in {RECORDED}: keep the old form beside the new one.")
+    return int(failed)
+
+
+if __name__ == "__main__":
+    try:
+        sys.exit(main())
+    except (ProgramError, OSError, subprocess.SubprocessError) as error:
+        sys.exit(f"cannot read the interfaces: {error}")
