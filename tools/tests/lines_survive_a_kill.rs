@@ -1,16 +1,14 @@
 //! The broker is killed and restarted while a large file is piped into a topic. Every line that
 //! `produce` reported must be at its acknowledged offset. A line whose acknowledgement was lost is
 //! resent and may appear twice.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
-mod harness;
 
 use std::collections::{HashMap, HashSet};
 use std::fmt::Write;
 use std::process::Stdio;
 
-use harness::{BrokerProcess, Running};
 use serde::Deserialize;
+
+use crate::harness::{BrokerProcess, Running};
 
 const LINES: usize = 500_000;
 

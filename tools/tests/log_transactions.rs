@@ -1,9 +1,6 @@
 //! `corelog log` on transactional logs: it dumps markers and transaction indexes, checks the
 //! indexes against batches and checkpoint, and never repairs an aborted record into a committed
 //! one.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
-mod log_folder;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -14,8 +11,11 @@ use corelog_protocol::record::{
     EndMarker, coordinator_batch, empty_batch, patch_base_offset, split_batches,
 };
 use corelog_protocol::{Compression, LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
-use log_folder::{assert_damage, batch, flip, log, positions, segment, verify, write_segment};
 use serde_json::{Value, json};
+
+use crate::log_folder::{
+    assert_damage, batch, flip, log, positions, segment, verify, write_segment,
+};
 
 const LIST: &str = "00000000000000000004.txnindex";
 

@@ -90,6 +90,7 @@ pub(super) struct Files {
 
 /// The machine's resources do not suffice for the configuration.
 #[derive(Debug, PartialEq, thiserror::Error)]
+#[non_exhaustive]
 pub enum ResourceError {
     #[error(transparent)]
     Cores(#[from] CoresError),

@@ -8,6 +8,7 @@ use crate::config::ByteSize;
 
 /// Why a data directory cannot be used.
 #[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum DataDirError {
     #[error("cannot {what} `{path}`: {source}")]
     Io {

@@ -55,6 +55,7 @@ impl LogFailure {
 
 /// Opening, deleting or closing a log failed.
 #[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum LogError {
     /// The log directory has stopped.
     #[error(transparent)]
@@ -141,6 +142,7 @@ impl LogError {
 
 /// An append was rejected; nothing was stored.
 #[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum AppendError {
     /// The log directory has stopped.
     #[error(transparent)]
@@ -171,6 +173,7 @@ pub enum AppendError {
 
 /// Advancing the log start offset or truncating the log failed.
 #[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum RearrangeError {
     /// The log directory has stopped.
     #[error(transparent)]
@@ -197,6 +200,7 @@ pub enum RearrangeError {
 
 /// A read failed.
 #[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum ReadError {
     /// The offset is not in the log.
     #[error(
@@ -245,6 +249,7 @@ impl ReadError {
 
 /// Recovery could not determine the state of the logs.
 #[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum RecoveryError {
     /// A file could not be used.
     #[error("cannot {operation} {}: {source}{}", .path.display(), remedy(source))]

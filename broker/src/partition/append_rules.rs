@@ -221,6 +221,7 @@ fn refuse_old_formats(payload: &[u8]) -> Result<(), Refusal> {
 
 /// Kafka clients retry CORRUPT_MESSAGE, so it is used only for possible corruption in transit. A
 /// batch that the producer built wrongly gets a non-retriable error.
+#[warn(clippy::wildcard_enum_match_arm)]
 pub(super) fn refuse_batch(error: BatchError) -> Refusal {
     let code = match error {
         BatchError::Truncated { .. }
@@ -237,6 +238,7 @@ pub(super) fn refuse_batch(error: BatchError) -> Refusal {
         | BatchError::LogAppendTime
         | BatchError::DeleteHorizon
         | BatchError::Producer { .. } => ErrorCode::InvalidRecord,
+        _ => ErrorCode::UnknownServerError,
     };
     Refusal::new(code, error.to_string())
 }

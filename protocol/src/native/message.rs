@@ -46,6 +46,7 @@ pub trait Message: EncodeMessage + Sized {
 
 /// Why a frame's metadata could not be decoded.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
+#[non_exhaustive]
 pub enum DecodeError {
     /// The bytes are no valid FlatBuffers table of this kind.
     #[error("metadata is no valid table: {}", first_line(.0))]

@@ -1,7 +1,5 @@
 //! The load test against external targets, including one that loses records.
 
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 mod dialects;
 mod forgetful_proxy;
 mod lost_records;
