@@ -75,8 +75,18 @@ fn sources() -> Vec<String> {
         .iter()
         .filter(|name| used.contains(&format!("corelog-{name}.workspace")));
     let used = used.map(|name| format!("../{name}/src"));
-    used.chain(["src".to_owned(), "Cargo.toml".to_owned()])
+    used.chain(broker_crates())
+        .chain(["src".to_owned(), "Cargo.toml".to_owned()])
         .collect()
+}
+
+/// The folders of the broker's inner crates, which all three programs link. `simulation` holds only tests.
+fn broker_crates() -> impl Iterator<Item = String> {
+    let folders = std::fs::read_dir("../broker/crates").into_iter().flatten();
+    folders
+        .flatten()
+        .filter(|folder| folder.file_name() != "simulation")
+        .map(|folder| folder.path().display().to_string())
 }
 
 fn git(arguments: &[&str]) -> Option<String> {

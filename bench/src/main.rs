@@ -33,9 +33,9 @@ use std::process::ExitCode;
 
 use anyhow::{Context, Error, Result};
 use clap::Parser;
+use corelog_telemetry::loggers::filter_from_env;
 use mimalloc::MiMalloc;
 use serde::Serialize;
-use tracing_subscriber::EnvFilter;
 
 use args::{Args, Command, Format};
 use embedded::{Embedded, Options};
@@ -110,9 +110,8 @@ fn main() -> ExitCode {
 
 /// To standard error; `RUST_LOG` replaces the filter.
 fn start_logging(filter: &str) {
-    let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new(filter));
     tracing_subscriber::fmt()
-        .with_env_filter(filter)
+        .with_env_filter(filter_from_env(filter))
         .with_writer(io::stderr)
         .with_ansi(io::stderr().is_terminal())
         .with_target(false)

@@ -38,18 +38,19 @@
 //! 5. **The control thread,** which has shown the stop in `/health` until now, `ports.json`, and
 //!    the lock on the folder.
 
-#[cfg(test)]
-mod cluster_simulation;
-#[cfg(test)]
-mod exactly_once;
+// The hidden modules are public for `corelog-simulation` alone, and may change.
 mod import;
 mod last_runs;
-mod metadata_thread;
-mod node;
+#[doc(hidden)]
+pub mod metadata_thread;
+#[doc(hidden)]
+pub mod node;
 mod pulses;
 mod recovery_time;
-mod resources;
-mod shard_thread;
+#[doc(hidden)]
+pub mod resources;
+#[doc(hidden)]
+pub mod shard_thread;
 mod threads;
 
 use std::io;
@@ -57,22 +58,24 @@ use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
 use std::sync::Arc;
 
+use corelog_config::{BrokerConfig, ConfigError, ListenAddress};
+use corelog_listener::kafka::Nodes;
+use corelog_metadata::Incarnation;
 use corelog_protocol::ShardId;
-
-use crate::config::{BrokerConfig, ConfigError, ListenAddress};
-use crate::control::{AskShards, Control};
-use crate::data_dir::{DataDir, DataDirError, Ports, read_properties};
-use crate::listener::kafka::Nodes;
-use crate::metadata::Incarnation;
-use crate::metrics::{ClusterSnapshot, Lags, ShardFigures, ShardSnapshot};
-use crate::runtime::{
+use corelog_runtime::{
     Finding, ListeningSocket, MeshSender, Progress, Severity, probe_machine,
     raise_open_files_limit, remote,
 };
-use crate::shard::{ShardMessage, metadata_seat};
+use corelog_shard::{ShardMessage, metadata_seat};
+use corelog_telemetry::metrics::{ClusterSnapshot, Lags, ShardFigures, ShardSnapshot};
+
+use crate::control::{AskShards, Control};
+use crate::data_dir::{DataDir, DataDirError, Ports, read_properties};
 use node::Parts;
+#[doc(inline)]
 pub use resources::ResourceError;
 use resources::Resources;
+#[doc(inline)]
 pub use shard_thread::ShardError;
 use threads::Threads;
 

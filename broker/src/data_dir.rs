@@ -13,7 +13,6 @@
 //! DIR/import/          partitions of Kafka's that the next start takes over
 //! ```
 
-pub(crate) mod cluster_id;
 mod error;
 mod journal_room;
 mod properties;
@@ -28,19 +27,17 @@ use std::io::{self, Read, Seek, Write};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
+use corelog_config::BrokerConfig;
+use corelog_log::inspect::CHECKSUMS_EXTENSION;
+use corelog_metadata::DirectoryId;
+use corelog_metadata::properties::{FORMAT_VERSION, META, META_BYTES_MAX};
 use rustix::fs::{FlockOperation, fcntl_lock};
 use serde::Serialize;
 
 pub use self::error::DataDirError;
-pub(crate) use self::properties::FORMAT_VERSION;
 use self::properties::{Properties, Unusable};
-use crate::config::BrokerConfig;
-use crate::log::inspect::CHECKSUMS_EXTENSION;
-use crate::metadata::DirectoryId;
 
 const LOCK: &str = ".lock";
-const META: &str = "meta.properties";
-const META_BYTES_MAX: u64 = 64 << 10;
 const PORTS: &str = "ports.json";
 /// Keeps the place of `ports.json` while no broker serves.
 const NO_PORTS: &str = "ports.json.tmp";

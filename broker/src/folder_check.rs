@@ -7,14 +7,14 @@ use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
+use corelog_controller::{Member, MetadataError, StoredCopy};
+use corelog_log::inspect::{DATA_FOLDER, JOURNAL_FOLDER};
+use corelog_metadata::{MetadataImage, cluster_id};
 use corelog_protocol::{BrokerId, TopicId};
+use corelog_runtime::{ExecutorOptions, Storage, launch_shard};
+use corelog_types::TopicPartition;
 
-use crate::controller::{Member, MetadataError, StoredCopy};
-use crate::data_dir::{DataDirError, cluster_id, read_properties};
-use crate::log::TopicPartition;
-use crate::log::inspect::{DATA_FOLDER, JOURNAL_FOLDER};
-use crate::metadata::MetadataImage;
-use crate::runtime::{ExecutorOptions, Storage, launch_shard};
+use crate::data_dir::{DataDirError, read_properties};
 
 const PROPERTIES: &str = "meta.properties";
 const METADATA_FOLDER: &str = "metadata";

@@ -1,31 +1,139 @@
 //! Corelog's broker: one shard per core over io_uring and direct I/O.
+//!
+//! This crate starts and stops the broker, serves HTTP and owns the data folder. The rest lies in
+//! the crates under `broker/crates`. They are internal: only what is named here is public.
 
 pub mod broker;
-mod canary;
-pub mod config;
+mod build_info;
 mod control;
-mod controller;
 pub mod data_dir;
-mod field_reader;
 pub mod folder_check;
-mod group;
-mod listener;
-pub mod log;
-mod log_limit;
-pub mod logging;
-mod metadata;
 pub mod metadata_copy;
-pub mod metrics;
-pub mod partition;
-mod peer;
-mod replication;
-pub mod runtime;
-mod shard;
-mod transaction;
-#[cfg(test)]
-mod witness;
 
-/// The simulations do little but allocate.
-#[cfg(test)]
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+/// The broker's and the topics' configuration, each as one declarative table.
+pub mod config {
+    pub use corelog_config::{
+        Allowed, Assignor, Assignors, BrokerConfig, ByteSize, CLEANER_BACKOFF, Chosen,
+        CleanupPolicy, ClientMetricsConfig, ClusterNodes, ClusterNodesError, CompressionType,
+        ConfigDescription, ConfigError, ConfigLayers, Contradiction, Cores, CoresError,
+        GroupConfig, InvalidValue, Key, ListenAddress, Origin, ProcessRoles, Secret, SettingError,
+        Settings, TopicConfig, TopicConfigError, ValueSource, ValueType,
+    };
+}
+
+/// One core's logs: the files of its partitions and the commit journal they share.
+pub mod log {
+    pub use corelog_log::{
+        AppendError, AppendInfo, CompactionConfig, CompactionOptions, CreatedLogs, FlushPace,
+        Generation, JournalOptions, KnownTopics, Lending, Loan, LogConfig, LogError, LogExtent,
+        LogFailure, LogOptions, LogSlice, LogStats, NewPartition, PartitionLog, PartitionStart,
+        Portion, ReadBatches, ReadError, RearrangeError, Recovered, RecoveryError, Retained,
+        RetentionRules, Room, SegmentOverview, ShardFile, ShardLog, Suspect, View, recover,
+        recover_telling,
+    };
+    pub use corelog_types::TopicPartition;
+
+    /// The files of a log, for who does not run it: the operator's tools.
+    pub mod inspect {
+        pub use corelog_log::inspect::{
+            ABORTED_EXTENSION, Aborted, BLOCK, CHECKSUMS_EXTENSION, Checkpoint, Checkpointed,
+            Checksums, DATA_FOLDER, ENTRY_HEADER_BYTES, GROUP_HEADER_BYTES, IndexBuilder,
+            JOURNAL_FOLDER, JournalEntry, JournalGroup, OffsetEntry, PartitionPlace,
+            ProducerTransactions, ProducersOfLog, RememberedProducer, RememberedProducers,
+            ReplicaMarks, START_CHECKPOINT, SavedBlocks, Scan, SegmentManifest, Summary, TimeEntry,
+            aborted_entries, base_offset_of, offset_entries, saved_blocks, time_entries,
+        };
+    }
+
+    /// Parts of the log that `benches/parts.rs` times alone. Nothing else calls them from here.
+    #[doc(hidden)]
+    pub mod parts {
+        pub use corelog_log::parts::{Index, JournalGroup};
+    }
+}
+
+/// What the process logs, on standard error. How much can be changed while it runs: Kafka's tools know that as
+/// the levels of "loggers".
+pub mod logging {
+    pub use corelog_telemetry::logging::{
+        LevelError, ROOT, check_levels, levels, set_levels, start,
+    };
+}
+
+/// What a shard counts, and how the counts become Prometheus text.
+pub mod metrics {
+    pub use corelog_telemetry::metrics::{
+        CommittedOffset, Counter, Gauge, Histogram, HistogramSnapshot, LabeledCounter,
+        LabeledSnapshot, Page, PartitionFigures, RequestKind, RequestTimes, Sent, SentOfPartition,
+        ShardFigures, ShardMetrics, ShardSnapshot, Times,
+    };
+
+    pub use crate::build_info::encode;
+}
+
+/// One partition on the core that owns it.
+pub mod partition {
+    #[doc(hidden)]
+    pub use corelog_replica::partition::{
+        Assignment, Finding, InSyncChange, Leader, Position, Reached, Share, Step, Verdict,
+    };
+    pub use corelog_replica::partition::{
+        CopiedData, DeleteRecordsCommand, DeleteRecordsOutcome, DescribeOutcome,
+        DescribeProducersOutcome, FetchCommand, FetchOutcome, Fetched, FetchedData,
+        ListOffsetsCommand, ListOffsetsOutcome, ListedOffset, Marks, OffsetQuestion, Outcome,
+        Partition, PartitionSize, ProduceCommand, ProduceOutcome, Produced, ProducerDescription,
+        SubmittedProduce,
+    };
+    pub use corelog_types::{RecordRefusal, Refusal};
+}
+
+/// The machine, as the rest of the broker sees it: executors, clock, tasks, sockets, direct files,
+/// buffers, and the mesh between cores.
+pub mod runtime {
+    pub use corelog_runtime::{
+        AcceptedSocket, Alarm, AlignedBuffer, Allowance, AppendBuffer, BLOCK, Behind, BufferPool,
+        BufferSlice, CachedFile, Charge, Closed, Connection, Device, DirEntry, Elapsed, Event,
+        ExecutorOptions, File, FileEnd, Finding, FreeSpace, Instant, Listener, ListeningSocket,
+        MAX_IO, MachineReport, Notified, Notify, OpenMode, OutOfBudget, Part, PartRead, Permit,
+        ReadBuffer, ReadHalf, Semaphore, Severity, ShardThread, ShutdownSignal, SmallFile, Storage,
+        Task, WaitFor, WriteHalf, available_cpus, beside, launch_shard, now, open_descriptors,
+        probe_machine, raise_open_files_limit, random_u64, sleep, sleep_until, spawn,
+        thread_cpu_time, timeout, unix_millis, use_small_pages, yield_now,
+    };
+    pub use mesh::{Mesh, MeshFull, MeshPort, MeshSender, Progress, latest, remote};
+    pub use sim::{SimulatedDisk, Simulator};
+
+    /// Messages between cores.
+    pub mod mesh {
+        pub use corelog_runtime::mesh::{Mesh, MeshFull, MeshPort, MeshSender, Progress};
+
+        /// The newest of a series of values, across threads: the metadata image that every shard follows.
+        pub mod latest {
+            pub use corelog_runtime::mesh::latest::{Publisher, Subscriber, channel};
+        }
+
+        /// One value across threads: the answer to a message of the mesh. Awaited on any executor.
+        pub mod remote {
+            pub use corelog_runtime::mesh::remote::{ReplyReceiver, ReplySender, channel};
+        }
+    }
+
+    /// The simulated twin: a deterministic executor, a virtual clock, a disk and a network that can
+    /// fail.
+    pub mod sim {
+        pub use corelog_runtime::sim::{
+            DiskCounters, Fault, FolderCopy, Machine, Operation, SimulatedDisk, SimulatedNetwork,
+            Simulator, Weather, World,
+        };
+    }
+
+    /// One value from one task to another of the same executor.
+    pub mod oneshot {
+        pub use corelog_runtime::oneshot::{Receiver, Sender, channel};
+    }
+
+    /// A bounded queue between the tasks of one executor: many senders, one receiver.
+    pub mod queue {
+        pub use corelog_runtime::queue::{Receiver, Sender, TrySendError, bounded};
+    }
+}

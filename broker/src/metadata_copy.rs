@@ -7,11 +7,11 @@ use std::future::Future;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
+use corelog_controller::{Member, MetadataError, StoredCopy};
 use corelog_protocol::BrokerId;
+use corelog_runtime::{ExecutorOptions, Storage, launch_shard};
 
-use crate::controller::{Member, MetadataError, StoredCopy};
 use crate::data_dir::{DataDirError, FolderLock, raise_format, read_properties};
-use crate::runtime::{ExecutorOptions, Storage, launch_shard};
 
 /// One node's copy of the metadata. No broker can start in its folder until this is dropped.
 pub struct MetadataCopy {

@@ -4,8 +4,8 @@
 # usage: steps.sh [STEPS]
 set -euo pipefail
 cd "$(dirname "$0")/../.."
-CORELOG_TEST_STEPS="${1:-1000000}" exec cargo test --profile seeds --package corelog-broker --locked --lib -- \
-    --nocapture \
+CORELOG_TEST_STEPS="${1:-1000000}" exec cargo test --profile seeds --locked --lib \
+    --package corelog-coordinator --package corelog-replica -- --nocapture \
     groups_survive_what_their_members_do \
     no_partition_has_two_owners_and_every_group_left_alone_settles \
     a_rebuilt_coordinator_knows_all_that_was_decided \

@@ -16,19 +16,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 
+use corelog_controller::Controller;
+use corelog_log::{
+    DATA_FOLDER, LOG_START_CHECKPOINT, LogStarts, PARTITION_METADATA, Recovered, encode_log_start,
+    owner_named_in, read_log_starts,
+};
+use corelog_metadata::command::{Command, NewTopic, Outcome};
+use corelog_metadata::topic_name::check_name;
+use corelog_metadata::{MetadataImage, OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use corelog_protocol::{PartitionIndex, TopicId};
+use corelog_runtime::{Behind, Storage};
+use corelog_shard::OffsetsTopicOptions;
+use corelog_types::TopicPartition;
 
 use self::kafka_metadata::{KafkaMetadata, METADATA};
 use self::leftovers::{is_kafkas, warn_of_others};
-use crate::controller::{Command, Controller, NewTopic, Outcome, check_name};
 use crate::data_dir::IMPORT;
-use crate::log::{
-    DATA_FOLDER, LOG_START_CHECKPOINT, LogStarts, PARTITION_METADATA, Recovered, TopicPartition,
-    encode_log_start, owner_named_in, read_log_starts,
-};
-use crate::metadata::{MetadataImage, OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
-use crate::runtime::{Behind, Storage};
-use crate::shard::OffsetsTopicOptions;
 
 const LARGEST_METADATA: usize = 4096;
 /// Topics of Kafka's own that mean nothing here.

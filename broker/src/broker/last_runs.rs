@@ -9,9 +9,9 @@ use std::cell::RefCell;
 use std::fmt;
 use std::path::Path;
 
-use crate::log::CheckpointDigest;
-use crate::metadata::{Incarnation, LastRun, RunEnd};
-use crate::runtime::Storage;
+use corelog_log::CheckpointDigest;
+use corelog_metadata::{Incarnation, LastRun, RunEnd};
+use corelog_runtime::Storage;
 
 const FILE: &str = "last_runs";
 const FILE_BYTES_MAX: u64 = 4096;
@@ -182,8 +182,9 @@ impl fmt::Display for Run {
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+    use corelog_runtime::{SimulatedDisk, Simulator};
+
     use super::*;
-    use crate::runtime::{SimulatedDisk, Simulator};
 
     /// The `own`th start, and what it reports.
     fn start(disk: &SimulatedDisk, own: u64, registered: u64, stops: bool) -> Vec<(u64, RunEnd)> {

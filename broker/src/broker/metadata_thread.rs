@@ -8,7 +8,16 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use corelog_config::ConfigError;
+use corelog_controller::{Condition, Controller, EnterError, Node, Own};
+use corelog_log::failure_mark;
+use corelog_metadata::cluster::ControllerError;
+use corelog_metadata::{BrokerRegistration, Incarnation, LastRun, MetadataImage, RunEnd};
+use corelog_peer::{Arrivals, Door};
 use corelog_protocol::ShardId;
+use corelog_runtime::latest::Publisher;
+use corelog_runtime::{ListeningSocket, MeshPort, MeshSender, Storage, remote, spawn};
+use corelog_shard::{OffsetsTopicOptions, ShardMessage, StopPhase, StopReply};
 use futures_util::FutureExt;
 use futures_util::future::{Either, select};
 
@@ -16,17 +25,9 @@ use super::import::Import;
 use super::last_runs::LastRuns;
 use super::pulses::Pulses;
 use super::{ShardError, StartError};
-use crate::config::ConfigError;
-use crate::controller::{Condition, Controller, ControllerError, EnterError, Node, Own};
-use crate::log::failure_mark;
-use crate::metadata::{BrokerRegistration, Incarnation, LastRun, MetadataImage, RunEnd};
-use crate::peer::{self, Arrivals, Door};
-use crate::runtime::latest::Publisher;
-use crate::runtime::{ListeningSocket, MeshPort, MeshSender, Storage, remote, spawn};
-use crate::shard::{OffsetsTopicOptions, ShardMessage, StopPhase, StopReply};
 
 /// Everything the metadata thread is given.
-pub(super) struct MetadataSetup {
+pub struct MetadataSetup {
     pub(super) own: Own,
     pub(super) mesh: MeshPort<ShardMessage>,
     pub(super) start: Start,
@@ -63,7 +64,7 @@ pub(super) struct Known {
     pub(super) import: Import,
 }
 
-pub(super) async fn run(setup: MetadataSetup, storage: io::Result<Storage>) {
+pub async fn run(setup: MetadataSetup, storage: io::Result<Storage>) {
     let MetadataSetup {
         own,
         mesh,
@@ -79,7 +80,7 @@ pub(super) async fn run(setup: MetadataSetup, storage: io::Result<Storage>) {
         let door = door.clone();
         spawn(async move {
             match socket.into_listener() {
-                Ok(listener) => peer::accept(listener, door).await,
+                Ok(listener) => corelog_peer::accept(listener, door).await,
                 Err(error) => tracing::error!(%error, "cannot accept other nodes"),
             }
         })
@@ -268,7 +269,7 @@ async fn note_run_once_joined(node: &Node, last_runs: &LastRuns) {
 }
 
 /// Until the last step of the stop, whose answer is left to the caller. The shards' forwarders bound the tasks.
-pub(super) async fn answer_shards(node: &Node, mesh: &MeshPort<ShardMessage>) -> StopReply {
+pub async fn answer_shards(node: &Node, mesh: &MeshPort<ShardMessage>) -> StopReply {
     loop {
         let (from, message) = mesh.recv().await;
         match (message, node.controller().as_ref()) {

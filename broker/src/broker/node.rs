@@ -6,7 +6,16 @@ use std::path::PathBuf;
 use std::pin::pin;
 use std::sync::Arc;
 
+use corelog_config::BrokerConfig;
+use corelog_controller::Own;
+use corelog_listener::kafka::Nodes;
+use corelog_metadata::{
+    BrokerDefaults, BrokerRegistration, DirectoryId, FeatureLevels, Incarnation, KafkaPorts,
+    MetadataImage, topic_defaults_of,
+};
 use corelog_protocol::ShardId;
+use corelog_runtime::{ListeningSocket, Mesh, MeshSender, Progress, latest, remote};
+use corelog_shard::{ShardMessage, StopPhase, metadata_seat};
 use futures_util::StreamExt;
 use futures_util::future::{Either, join_all, select};
 use futures_util::stream::FuturesUnordered;
@@ -15,16 +24,6 @@ use super::metadata_thread::{self, MetadataSetup};
 use super::resources::Files;
 use super::shard_thread::{FirstShard, Role, ShardSetup};
 use super::{ShardError, StartError};
-use crate::config::BrokerConfig;
-use crate::controller::Own;
-use crate::listener::kafka::Nodes;
-use crate::metadata::{
-    BrokerDefaults, BrokerRegistration, DirectoryId, FeatureLevels, Incarnation, KafkaPorts,
-    MetadataImage, topic_defaults_of,
-};
-use crate::peer;
-use crate::runtime::{ListeningSocket, Mesh, MeshSender, Progress, latest, remote};
-use crate::shard::{ShardMessage, StopPhase, metadata_seat};
 
 /// Messages that all queues of the mesh hold together, for each participant. A queue's memory is
 /// allocated at the start, and there are as many as pairs of participants; what does not fit
@@ -34,34 +33,34 @@ const MESH_MESSAGES_PER_PARTICIPANT: usize = 4096;
 const SHORTEST_MESH_QUEUE: usize = 16;
 
 /// What a node is made of.
-pub(super) struct Parts {
-    pub(super) config: Arc<BrokerConfig>,
+pub struct Parts {
+    pub config: Arc<BrokerConfig>,
     /// None for a dedicated controller.
-    pub(super) shards: u16,
-    pub(super) files: Files,
+    pub shards: u16,
+    pub files: Files,
     /// Only to be named in messages.
-    pub(super) data_dir: PathBuf,
-    pub(super) directory: DirectoryId,
+    pub data_dir: PathBuf,
+    pub directory: DirectoryId,
     /// `None`: whichever the listed nodes belong to.
-    pub(super) cluster_id: Option<String>,
-    pub(super) incarnation: Incarnation,
-    pub(super) native: ListeningSocket,
+    pub cluster_id: Option<String>,
+    pub incarnation: Incarnation,
+    pub native: ListeningSocket,
     /// One for each of this broker's nodes; none if the protocol is not served.
-    pub(super) kafka: Vec<ListeningSocket>,
+    pub kafka: Vec<ListeningSocket>,
     /// `peer.listen`
-    pub(super) peer: Option<ListeningSocket>,
-    pub(super) progress: Progress,
+    pub peer: Option<ListeningSocket>,
+    pub progress: Progress,
 }
 
 /// Each setup is for the `run` of its module.
-pub(super) struct Assembled {
-    pub(super) metadata: MetadataSetup,
-    pub(super) shards: Vec<ShardSetup>,
-    pub(super) conductor: Conductor,
+pub struct Assembled {
+    pub metadata: MetadataSetup,
+    pub shards: Vec<ShardSetup>,
+    pub conductor: Conductor,
 }
 
 /// Takes the threads through the start and the stop. It needs no executor of ours.
-pub(super) struct Conductor {
+pub struct Conductor {
     /// From the control thread's seat.
     mesh: MeshSender<ShardMessage>,
     metadata_seat: usize,
@@ -82,7 +81,7 @@ struct Start {
 }
 
 impl Parts {
-    pub(super) fn assemble(self) -> io::Result<Assembled> {
+    pub fn assemble(self) -> io::Result<Assembled> {
         let (config, shards) = (Arc::clone(&self.config), self.shards);
         let port = |socket: &ListeningSocket| io::Result::Ok(socket.local_addr()?.port());
         let kafka_ports = self
@@ -114,7 +113,7 @@ impl Parts {
         let mut ports = Mesh::new(participants, mesh_queue(participants, &config));
         let metadata_port = ports.pop().expect("the metadata thread has a seat");
         let mesh = ports.pop().expect("the control thread has a seat").sender();
-        let (door, seats) = peer::door(shards);
+        let (door, seats) = corelog_peer::door(shards);
         let empty = MetadataImage::empty(BrokerDefaults::from(&*config));
         let (publisher, images) = latest::channel(Arc::new(empty));
         let (tell_known, known) = remote::channel();
@@ -224,7 +223,7 @@ impl Conductor {
 
     /// Resolves, with the reason, when a thread has lost files that a start would copy from other nodes. Only the
     /// first call's future does.
-    pub(super) fn restart_needed(&mut self) -> impl Future<Output = String> + Send + use<> {
+    pub fn restart_needed(&mut self) -> impl Future<Output = String> + Send + use<> {
         let mut threads: FuturesUnordered<_> = self.restarts.drain(..).collect();
         async move {
             while let Some(told) = threads.next().await {
@@ -238,10 +237,7 @@ impl Conductor {
 
     /// True when the node serves, false when `give_up` came first. Whatever comes out, [`Conductor::stop`] ends
     /// the threads.
-    pub(super) async fn start(
-        &mut self,
-        give_up: impl Future<Output = ()>,
-    ) -> Result<bool, StartError> {
+    pub async fn start(&mut self, give_up: impl Future<Output = ()>) -> Result<bool, StartError> {
         let start = self.start.take().expect("a node starts once");
         let numbered = (0..).map(ShardId::new).zip(start.shards);
         let shards = numbered.map(async |(shard, started)| (shard, started.await));
@@ -291,7 +287,7 @@ impl Conductor {
 
     /// Takes all threads through every step of the stop; they end with the last. Returns what went wrong.
     /// `begins` is told each step.
-    pub(super) async fn stop(self, begins: impl Fn(StopPhase)) -> Vec<String> {
+    pub async fn stop(self, begins: impl Fn(StopPhase)) -> Vec<String> {
         let shards = self.ready.iter().map(|shard| usize::from(shard.get()));
         let (shards, metadata): (Vec<usize>, _) = (shards.collect(), [self.metadata_seat]);
         // A start that came to nothing leads nothing, whatever the metadata says of the one before.

@@ -3,13 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use corelog_config::BrokerConfig;
+use corelog_controller::{Condition, Stall};
 use corelog_protocol::ShardId;
+use corelog_runtime::{MeshSender, remote};
+use corelog_shard::{ShardCondition, ShardMessage};
 use futures_util::FutureExt;
-
-use crate::config::BrokerConfig;
-use crate::controller::{Condition, Stall};
-use crate::runtime::{MeshSender, remote};
-use crate::shard::{ShardCondition, ShardMessage};
 
 /// Feels each shard's pulse once a heartbeat, and never waits for it.
 pub(super) struct Pulses {

@@ -4,9 +4,9 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
-use crate::config::{BrokerConfig, ByteSize};
-use crate::log::FlushPace;
-use crate::runtime::{BufferPool, MAX_IO, OpenMode, Storage, now, random_u64};
+use corelog_config::{BrokerConfig, ByteSize};
+use corelog_log::FlushPace;
+use corelog_runtime::{BufferPool, MAX_IO, OpenMode, Storage, now, random_u64};
 
 /// It has this name only for a moment.
 const SAMPLE: &str = "journal/sample.tmp";

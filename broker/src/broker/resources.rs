@@ -14,14 +14,15 @@
 //! **Cores.** With `cores=all` there are no more shards than the container has time for, and no more than
 //! files and memory suffice for.
 
-use crate::config::{BrokerConfig, ByteSize, Cores, CoresError};
-use crate::control::most_http_connections;
-use crate::listener::kafka::Nodes;
-use crate::listener::{ListenerOptions, refused_politely};
-use crate::log::LogOptions;
-use crate::runtime::{
+use corelog_config::{BrokerConfig, ByteSize, Cores, CoresError};
+use corelog_listener::kafka::Nodes;
+use corelog_listener::{ListenerOptions, refused_politely};
+use corelog_log::LogOptions;
+use corelog_runtime::{
     Allowance, available_cpus, open_descriptors, raise_open_files_limit, use_small_pages,
 };
+
+use crate::control::most_http_connections;
 
 /// A shard's executor: its rings and what wakes it up.
 const EXECUTOR_FILES: u64 = 8;
@@ -80,7 +81,7 @@ pub(super) struct Resources {
 
 /// Files, of those that this process may open.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Files {
+pub struct Files {
     /// Segments that each shard may have open.
     pub(super) segments: usize,
     /// Connections of clients, all shards together.
@@ -171,8 +172,7 @@ impl Resources {
 
 impl Files {
     /// For a simulated machine, which counts none.
-    #[cfg(test)]
-    pub(super) fn plenty() -> Self {
+    pub fn plenty() -> Self {
         Self {
             segments: LEAST_SEGMENTS,
             connections: usize::MAX,

@@ -6,34 +6,34 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use corelog_config::BrokerConfig;
+use corelog_controller::MetadataError;
+use corelog_coordinator::group::coordinator::CoordinatorConfig;
+use corelog_listener::kafka::{KafkaListener, Nodes};
+use corelog_listener::native::NativeListener;
+use corelog_listener::{Entrance, ListenerOptions, ReceiveBudget};
+use corelog_log::{
+    Absence, CompactionOptions, FlushPace, JournalOptions, KnownTopics, LogError, LogOptions,
+    Recovered, RecoveryError, RecoveryRules, ShardLog, recover_with_rules, remove_deleted_topics,
+};
+use corelog_metadata::{BrokerDefaults, Incarnation, MetadataImage};
+use corelog_peer::{Arrivals, Door};
 use corelog_protocol::{BrokerId, ShardId};
+use corelog_replica::replication::{Throttles, share_budget_of};
+use corelog_runtime::latest::Subscriber;
+use corelog_runtime::{
+    BufferPool, ListeningSocket, MeshPort, Progress, Storage, now, remote, spawn,
+};
+use corelog_shard::{
+    ConnectionLimit, OffsetsTopicOptions, Shard, ShardMessage, ShardParts, StopPhase, StopRequest,
+};
+use corelog_telemetry::metrics::ShardMetrics;
+use corelog_types::TopicPartition;
 use futures_util::future::{join, join_all};
 
 use super::metadata_thread::Known;
 use super::recovery_time::flush_pace;
 use super::resources::Files;
-use crate::config::BrokerConfig;
-use crate::controller::MetadataError;
-use crate::group::coordinator::CoordinatorConfig;
-use crate::listener::kafka::{KafkaListener, Nodes};
-use crate::listener::native::NativeListener;
-use crate::listener::{Entrance, ListenerOptions, ReceiveBudget};
-use crate::log::{
-    Absence, CompactionOptions, FlushPace, JournalOptions, KnownTopics, LogError, LogOptions,
-    Recovered, RecoveryError, RecoveryRules, ShardLog, TopicPartition, recover_with_rules,
-    remove_deleted_topics,
-};
-use crate::metadata::{BrokerDefaults, Incarnation, MetadataImage};
-use crate::metrics::ShardMetrics;
-use crate::peer::{Arrivals, Door};
-use crate::replication::{Throttles, share_budget_of};
-use crate::runtime::latest::Subscriber;
-use crate::runtime::{
-    BufferPool, ListeningSocket, MeshPort, Progress, Storage, now, remote, spawn,
-};
-use crate::shard::{
-    ConnectionLimit, OffsetsTopicOptions, Shard, ShardMessage, ShardParts, StopPhase, StopRequest,
-};
 
 /// The part of a shard's memory that its readers may hold: one byte in so many.
 const LENT_SHARE: usize = 4;
@@ -41,7 +41,7 @@ const LENT_SHARE: usize = 4;
 const INDEX_SHARE: usize = 16;
 
 /// Everything a shard's thread is given.
-pub(super) struct ShardSetup {
+pub struct ShardSetup {
     pub(super) id: ShardId,
     pub(super) shards: u16,
     pub(super) config: Arc<BrokerConfig>,
@@ -111,7 +111,7 @@ pub enum ShardError {
     FirstShardFailed,
 }
 
-pub(super) async fn run(setup: ShardSetup, storage: io::Result<Storage>) {
+pub async fn run(setup: ShardSetup, storage: io::Result<Storage>) {
     let ShardSetup {
         id,
         shards,
@@ -359,7 +359,7 @@ async fn serve_clients(
     join_all(kafka).await;
 }
 
-pub(super) fn known_topics(image: &MetadataImage, broker: BrokerId) -> KnownTopics {
+pub fn known_topics(image: &MetadataImage, broker: BrokerId) -> KnownTopics {
     let mut known = KnownTopics {
         deleted: image.deleted_topic_ids().collect(),
         ..KnownTopics::default()

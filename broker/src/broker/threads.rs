@@ -9,13 +9,13 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::thread::{self, Thread};
 use std::time::{Duration, Instant};
 
+use corelog_config::BrokerConfig;
 use corelog_protocol::ShardId;
+use corelog_runtime::{ExecutorOptions, Progress, ShardThread, Storage, launch_shard, remote};
+use corelog_shard::StopPhase;
 
 use super::node::{Assembled, Conductor};
 use super::{StartError, metadata_thread, shard_thread};
-use crate::config::BrokerConfig;
-use crate::runtime::{ExecutorOptions, Progress, ShardThread, Storage, launch_shard, remote};
-use crate::shard::StopPhase;
 
 /// A start that takes longer than this says in the log how far it has come, again and again.
 const START_REPORT_INTERVAL: Duration = Duration::from_secs(3);

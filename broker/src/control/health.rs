@@ -1,7 +1,7 @@
+use corelog_telemetry::metrics::ClusterSnapshot;
 use serde::Serialize;
 
 use super::snapshots::Collected;
-use crate::metrics::ClusterSnapshot;
 
 /// What `/health` and `/ready` answer.
 #[derive(Serialize, PartialEq, Debug)]
@@ -104,9 +104,9 @@ impl Health {
 #[cfg(test)]
 mod tests {
     use corelog_protocol::ShardId;
+    use corelog_telemetry::metrics::ShardMetrics;
 
     use super::*;
-    use crate::metrics::ShardMetrics;
 
     #[test]
     fn a_full_disk_degrades_and_is_told_once() {

@@ -6,12 +6,11 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use axum::serve::Listener;
+use corelog_runtime::raise_open_files_limit;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Sleep, sleep};
-
-use crate::runtime::raise_open_files_limit;
 
 /// HTTP connections open at a time, of a process that may open so many files. At the bound, further ones
 /// wait in the socket's backlog.

@@ -24,6 +24,8 @@ use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::IntoResponse;
 use axum::routing::get;
+use corelog_runtime::Progress;
+use corelog_telemetry::metrics::{ClusterSnapshot, encode_with_cluster};
 use futures_util::future::join;
 use tokio::sync::oneshot;
 
@@ -32,8 +34,8 @@ use self::listener::BoundedListener;
 pub(crate) use self::listener::most_http_connections;
 pub(crate) use self::snapshots::AskShards;
 use self::snapshots::{Collected, Snapshots};
-use crate::metrics::{ClusterSnapshot, encode_with_cluster};
-use crate::runtime::Progress;
+
+use crate::build_info::revision;
 
 const OPENMETRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
@@ -137,7 +139,7 @@ async fn metrics(State(snapshots): State<Arc<Snapshots>>) -> impl IntoResponse {
         snapshots.lags(),
     )
     .await;
-    let text = encode_with_cluster(page, cluster, lags);
+    let text = encode_with_cluster(page, cluster, lags, revision());
     ([(CONTENT_TYPE, OPENMETRICS)], text)
 }
 

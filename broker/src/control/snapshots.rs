@@ -2,11 +2,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use corelog_protocol::ShardId;
+use corelog_runtime::Progress;
+use corelog_runtime::remote::ReplyReceiver;
+use corelog_telemetry::metrics::{ClusterSnapshot, Lags, Page, ShardFigures, ShardSnapshot, Times};
 use futures_util::future::{join, join_all};
-
-use crate::metrics::{ClusterSnapshot, Lags, Page, ShardFigures, ShardSnapshot, Times};
-use crate::runtime::Progress;
-use crate::runtime::remote::ReplyReceiver;
 
 /// A shard that has not answered after this long is called silent. A busy shard answers within
 /// milliseconds.

@@ -8,12 +8,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use corelog_protocol::native::ApiKey;
 use corelog_protocol::{Offset, PartitionIndex, ShardId};
-
-use super::*;
-use crate::metrics::{
+use corelog_runtime::remote::{self, ReplyReceiver};
+use corelog_telemetry::metrics::{
     ClusterSnapshot, PartitionFigures, RequestKind, ShardFigures, ShardMetrics, ShardSnapshot,
 };
-use crate::runtime::remote::{self, ReplyReceiver};
+
+use super::*;
 
 fn snapshot(shard: ShardId, failure: Option<&str>) -> ShardSnapshot {
     let mut snapshot = ShardMetrics::default().snapshot(shard);
@@ -37,7 +37,7 @@ where
         reply.send(ClusterSnapshot::default()).ok().map(|()| answer)
     }
 
-    fn lags(&self, _: ShardId) -> Option<ReplyReceiver<crate::metrics::Lags>> {
+    fn lags(&self, _: ShardId) -> Option<ReplyReceiver<corelog_telemetry::metrics::Lags>> {
         None
     }
 

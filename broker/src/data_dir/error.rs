@@ -1,8 +1,7 @@
 use std::io;
 
+use corelog_config::ByteSize;
 use corelog_protocol::BrokerId;
-
-use crate::config::ByteSize;
 
 /// Why a data folder cannot be used.
 #[derive(Debug, thiserror::Error)]

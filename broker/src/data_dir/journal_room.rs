@@ -4,12 +4,12 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::{fs, io};
 
+use corelog_config::{BrokerConfig, ByteSize};
+use corelog_log::{LEAST_HELD_BACK, ShardFile};
 use corelog_protocol::ShardId;
+use corelog_runtime::{first_reserve, holder_of_reserve};
 
 use super::{DataDir, DataDirError, failed};
-use crate::config::{BrokerConfig, ByteSize};
-use crate::log::{LEAST_HELD_BACK, ShardFile};
-use crate::runtime::{first_reserve, holder_of_reserve};
 
 const FOLDER: &str = "journal";
 /// What `st_blocks` counts in, whatever the file system's own blocks (stat(2)).
@@ -109,7 +109,7 @@ impl DataDir {
 
 /// `wanted`, or a half of it, or a quarter and so on, in whole blocks.
 fn largest_that(wanted: u64, smallest: u64, fits: impl Fn(u64) -> bool) -> Option<u64> {
-    const BLOCK: u64 = crate::runtime::BLOCK as u64;
+    const BLOCK: u64 = corelog_runtime::BLOCK as u64;
     let halves = std::iter::successors(Some(wanted), |bytes| Some(bytes / 2));
     halves
         .map(|bytes| bytes - bytes % BLOCK)

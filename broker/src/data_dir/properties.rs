@@ -2,22 +2,17 @@
 
 use std::path::Path;
 
+use corelog_config::{BrokerConfig, is_cluster_id};
+use corelog_metadata::DirectoryId;
+use corelog_metadata::properties::{ADOPTED, CLUSTER_ID, FORMAT_VERSION, value, value_in};
 use corelog_protocol::{BrokerId, TopicId};
 
 use super::DataDirError;
-use crate::config::{BrokerConfig, is_cluster_id};
-use crate::metadata::DirectoryId;
 
 /// The version of Kafka's file.
 const KAFKA_VERSION: &str = "1";
 
-/// The version of what stands below the folder: journals, checkpoints, metadata.
-pub(crate) const FORMAT_VERSION: u32 = 2;
-
-pub(super) const CLUSTER_ID: &str = "cluster.id";
 const FORMAT: &str = "corelog.format.version";
-/// There when the cluster's id was added at the founding or joining.
-pub(super) const ADOPTED: &str = "corelog.cluster.id.adopted";
 
 /// Why the file cannot be used.
 #[derive(PartialEq, Eq, Debug)]
@@ -32,21 +27,6 @@ pub(super) enum Unusable {
 /// True for a file that Kafka wrote, and not this broker.
 pub(super) fn are_kafkas(text: &str) -> bool {
     text.contains("cluster.id=") && !text.to_lowercase().contains("corelog")
-}
-
-/// The value of a key, if the file has it.
-pub(super) fn value<'a>(text: &'a str, name: &str) -> Option<&'a str> {
-    text.lines().find_map(|line| value_in(line, name))
-}
-
-fn value_in<'a>(line: &'a str, name: &str) -> Option<&'a str> {
-    let (key, value) = line.split_once('=')?;
-    (key.trim() == name).then(|| value.trim())
-}
-
-pub(super) fn with_adopted(text: &str, cluster_id: &str) -> String {
-    let text = text.trim_end();
-    format!("{text}\n{CLUSTER_ID}={cluster_id}\n{ADOPTED}=true\n")
 }
 
 /// The file with this build's format version. One digit differs, so it can be written in place.

@@ -6,12 +6,14 @@ use std::fs::{self, File};
 use std::io::Read;
 use std::path::Path;
 
-use super::properties::{self, FORMAT_VERSION, Properties, Unusable};
+use corelog_config::BrokerConfig;
+use corelog_controller::{SNAPSHOT, SNAPSHOT_MAX_BYTES, SnapshotOwner};
+use corelog_metadata::DirectoryId;
+use corelog_metadata::properties::{FORMAT_VERSION, with_adopted};
+use corelog_runtime::unix_millis;
+
+use super::properties::{Properties, Unusable};
 use super::{DataDirError, META, failed, kept, read_bounded, replace, sync};
-use crate::config::BrokerConfig;
-use crate::controller::{SNAPSHOT, SNAPSHOT_MAX_BYTES, SnapshotOwner};
-use crate::metadata::DirectoryId;
-use crate::runtime::unix_millis;
 
 /// Does nothing where the file is sound, or the metadata may be another folder's.
 pub(super) fn restore_properties(folder: &Path, config: &BrokerConfig) -> Result<(), DataDirError> {
@@ -44,7 +46,7 @@ pub(super) fn restore_properties(folder: &Path, config: &BrokerConfig) -> Result
     if let Some(text) = text {
         quarantine(folder, &text)?;
     }
-    let text = properties::with_adopted(&right.to_text(), &owner.cluster_id);
+    let text = with_adopted(&right.to_text(), &owner.cluster_id);
     replace(folder, META, text.as_bytes())?;
     tracing::error!(
         "`{}` cannot be used: {damage}. It is written anew from the metadata",

@@ -1,5 +1,6 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+use corelog_metadata::properties::with_adopted;
 use corelog_protocol::BrokerId;
 
 use super::*;
@@ -286,7 +287,7 @@ fn a_node_among_others_has_no_cluster_until_it_has_joined_one() {
     assert_eq!(ids(&listed), (String::new(), directory));
 
     let text = fs::read_to_string(&meta).unwrap();
-    fs::write(&meta, properties::with_adopted(&text, "joined")).unwrap();
+    fs::write(&meta, with_adopted(&text, "joined")).unwrap();
     for config in [&listed, &alone] {
         assert_eq!(ids(config), ("joined".to_owned(), directory));
     }
@@ -299,10 +300,11 @@ fn member_s_folder(path: &Path) -> BrokerConfig {
         ..config(path)
     };
     let directory = DataDir::open(&config).unwrap().directory();
-    let text = properties::with_adopted(&fs::read_to_string(path.join(META)).unwrap(), "ours");
+    let text = with_adopted(&fs::read_to_string(path.join(META)).unwrap(), "ours");
     fs::write(path.join(META), text).unwrap();
     fs::create_dir(path.join("metadata")).unwrap();
-    let snapshot = crate::controller::alone::first_snapshot(config.broker_id, directory, "ours");
+    let snapshot =
+        corelog_controller::testing::alone::first_snapshot(config.broker_id, directory, "ours");
     fs::write(path.join("metadata/snapshot"), snapshot).unwrap();
     config
 }

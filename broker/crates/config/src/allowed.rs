@@ -90,7 +90,8 @@ impl Allowed {
         }
     }
 
-    pub(crate) const fn integer(min: i64, max: i64) -> Self {
+    #[doc(hidden)]
+    pub const fn integer(min: i64, max: i64) -> Self {
         Self::Integer {
             min,
             max,

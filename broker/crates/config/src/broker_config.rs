@@ -14,7 +14,7 @@ use super::{
 const LONGEST_GROUP_MILLIS: u64 = i32::MAX as u64;
 
 /// With `kafka.shard.listeners`, a node's id is its broker's, times this, plus its number.
-pub(crate) const KAFKA_NODES_PER_BROKER: i32 = 1024;
+pub const KAFKA_NODES_PER_BROKER: i32 = 1024;
 
 config_table! {
     /// Everything that a broker is told at its start. Kafka's names where Kafka has the setting.
@@ -762,7 +762,7 @@ fn millis(duration: Duration) -> u64 {
 }
 
 /// What Kafka's own generated ids look like, and anything a person would choose.
-pub(crate) fn is_cluster_id(id: &str) -> bool {
+pub fn is_cluster_id(id: &str) -> bool {
     (1..=64).contains(&id.len())
         && id
             .bytes()

@@ -28,8 +28,8 @@ const SIZED_BY_CORES: [&str; 6] = [
 
 /// Bytes a second for a broker's replicas that catch up and that their topics list. Kafka's tools set them around a
 /// move of replicas.
-pub(crate) const LEADER_THROTTLE: &str = "leader.replication.throttled.rate";
-pub(crate) const FOLLOWER_THROTTLE: &str = "follower.replication.throttled.rate";
+pub const LEADER_THROTTLE: &str = "leader.replication.throttled.rate";
+pub const FOLLOWER_THROTTLE: &str = "follower.replication.throttled.rate";
 
 const THROTTLES: [(&str, &[&str]); 3] = [
     (

@@ -41,7 +41,8 @@ impl TopicConfig {
 
     /// As [`TopicConfig::check_agreement`], of the defaults that a broker gives its topics, under the names of the
     /// broker's settings. Those that are as `before` may stay, whatever they are.
-    pub(crate) fn check_defaults(&self, before: Option<&Self>) -> Result<(), Contradiction> {
+    #[doc(hidden)]
+    pub fn check_defaults(&self, before: Option<&Self>) -> Result<(), Contradiction> {
         let broker_name = |name| row(name).broker_name.unwrap_or(name);
         let is_changed = |name: &str| {
             let key = row(name);

@@ -50,7 +50,8 @@ pub enum ValueType {
 
 impl ConfigDescription {
     /// One that nobody has set, and that is as it is until the broker starts again.
-    pub(crate) fn new(
+    #[doc(hidden)]
+    pub fn new(
         name: &'static str,
         value: String,
         allowed: Allowed,

@@ -1,7 +1,7 @@
 //! The names of the broker's own topics, which are Kafka's.
 
 /// The topic where groups keep their offsets and members. Only coordinators write to it.
-pub(crate) const OFFSETS_TOPIC: &str = "__consumer_offsets";
+pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
 /// The topic where the state of transactional ids is kept. Only coordinators write to it.
-pub(crate) const TRANSACTIONS_TOPIC: &str = "__transaction_state";
+pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";

@@ -4,7 +4,9 @@
 //! checking, `DescribeConfigs` and `docs/configuration.md` all come from that row. Nothing here
 //! does I/O: texts come in, checked values go out, and a refusal names the key and its range.
 
+// Here because `Assignor::assign` is public, and a method lies in the crate of its type.
 mod allowed;
+pub mod assignor;
 mod assignors;
 mod broker_config;
 mod byte_size;
@@ -32,21 +34,23 @@ mod tests;
 
 pub use allowed::Allowed;
 pub use assignors::{Assignor, Assignors};
-pub use broker_config::BrokerConfig;
-pub(crate) use broker_config::{KAFKA_NODES_PER_BROKER, is_cluster_id};
+pub use broker_config::{BrokerConfig, KAFKA_NODES_PER_BROKER, is_cluster_id};
 pub use byte_size::ByteSize;
-pub use changeable::{CLEANER_BACKOFF, ClientMetricsConfig, GroupConfig, SettingError, Settings};
-pub(crate) use changeable::{FOLLOWER_THROTTLE, LEADER_THROTTLE};
+pub use changeable::{
+    CLEANER_BACKOFF, ClientMetricsConfig, FOLLOWER_THROTTLE, GroupConfig, LEADER_THROTTLE,
+    SettingError, Settings,
+};
 pub use chosen::Chosen;
 pub use cluster_nodes::{ClusterNodes, ClusterNodesError};
 pub use contradiction::Contradiction;
 pub use cores::{Cores, CoresError};
 pub use description::{ConfigDescription, ValueSource, ValueType};
-pub(crate) use internal_topics::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+pub use internal_topics::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 pub use layers::{ConfigError, ConfigLayers, Origin};
 pub use listen_address::ListenAddress;
 pub use process_roles::ProcessRoles;
 pub use secret::Secret;
 pub use table::{InvalidValue, Key};
-pub use topic_config::{CleanupPolicy, CompressionType, TopicConfig, TopicConfigError};
-pub(crate) use topic_config::{MIN_IN_SYNC, THROTTLED_REPLICAS};
+pub use topic_config::{
+    CleanupPolicy, CompressionType, MIN_IN_SYNC, THROTTLED_REPLICAS, TopicConfig, TopicConfigError,
+};

@@ -75,7 +75,7 @@ fn micros_in(unit: &str) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::ByteSize;
+    use crate::ByteSize;
 
     const SIZE: Allowed = Allowed::bytes(ByteSize::kib(16), ByteSize::gib(4));
     const TIME: Allowed = Allowed::millis(0, i64::MAX as u64);

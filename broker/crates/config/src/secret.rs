@@ -15,7 +15,8 @@ impl Secret {
         Self(secret.into())
     }
 
-    pub(crate) fn as_bytes(&self) -> &[u8] {
+    #[doc(hidden)]
+    pub fn as_bytes(&self) -> &[u8] {
         self.0.as_bytes()
     }
 }

@@ -112,8 +112,8 @@ macro_rules! config_table {
 
         impl $config {
             /// Every setting, in the order of the documentation.
-            pub const KEYS: &'static [$crate::config::Key<Self>] = &[$(
-                $crate::config::Key {
+            pub const KEYS: &'static [$crate::Key<Self>] = &[$(
+                $crate::Key {
                     name: $name,
                     broker_name: {
                         const BROKER_NAMES: &[&str] = &[$($broker_name)?];
@@ -126,17 +126,17 @@ macro_rules! config_table {
                     doc: &[$($doc),+],
                     set: |config, text| {
                         config.$field =
-                            $crate::config::value::ConfigValue::parse(text, &$allowed)?;
+                            $crate::value::ConfigValue::parse(text, &$allowed)?;
                         Some(())
                     },
                     get: |config| {
-                        $crate::config::value::ConfigValue::text(&config.$field, &$allowed)
+                        $crate::value::ConfigValue::text(&config.$field, &$allowed)
                     },
                 },
             )+];
 
             /// The row of the setting `name`.
-            pub fn key(name: &str) -> Option<&'static $crate::config::Key<Self>> {
+            pub fn key(name: &str) -> Option<&'static $crate::Key<Self>> {
                 Self::KEYS.iter().find(|key| key.name == name)
             }
         }

@@ -11,13 +11,13 @@ use super::value::ConfigValue;
 use super::{Allowed, ByteSize, Key};
 
 /// The settings of a topic that list replicas.
-pub(crate) const THROTTLED_REPLICAS: [&str; 2] = [
+pub const THROTTLED_REPLICAS: [&str; 2] = [
     "leader.replication.throttled.replicas",
     "follower.replication.throttled.replicas",
 ];
 
 /// Of topics and of brokers.
-pub(crate) const MIN_IN_SYNC: &str = "min.insync.replicas";
+pub const MIN_IN_SYNC: &str = "min.insync.replicas";
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 /// What people write for "never"; read as about 292 years.
@@ -336,7 +336,7 @@ pub struct ReplicaList(String);
 impl ReplicaList {
     const NONE: Self = Self(String::new());
 
-    pub(crate) fn contains(&self, partition: PartitionIndex, broker: BrokerId) -> bool {
+    pub fn contains(&self, partition: PartitionIndex, broker: BrokerId) -> bool {
         let is = |text: &str, number: i32| text.trim().parse() == Ok(number);
         let mut replicas = self.0.split(',').filter_map(|it| it.split_once(':'));
         self.0 == "*" || replicas.any(|it| is(it.0, partition.get()) && is(it.1, broker.get()))

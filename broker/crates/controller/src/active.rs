@@ -3,11 +3,16 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use corelog_metadata::cluster::{ControllerError, VoterChange};
+use corelog_metadata::command::{Command, NewTopic, Outcome};
+use corelog_metadata::{DirectoryId, is_internal};
+use corelog_peer::{Call, Reply, Request};
 use corelog_protocol::{BrokerId, ErrorCode};
+use corelog_runtime::{now, timeout};
 
-use super::calls::{AskingHeartbeat, Execute, Executed, Heartbeat, Join, Register, ViewCluster};
-use super::cluster::{ControllerError, VoterChange};
-use super::command::{Command, NewTopic, Outcome};
+use super::calls::{
+    AskingHeartbeat, ChangeVoters, Execute, Executed, Heartbeat, Join, Register, ViewCluster,
+};
 use super::decide::brokers::{check_directory, check_level};
 use super::decide::unregister::refuse_running;
 use super::forming::VOTERS;
@@ -16,9 +21,6 @@ use super::node::{id_in_use, identify};
 use super::quorum::{MembersError, Quorum, Role};
 use super::store::{Member, NodeNumber};
 use super::turn::Work;
-use crate::metadata::{DirectoryId, is_internal};
-use crate::peer::{Call, Reply, Request};
-use crate::runtime::{now, timeout};
 
 /// Whoever has made a change may go to any broker next. One that takes longer to learn of it is not waited for.
 /// Where sessions are long because the machines are slow, it is a sixth of one.
@@ -55,9 +57,9 @@ impl Controller {
                     .answer::<Register>(async |it| self.enrol(it).await)
                     .await
             }
-            VoterChange::KIND => {
-                let changed = async |change| self.set_vote(change).await;
-                request.answer::<VoterChange>(changed).await
+            ChangeVoters::KIND => {
+                let changed = async |ChangeVoters(change)| self.set_vote(change).await;
+                request.answer::<ChangeVoters>(changed).await
             }
             ViewCluster::KIND => {
                 request

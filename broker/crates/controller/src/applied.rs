@@ -1,8 +1,7 @@
 use std::cell::RefCell;
 
 use corelog_protocol::ShardId;
-
-use crate::runtime::WaitFor;
+use corelog_runtime::WaitFor;
 
 /// Below the offset of the empty image.
 const NOTHING: i64 = i64::MIN;

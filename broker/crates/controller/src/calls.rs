@@ -1,14 +1,14 @@
 //! What the metadata threads of a cluster say to each other, beside the quorum's own calls.
 
+use corelog_config::{ClusterNodes, ListenAddress};
+use corelog_metadata::cluster::{ClusterView, ControllerError, VoterChange};
+use corelog_metadata::command::{Command, Outcome};
+use corelog_metadata::{BrokerRegistration, DirectoryId, FeatureLevels, Incarnation, LastRun};
+use corelog_peer::{Call, IDENTIFY};
 use corelog_protocol::BrokerId;
 use serde::{Deserialize, Serialize};
 
-use super::cluster::{ClusterView, ControllerError, VoterChange};
-use super::command::{Command, Outcome};
 use super::store::{Member, NodeNumber};
-use crate::config::{ClusterNodes, ListenAddress};
-use crate::metadata::{BrokerRegistration, DirectoryId, FeatureLevels, Incarnation, LastRun};
-use crate::peer::{Call, IDENTIFY};
 
 /// Who is there? Any node answers, also one that belongs to no cluster yet.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -131,6 +131,10 @@ pub(super) struct Executed {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct ViewCluster {}
 
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(transparent)]
+pub(super) struct ChangeVoters(pub VoterChange);
+
 macro_rules! calls {
     ($($call:ty = $kind:tt => $answer:ty,)+) => {
         $(impl Call for $call {
@@ -147,6 +151,6 @@ calls! {
     Heartbeat = 23 => Option<Heard>,
     Execute = 24 => Result<Executed, ControllerError>,
     ViewCluster = 25 => ClusterView,
-    VoterChange = 26 => Result<(), ControllerError>,
+    ChangeVoters = 26 => Result<(), ControllerError>,
     AskingHeartbeat = 30 => Voucher,
 }

@@ -1,6 +1,6 @@
 //! Bugs that the simulations of a cluster must catch.
 
-use crate::canary::canaries;
+use corelog_runtime::canaries;
 
 canaries! {
     /// An image is shown before its entries, and that they are committed, are flushed on this node.

@@ -6,6 +6,8 @@
 use std::pin::pin;
 use std::time::Duration;
 
+use corelog_metadata::DirectoryId;
+use corelog_runtime::timeout;
 use futures_util::FutureExt;
 use futures_util::future::select;
 
@@ -15,8 +17,6 @@ use super::canary::{Canary, is_planted};
 use super::member::Controller;
 use super::node::{EnterError, Waiting};
 use super::quorum::Role;
-use crate::metadata::DirectoryId;
-use crate::runtime::timeout;
 
 /// How often the words for which the start waits are renewed.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -66,7 +66,7 @@ impl Controller {
     }
 
     /// The highest metadata offset that this node knows to be committed, on its own disk or not.
-    pub(crate) fn highest_known_offset(&self) -> i64 {
+    pub fn highest_known_offset(&self) -> i64 {
         let own = self.image().offset;
         let heard = self.answered.get().filter(|it| it.is_member);
         heard.map_or(own, |it| it.offset.max(own))
@@ -89,14 +89,14 @@ impl Controller {
 
     /// Whether other nodes stand behind the image that this one has caught up with. The only voter has nobody to tell
     /// it that its metadata is an older copy.
-    pub(crate) fn is_image_confirmed(&self) -> bool {
+    pub fn is_image_confirmed(&self) -> bool {
         self.quorum.members().sole_voter() != Some(self.quorum.node())
             && !is_planted(Canary::OldMetadataTrusted)
     }
 
     /// This data folder does not know the start that is registered with it. Says what that costs, in the log and, for
     /// as long as this run lasts, in `/health`.
-    pub(crate) fn report_older_folder(&self) {
+    pub fn report_older_folder(&self) {
         let (image, me) = (self.image(), self.own.config.broker_id);
         let cause = "this data folder is older than the broker's last run, or has lost its file `last_runs`";
         let mut only_here = image.topics().flat_map(|topic| {

@@ -7,18 +7,18 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use corelog_protocol::BrokerId;
+use corelog_runtime::Instant;
+use corelog_types::LEASE;
 
 use super::canary::{Canary, is_planted};
 use super::member::Controller;
-use crate::partition::LEASE;
-use crate::runtime::Instant;
 
 /// Shards may take so many sessions for one image: it may bring thousands of partitions.
 const SESSIONS_TO_APPLY: u32 = 20;
 
 /// Why a broker should not lead.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
-pub(crate) struct Condition {
+pub struct Condition {
     /// It is to be fenced.
     pub trouble: Option<String>,
     /// It does not append, and may still be read. It is to lead only what no sound replica can.
@@ -29,14 +29,14 @@ pub(crate) struct Condition {
 
 /// For how long pending work has made no progress.
 #[derive(Default)]
-pub(crate) struct Stall<T> {
+pub struct Stall<T> {
     progress: Option<T>,
     pub length: Duration,
 }
 
 impl<T: PartialEq> Stall<T> {
     /// To be called once an `interval`, with something that changes at each progress; `None` while nothing is pending.
-    pub(crate) fn observe(&mut self, progress: Option<T>, interval: Duration) {
+    pub fn observe(&mut self, progress: Option<T>, interval: Duration) {
         self.length = match progress.is_some() && progress == self.progress {
             true => self.length + interval,
             false => Duration::ZERO,

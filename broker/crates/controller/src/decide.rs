@@ -23,6 +23,14 @@ use std::collections::HashSet;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use corelog_config::{BrokerConfig, GroupConfig};
+use corelog_metadata::command::{
+    Command, DeletedTopic, Drain, Outcome, ProducerIdBlock, TopicError, TopicSelector,
+};
+use corelog_metadata::{
+    FeatureLevels, MetadataImage, MetadataRecord, OFFSETS_TOPIC, TRANSACTIONS_TOPIC, TopicImage,
+    is_internal,
+};
 use corelog_protocol::{BrokerId, ErrorCode, ProducerId, TopicId};
 
 pub(super) use self::demotion::{Demotion, demote};
@@ -30,14 +38,6 @@ pub(super) use self::elections::end_lone_recoveries;
 pub(super) use self::leaders::rebalance;
 pub(super) use self::reassignments::grow_internal_topics;
 use self::words::{PartitionsInWords, brokers_in_words};
-use super::command::{
-    Command, DeletedTopic, Drain, Outcome, ProducerIdBlock, TopicError, TopicSelector,
-};
-use crate::config::{BrokerConfig, GroupConfig};
-use crate::metadata::{
-    FeatureLevels, MetadataImage, MetadataRecord, OFFSETS_TOPIC, TRANSACTIONS_TOPIC, TopicImage,
-    is_internal,
-};
 
 /// The bounds that the broker's configuration sets.
 #[derive(Clone, Debug)]

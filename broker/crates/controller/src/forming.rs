@@ -3,10 +3,10 @@
 //! A cluster is founded only when every listed node answers, is empty and has the same list. A majority is not
 //! enough: two wiped nodes would found a second cluster beside the one that the third still holds.
 
+use corelog_config::{ClusterNodes, ListenAddress};
 use corelog_protocol::BrokerId;
 
 use super::calls::Identity;
-use crate::config::{ClusterNodes, ListenAddress};
 
 /// So many of the listed nodes vote: those with the lowest ids that may.
 pub(super) const VOTERS: usize = 3;
@@ -151,9 +151,10 @@ fn only_in(one: &ClusterNodes, other: &ClusterNodes) -> String {
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+    use corelog_metadata::{DirectoryId, Incarnation};
+
     use super::super::calls::Belonging;
     use super::*;
-    use crate::metadata::{DirectoryId, Incarnation};
 
     const LIST: &str = "1@a:9190, 2@b:9190, 3@c:9190";
 
@@ -173,7 +174,7 @@ mod tests {
                 may_vote: true,
                 nodes: list(LIST),
                 cluster: None,
-                features: crate::metadata::FeatureLevels::OWN,
+                features: corelog_metadata::FeatureLevels::OWN,
             }),
         }
     }

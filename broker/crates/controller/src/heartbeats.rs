@@ -11,7 +11,11 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
+use corelog_metadata::{DirectoryId, FeatureLevels};
+use corelog_peer::{LinkError, Seat};
 use corelog_protocol::BrokerId;
+use corelog_runtime::{Instant, Task, WaitFor, now, sleep, sleep_until, spawn};
+use corelog_types::LEASE;
 use futures_util::future::select;
 
 use super::active::no_member;
@@ -25,10 +29,6 @@ use super::quorum::Role;
 use super::sessions::Sessions;
 use super::store::NodeNumber;
 use super::turn::Work;
-use crate::metadata::{DirectoryId, FeatureLevels};
-use crate::partition::LEASE;
-use crate::peer::{LinkError, Seat};
-use crate::runtime::{Instant, Task, WaitFor, now, sleep, sleep_until, spawn};
 
 /// Before a node that has closed its connection, and is neither there nor gone, is dialled again. It doubles.
 const FIRST_PAUSE: Duration = Duration::from_millis(2);
@@ -44,7 +44,7 @@ struct Newest {
 
 impl Controller {
     /// From now on. `vouch` is called once an interval, and says what is wrong with the shards.
-    pub(crate) fn send_heartbeats(
+    pub fn send_heartbeats(
         &self,
         deletions_finished: Option<i64>,
         vouch: impl FnMut() -> Condition + 'static,
@@ -76,7 +76,7 @@ impl Controller {
     }
 
     /// From now on `tell` is given a time, and the offset beyond which no image was committed then. It must not block.
-    pub(crate) fn pass_vouchers_on(&self, tell: impl Fn(Instant, i64) + 'static) {
+    pub fn pass_vouchers_on(&self, tell: impl Fn(Instant, i64) + 'static) {
         let this = self.clone();
         self.keep(async move {
             let (mut watch, mut told) = (this.quorum.watch(), None);
@@ -98,7 +98,7 @@ impl Controller {
 
     /// From now on `tell` hears of each heartbeat that reports trouble (`true`) or finds the metadata outdated, and
     /// until when that may go on unless it hears again. It must not block.
-    pub(crate) fn pass_trouble_on(&self, tell: impl Fn(Instant, bool) + 'static) {
+    pub fn pass_trouble_on(&self, tell: impl Fn(Instant, bool) + 'static) {
         let this = self.clone();
         self.keep(async move {
             loop {

@@ -2,17 +2,17 @@
 
 use std::pin::pin;
 
+use corelog_metadata::cluster::ControllerError;
+use corelog_metadata::command::{Command, Drain, Outcome};
+use corelog_metadata::{MetadataImage, PartitionImage};
+use corelog_runtime::{now, sleep, timeout};
 use futures_util::future::{Either, select};
 
-use super::cluster::ControllerError;
-use super::command::{Command, Drain, Outcome};
 use super::member::Controller;
-use crate::metadata::{MetadataImage, PartitionImage};
-use crate::runtime::{now, sleep, timeout};
 
 impl Controller {
     /// Returns when this broker leads nothing that another could, or when it is of no use to wait for that.
-    pub(crate) async fn drain_for_stop(&self) {
+    pub async fn drain_for_stop(&self) {
         let patience = self.own.config.controlled_shutdown_timeout;
         let me = self.own.config.broker_id;
         let shares = |it: &PartitionImage| it.replicas.len() > 1 && it.replicas.contains(&me);
@@ -40,7 +40,7 @@ impl Controller {
     }
 
     /// Has this broker fenced now, and not only when its process has ended: leaders would wait for its replicas.
-    pub(crate) fn ask_to_be_fenced(&self) {
+    pub fn ask_to_be_fenced(&self) {
         self.is_leaving.set();
     }
 

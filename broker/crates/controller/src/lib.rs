@@ -13,14 +13,10 @@
 //! client that created a topic may produce to it at once, on any core.
 
 mod active;
-#[cfg(test)]
-pub(crate) mod alone;
 mod applied;
 mod calls;
-pub(crate) mod canary;
+pub mod canary;
 mod catch_up;
-mod cluster;
-mod command;
 mod condition;
 mod decide;
 mod forming;
@@ -33,21 +29,19 @@ mod sessions;
 mod standing;
 mod store;
 mod tally;
-mod topic_name;
+#[doc(hidden)]
+pub mod testing;
 mod turn;
 mod vouchers;
 mod warnings;
+pub mod witness;
 
-pub(crate) use cluster::{ClusterView, ControllerError, MemberView, VoterChange};
-pub(crate) use command::{
-    AlterSettings, AlterTopic, Command, ConfigChange, CreatedTopic, DeletedTopic, Drain, Drained,
-    Elected, Election, InSyncProposal, LogOfReplica, MorePartitions, NamedPartition, NewTopic,
-    Outcome, ProducerIdBlock, Reassignment, SeenPartition, TopicError, TopicSelector,
-};
-pub(crate) use condition::{Condition, Stall};
-pub(crate) use member::Controller;
-pub(crate) use node::{EnterError, Node, Own};
-pub(crate) use store::{
-    Member, MetadataError, SNAPSHOT, SNAPSHOT_MAX_BYTES, SnapshotOwner, StoredCopy,
-};
-pub(crate) use topic_name::check_name;
+pub use condition::{Condition, Stall};
+pub use member::Controller;
+pub use node::{EnterError, Node, Own};
+pub use store::{Member, MetadataError, SNAPSHOT, SNAPSHOT_MAX_BYTES, SnapshotOwner, StoredCopy};
+
+/// The simulations do little but allocate.
+#[cfg(test)]
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

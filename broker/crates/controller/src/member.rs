@@ -9,15 +9,20 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use corelog_config::ListenAddress;
+use corelog_metadata::cluster::{ClusterView, ControllerError, VoterChange};
+use corelog_metadata::command::{Command, Outcome};
+use corelog_metadata::{BrokerRegistration, LastRun, MetadataImage};
+use corelog_peer::{Call, Peers, Seat};
 use corelog_protocol::{BrokerId, ShardId};
+use corelog_runtime::{Event, Instant, Notify, Task, now, oneshot, queue, sleep, spawn, timeout};
+use corelog_telemetry::metrics::Decided;
 use futures_util::FutureExt;
 use futures_util::future::{Either, select};
 
 use super::active::no_member;
 use super::applied::Applied;
-use super::calls::{Execute, Executed, Heard, Register, ViewCluster};
-use super::cluster::{ClusterView, ControllerError, VoterChange};
-use super::command::{Command, Outcome};
+use super::calls::{ChangeVoters, Execute, Executed, Heard, Register, ViewCluster};
 use super::condition::SelfCheck;
 use super::decide::{Rules, answer_below_level};
 use super::node::{EnterError, IDENTIFY_TIMEOUT, Own, Waiting};
@@ -26,11 +31,6 @@ use super::sessions::Sessions;
 use super::store::MetadataError;
 use super::turn::{Done, Job, TURN_JOBS, Turns, Work};
 use super::vouchers::Vouchers;
-use crate::config::ListenAddress;
-use crate::metadata::{BrokerRegistration, LastRun, MetadataImage};
-use crate::metrics::Decided;
-use crate::peer::{Call, Peers, Seat};
-use crate::runtime::{Event, Instant, Notify, Task, now, oneshot, queue, sleep, spawn, timeout};
 
 /// How long a command looks for a controller: several elections.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -43,9 +43,9 @@ const PAUSE: Duration = Duration::from_millis(100);
 
 /// A clone is the same. It stays on the metadata thread.
 #[derive(Clone)]
-pub(crate) struct Controller(Rc<Shared>);
+pub struct Controller(Rc<Shared>);
 
-pub(crate) struct Shared {
+pub struct Shared {
     pub(super) own: Rc<Own>,
     pub(super) peers: Rc<Peers>,
     pub(super) quorum: Quorum,
@@ -137,12 +137,12 @@ impl Controller {
     }
 
     /// All of it is committed, and on this node's disk.
-    pub(crate) fn image(&self) -> Arc<MetadataImage> {
+    pub fn image(&self) -> Arc<MetadataImage> {
         self.quorum.image()
     }
 
     /// `publish` is given the present image and then newer ones. It must not block.
-    pub(crate) fn publish(&self, publish: impl Fn(Arc<MetadataImage>) + 'static) {
+    pub fn publish(&self, publish: impl Fn(Arc<MetadataImage>) + 'static) {
         let (this, mut watch) = (self.clone(), self.quorum.watch());
         let mut last = self.image();
         publish(Arc::clone(&last));
@@ -173,17 +173,17 @@ impl Controller {
     }
 
     /// A shard reports that it has applied the image at `offset`.
-    pub(crate) fn note_applied(&self, shard: ShardId, offset: i64) {
+    pub fn note_applied(&self, shard: ShardId, offset: i64) {
         self.applied.report(shard, offset);
     }
 
     /// False when the broker stops before.
-    pub(crate) async fn applied_by_all(&self, offset: i64) -> bool {
+    pub async fn applied_by_all(&self, offset: i64) -> bool {
         self.applied.by_all(offset).await
     }
 
     /// No other node is a member, or is listed to become one.
-    pub(crate) fn is_alone(&self) -> bool {
+    pub fn is_alone(&self) -> bool {
         self.quorum.members().nodes.len() == 1 && self.own.config.cluster_nodes.len() <= 1
     }
 
@@ -208,7 +208,7 @@ impl Controller {
     }
 
     /// Carries out a command, and waits until every shard of this broker has applied its effect.
-    pub(crate) async fn execute(&self, command: Command) -> Result<Outcome, ControllerError> {
+    pub async fn execute(&self, command: Command) -> Result<Outcome, ControllerError> {
         if let Some(outcome) = answer_below_level(&self.own.config, &self.image(), &command) {
             return Ok(outcome);
         }
@@ -236,23 +236,20 @@ impl Controller {
     }
 
     /// For the start of a broker that [is alone](Controller::is_alone), whose shards apply nothing yet.
-    pub(crate) async fn execute_alone(&self, command: Command) -> Result<Outcome, ControllerError> {
+    pub async fn execute_alone(&self, command: Command) -> Result<Outcome, ControllerError> {
         let done = self.submit(Work::Command(command)).await?;
         Ok(done.outcome.expect("a command has an outcome"))
     }
 
     /// Registers a broker that [is alone](Controller::is_alone). It leads all its partitions in new epochs.
-    pub(crate) async fn register_alone(
-        &self,
-        broker: BrokerRegistration,
-    ) -> Result<(), EnterError> {
+    pub async fn register_alone(&self, broker: BrokerRegistration) -> Result<(), EnterError> {
         let done = self.submit(Work::RegisterAlone(broker)).await;
         let failed = |error| MetadataError::from(io::Error::other(error));
         Ok(done.map(drop).map_err(failed)?)
     }
 
     /// Registers this start, however long there is no controller, and returns when it serves. That takes heartbeats.
-    pub(crate) async fn register(
+    pub async fn register(
         &self,
         broker: BrokerRegistration,
         last_runs: &[LastRun],
@@ -297,12 +294,13 @@ impl Controller {
         }
     }
 
-    pub(crate) async fn change_voters(&self, change: VoterChange) -> Result<(), ControllerError> {
-        self.ask(&change, || self.set_vote(change.clone())).await
+    pub async fn change_voters(&self, change: VoterChange) -> Result<(), ControllerError> {
+        let call = ChangeVoters(change);
+        self.ask(&call, || self.set_vote(call.0.clone())).await
     }
 
     /// The controller's view if it answers, else this node's.
-    pub(crate) async fn view(&self) -> ClusterView {
+    pub async fn view(&self) -> ClusterView {
         if let Role::Follows(Some(leader)) = self.quorum.role() {
             let asked = self
                 .peers
@@ -381,7 +379,7 @@ impl Controller {
         answer.await.map_err(|_| ControllerError::Stopping)?
     }
 
-    pub(crate) async fn until(&self, holds: impl Fn(&MetadataImage) -> bool) {
+    pub async fn until(&self, holds: impl Fn(&MetadataImage) -> bool) {
         let mut watch = self.quorum.watch();
         while !holds(&self.image()) {
             watch.changed().await;
@@ -390,20 +388,20 @@ impl Controller {
 
     /// Resolves when the metadata cannot be written any more: with the error, if files of it have disappeared and a
     /// start would copy them from other nodes.
-    pub(crate) async fn lost_files(&self) -> Option<String> {
+    pub async fn lost_files(&self) -> Option<String> {
         let error = self.quorum.failed().await;
         let can_rejoin = self.own.config.cluster_nodes.len() > 1;
         (self.quorum.has_lost_files() && can_rejoin).then(|| error.to_string())
     }
 
     /// From here on nobody waits for an election.
-    pub(crate) fn begin_stop(&self) {
+    pub fn begin_stop(&self) {
         self.is_stopping.set(true);
     }
 
     /// Carries out what has been handed over, takes no more, and closes the log. Commands that still wait for a
     /// shard are answered with [`ControllerError::Stopping`].
-    pub(crate) async fn close(&self) -> Result<(), MetadataError> {
+    pub async fn close(&self) -> Result<(), MetadataError> {
         self.begin_stop();
         self.jobs.take();
         self.tasks.take();

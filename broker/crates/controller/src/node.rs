@@ -7,21 +7,22 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use corelog_config::{BrokerConfig, ListenAddress};
+use corelog_metadata::cluster::ControllerError;
+use corelog_metadata::{BrokerDefaults, DirectoryId, FeatureLevels, Incarnation};
+use corelog_peer::{Arrivals, Call, LinkError, Peers, Reply, Request};
 use corelog_protocol::{BrokerId, ErrorCode};
+use corelog_runtime::{Event, Instant, Progress, Storage, now, sleep, spawn, timeout};
 use futures_util::future::join_all;
 
 use super::calls::{AskingHeartbeat, Belonging, Heartbeat, Identify, Identity, Join};
-use super::cluster::ControllerError;
 use super::decide::brokers::RegistrationError;
 use super::forming::{Asked, Step, next_step, next_step_to_rejoin, wants_vote};
 use super::member::Controller;
 use super::quorum::{Quorum, QuorumOptions};
 use super::store::{EmptyStore, Member, MetadataError, MetadataStore, Opened, State};
 use super::turn::random_id;
-use crate::config::{BrokerConfig, ListenAddress};
-use crate::metadata::{BrokerDefaults, DirectoryId, FeatureLevels, Incarnation};
-use crate::peer::{self, Arrivals, Call, LinkError, Peers, Reply, Request};
-use crate::runtime::{Event, Instant, Progress, Storage, now, sleep, spawn, timeout};
+use crate::witness::{self, Sight};
 
 /// A node that has not said who it is after this long is taken to be away.
 pub(super) const IDENTIFY_TIMEOUT: Duration = Duration::from_secs(1);
@@ -35,7 +36,7 @@ const NEIGHBOURS_INTERVAL: Duration = Duration::from_secs(3);
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// Who this process is.
-pub(crate) struct Own {
+pub struct Own {
     pub config: Arc<BrokerConfig>,
     pub directory: DirectoryId,
     pub incarnation: Incarnation,
@@ -48,7 +49,7 @@ pub(crate) struct Own {
 
 /// Why a node did not become a part of its cluster.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum EnterError {
+pub enum EnterError {
     #[error(transparent)]
     Metadata(#[from] MetadataError),
     /// By the others, or because of them. The words name the remedy.
@@ -56,7 +57,7 @@ pub(crate) enum EnterError {
     Refused(String),
 }
 
-pub(crate) struct Node {
+pub struct Node {
     own: Rc<Own>,
     peers: Rc<Peers>,
     /// As soon as the folder says so.
@@ -70,7 +71,7 @@ pub(crate) struct Node {
 }
 
 impl Node {
-    pub(crate) fn new(own: Own) -> Rc<Self> {
+    pub fn new(own: Own) -> Rc<Self> {
         Rc::new(Self {
             peers: Peers::new(&own.config),
             own: Rc::new(own),
@@ -82,19 +83,19 @@ impl Node {
         })
     }
 
-    pub(crate) fn own(&self) -> &Own {
+    pub fn own(&self) -> &Own {
         &self.own
     }
 
     /// Once this node takes part in its quorum.
-    pub(crate) fn controller(&self) -> Option<Controller> {
+    pub fn controller(&self) -> Option<Controller> {
         self.controller.borrow().clone()
     }
 
     /// Reads the metadata. An empty folder founds a cluster or joins one, however long it must wait for that.
     /// Where other nodes are listed, one whose metadata is damaged joins again.
     /// `cluster_id` is what the folder, or the configuration, says.
-    pub(crate) async fn enter(
+    pub async fn enter(
         self: &Rc<Self>,
         storage: Storage,
         cluster_id: Option<String>,
@@ -124,8 +125,7 @@ impl Node {
         let asking = Peers::new(config);
         let store = match opened {
             Opened::Store(store) => {
-                #[cfg(test)]
-                crate::witness::show(crate::witness::Sight::Opened(store.image()));
+                witness::show(|| Sight::Opened(store.image()));
                 let asked = self.ask_others(&asking).await;
                 self.check_neighbours(&asking, &store, &asked).await?;
                 match self.outdated_sole_voter(&asking, &store, asked).await {
@@ -360,7 +360,7 @@ impl Node {
                     has_beaten.set(has_beaten.get() || beats);
                     Rc::clone(&node).answer(request)
                 };
-                let whose = peer::serve(Rc::clone(&node.peers), incoming, answer).await;
+                let whose = corelog_peer::serve(Rc::clone(&node.peers), incoming, answer).await;
                 if let (Some(broker), Some(controller)) = (whose, node.controller())
                     && has_beaten.get()
                 {

@@ -6,14 +6,14 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use corelog_config::BrokerConfig;
+use corelog_metadata::{BrokerRegistration, Incarnation, MetadataImage};
 use corelog_protocol::BrokerId;
+use corelog_runtime::Instant;
 
 use super::calls::Heartbeat;
 use super::canary::{Canary, is_planted};
 use super::decide::{Demotion, demote};
-use crate::config::BrokerConfig;
-use crate::metadata::{BrokerRegistration, Incarnation, MetadataImage};
-use crate::runtime::Instant;
 
 /// A broker that was degraded may be well only for lack of load. So it gets no leadership that another can keep for two
 /// sessions, and for twice as long after each relapse, up to so many sessions.

@@ -4,16 +4,16 @@ mod replicas;
 
 use std::time::Duration;
 
+use corelog_metadata::MetadataImage;
+use corelog_metadata::cluster::{ClusterView, MemberView};
+use corelog_runtime::now;
+use corelog_telemetry::metrics::ClusterSnapshot;
 use futures_util::FutureExt;
 
 use self::replicas::Survey;
 use super::active::no_member;
-use super::cluster::{ClusterView, MemberView};
 use super::member::Controller;
 use super::quorum::{MemberState, Role};
-use crate::metadata::MetadataImage;
-use crate::metrics::ClusterSnapshot;
-use crate::runtime::now;
 
 impl Controller {
     pub(super) fn own_view(&self) -> ClusterView {
@@ -58,7 +58,7 @@ impl Controller {
         }
     }
 
-    pub(crate) fn snapshot(&self) -> ClusterSnapshot {
+    pub fn snapshot(&self) -> ClusterSnapshot {
         let (image, me) = (self.image(), self.own.config.broker_id);
         let answered = self.answered.get();
         let mut failures = Vec::from_iter(self.metadata_failure());

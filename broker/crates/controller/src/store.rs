@@ -32,25 +32,27 @@ mod tests;
 
 use std::sync::Arc;
 
+use corelog_config::ByteSize;
+use corelog_metadata::{BrokerDefaults, MetadataImage, MetadataRecord};
+use corelog_runtime::Storage;
 use futures_util::future::join;
 
 pub(crate) use self::empty::EmptyStore;
 pub(crate) use self::entry::{ENTRY_BYTES_MAX, Entry, EntryId, EntryKind, Vote};
-pub(crate) use self::error::{MetadataError, SnapshotError};
-pub(crate) use self::folder::{SNAPSHOT, SNAPSHOT_MAX_BYTES};
+pub use self::error::MetadataError;
+pub(crate) use self::error::SnapshotError;
+pub use self::folder::{SNAPSHOT, SNAPSHOT_MAX_BYTES};
 use self::folder::{create_log, log_path, replace_snapshot};
 use self::item::Item;
 use self::ledger::Ledger;
 use self::log_file::{HELD_BYTES, LogFile};
-pub(crate) use self::members::{Member, Members, NodeNumber};
+pub use self::members::Member;
+pub(crate) use self::members::{Members, NodeNumber};
 pub(crate) use self::open::Opened;
-pub(crate) use self::recovery::StoredCopy;
-pub(crate) use self::snapshot::Identity as SnapshotOwner;
+pub use self::recovery::StoredCopy;
+pub use self::snapshot::Identity as SnapshotOwner;
 use self::snapshot::{Identity, LogStart, Snapshot};
 pub(crate) use self::state::State;
-use crate::config::ByteSize;
-use crate::metadata::{BrokerDefaults, MetadataImage, MetadataRecord};
-use crate::runtime::Storage;
 
 /// The metadata of this node, open for writing. One per broker, on the metadata thread.
 ///

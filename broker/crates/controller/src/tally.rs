@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use crate::metadata::{MetadataImage, PartitionImage};
-use crate::metrics::Decided;
+use corelog_metadata::{MetadataImage, PartitionImage};
+use corelog_telemetry::metrics::Decided;
 
 /// Adds what one turn has changed.
 pub(super) fn with_turn(

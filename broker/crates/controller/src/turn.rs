@@ -8,19 +8,19 @@ use std::borrow::Cow;
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
+use corelog_metadata::cluster::ControllerError;
+use corelog_metadata::command::{Command, Outcome};
+use corelog_metadata::{BrokerRegistration, FeatureLevels, MetadataImage, MetadataRecord};
 use corelog_protocol::{BrokerId, ErrorCode, TopicId};
+use corelog_runtime::{now, oneshot, queue, random_u64};
+use corelog_telemetry::metrics::Decided;
 
 use super::calls::Register;
-use super::cluster::ControllerError;
-use super::command::{Command, Outcome};
 use super::decide::brokers::{self, RegistrationError};
 use super::decide::{Rules, decide, demote, end_lone_recoveries, grow_internal_topics, rebalance};
 use super::quorum::{ProposeError, Quorum, Role};
 use super::sessions::{Sessions, Verdict};
 use super::{tally, warnings};
-use crate::metadata::{BrokerRegistration, FeatureLevels, MetadataImage, MetadataRecord};
-use crate::metrics::Decided;
-use crate::runtime::{now, oneshot, queue, random_u64};
 
 /// Pieces of work that may wait, and that one turn takes at most. At the bound, senders wait.
 pub(super) const TURN_JOBS: usize = 64;

@@ -6,10 +6,11 @@
 
 use std::collections::BTreeMap;
 
+use corelog_runtime::Instant;
+use corelog_types::Freshness;
+
 use super::canary::{Canary, is_planted};
 use super::store::{Members, NodeNumber};
-use crate::partition::Freshness;
-use crate::runtime::Instant;
 
 /// One for each member at most.
 #[derive(Default)]
@@ -49,12 +50,12 @@ fn point(index: u64) -> i64 {
 mod tests {
     use std::time::Duration;
 
+    use corelog_metadata::DirectoryId;
     use corelog_protocol::BrokerId;
+    use corelog_runtime::now;
 
     use super::*;
-    use crate::controller::Member;
-    use crate::metadata::DirectoryId;
-    use crate::runtime::now;
+    use crate::Member;
 
     fn members(sets: &[&[u64]]) -> Members {
         let member = Member {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::metadata::{MetadataImage, MetadataRecord, PartitionChange, SettingsOwner, TopicImage};
+use corelog_metadata::{MetadataImage, MetadataRecord, PartitionChange, SettingsOwner, TopicImage};
 
 /// `image` holds the records.
 pub(super) fn of(records: &[MetadataRecord], image: &MetadataImage) -> Vec<String> {
@@ -105,10 +105,10 @@ fn of_unclean_elections(topic: &TopicImage, changes: &[PartitionChange]) -> Opti
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+    use corelog_metadata::{BrokerDefaults, PartitionImage};
     use corelog_protocol::{BrokerId, PartitionIndex, TopicId};
 
     use super::*;
-    use crate::metadata::{BrokerDefaults, PartitionImage};
 
     #[test]
     fn a_minimum_of_all_replicas_and_an_unclean_election_are_warned_of() {

@@ -6,9 +6,9 @@ use std::time::Duration;
 use corelog_protocol::ErrorCode;
 use corelog_protocol::kafka::{KafkaApi, ReadError, WriteError};
 use corelog_protocol::native::{FrameError, FrameKind};
+use corelog_types::Refusal;
 
 use super::wrong_port::KafkaOpening;
-use crate::partition::Refusal;
 
 /// The one reason a connection ends. The first to be found stands.
 #[derive(Debug, thiserror::Error)]

@@ -9,13 +9,14 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::task::Poll;
 
+use corelog_runtime::Instant;
+use corelog_shard::Crowded;
+use corelog_telemetry::metrics::{RequestKind, ShardMetrics};
+
 use super::close::{Close, Ending};
 use super::options::ListenerOptions;
 use super::wake::WakeSlot;
 use super::watch::{Phase, Tick, Timeouts, Watch};
-use crate::metrics::{RequestKind, ShardMetrics};
-use crate::runtime::Instant;
-use crate::shard::Crowded;
 
 pub(super) struct Flow {
     /// Counts the server's sweeps.

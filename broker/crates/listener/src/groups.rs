@@ -6,14 +6,13 @@ use std::fmt::Display;
 use std::hash::Hash;
 use std::time::Duration;
 
+use corelog_coordinator::group::coordinator::{Answer, Command, Commit};
+use corelog_metadata::{TOPIC_NAME_BYTES_MAX, TopicImage};
 use corelog_protocol::{ErrorCode, LeaderEpoch, PartitionIndex};
+use corelog_shard::Router;
+use corelog_types::{GroupId, MemberId, Refusal};
 
 use super::options::ListenerOptions;
-use crate::group::coordinator::{Answer, Command, Commit};
-use crate::group::{GroupId, MemberId};
-use crate::metadata::{TOPIC_NAME_BYTES_MAX, TopicImage};
-use crate::partition::Refusal;
-use crate::shard::Router;
 
 /// Groups of one request that are asked about at the same time.
 pub(super) const CONCURRENT_GROUPS: usize = 64;

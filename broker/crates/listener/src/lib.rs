@@ -9,8 +9,8 @@ mod close;
 mod flow;
 mod frame_buffer;
 mod groups;
-pub(crate) mod kafka;
-pub(crate) mod native;
+pub mod kafka;
+pub mod native;
 mod options;
 mod partition_reads;
 mod reached_by;
@@ -26,10 +26,14 @@ mod wrong_port;
 
 use std::time::Duration;
 
-pub(crate) use native::Entrance;
-pub(crate) use options::ListenerOptions;
-pub(crate) use options::refused_politely;
-pub(crate) use receive_budget::ReceiveBudget;
+pub use native::Entrance;
+pub use options::{ListenerOptions, refused_politely};
+pub use receive_budget::ReceiveBudget;
 
 /// A request that names a longer time-out has this one.
 const LONGEST_TIMEOUT: Duration = Duration::from_secs(15 * 60);
+
+/// The simulations do little but allocate.
+#[cfg(test)]
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

@@ -2,15 +2,14 @@
 
 use std::time::Duration;
 
+use corelog_config::{BrokerConfig, ByteSize};
 use corelog_protocol::native::FrameLimits;
-
-use crate::config::{BrokerConfig, ByteSize};
 
 /// The part of a shard's memory that received frames may take: one byte in so many.
 const RECEIVE_SHARE: usize = 4;
 
 #[derive(Clone, Debug)]
-pub(crate) struct ListenerOptions {
+pub struct ListenerOptions {
     /// The largest native frame accepted. Hello tells clients.
     pub frame_limits: FrameLimits,
     /// The largest request accepted in Kafka's dialect, whether it brings records or not.
@@ -51,7 +50,7 @@ pub(crate) struct ListenerOptions {
 const REFUSED_POLITELY: usize = 64;
 
 /// Connections that are open only to be told that they are too many, where `connections` are allowed.
-pub(crate) fn refused_politely(connections: usize) -> usize {
+pub fn refused_politely(connections: usize) -> usize {
     (connections / 8).clamp(4, REFUSED_POLITELY)
 }
 

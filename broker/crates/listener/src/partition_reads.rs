@@ -10,16 +10,17 @@
 
 use std::time::Duration;
 
+use corelog_log::Room;
 use corelog_protocol::FetchPartition;
 use corelog_protocol::IsolationLevel;
+use corelog_replica::partition::{self, FetchCommand, FetchOutcome, Fetched};
+use corelog_runtime::Instant;
+use corelog_shard::{Reader, Router};
+use corelog_types::TopicPartition;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 
 use super::options::ListenerOptions;
-use crate::log::{Room, TopicPartition};
-use crate::partition::{self, FetchCommand, FetchOutcome, Fetched};
-use crate::runtime::{self, Instant};
-use crate::shard::{Reader, Router};
 
 /// A longer wait is cut to this.
 const MAX_WAIT: Duration = Duration::from_secs(5 * 60);
@@ -71,7 +72,7 @@ impl PartitionReads {
             min_bytes: appetite.min_bytes.min(max_bytes),
             max_bytes,
             only_first_exceeds: appetite.only_first_exceeds,
-            deadline: runtime::now() + appetite.max_wait.min(MAX_WAIT),
+            deadline: corelog_runtime::now() + appetite.max_wait.min(MAX_WAIT),
         }
     }
 
@@ -122,7 +123,7 @@ impl PartitionReads {
             max_bytes: room.min(partition.max_bytes as usize),
             may_exceed: true,
             min_bytes: 0,
-            deadline: runtime::now(),
+            deadline: corelog_runtime::now(),
             isolation: self.isolation,
             room: Room::Awaited,
         }
@@ -136,7 +137,7 @@ impl PartitionReads {
             if lengths.iter().sum::<usize>() >= self.min_bytes
                 || outcomes.iter().any(|it| self.is_final(it))
                 || self.has_more(&outcomes)
-                || runtime::now() >= self.deadline
+                || corelog_runtime::now() >= self.deadline
                 || !has_more
             {
                 self.count_sent(&outcomes);

@@ -6,7 +6,7 @@
 use std::cell::OnceCell;
 use std::net::IpAddr;
 
-use crate::runtime::Connection;
+use corelog_runtime::Connection;
 
 /// The address at which a client has reached the broker, once its connection is served.
 #[derive(Clone, Debug, Default)]

@@ -12,15 +12,16 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
+use corelog_runtime::{Permit, Semaphore};
+use corelog_telemetry::metrics::ShardMetrics;
+
 use super::frame_buffer::HEAD_STEP;
-use crate::metrics::ShardMetrics;
-use crate::runtime::{Permit, Semaphore};
 
 /// The longest frame that does not wait behind large ones.
 const SMALL_FRAME: usize = 256 << 10;
 
 #[derive(Debug)]
-pub(crate) struct ReceiveBudget {
+pub struct ReceiveBudget {
     /// For frames of one first read, which are whole before they are charged.
     tiny: Semaphore,
     small: Semaphore,
@@ -39,7 +40,7 @@ pub(crate) struct ReceiveBudget {
 }
 
 impl ReceiveBudget {
-    pub(crate) fn new(limit: usize, metrics: Rc<ShardMetrics>) -> Rc<Self> {
+    pub fn new(limit: usize, metrics: Rc<ShardMetrics>) -> Rc<Self> {
         let sixteenth = (limit / 16).max(HEAD_STEP);
         Rc::new(Self {
             tiny: Semaphore::new(sixteenth),
@@ -148,11 +149,11 @@ impl Drop for ReceiveCharge {
 mod tests {
     use std::pin::pin;
 
+    use corelog_runtime::{Simulator, yield_now};
     use futures_util::FutureExt;
     use futures_util::future::join_all;
 
     use super::*;
-    use crate::runtime::{Simulator, yield_now};
 
     const MIB: usize = 1 << 20;
     const LIMIT: usize = 16 * MIB;

@@ -7,13 +7,13 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::BufMut;
+use corelog_runtime::ReadHalf;
 
 use super::close::Close;
 use super::flow::{Flow, InFlight};
 use super::frame_buffer::{FrameBuffer, FrameCharge, Framing};
 use super::receive_budget::{ReceiveBudget, ReceiveCharge};
 use super::watch::Phase;
-use crate::runtime::{self, ReadHalf};
 
 /// The most that [`discard_input`] throws away.
 const MAX_DISCARDED_BYTES: usize = 1024 * 1024;
@@ -129,7 +129,7 @@ impl<F: Framing> Receiver<F> {
     /// Waits until the last frame, of `bytes`, may be carried out; `None` once the connection is ending. The charge is to
     /// be dropped when the frame's bytes have been consumed.
     pub(super) async fn admit(&mut self, bytes: usize) -> Option<(ReceiveCharge, InFlight)> {
-        let received = runtime::now();
+        let received = corelog_runtime::now();
         self.charge_for(FrameCharge::Whole { length: bytes })
             .await?;
         let charge = self.charge.take()?;
@@ -155,7 +155,7 @@ impl<F: Framing> Receiver<F> {
     async fn give_way(&mut self) {
         if self.turn >= TURN_BYTES {
             self.turn = 0;
-            runtime::yield_now().await;
+            corelog_runtime::yield_now().await;
         }
     }
 
@@ -213,7 +213,7 @@ impl<F: Framing> Receiver<F> {
 /// Closing a socket with unread input sends a reset, which can destroy the last frame on its way
 /// to the peer: tcp(7), RFC 1122 section 4.2.2.13.
 pub(super) async fn discard_input(socket: &mut ReadHalf, limit: Duration) {
-    let discarded = runtime::timeout(limit, async {
+    let discarded = corelog_runtime::timeout(limit, async {
         let mut chunk = vec![0; DISCARD_CHUNK];
         let mut total = 0;
         while total < MAX_DISCARDED_BYTES {

@@ -13,7 +13,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
+use corelog_config::BrokerConfig;
 use corelog_protocol::{ErrorCode, ShardId};
+use corelog_runtime::{
+    AcceptedSocket, Connection as Socket, Event, Instant, Listener, Notify, ShutdownSignal,
+};
+use corelog_shard::{ConnectionLimit, ConnectionPermit, HandedOff, Listening, Router};
+use corelog_telemetry::log_limit::LogLimit;
 use futures_util::future::{Either, select};
 
 use super::close::Close;
@@ -22,12 +28,6 @@ use super::options::{ListenerOptions, refused_politely};
 use super::receive_budget::ReceiveBudget;
 use super::watch::{Tick, Timeouts};
 use super::wrong_port::right_port;
-use crate::config::BrokerConfig;
-use crate::log_limit::LogLimit;
-use crate::runtime::{
-    self, AcceptedSocket, Connection as Socket, Event, Instant, Listener, Notify, ShutdownSignal,
-};
-use crate::shard::{ConnectionLimit, ConnectionPermit, HandedOff, Listening, Router};
 
 /// The pause after an accept failed: most likely the process has no file descriptor left, and
 /// the next accept would fail as well.
@@ -128,7 +128,7 @@ impl<C: Served> Server<C> {
                     self.log(|suppressed| {
                         tracing::warn!(%error, suppressed, "cannot accept a connection");
                     });
-                    runtime::sleep(ACCEPT_PAUSE).await;
+                    corelog_runtime::sleep(ACCEPT_PAUSE).await;
                 }
             }
         }
@@ -232,7 +232,7 @@ impl<C: Served> Server<C> {
             }
             connection.run(socket, bytes_read, permit, origin).await;
         };
-        runtime::spawn(serve).detach();
+        corelog_runtime::spawn(serve).detach();
     }
 
     fn register(self: &Rc<Self>, connection: &Rc<C>) -> Registered<C> {
@@ -284,7 +284,7 @@ impl<C: Served> Server<C> {
     }
 
     fn log(&self, write: impl FnOnce(u64)) {
-        if let Some(suppressed) = self.log_limit.borrow_mut().allow(runtime::now()) {
+        if let Some(suppressed) = self.log_limit.borrow_mut().allow(corelog_runtime::now()) {
             write(suppressed);
         }
     }
@@ -313,7 +313,7 @@ impl<C: Served> Drop for Registered<C> {
 pub(super) async fn sweep<C: Served>(server: Rc<Server<C>>) {
     loop {
         server.occupied.wait().await;
-        runtime::sleep(server.timeouts.interval).await;
+        corelog_runtime::sleep(server.timeouts.interval).await;
         server.tick.set(server.tick.get() + 1);
         let connections: Vec<_> = server.connections.borrow().values().cloned().collect();
         let pressed = server.router.is_lent_memory_awaited();

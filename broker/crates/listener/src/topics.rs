@@ -1,11 +1,11 @@
 //! What requests about topics have in common, in either dialect: the way to the controller.
 
+use corelog_metadata::cluster::ControllerError;
+use corelog_metadata::command::{Command, CreatedTopic, NewTopic, Outcome, TopicError};
+use corelog_metadata::is_internal;
 use corelog_protocol::ErrorCode;
-
-use crate::controller::{Command, ControllerError, CreatedTopic, NewTopic, Outcome, TopicError};
-use crate::metadata::is_internal;
-use crate::partition::Refusal;
-use crate::shard::Router;
+use corelog_shard::Router;
+use corelog_types::Refusal;
 
 /// Creates topics for a client. One result per topic, in order.
 ///

@@ -3,15 +3,12 @@
 
 use std::collections::{BTreeMap, HashSet};
 
+use corelog_coordinator::group::consumer::compile_pattern;
+use corelog_coordinator::transaction::{Answer, Command, Description};
+use corelog_metadata::{MetadataImage, TopicImage};
 use corelog_protocol::{Acks, ErrorCode, PartitionIndex, TransactionState};
-
-use crate::group::consumer::compile_pattern;
-use crate::log::TopicPartition;
-use crate::metadata::{MetadataImage, TopicImage};
-use crate::partition::{Identity, Refusal, TransactionalId};
-use crate::runtime;
-use crate::shard::Router;
-use crate::transaction::{Answer, Command, Description};
+use corelog_shard::Router;
+use corelog_types::{Identity, Refusal, TopicPartition, TransactionalId};
 
 /// Transactional ids that one request is told of in detail.
 pub(super) const DESCRIBED_MAX: usize = 2000;
@@ -62,7 +59,7 @@ pub(super) async fn list(
     let pattern = pattern.map(compile_pattern).transpose();
     let pattern =
         pattern.map_err(|it| Refusal::new(ErrorCode::InvalidRegularExpression, it.to_string()))?;
-    let now_ms = runtime::unix_millis();
+    let now_ms = corelog_runtime::unix_millis();
     let started_before = filter
         .older_than_ms
         .map(|age| now_ms.saturating_sub_unsigned(age));

@@ -2,8 +2,9 @@
 
 use std::io::{self, IoSlice};
 
+use corelog_runtime::WriteHalf;
+
 use super::flow::Flow;
-use crate::runtime::WriteHalf;
 
 /// What goes out in one call at most, unless a single slice is longer. The peer must take as much within the send
 /// time-out.

@@ -2,6 +2,8 @@
 //! and the log names the port that it meant.
 
 use bytes::Bytes;
+use corelog_config::{BrokerConfig, ListenAddress};
+use corelog_metadata::MetadataImage;
 use corelog_protocol::kafka::messages::ApiVersionsResponse;
 use corelog_protocol::kafka::{KafkaApi, KafkaMessage, Writer, encode_response_header};
 use corelog_protocol::native::FRAME_MAGIC;
@@ -9,8 +11,6 @@ use corelog_protocol::{BrokerId, ErrorCode};
 
 use super::close::Close;
 use super::reached_by::is_every_address;
-use crate::config::{BrokerConfig, ListenAddress};
-use crate::metadata::MetadataImage;
 
 /// Whether a connection begins with a native frame, which has its magic number behind its length. Kafka's requests have the
 /// number of an API there, and none that high.
@@ -109,8 +109,9 @@ fn place(host: &str, port: u16) -> String {
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+    use corelog_metadata::BrokerDefaults;
+
     use super::*;
-    use crate::metadata::BrokerDefaults;
 
     /// What librdkafka begins with: ApiVersions in version 3.
     const OPENING: [u8; 12] = [0, 0, 0, 36, 0, 18, 0, 3, 0, 0, 0, 7];

@@ -4,14 +4,16 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use corelog_runtime::unix_millis;
+use corelog_types::TopicPartition;
+
 use super::partition::folder;
 use super::paths::{ASIDE_FOLDER, DATA_FOLDER};
-use super::{LogError, LogFailure, ShardLog, TopicPartition};
-use crate::runtime::unix_millis;
+use super::{LogError, LogFailure, ShardLog};
 
 /// Why a replica was set aside. Its folder's name ends in that.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Aside {
+pub enum Aside {
     Damaged,
     Diverged,
 }
@@ -27,7 +29,7 @@ impl Aside {
 
 /// What is done with the folder of a replica that was set aside as damaged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum DamagedCopy {
+pub enum DamagedCopy {
     Wait,
     Remove,
     /// It is renamed to `.diverged`, which only an operator removes.
@@ -40,7 +42,8 @@ impl ShardLog {
     ///
     /// The folder moves before a checkpoint says so: a start would empty it. One that finds no folder where records
     /// should be sets the partition aside again.
-    pub(crate) async fn set_aside(
+    #[doc(hidden)]
+    pub async fn set_aside(
         &self,
         id: TopicPartition,
         folder: &str,
@@ -87,12 +90,14 @@ impl ShardLog {
     }
 
     /// Also true of a log that could not be [set aside](Self::set_aside).
-    pub(crate) fn is_open(&self, id: TopicPartition) -> bool {
+    #[doc(hidden)]
+    pub fn is_open(&self, id: TopicPartition) -> bool {
         self.logs().get(id).is_some()
     }
 
     /// `decide` is given the name of the partition's folder of each damaged copy.
-    pub(crate) async fn dispose_of_damaged(
+    #[doc(hidden)]
+    pub async fn dispose_of_damaged(
         &self,
         mut decide: impl FnMut(&str) -> DamagedCopy,
     ) -> Result<(), LogError> {

@@ -1,6 +1,6 @@
 //! Bugs that the crash tests must catch.
 
-use crate::canary::canaries;
+use corelog_runtime::canaries;
 
 canaries! {
     /// An idle log keeps its last chunk in the shard's pool.

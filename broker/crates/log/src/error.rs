@@ -4,11 +4,11 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use corelog_protocol::Offset;
+use corelog_runtime::{is_full, is_media_error, is_short_of_files};
+use corelog_types::TopicPartition;
 
-use super::TopicPartition;
 use super::canary::{Canary, is_planted};
 use super::paths::JOURNAL_FOLDER;
-use crate::runtime::{is_full, is_media_error, is_short_of_files};
 
 const MISSING_FILE: &str = "No such file or directory (os error 2)";
 
@@ -39,7 +39,8 @@ impl LogFailure {
     }
 
     /// A file or a folder has disappeared. The disk itself has reported no error.
-    pub(crate) fn is_missing_file(&self) -> bool {
+    #[doc(hidden)]
+    pub fn is_missing_file(&self) -> bool {
         self.reason == MISSING_FILE
     }
 
@@ -112,18 +113,21 @@ pub enum LogError {
 
 impl LogError {
     /// The disk had no room, or the process no file descriptor: the same may succeed later.
-    pub(crate) fn may_pass(&self) -> bool {
+    #[doc(hidden)]
+    pub fn may_pass(&self) -> bool {
         let passes = |source: &io::Error| is_full(source) || is_short_of_files(source);
         matches!(self, LogError::Io { source, .. } if passes(source))
     }
 
     /// The disk cannot read a file of the partition.
-    pub(crate) fn is_unreadable(&self) -> bool {
+    #[doc(hidden)]
+    pub fn is_unreadable(&self) -> bool {
         matches!(self, LogError::Io { operation: "read" | "list", source, .. } if is_media_error(source))
     }
 
     /// A folder or a file was removed while it was being looked at.
-    pub(crate) fn is_removal(&self) -> bool {
+    #[doc(hidden)]
+    pub fn is_removal(&self) -> bool {
         use io::ErrorKind::{Interrupted, NotFound};
         matches!(self, LogError::Io { source, .. } if matches!(source.kind(), NotFound | Interrupted))
     }
@@ -231,7 +235,8 @@ pub enum ReadError {
 
 impl ReadError {
     /// The disk has lost these bytes, whether it returns others or an error.
-    pub(crate) fn is_damage(&self) -> bool {
+    #[doc(hidden)]
+    pub fn is_damage(&self) -> bool {
         match self {
             ReadError::OutOfRange { .. } => false,
             ReadError::Corrupt { .. } => true,

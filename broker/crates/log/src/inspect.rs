@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use corelog_protocol::record::{BatchHeader, EndMarker};
 use corelog_protocol::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence};
+use corelog_types::TopicPartition;
 
 use super::checkpoint::format as checkpoint;
 use super::journal::{begun_blocks, format};
@@ -17,7 +18,7 @@ use super::paths;
 use super::producers::{BeforeCut, Producers};
 use super::segments::{OFFSET_ENTRY_BYTES, SegmentIndex, TIME_ENTRY_BYTES};
 use super::transactions::ENTRY_BYTES;
-use super::{PartitionStart, Suspect, TopicPartition};
+use super::{PartitionStart, Suspect};
 
 pub use super::journal::format::{ENTRY_HEADER_BYTES, GROUP_HEADER_BYTES};
 pub use super::segments::base_offset_of;
@@ -26,7 +27,8 @@ pub use super::transactions::{
     Aborted, Checkpointed, EXTENSION as ABORTED_EXTENSION, Scan, Summary,
 };
 /// Journal groups start at multiples of this many bytes.
-pub use crate::runtime::BLOCK;
+pub use corelog_runtime::BLOCK;
+
 pub use manifests::SegmentManifest;
 
 /// The folder of journals and checkpoints, inside the data directory.

@@ -22,7 +22,7 @@
 //! Formats: `broker/docs/on_disk_format.md`.
 
 mod aside;
-pub(crate) mod canary;
+pub mod canary;
 mod checkpoint;
 mod compaction;
 mod error;
@@ -41,72 +41,39 @@ mod recovery;
 mod resources;
 mod segments;
 mod shard_log;
+#[doc(hidden)]
+pub mod testing;
 #[cfg(test)]
 mod tests;
 mod transactions;
 mod truncation;
+pub mod witness;
 
-pub(crate) use aside::{Aside, DamagedCopy};
-pub(crate) use compaction::Pace;
+pub use aside::{Aside, DamagedCopy};
+pub use compaction::Pace;
 pub use error::{AppendError, LogError, LogFailure, ReadError, RearrangeError, RecoveryError};
 pub use opening::{CreatedLogs, NewPartition, View};
 pub use options::{CompactionConfig, CompactionOptions, JournalOptions, LogConfig, LogOptions};
-pub(crate) use partition::Berth;
-pub(crate) use partition::folder::{PARTITION_METADATA, owner_named_in, remove_deleted_topics};
+pub use partition::Berth;
+pub use partition::folder::{PARTITION_METADATA, owner_named_in, remove_deleted_topics};
 pub use partition::{
     AppendInfo, LogExtent, PartitionLog, PartitionStart, Retained, RetentionRules, SegmentOverview,
 };
-pub(crate) use paths::DATA_FOLDER;
-pub use paths::ShardFile;
-pub(crate) use producers::{Producer, Producers, Run};
-pub(crate) use quarantine::quarantine_in;
+pub use paths::{DATA_FOLDER, ShardFile};
+pub use producers::{Producer, Producers, Run};
+pub use quarantine::quarantine_in;
 pub use reading::{LogSlice, Portion, ReadBatches, Room};
-pub(crate) use recovery::{Absence, CheckpointDigest, RecoveryRules, recover_with_rules};
-pub use recovery::{KnownTopics, Recovered, Suspect, recover, recover_telling};
-pub(crate) use recovery::{LOG_START_CHECKPOINT, LogStarts, encode_log_start, read_log_starts};
-pub use resources::{FlushPace, Lending, Loan, LogStats};
-pub(crate) use resources::{LEAST_HELD_BACK, failure_mark};
+pub use recovery::{
+    Absence, CheckpointDigest, KnownTopics, LOG_START_CHECKPOINT, LogStarts, Recovered,
+    RecoveryRules, Suspect, encode_log_start, read_log_starts, recover, recover_telling,
+    recover_with_rules,
+};
+pub use resources::{FlushPace, LEAST_HELD_BACK, Lending, Loan, LogStats, failure_mark};
 pub use shard_log::ShardLog;
 
-use corelog_protocol::{PartitionIndex, TopicId};
+use corelog_runtime::random_u64;
 
-use crate::field_reader::FieldReader;
-use crate::runtime::random_u64;
 use canary::{Canary, is_planted};
-
-/// One partition of one topic, named by the topic's id: a topic deleted and created again under
-/// the same name is another topic.
-#[derive(
-    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize,
-)]
-pub struct TopicPartition {
-    /// The topic.
-    pub topic_id: TopicId,
-    /// The partition's number within the topic.
-    pub partition: PartitionIndex,
-}
-
-impl TopicPartition {
-    /// As the files of the journal's folder name it: the topic's id, and the partition.
-    pub(crate) fn put(self, bytes: &mut Vec<u8>) {
-        bytes.extend_from_slice(self.topic_id.as_bytes());
-        bytes.extend_from_slice(&self.partition.get().to_le_bytes());
-    }
-
-    /// Reads what [`TopicPartition::put`] wrote.
-    pub(crate) fn take(fields: &mut FieldReader<'_>) -> Option<TopicPartition> {
-        Some(TopicPartition {
-            topic_id: TopicId::from_bytes(fields.array()?),
-            partition: PartitionIndex::try_from(fields.i32()?).ok()?,
-        })
-    }
-}
-
-impl std::fmt::Display for TopicPartition {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{}-{}", self.topic_id, self.partition)
-    }
-}
 
 /// One start of a data directory. Journals of earlier generations were replayed by the start that
 /// made this one, so their groups mean nothing any more.
@@ -134,3 +101,8 @@ impl Generation {
         is_planted(Canary::AnyBootIsThisOne) || boot.is_some_and(|boot| self.salt as u32 == boot)
     }
 }
+
+/// The simulations do little but allocate.
+#[cfg(test)]
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

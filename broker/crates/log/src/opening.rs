@@ -11,6 +11,8 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use corelog_protocol::{Offset, TopicId};
+use corelog_runtime::{AppendBuffer, BLOCK, DirEntry, OpenMode, Part, PartRead, Storage};
+use corelog_types::TopicPartition;
 
 use super::canary::{Canary, is_planted};
 use super::compaction::finish_interrupted;
@@ -28,8 +30,7 @@ use super::segments::{
     was_never_used,
 };
 use super::transactions::{self, Checkpointed, Transactions};
-use super::{LogConfig, LogError, ShardLog, TopicPartition};
-use crate::runtime::{AppendBuffer, BLOCK, DirEntry, OpenMode, Part, PartRead, Storage};
+use super::{LogConfig, LogError, ShardLog};
 use unknown_transactions::{Learning, may_hold_foreign_transactions};
 
 /// New partitions whose folders share their syncs. What else of the shard's waits for its blocking thread

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use corelog_config::TopicConfig;
 use corelog_protocol::Durability;
 
 use super::{FlushPace, LogError};
-use crate::config::TopicConfig;
 
 /// The smallest journal file: four groups, each with room for the largest append that does not
 /// bypass the journal.

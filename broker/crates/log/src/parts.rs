@@ -1,11 +1,12 @@
 //! Parts of the log that `benches/parts.rs` times alone. Nothing else calls them from here.
 
 use corelog_protocol::{Offset, PartitionIndex, TopicId};
+use corelog_types::TopicPartition;
 
+use super::Generation;
 use super::journal::format::{EntryHeader, EntryKind};
 use super::journal::{GroupBuilder, GroupStamp};
 use super::segments::SegmentIndex;
-use super::{Generation, TopicPartition};
 
 /// The sparse index of a segment of equal batches.
 pub struct Index(SegmentIndex);

@@ -7,7 +7,7 @@ use corelog_protocol::ShardId;
 /// The folder of all journals and checkpoints, inside the data directory.
 pub(crate) const JOURNAL_FOLDER: &str = "journal";
 /// The folder of the partitions' folders, inside the data directory.
-pub(crate) const DATA_FOLDER: &str = "data";
+pub const DATA_FOLDER: &str = "data";
 /// The folder of replicas that were set aside, inside the data directory.
 pub(super) const ASIDE_FOLDER: &str = "quarantine";
 
@@ -24,7 +24,8 @@ pub enum ShardFile {
 
 impl ShardFile {
     /// Copies of its newest groups in the page cache. Its index is above that of any other.
-    pub(crate) const EARLY_COPIES: Self = Self::Journal(64);
+    #[doc(hidden)]
+    pub const EARLY_COPIES: Self = Self::Journal(64);
 
     /// The name of this file of `shard`.
     pub fn name(self, shard: ShardId) -> String {

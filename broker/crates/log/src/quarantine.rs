@@ -8,19 +8,19 @@ use std::path::{Path, PathBuf};
 
 use corelog_protocol::Offset;
 use corelog_protocol::record::split_batches;
+use corelog_runtime::unix_millis;
 
 use super::partition::{PartitionLog, folder};
 use super::paths::ASIDE_FOLDER;
 use super::segments::log_file_name;
 use super::{LogError, ReadError, ShardLog};
-use crate::runtime::unix_millis;
 
 /// Of one read, and so of one file of a copy, unless a single batch is larger.
 const FILE_BYTES: usize = 1 << 20;
 
 /// Why the end of a log was not copied.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum CopyError {
+pub enum CopyError {
     #[error("they are more than {0} bytes")]
     TooLarge(u64),
     #[error(transparent)]
@@ -34,7 +34,8 @@ impl PartitionLog {
     /// segments, and returns its path in the data directory. The copy is durable then. Only between appends.
     ///
     /// After an error the folder is removed if that is possible. A crash may leave a part of the copy.
-    pub(crate) async fn copy_to_quarantine(
+    #[doc(hidden)]
+    pub async fn copy_to_quarantine(
         &self,
         from: Offset,
         max_bytes: u64,
@@ -88,7 +89,8 @@ impl PartitionLog {
 
 impl ShardLog {
     /// The names of the folders in `quarantine` that may hold the last copy of records, of all shards, in order.
-    pub(crate) async fn quarantined(&self) -> Result<Vec<String>, LogError> {
+    #[doc(hidden)]
+    pub async fn quarantined(&self) -> Result<Vec<String>, LogError> {
         let path = Path::new(ASIDE_FOLDER);
         let entries = match self.resources().storage.list(path).await {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
@@ -100,7 +102,7 @@ impl ShardLog {
 }
 
 /// The folder `quarantine` of a data directory.
-pub(crate) fn quarantine_in(data_dir: &Path) -> PathBuf {
+pub fn quarantine_in(data_dir: &Path) -> PathBuf {
     data_dir.join(ASIDE_FOLDER)
 }
 

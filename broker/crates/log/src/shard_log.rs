@@ -6,6 +6,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use corelog_protocol::{Offset, ShardId};
+use corelog_runtime::{BufferPool, Charge, FreeSpace, Permit, Storage, timeout};
+use corelog_telemetry::metrics::HistogramSnapshot;
+use corelog_types::TopicPartition;
 
 use super::canary::{Canary, is_planted};
 use super::checkpoint::Checkpointer;
@@ -15,9 +18,7 @@ use super::partition::{OpenLogs, PartitionLog, folder, write_out_large_tails};
 use super::paths::{DATA_FOLDER, JOURNAL_FOLDER};
 use super::resources::{Lending, LogStats, Resources, UnderWay, failure_mark};
 use super::segments::Segments;
-use super::{Generation, LogError, LogFailure, LogOptions, Room, TopicPartition};
-use crate::metrics::HistogramSnapshot;
-use crate::runtime::{BufferPool, Charge, FreeSpace, Permit, Storage, timeout};
+use super::{Generation, LogError, LogFailure, LogOptions, Room};
 
 /// How often a partition that leaves looks whether its checkpoint waits for room on the disk.
 const LOOK_FOR_ROOM: Duration = Duration::from_secs(1);
@@ -136,7 +137,8 @@ impl ShardLog {
     /// Removes a partition, opened or not, that leaves this broker while its topic lives on. It may come back
     /// under the same id, so a checkpoint says that it is empty before its files go. Only a checkpoint that finds
     /// no room is not waited for: the files are that room, and no append is taken until one is written.
-    pub(crate) async fn give_up_partition(
+    #[doc(hidden)]
+    pub async fn give_up_partition(
         &self,
         id: TopicPartition,
         folder: &str,
@@ -214,35 +216,41 @@ impl ShardLog {
     }
 
     /// How long the disk has been at the journal's oldest unfinished write or flush; zero without one.
-    pub(crate) fn stalled_for(&self) -> Duration {
+    #[doc(hidden)]
+    pub fn stalled_for(&self) -> Duration {
         self.parts.commit.stalled_for()
     }
 
     /// Resolves when the log directory has stopped.
-    pub(crate) async fn failed(&self) -> LogFailure {
+    #[doc(hidden)]
+    pub async fn failed(&self) -> LogFailure {
         let end = &self.resources().end;
         end.comes().await;
         end.failure().unwrap_or_else(LogFailure::closed)
     }
 
     /// Lets one produce at a time be compressed anew.
-    pub(crate) async fn rewrites(&self) -> Permit {
+    #[doc(hidden)]
+    pub async fn rewrites(&self) -> Permit {
         self.resources().rewriting.acquire(1).await
     }
 
     /// What one append may bring beyond what was received for it: more would wait for the memory that it holds
     /// itself.
-    pub(crate) fn largest_append(&self) -> usize {
+    #[doc(hidden)]
+    pub fn largest_append(&self) -> usize {
         self.resources().memory.tails.budget() / 4
     }
 
     /// The most bytes that one append can ever get memory for.
-    pub(crate) fn largest_batches(&self) -> usize {
+    #[doc(hidden)]
+    pub fn largest_batches(&self) -> usize {
         self.resources().memory.largest_batches()
     }
 
     /// What readers hold keeps other readers waiting, or an append.
-    pub(crate) fn is_lent_memory_awaited(&self) -> bool {
+    #[doc(hidden)]
+    pub fn is_lent_memory_awaited(&self) -> bool {
         let Resources {
             lending, memory, ..
         } = &**self.resources();
@@ -255,7 +263,8 @@ impl ShardLog {
     }
 
     /// While appends wait for memory, the disk or the journal: a number that changes when any of them gets on.
-    pub(crate) fn append_progress(&self) -> Option<u64> {
+    #[doc(hidden)]
+    pub fn append_progress(&self) -> Option<u64> {
         let Resources {
             commits, progress, ..
         } = &**self.resources();
@@ -273,7 +282,8 @@ impl ShardLog {
 
     /// Room for bytes that were copied for a reader. `None` once the log directory has stopped, or if the reader
     /// does not wait: then its loan alone bounds the copy.
-    pub(crate) async fn charge(&self, bytes: usize, room: Room) -> Option<Charge> {
+    #[doc(hidden)]
+    pub async fn charge(&self, bytes: usize, room: Room) -> Option<Charge> {
         let memory = &self.resources().memory;
         match room {
             Room::Awaited => memory.charge_read(bytes).await,
@@ -283,7 +293,8 @@ impl ShardLog {
 
     /// Has checkpoints list the closed segments from now on, in a format that brokers below
     /// feature level 3 do not read.
-    pub(crate) fn keep_manifests(&self) {
+    #[doc(hidden)]
+    pub fn keep_manifests(&self) {
         let checkpoints = &self.resources().checkpoints;
         if !checkpoints.keep_manifests.replace(true) && self.logs().len() > 0 {
             checkpoints.ask();
@@ -336,7 +347,8 @@ impl ShardLog {
     }
 
     /// Bytes appended to the logs of the shard since its start.
-    pub(crate) fn appended_bytes(&self) -> u64 {
+    #[doc(hidden)]
+    pub fn appended_bytes(&self) -> u64 {
         let stats = self.resources().stats();
         stats.journal_bytes + stats.bypass_bytes
     }
@@ -357,12 +369,14 @@ impl ShardLog {
     }
 
     /// A small file would find room, or a segment that begins.
-    pub(crate) async fn has_room(&self) -> bool {
+    #[doc(hidden)]
+    pub async fn has_room(&self) -> bool {
         self.resources().disk_room.has_some().await
     }
 
     /// Appends are refused for lack of room, or would be.
-    pub(crate) async fn is_disk_full(&self) -> bool {
+    #[doc(hidden)]
+    pub async fn is_disk_full(&self) -> bool {
         self.short_of_room_for().is_some() || !self.has_room().await
     }
 

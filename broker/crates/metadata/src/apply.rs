@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use corelog_config::TopicConfigError;
 use corelog_protocol::{BrokerId, PartitionIndex, ProducerId, TopicId};
 
 use super::{MetadataImage, MetadataRecord, PartitionChange, SettingsOwner, TopicImage};
-use crate::config::TopicConfigError;
 
 /// A record that does not follow from the image: the log is damaged, or was written by a version
 /// that allowed what this one does not.

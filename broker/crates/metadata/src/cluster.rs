@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
+use corelog_config::ListenAddress;
 use corelog_protocol::{BrokerId, ErrorCode};
 use serde::{Deserialize, Serialize};
 
-use crate::config::ListenAddress;
-use crate::metadata::DirectoryId;
+use crate::DirectoryId;
 
 /// The quorum as the controller sees it; where there is none, as the node that was asked does.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-pub(crate) struct ClusterView {
+pub struct ClusterView {
     /// Whose view this is.
     pub seen_by: BrokerId,
     pub term: u64,
@@ -23,7 +23,7 @@ pub(crate) struct ClusterView {
 
 /// A node that holds the metadata log: a broker, or a dedicated controller, which has no registration.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-pub(crate) struct MemberView {
+pub struct MemberView {
     pub broker: BrokerId,
     pub directory: DirectoryId,
     pub is_voter: bool,
@@ -41,7 +41,7 @@ pub(crate) struct MemberView {
 
 /// A member is to vote, or no longer.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-pub(crate) struct VoterChange {
+pub struct VoterChange {
     pub broker: BrokerId,
     /// Where it is given, the member's must be this one.
     pub directory: Option<DirectoryId>,
@@ -50,7 +50,7 @@ pub(crate) struct VoterChange {
 
 /// Why a command was not carried out, whatever it was.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error, Serialize, Deserialize)]
-pub(crate) enum ControllerError {
+pub enum ControllerError {
     /// The command may or may not be found carried out after the next start.
     #[error("the metadata could not be written: {message}")]
     Storage { message: String },
@@ -72,11 +72,11 @@ pub(crate) enum ControllerError {
 }
 
 impl ControllerError {
-    pub(super) fn refused(code: ErrorCode, message: String) -> Self {
+    pub fn refused(code: ErrorCode, message: String) -> Self {
         Self::Refused { code, message }
     }
 
-    pub(crate) fn code(&self) -> ErrorCode {
+    pub fn code(&self) -> ErrorCode {
         match self {
             Self::Storage { .. } => ErrorCode::KafkaStorageError,
             Self::Stopping | Self::NoController => ErrorCode::NotController,

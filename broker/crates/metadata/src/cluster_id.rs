@@ -4,11 +4,12 @@
 use std::io;
 use std::path::Path;
 
-use super::{META, META_BYTES_MAX, properties};
-use crate::runtime::Storage;
+use corelog_runtime::Storage;
+
+use crate::properties::{self, META, META_BYTES_MAX};
 
 /// What `meta.properties` says of the cluster.
-pub(crate) struct NamedCluster {
+pub struct NamedCluster {
     pub id: Option<String>,
     /// The id was added when the folder became a member: it has had metadata.
     pub was_adopted: bool,
@@ -16,7 +17,7 @@ pub(crate) struct NamedCluster {
     text: Option<String>,
 }
 
-pub(crate) async fn read(storage: &Storage) -> io::Result<NamedCluster> {
+pub async fn read(storage: &Storage) -> io::Result<NamedCluster> {
     let text = match storage.read_file(Path::new(META), META_BYTES_MAX).await {
         Ok(bytes) => Some(String::from_utf8_lossy(&bytes).into_owned()),
         Err(error) if error.kind() == io::ErrorKind::NotFound => None,
@@ -32,7 +33,7 @@ pub(crate) async fn read(storage: &Storage) -> io::Result<NamedCluster> {
 
 impl NamedCluster {
     /// Adds the id to the file, durably, unless it has one.
-    pub(crate) async fn adopt(self, storage: &Storage, cluster_id: &str) -> io::Result<()> {
+    pub async fn adopt(self, storage: &Storage, cluster_id: &str) -> io::Result<()> {
         let (None, Some(text)) = (self.id, self.text) else {
             return Ok(());
         };

@@ -100,7 +100,7 @@ impl Kind {
 }
 
 /// Appends the record's bytes to `out`.
-pub(crate) fn encode_record(record: &MetadataRecord, out: &mut Vec<u8>) {
+pub fn encode_record(record: &MetadataRecord, out: &mut Vec<u8>) {
     let start = out.len();
     out.extend_from_slice(&[0; HEADER_BYTES]);
     let kind = write_body(record, &mut Writer::new(out));
@@ -121,7 +121,7 @@ pub(crate) fn encode_record(record: &MetadataRecord, out: &mut Vec<u8>) {
 }
 
 /// Reads the record at the beginning of `bytes`; also returns the bytes behind it.
-pub(crate) fn decode_record(bytes: &[u8]) -> Result<(MetadataRecord, &[u8]), RecordError> {
+pub fn decode_record(bytes: &[u8]) -> Result<(MetadataRecord, &[u8]), RecordError> {
     let mut header = Reader::new(bytes);
     let length = header.u32("length")?;
     let found = header.u32("checksum")?;

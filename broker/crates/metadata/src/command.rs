@@ -4,19 +4,19 @@ mod replicas;
 
 use std::collections::BTreeMap;
 
+use corelog_config::ConfigDescription;
 use corelog_protocol::{BrokerId, ErrorCode, LeaderEpoch, PartitionIndex, ProducerId, TopicId};
 use serde::{Deserialize, Serialize};
 
-pub(crate) use self::replicas::{
+pub use self::replicas::{
     Drain, Drained, Elected, Election, InSyncProposal, LogOfReplica, NamedPartition, Reassigned,
     Reassignment, SeenPartition,
 };
-use crate::config::ConfigDescription;
-use crate::metadata::{Incarnation, SettingsOwner, is_internal};
+use crate::{Incarnation, SettingsOwner, is_internal};
 
 /// What the controller can be asked to change. Both dialects translate into this.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-pub(crate) enum Command {
+pub enum Command {
     CreateTopics {
         topics: Vec<NewTopic>,
         /// Only check, and say what would be created.
@@ -108,7 +108,7 @@ pub(crate) enum Command {
 
 impl Command {
     /// A consumer ends if a broker denies that these partitions exist. For a coordinator it asks again.
-    pub(super) fn creates_user_partitions(&self) -> bool {
+    pub fn creates_user_partitions(&self) -> bool {
         match self {
             Self::CreateTopics { topics, .. } => topics.iter().any(|it| !is_internal(&it.name)),
             Self::CreatePartitions { .. } => true,
@@ -117,7 +117,7 @@ impl Command {
     }
 
     /// Whoever has sent it may go to any broker next, and expects to find its effect there.
-    pub(super) fn concerns_other_brokers(&self) -> bool {
+    pub fn concerns_other_brokers(&self) -> bool {
         !matches!(
             self,
             Self::AllocateProducerIds
@@ -135,7 +135,7 @@ impl Command {
 
 /// A topic to be created.
 #[derive(Clone, Default, PartialEq, Debug, Serialize, Deserialize)]
-pub(crate) struct NewTopic {
+pub struct NewTopic {
     pub name: String,
     /// `None`: the broker's `num.partitions`.
     pub partitions: Option<i32>,
@@ -150,27 +150,27 @@ pub(crate) struct NewTopic {
 }
 
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-pub(crate) enum TopicSelector {
+pub enum TopicSelector {
     Name(String),
     Id(TopicId),
 }
 
 /// Changes to what a topic sets itself.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-pub(crate) struct AlterTopic {
+pub struct AlterTopic {
     pub name: String,
     pub changes: Vec<ConfigChange>,
 }
 
 /// Changes to what a broker, a group or a subscription to client metrics sets itself.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-pub(crate) struct AlterSettings {
+pub struct AlterSettings {
     pub owner: SettingsOwner,
     pub changes: Vec<ConfigChange>,
 }
 
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-pub(crate) struct ConfigChange {
+pub struct ConfigChange {
     pub name: String,
     /// `None`: it is no longer set.
     pub value: Option<String>,
@@ -178,7 +178,7 @@ pub(crate) struct ConfigChange {
 
 /// More partitions for a topic.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-pub(crate) struct MorePartitions {
+pub struct MorePartitions {
     pub name: String,
     /// How many partitions the topic shall have in all.
     pub count: i32,
@@ -188,7 +188,7 @@ pub(crate) struct MorePartitions {
 
 /// What became of a command: one result per topic, in the order of the command.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-pub(crate) enum Outcome {
+pub enum Outcome {
     CreateTopics(Vec<Result<CreatedTopic, TopicError>>),
     DeleteTopics(Vec<Result<DeletedTopic, TopicError>>),
     /// The name of each topic altered.
@@ -222,7 +222,7 @@ pub(crate) enum Outcome {
 
 /// Producer ids to be given out one by one.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct ProducerIdBlock {
+pub struct ProducerIdBlock {
     /// The first that is left.
     pub first: ProducerId,
     /// How many are left.
@@ -231,10 +231,10 @@ pub(crate) struct ProducerIdBlock {
 
 impl ProducerIdBlock {
     /// The ids of one block, as in Kafka.
-    pub(crate) const IDS: u16 = 1000;
+    pub const IDS: u16 = 1000;
 
     /// Takes the next id; `None` when none is left.
-    pub(crate) fn take(&mut self) -> Option<ProducerId> {
+    pub fn take(&mut self) -> Option<ProducerId> {
         self.left = self.left.checked_sub(1)?;
         let id = self.first;
         self.first = ProducerId::new(id.get() + 1);
@@ -243,7 +243,7 @@ impl ProducerIdBlock {
 }
 
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-pub(crate) struct CreatedTopic {
+pub struct CreatedTopic {
     pub name: String,
     /// Zero when the command only validated.
     pub id: TopicId,
@@ -255,7 +255,7 @@ pub(crate) struct CreatedTopic {
 }
 
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-pub(crate) struct DeletedTopic {
+pub struct DeletedTopic {
     pub name: String,
     pub id: TopicId,
 }
@@ -263,7 +263,7 @@ pub(crate) struct DeletedTopic {
 /// Why nothing was changed for one topic, or whatever else has settings.
 #[derive(Clone, PartialEq, Debug, thiserror::Error, Serialize, Deserialize)]
 #[error("{message}")]
-pub(crate) struct TopicError {
+pub struct TopicError {
     /// As the command named it, if it did.
     pub name: Option<String>,
     pub id: Option<TopicId>,
@@ -273,7 +273,7 @@ pub(crate) struct TopicError {
 }
 
 impl TopicError {
-    pub(crate) fn named(name: &str, code: ErrorCode, message: String) -> Self {
+    pub fn named(name: &str, code: ErrorCode, message: String) -> Self {
         Self {
             name: Some(name.to_owned()),
             id: None,
@@ -287,9 +287,8 @@ impl TopicError {
 mod described {
     use std::collections::BTreeMap;
 
+    use corelog_config::{ConfigDescription, TopicConfig, ValueSource};
     use serde::{Deserialize, Deserializer, Serializer};
-
-    use crate::config::{ConfigDescription, TopicConfig, ValueSource};
 
     pub(super) fn serialize<S: Serializer>(
         settings: &[ConfigDescription],

@@ -4,12 +4,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use corelog_config::{
+    BrokerConfig, CompressionType, ConfigDescription, MIN_IN_SYNC, Settings, TopicConfig,
+};
 use corelog_protocol::BrokerId;
 
 use super::{ApplyError, MetadataImage, SettingsOwner, TopicImage, is_internal};
-use crate::config::{
-    BrokerConfig, CompressionType, ConfigDescription, MIN_IN_SYNC, Settings, TopicConfig,
-};
 
 /// Where nobody has set `min.insync.replicas`, partitions of so many replicas or more have [`SAFE_MINIMUM`]: else one
 /// broker alone could acknowledge acks=all.
@@ -18,7 +18,7 @@ const SAFE_MINIMUM: u16 = 2;
 
 /// What this broker was started with to give its topics.
 #[derive(Clone, PartialEq, Debug)]
-pub(crate) struct BrokerDefaults {
+pub struct BrokerDefaults {
     pub broker: BrokerId,
     pub topics: Arc<TopicConfig>,
 }
@@ -81,20 +81,20 @@ impl Default for BrokerDefaults {
 
 impl MetadataImage {
     /// A setting of this broker's that somebody changed while it ran.
-    pub(crate) fn changed(&self, name: &str) -> Option<&str> {
+    pub fn changed(&self, name: &str) -> Option<&str> {
         let own = SettingsOwner::Broker(self.started_with.broker);
         let mut owners = [&own, &SettingsOwner::AllBrokers].into_iter();
         owners.find_map(|owner| Some(self.settings(owner).get(name)?.as_str()))
     }
 
     /// What stands in place of the brokers' own configurations; `None` while there was never more than one.
-    pub(crate) fn cluster_defaults(&self) -> Option<&Settings> {
+    pub fn cluster_defaults(&self) -> Option<&Settings> {
         self.cluster_defaults.as_ref()
     }
 
     /// The settings in which this broker's configuration differs from the cluster's defaults, as `name=value` with
     /// the value that counts.
-    pub(crate) fn overruled_defaults(&self) -> Vec<String> {
+    pub fn overruled_defaults(&self) -> Vec<String> {
         let Some(cluster) = &self.cluster_defaults else {
             return Vec::new();
         };
@@ -106,7 +106,7 @@ impl MetadataImage {
     }
 
     /// What a broker would give its topics if these owners had other settings.
-    pub(crate) fn defaults_with(
+    pub fn defaults_with(
         &self,
         broker: BrokerId,
         changed: &BTreeMap<&SettingsOwner, Settings>,
@@ -130,7 +130,7 @@ impl MetadataImage {
     }
 
     /// Every setting of a topic that has these of its own and so many replicas, and where each comes from.
-    pub(crate) fn describe_settings(
+    pub fn describe_settings(
         &self,
         configs: &Settings,
         replication_factor: usize,
@@ -148,7 +148,7 @@ impl MetadataImage {
     }
 
     /// As [`MetadataImage::describe_settings`], of a topic that exists.
-    pub(crate) fn describe_topic(&self, topic: &TopicImage) -> Vec<ConfigDescription> {
+    pub fn describe_topic(&self, topic: &TopicImage) -> Vec<ConfigDescription> {
         self.describe_settings(&topic.configs, topic.replication_factor())
     }
 
@@ -171,7 +171,7 @@ impl MetadataImage {
 }
 
 /// What a broker's configuration gives topics, where that is not the built-in default, under the broker's names.
-pub(crate) fn topic_defaults_of(config: &BrokerConfig) -> Settings {
+pub fn topic_defaults_of(config: &BrokerConfig) -> Settings {
     let mut settings: Settings =
         differences(&config.topic_defaults, &TopicConfig::default()).collect();
     // Set to the built-in value, it still means another thing than not set.

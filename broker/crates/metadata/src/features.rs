@@ -6,32 +6,32 @@
 use serde::{Deserialize, Serialize};
 
 /// A quorum, several brokers, and one replica of each partition.
-pub(crate) const FIRST_LEVEL: u16 = 1;
+pub const FIRST_LEVEL: u16 = 1;
 /// Several replicas of a partition, and all that moves them and their leaders.
-pub(crate) const REPLICATION_LEVEL: u16 = 2;
+pub const REPLICATION_LEVEL: u16 = 2;
 /// A replica whose broker has crashed leads only after its log was compared with the other replicas' logs.
-pub(crate) const COMPARISON_LEVEL: u16 = 3;
+pub const COMPARISON_LEVEL: u16 = 3;
 
 /// The levels of the cluster's records and messages that a node can work with, both included.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct FeatureLevels {
+pub struct FeatureLevels {
     pub lowest: u16,
     pub highest: u16,
 }
 
 impl FeatureLevels {
     /// Those of this build.
-    pub(crate) const OWN: Self = Self {
+    pub const OWN: Self = Self {
         lowest: FIRST_LEVEL,
         highest: COMPARISON_LEVEL,
     };
 
     /// There is a level that both can work with.
-    pub(crate) fn meet(self, other: Self) -> bool {
+    pub fn meet(self, other: Self) -> bool {
         self.lowest.max(other.lowest) <= self.highest.min(other.highest)
     }
 
-    pub(crate) fn contain(self, level: u16) -> bool {
+    pub fn contain(self, level: u16) -> bool {
         (self.lowest..=self.highest).contains(&level)
     }
 }

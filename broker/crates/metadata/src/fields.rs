@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use corelog_protocol::{BrokerId, ProducerId, TopicId};
+use corelog_types::FieldReader;
 
 use super::{RecordError, Replicas};
-use crate::field_reader::FieldReader;
 
 /// Appends little-endian fields.
 pub(super) struct Writer<'a>(&'a mut Vec<u8>);

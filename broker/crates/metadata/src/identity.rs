@@ -3,30 +3,29 @@
 use std::fmt;
 
 use corelog_protocol::Durability;
+use corelog_runtime::random_u64;
 use serde::{Deserialize, Serialize};
-
-use crate::runtime::random_u64;
 
 /// Names a data folder for as long as it exists. A new disk under an old broker id has another.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub(crate) struct DirectoryId([u8; 16]);
+pub struct DirectoryId([u8; 16]);
 
 impl DirectoryId {
     /// Of a registration of version 1, which names none. Never drawn.
-    pub(crate) const UNKNOWN: Self = Self([0; 16]);
+    pub const UNKNOWN: Self = Self([0; 16]);
 
     /// A random UUID (version 4).
-    pub(crate) fn draw() -> Self {
+    pub fn draw() -> Self {
         let random = (u128::from(random_u64()) << 64) | u128::from(random_u64());
         let uuid = uuid::Builder::from_random_bytes(random.to_be_bytes()).into_uuid();
         Self(uuid.into_bytes())
     }
 
-    pub(crate) const fn from_bytes(bytes: [u8; 16]) -> Self {
+    pub const fn from_bytes(bytes: [u8; 16]) -> Self {
         Self(bytes)
     }
 
-    pub(crate) const fn as_bytes(&self) -> &[u8; 16] {
+    pub const fn as_bytes(&self) -> &[u8; 16] {
         &self.0
     }
 }
@@ -46,21 +45,21 @@ impl fmt::Debug for DirectoryId {
 
 /// Names one start of a broker. It is known before the cluster has heard of that start, as the broker epoch is not.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
-pub(crate) struct Incarnation(u64);
+pub struct Incarnation(u64);
 
 impl Incarnation {
     /// Of a registration of version 1, which names none. Never drawn.
-    pub(crate) const UNKNOWN: Self = Self(0);
+    pub const UNKNOWN: Self = Self(0);
 
-    pub(crate) fn draw() -> Self {
+    pub fn draw() -> Self {
         Self(random_u64().max(1))
     }
 
-    pub(crate) const fn new(number: u64) -> Self {
+    pub const fn new(number: u64) -> Self {
         Self(number)
     }
 
-    pub(crate) const fn get(self) -> u64 {
+    pub const fn get(self) -> u64 {
         self.0
     }
 }
@@ -73,13 +72,13 @@ impl fmt::Display for Incarnation {
 
 /// What a broker knows at its start of the last start that was registered.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct LastRun {
+pub struct LastRun {
     pub incarnation: Incarnation,
     pub end: RunEnd,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) enum RunEnd {
+pub enum RunEnd {
     /// Everything that it held was flushed.
     Stopped,
     /// The process ended, and the kernel went on.
@@ -90,7 +89,7 @@ pub(crate) enum RunEnd {
 
 impl RunEnd {
     /// All that had reached this durability is still there.
-    pub(crate) fn keeps(self, durability: Durability) -> bool {
+    pub fn keeps(self, durability: Durability) -> bool {
         match durability {
             Durability::Sync => true,
             Durability::Written => self != Self::PowerLost,

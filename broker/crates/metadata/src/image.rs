@@ -1,6 +1,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use corelog_config::{Settings, TopicConfig};
 use corelog_protocol::{BrokerId, ProducerId, TopicId};
 
 use super::defaults::{BrokerDefaults, TopicDefaults};
@@ -8,13 +9,12 @@ use super::{
     ApplyError, BrokerRegistration, COMPARISON_LEVEL, FIRST_LEVEL, MetadataRecord,
     REPLICATION_LEVEL, SettingsOwner, TopicImage,
 };
-use crate::config::{Settings, TopicConfig};
 
 /// The cluster at one metadata offset. Never changes; shared by `Arc` between the cores.
 ///
 /// The next image shares with it all that its records do not touch, and copies a topic once however many do.
 #[derive(Clone, PartialEq, Debug)]
-pub(crate) struct MetadataImage {
+pub struct MetadataImage {
     /// The offset of the last record applied; -1 before the first.
     pub offset: i64,
     /// The epoch of the controller that wrote it.
@@ -42,7 +42,7 @@ pub(crate) struct MetadataImage {
 
 impl MetadataImage {
     /// The image before the first record.
-    pub(crate) fn empty(started_with: BrokerDefaults) -> Self {
+    pub fn empty(started_with: BrokerDefaults) -> Self {
         Self {
             offset: -1,
             epoch: 0,
@@ -62,50 +62,50 @@ impl MetadataImage {
     }
 
     /// The brokers that are not fenced, in the order of their ids.
-    pub(crate) fn live_brokers(&self) -> impl Iterator<Item = &BrokerRegistration> + Clone {
+    pub fn live_brokers(&self) -> impl Iterator<Item = &BrokerRegistration> + Clone {
         self.brokers.values().filter(|broker| !broker.fenced)
     }
 
     /// It is registered and not fenced.
-    pub(crate) fn is_live(&self, broker: BrokerId) -> bool {
+    pub fn is_live(&self, broker: BrokerId) -> bool {
         self.brokers.get(&broker).is_some_and(|it| !it.fenced)
     }
 
     /// It may join an in-sync set with what it had copied under that broker epoch (KIP-903).
-    pub(crate) fn may_join(&self, broker: BrokerId, broker_epoch: i64) -> bool {
+    pub fn may_join(&self, broker: BrokerId, broker_epoch: i64) -> bool {
         let broker = self.brokers.get(&broker);
         broker.is_some_and(|it| it.broker_epoch == broker_epoch && !it.fenced && !it.stopping)
     }
 
     /// Its feature level allows several replicas of a partition.
-    pub(crate) fn replicates(&self) -> bool {
+    pub fn replicates(&self) -> bool {
         self.feature_level >= REPLICATION_LEVEL
     }
 
     /// Its feature level lets elections compare the logs of the replicas.
-    pub(crate) fn compares_logs(&self) -> bool {
+    pub fn compares_logs(&self) -> bool {
         self.feature_level >= COMPARISON_LEVEL
     }
 
-    pub(crate) fn topic(&self, name: &str) -> Option<&Arc<TopicImage>> {
+    pub fn topic(&self, name: &str) -> Option<&Arc<TopicImage>> {
         self.topics.get(self.topic_ids.get(name)?)
     }
 
-    pub(crate) fn topic_by_id(&self, id: TopicId) -> Option<&Arc<TopicImage>> {
+    pub fn topic_by_id(&self, id: TopicId) -> Option<&Arc<TopicImage>> {
         self.topics.get(&id)
     }
 
     /// All topics in order of their names.
-    pub(crate) fn topics(&self) -> impl ExactSizeIterator<Item = &Arc<TopicImage>> {
+    pub fn topics(&self) -> impl ExactSizeIterator<Item = &Arc<TopicImage>> {
         self.topic_ids.values().map(|id| &self.topics[id])
     }
 
     /// All topics in order of their ids, which spares a look-up for each.
-    pub(crate) fn topics_by_id(&self) -> impl Iterator<Item = &Arc<TopicImage>> {
+    pub fn topics_by_id(&self) -> impl Iterator<Item = &Arc<TopicImage>> {
         self.topics.values()
     }
 
-    pub(crate) fn partition(
+    pub fn partition(
         &self,
         topic_id: TopicId,
         partition: corelog_protocol::PartitionIndex,
@@ -115,38 +115,38 @@ impl MetadataImage {
     }
 
     /// Topics deleted that a journal may still name.
-    pub(crate) fn deleted_topic_ids(&self) -> impl Iterator<Item = TopicId> {
+    pub fn deleted_topic_ids(&self) -> impl Iterator<Item = TopicId> {
         self.deleted_topics.keys().copied()
     }
 
     /// The offset of the earliest deletion that is not forgotten.
-    pub(crate) fn earliest_deletion(&self) -> Option<i64> {
+    pub fn earliest_deletion(&self) -> Option<i64> {
         self.deleted_topics.values().copied().min()
     }
 
     /// True when the topic is known to have been deleted.
-    pub(crate) fn is_deleted(&self, id: TopicId) -> bool {
+    pub fn is_deleted(&self, id: TopicId) -> bool {
         self.deleted_topics.contains_key(&id)
     }
 
     /// What this broker gives a topic for settings that it does not set itself.
-    pub(crate) fn topic_defaults(&self) -> &TopicConfig {
+    pub fn topic_defaults(&self) -> &TopicConfig {
         &self.topic_defaults.config
     }
 
     /// What somebody set for it; nothing of what it has from elsewhere.
-    pub(crate) fn settings(&self, owner: &SettingsOwner) -> &Settings {
+    pub fn settings(&self, owner: &SettingsOwner) -> &Settings {
         static NONE: Settings = Settings::new();
         self.settings.get(owner).unwrap_or(&NONE)
     }
 
     /// All who set something themselves, beside topics.
-    pub(crate) fn settings_owners(&self) -> impl Iterator<Item = (&SettingsOwner, &Settings)> {
+    pub fn settings_owners(&self) -> impl Iterator<Item = (&SettingsOwner, &Settings)> {
         self.settings.iter()
     }
 
     /// The image after `records`, of which the first has the offset after this image's.
-    pub(crate) fn apply<'a>(
+    pub fn apply<'a>(
         &self,
         records: impl IntoIterator<Item = &'a MetadataRecord>,
     ) -> Result<Self, ApplyError> {
@@ -159,7 +159,7 @@ impl MetadataImage {
 
     /// As [`MetadataImage::apply`], without a copy; for an image that nobody shares yet. After an
     /// error the image is of no use.
-    pub(crate) fn apply_in_place(&mut self, record: &MetadataRecord) -> Result<(), ApplyError> {
+    pub fn apply_in_place(&mut self, record: &MetadataRecord) -> Result<(), ApplyError> {
         let offset = self.offset + 1;
         self.change(offset, record)?;
         self.offset = offset;
@@ -167,7 +167,7 @@ impl MetadataImage {
     }
 
     /// The records that lead from the empty image to this one, apart from its offset and epoch.
-    pub(crate) fn to_records(&self) -> Vec<MetadataRecord> {
+    pub fn to_records(&self) -> Vec<MetadataRecord> {
         let formed = MetadataRecord::ClusterFormed {
             cluster_id: self.cluster_id.to_string(),
         };
@@ -217,7 +217,7 @@ impl MetadataImage {
     }
 
     /// Rebuilds an image from [`MetadataImage::to_records`].
-    pub(crate) fn from_records<'a>(
+    pub fn from_records<'a>(
         offset: i64,
         epoch: i32,
         records: impl IntoIterator<Item = &'a MetadataRecord>,
@@ -234,8 +234,7 @@ impl MetadataImage {
 
     /// Equal on all brokers for images of one offset: it leaves out what each broker fills in from its own
     /// configuration.
-    #[cfg(test)]
-    pub(crate) fn digest(&self) -> u32 {
+    pub fn digest(&self) -> u32 {
         let mut bytes = self.offset.to_le_bytes().to_vec();
         bytes.extend(self.epoch.to_le_bytes());
         for record in self.to_records() {

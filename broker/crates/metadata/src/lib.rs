@@ -5,7 +5,10 @@
 //! The records' bytes are drawn in `broker/docs/metadata_log.md`.
 
 mod apply;
+pub mod cluster;
+pub mod cluster_id;
 mod codec;
+pub mod command;
 mod defaults;
 mod features;
 mod fields;
@@ -14,34 +17,36 @@ mod image;
 mod log_summary;
 mod partition;
 mod placement;
+pub mod properties;
 mod record;
 mod registration;
 mod settings_owner;
 mod topic;
+pub mod topic_name;
 
 #[cfg(test)]
 mod tests;
 
-pub(crate) use crate::config::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
-pub(crate) use apply::ApplyError;
-pub(crate) use codec::{RecordError, decode_record, encode_record};
-pub(crate) use defaults::{BrokerDefaults, topic_defaults_of};
-pub(crate) use features::{COMPARISON_LEVEL, FIRST_LEVEL, FeatureLevels, REPLICATION_LEVEL};
-pub(crate) use identity::{DirectoryId, Incarnation, LastRun, RunEnd};
-pub(crate) use image::MetadataImage;
-pub(crate) use log_summary::{LogReport, LogSummary};
-pub(crate) use partition::{PartitionChange, PartitionImage, Replicas};
-pub(crate) use placement::shard_of;
-pub(crate) use record::MetadataRecord;
-pub(crate) use registration::{BrokerRegistration, KafkaPorts};
-pub(crate) use settings_owner::SettingsOwner;
-pub(crate) use topic::TopicImage;
+pub use apply::ApplyError;
+pub use codec::{RecordError, decode_record, encode_record};
+pub use corelog_config::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+pub use defaults::{BrokerDefaults, topic_defaults_of};
+pub use features::{COMPARISON_LEVEL, FIRST_LEVEL, FeatureLevels, REPLICATION_LEVEL};
+pub use identity::{DirectoryId, Incarnation, LastRun, RunEnd};
+pub use image::MetadataImage;
+pub use log_summary::{LogReport, LogSummary};
+pub use partition::{PartitionChange, PartitionImage, Replicas};
+pub use placement::shard_of;
+pub use record::MetadataRecord;
+pub use registration::{BrokerRegistration, KafkaPorts};
+pub use settings_owner::SettingsOwner;
+pub use topic::TopicImage;
 
 /// The longest name of a topic, in bytes: a partition's folder is named after its topic, and file names end
 /// at 255 bytes.
-pub(crate) const TOPIC_NAME_BYTES_MAX: usize = 249;
+pub const TOPIC_NAME_BYTES_MAX: usize = 249;
 
 /// True for the names of topics that the cluster keeps for itself.
-pub(crate) fn is_internal(topic: &str) -> bool {
+pub fn is_internal(topic: &str) -> bool {
     topic == OFFSETS_TOPIC || topic == TRANSACTIONS_TOPIC
 }

@@ -8,7 +8,7 @@ const EPOCHS_MAX: usize = 8;
 
 /// The report of one replica.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct LogReport {
+pub struct LogReport {
     pub broker: BrokerId,
     /// `None`: the log is damaged or cannot be opened.
     pub log: Option<LogSummary>,
@@ -16,7 +16,7 @@ pub(crate) struct LogReport {
 
 /// The offsets and the newest leader epochs of a log.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct LogSummary {
+pub struct LogSummary {
     pub log_start_offset: Offset,
     pub log_end_offset: Offset,
     /// In order, each with its start offset. The last has no record if this replica led it and wrote nothing.
@@ -25,7 +25,7 @@ pub(crate) struct LogSummary {
 
 impl LogSummary {
     /// `epochs` are all that the log has.
-    pub(crate) fn new(start: Offset, end: Offset, epochs: &[(LeaderEpoch, Offset)]) -> Self {
+    pub fn new(start: Offset, end: Offset, epochs: &[(LeaderEpoch, Offset)]) -> Self {
         Self {
             log_start_offset: start,
             log_end_offset: end,
@@ -45,7 +45,7 @@ impl LogSummary {
     /// Whether this log is the better leader, of two that both should hold all committed records. The longer log
     /// wins if the other is its prefix. Of logs that have diverged, the one with the later leader epoch wins: that
     /// epoch's leader had all that was committed before it.
-    pub(crate) fn is_ahead_of(&self, other: &Self) -> bool {
+    pub fn is_ahead_of(&self, other: &Self) -> bool {
         let rank = |log: &Self| (log.epochs.last().map(|it| it.0), log.log_end_offset);
         match (self.contains(other), other.contains(self)) {
             // A replica whose start is lower has missed a DeleteRecords.
@@ -56,7 +56,7 @@ impl LogSummary {
     }
 
     /// Whether this log has all records of `other`, further ones, and none that `other` has deleted.
-    pub(crate) fn extends(&self, other: &Self) -> bool {
+    pub fn extends(&self, other: &Self) -> bool {
         self.contains(other)
             && self.log_end_offset > other.log_end_offset
             && self.log_start_offset >= other.log_start_offset

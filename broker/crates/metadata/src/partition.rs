@@ -6,12 +6,12 @@ use smallvec::SmallVec;
 use super::LogReport;
 
 /// Brokers that hold a partition. Up to four lie in the list itself, so a copy of a topic allocates nothing for them.
-pub(crate) type Replicas = SmallVec<[BrokerId; 4]>;
+pub type Replicas = SmallVec<[BrokerId; 4]>;
 
 /// One partition. Below feature level 2 it has one replica, and nothing behind `partition_epoch` is set. Below
 /// level 3 nothing behind `is_handed_over` is set.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct PartitionImage {
+pub struct PartitionImage {
     /// `None` while no replica lives that may lead.
     pub leader: Option<BrokerId>,
     pub leader_epoch: LeaderEpoch,
@@ -53,7 +53,7 @@ pub(crate) struct PartitionImage {
 
 /// What changes of a partition; `None` stays as it is. Its partition epoch rises, even if nothing else changes.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct PartitionChange {
+pub struct PartitionChange {
     pub partition: PartitionIndex,
     /// Who leads from now on, if anybody. The leader epoch rises.
     pub leader: Option<Option<BrokerId>>,
@@ -77,7 +77,7 @@ pub(crate) struct PartitionChange {
 
 impl PartitionImage {
     /// A new partition: all replicas are in sync, and the first leads.
-    pub(crate) fn on(replicas: &[BrokerId]) -> Self {
+    pub fn on(replicas: &[BrokerId]) -> Self {
         Self {
             leader: replicas.first().copied(),
             leader_epoch: LeaderEpoch::ZERO,
@@ -99,33 +99,33 @@ impl PartitionImage {
     }
 
     /// How many replicas it has, or had before the reassignment that is under way.
-    pub(crate) fn replication_factor(&self) -> usize {
+    pub fn replication_factor(&self) -> usize {
         self.replicas.len().saturating_sub(self.adding.len())
     }
 
-    pub(crate) fn is_reassigned(&self) -> bool {
+    pub fn is_reassigned(&self) -> bool {
         !self.adding.is_empty() || !self.removing.is_empty()
     }
 
     /// The replicas that it has when no reassignment is under way any more.
-    pub(crate) fn target(&self) -> impl Iterator<Item = BrokerId> + Clone {
+    pub fn target(&self) -> impl Iterator<Item = BrokerId> + Clone {
         let replicas = self.replicas.iter().copied();
         replicas.filter(|it| !self.removing.contains(it))
     }
 
     /// Those that hold all that is committed: the in-sync and the eligible replicas.
-    pub(crate) fn holders(&self) -> impl Iterator<Item = BrokerId> + Clone {
+    pub fn holders(&self) -> impl Iterator<Item = BrokerId> + Clone {
         self.in_sync_replicas.iter().chain(&self.eligible).copied()
     }
 
     /// What this replica has reported of its log since the partition lost its leader.
-    pub(crate) fn report_of(&self, broker: BrokerId) -> Option<&LogReport> {
+    pub fn report_of(&self, broker: BrokerId) -> Option<&LogReport> {
         self.log_ends.iter().find(|it| it.broker == broker)
     }
 
     /// The replicas without whose logs there is no comparison. Of two eligible replicas one is complete, unless two
     /// disks are bad.
-    pub(crate) fn compared(&self) -> impl Iterator<Item = BrokerId> + Clone {
+    pub fn compared(&self) -> impl Iterator<Item = BrokerId> + Clone {
         let others = match self.eligible.len() {
             0 | 1 => &self.last_known_eligible[..],
             _ => &[],
@@ -137,7 +137,7 @@ impl PartitionImage {
     }
 
     /// Those of the [compared](Self::compared) replicas that have not reported, if the partition has no leader.
-    pub(crate) fn awaited(&self) -> impl Iterator<Item = BrokerId> + Clone {
+    pub fn awaited(&self) -> impl Iterator<Item = BrokerId> + Clone {
         let compared = self.compared();
         compared.filter(|it| self.leader.is_none() && self.report_of(*it).is_none())
     }
@@ -193,8 +193,7 @@ impl PartitionImage {
 
 impl PartitionChange {
     /// It only raises the partition epoch.
-    #[cfg(test)]
-    pub(crate) fn of(partition: PartitionIndex) -> Self {
+    pub fn of(partition: PartitionIndex) -> Self {
         Self {
             partition,
             leader: None,
@@ -215,11 +214,7 @@ impl PartitionChange {
     }
 
     /// What makes `new` of `old`. An epoch that differs rises by one, however far apart the two are.
-    pub(crate) fn between(
-        partition: PartitionIndex,
-        old: &PartitionImage,
-        new: &PartitionImage,
-    ) -> Self {
+    pub fn between(partition: PartitionIndex, old: &PartitionImage, new: &PartitionImage) -> Self {
         fn changed<T: Clone + PartialEq>(old: &T, new: &T) -> Option<T> {
             (old != new).then(|| new.clone())
         }

@@ -6,7 +6,7 @@ use super::{BrokerRegistration, PartitionChange, PartitionImage, SettingsOwner};
 
 /// One step from a metadata image to the next.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) enum MetadataRecord {
+pub enum MetadataRecord {
     /// The first record of all.
     ClusterFormed { cluster_id: String },
     /// A controller took over: its epoch is above that of every controller before it.

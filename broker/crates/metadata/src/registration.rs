@@ -2,15 +2,15 @@
 
 use std::ops::Range;
 
+use corelog_config::{BrokerConfig, KAFKA_NODES_PER_BROKER, ListenAddress, Settings};
 use corelog_protocol::BrokerId;
 use serde::{Deserialize, Serialize};
 
 use super::{DirectoryId, FeatureLevels, Incarnation};
-use crate::config::{BrokerConfig, KAFKA_NODES_PER_BROKER, ListenAddress, Settings};
 
 /// A broker as the cluster knows it: what its last start said of itself, and whether it serves.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct BrokerRegistration {
+pub struct BrokerRegistration {
     pub id: BrokerId,
     /// What clients are told to connect to.
     pub host: String,
@@ -46,7 +46,7 @@ pub(crate) struct BrokerRegistration {
 
 /// Where Kafka's clients reach a broker.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct KafkaPorts {
+pub struct KafkaPorts {
     pub host: String,
     /// One for each of the nodes as which the broker is shown; never none.
     pub ports: Vec<u16>,
@@ -57,7 +57,7 @@ pub(crate) struct KafkaPorts {
 impl BrokerRegistration {
     /// A broker of which no more is known than version 1 of the record says: it serves, and other brokers
     /// find it where clients do.
-    pub(crate) fn new(id: BrokerId, host: &str, port: u16, shards: u16) -> Self {
+    pub fn new(id: BrokerId, host: &str, port: u16, shards: u16) -> Self {
         Self {
             id,
             host: host.to_owned(),
@@ -78,12 +78,12 @@ impl BrokerRegistration {
         }
     }
 
-    pub(crate) fn peer_address(&self) -> ListenAddress {
+    pub fn peer_address(&self) -> ListenAddress {
         ListenAddress::new(&*self.peer_host, self.peer_port)
     }
 
     /// The ids of the nodes as which Kafka's clients see it.
-    pub(crate) fn kafka_node_ids(&self) -> Range<i64> {
+    pub fn kafka_node_ids(&self) -> Range<i64> {
         let id = i64::from(self.id.get());
         let kafka = self.kafka.as_ref();
         kafka.map_or(id..id + 1, |kafka| kafka.node_ids(self.id))
@@ -92,7 +92,7 @@ impl BrokerRegistration {
 
 impl KafkaPorts {
     /// What a broker tells that listens on these ports, one for each node; `None` if on none.
-    pub(crate) fn advertised(config: &BrokerConfig, listening: &[u16]) -> Option<Self> {
+    pub fn advertised(config: &BrokerConfig, listening: &[u16]) -> Option<Self> {
         let ports = match config.kafka_advertised_port {
             0 => listening.to_vec(),
             first => (first..=u16::MAX).take(listening.len()).collect(),
@@ -105,7 +105,7 @@ impl KafkaPorts {
     }
 
     /// The ids of the nodes of the broker that has these ports.
-    pub(crate) fn node_ids(&self, broker: BrokerId) -> Range<i64> {
+    pub fn node_ids(&self, broker: BrokerId) -> Range<i64> {
         let first = match self.per_shard {
             true => i64::from(broker.get()) * i64::from(KAFKA_NODES_PER_BROKER),
             false => i64::from(broker.get()),

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 /// Who has settings in the metadata, beside topics.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
-pub(crate) enum SettingsOwner {
+pub enum SettingsOwner {
     /// Every broker, where it does not set something else itself.
     AllBrokers,
     Broker(BrokerId),

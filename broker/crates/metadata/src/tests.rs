@@ -7,12 +7,12 @@ mod replication;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
+use corelog_config::ByteSize;
 use corelog_protocol::{BrokerId, LeaderEpoch, PartitionIndex, ProducerId, TopicId};
 use proptest::collection::{btree_map, vec};
 use proptest::prelude::*;
 
 use super::*;
-use crate::config::ByteSize;
 
 const TOPIC: TopicId = TopicId::from_bytes([0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15]);
 
@@ -168,7 +168,7 @@ fn one_of_each_kind() -> Vec<(&'static str, MetadataRecord)> {
 /// and version 1 must still be written as it was. A new kind of record is a new line.
 #[test]
 fn records_have_the_bytes_of_the_fixture() {
-    let fixture = include_str!("../../fixtures/metadata_records_v1.hex");
+    let fixture = include_str!("../../../fixtures/metadata_records_v1.hex");
     assert_as_in_fixture(fixture, one_of_each_kind());
 }
 

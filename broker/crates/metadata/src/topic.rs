@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use corelog_config::TopicConfig;
 use corelog_protocol::{PartitionIndex, TopicId};
 
 use super::PartitionImage;
 use super::defaults::SAFE_FACTOR;
-use crate::config::TopicConfig;
 
 /// One topic.
 #[derive(Clone, PartialEq, Debug)]
-pub(crate) struct TopicImage {
+pub struct TopicImage {
     pub id: TopicId,
     pub name: Arc<str>,
     /// True for topics that the cluster keeps for itself.
@@ -28,19 +28,17 @@ pub(crate) struct TopicImage {
 
 impl TopicImage {
     /// Whether it has a partition of this index, which a client sent.
-    pub(crate) fn has_partition(&self, index: i32) -> bool {
+    pub fn has_partition(&self, index: i32) -> bool {
         let index = PartitionIndex::from_sentinel(index);
         index.is_some_and(|index| self.partition(index).is_some())
     }
 
-    pub(crate) fn partition(&self, partition: PartitionIndex) -> Option<&PartitionImage> {
+    pub fn partition(&self, partition: PartitionIndex) -> Option<&PartitionImage> {
         self.partitions.get(partition.get() as usize)
     }
 
     /// Every partition with its index.
-    pub(crate) fn indexed_partitions(
-        &self,
-    ) -> impl Iterator<Item = (PartitionIndex, &PartitionImage)> {
+    pub fn indexed_partitions(&self) -> impl Iterator<Item = (PartitionIndex, &PartitionImage)> {
         let index = |index| PartitionIndex::new(i32::try_from(index).expect("counted in i32"));
         self.partitions
             .iter()
@@ -49,12 +47,12 @@ impl TopicImage {
     }
 
     /// The name of a partition's folder: `orders-3`, as Kafka names it.
-    pub(crate) fn partition_folder(&self, partition: PartitionIndex) -> String {
+    pub fn partition_folder(&self, partition: PartitionIndex) -> String {
         format!("{}-{partition}", self.name)
     }
 
     /// That of the partition with the most replicas.
-    pub(crate) fn replication_factor(&self) -> usize {
+    pub fn replication_factor(&self) -> usize {
         let partitions = self.partitions.iter();
         let factors = partitions.map(PartitionImage::replication_factor);
         factors.max().unwrap_or(0)
@@ -62,12 +60,12 @@ impl TopicImage {
 
     /// How many replicas of this partition of it must be in sync for anything to be committed. A leader may ask
     /// for more, never for fewer: the eligible replicas count on it.
-    pub(crate) fn min_in_sync(&self, partition: &PartitionImage) -> usize {
+    pub fn min_in_sync(&self, partition: &PartitionImage) -> usize {
         self.min_in_sync_of(partition.replication_factor())
     }
 
     /// With so many replicas, one stopped broker stops all produces with acks=all, though others hold the records.
-    pub(crate) fn needs_all_of(&self, factor: usize) -> bool {
+    pub fn needs_all_of(&self, factor: usize) -> bool {
         factor > 1 && self.min_in_sync_of(factor) >= factor
     }
 

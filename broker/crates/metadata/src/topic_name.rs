@@ -1,9 +1,9 @@
 //! Kafka's rules for the names of topics (`org.apache.kafka.common.internals.Topic`).
 
-use crate::metadata::TOPIC_NAME_BYTES_MAX;
+use crate::TOPIC_NAME_BYTES_MAX;
 
 /// What is wrong with the name, in words.
-pub(crate) fn check_name(name: &str) -> Result<(), String> {
+pub fn check_name(name: &str) -> Result<(), String> {
     if name.is_empty() {
         return Err("a topic's name must not be empty".to_owned());
     }
@@ -26,12 +26,12 @@ pub(crate) fn check_name(name: &str) -> Result<(), String> {
 }
 
 /// The name as metric systems see it, which do not tell `.` from `_`: two topics must not share it.
-pub(super) fn collision_key(name: &str) -> String {
+pub fn collision_key(name: &str) -> String {
     name.replace('.', "_")
 }
 
 /// True for names that can collide with another one.
-pub(super) fn may_collide(name: &str) -> bool {
+pub fn may_collide(name: &str) -> bool {
     name.contains(['.', '_'])
 }
 

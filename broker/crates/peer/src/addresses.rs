@@ -6,10 +6,9 @@ use std::io;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 use std::time::Duration;
 
+use corelog_config::{ClusterNodes, ListenAddress};
 use corelog_protocol::BrokerId;
-
-use crate::config::{ClusterNodes, ListenAddress};
-use crate::runtime::{self, Instant, Semaphore};
+use corelog_runtime::{Instant, Semaphore};
 
 /// How long it is believed that an address is a node's, and that it is not. The second also bounds how often
 /// strangers make this thread ask the resolver.
@@ -80,16 +79,16 @@ impl Addresses {
                 true if asked.elapsed() < KNOWN_FOR => return true,
                 false if asked.elapsed() < UNKNOWN_FOR => return false,
                 // Also for a caller that leaves before the answer comes.
-                _ => *asked = runtime::now(),
+                _ => *asked = corelog_runtime::now(),
             }
         }
-        let found = runtime::beside(move || {
+        let found = corelog_runtime::beside(move || {
             let addresses = names.iter().flat_map(look_up).flatten();
             addresses.map(|it| it.ip().to_canonical()).collect()
         });
         let found: BTreeSet<IpAddr> = found.await.unwrap_or_default();
         let is_named = found.contains(&source);
-        self.resolved.replace(Some((runtime::now(), found)));
+        self.resolved.replace(Some((corelog_runtime::now(), found)));
         is_named
     }
 }
@@ -100,7 +99,7 @@ pub(super) async fn resolve(address: &ListenAddress) -> io::Result<Vec<SocketAdd
         return Ok(vec![plain]);
     }
     let name = address.clone();
-    runtime::beside(move || look_up(&name)).await?
+    corelog_runtime::beside(move || look_up(&name)).await?
 }
 
 /// The address, if it needs no resolver.

@@ -1,17 +1,17 @@
 //! A call, as its two ends see it.
 
 use bytes::Bytes;
+use corelog_config::ListenAddress;
 use corelog_protocol::native::ErrorResponse;
 use corelog_protocol::{ErrorCode, ShardId};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::wire::MAX_BODY_BYTES;
-use crate::config::ListenAddress;
 
 /// What one node asks of another. Both bodies travel with the names of their fields, so that a later version can
 /// add one that has a default.
-pub(crate) trait Call: Serialize + DeserializeOwned {
+pub trait Call: Serialize + DeserializeOwned {
     /// 1 to 19 are the quorum's, 20 to 39 the controller's, 40 to 59 the shards'.
     const KIND: u16;
     type Answer: Serialize + DeserializeOwned;
@@ -19,11 +19,11 @@ pub(crate) trait Call: Serialize + DeserializeOwned {
 
 /// The kind of the call that asks who is there: the only one for a caller that has not named the node it means.
 /// Such a greeting is good at any node, so whoever was dialled may have passed it on.
-pub(crate) const IDENTIFY: u16 = 20;
+pub const IDENTIFY: u16 = 20;
 
 /// The thread of a node that a connection leads to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) enum Seat {
+pub enum Seat {
     Metadata,
     Shard(ShardId),
 }
@@ -39,7 +39,7 @@ impl Seat {
 
 /// Why a call has no answer.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum LinkError {
+pub enum LinkError {
     /// The machine is there, and no process on it has the port.
     #[error("connection refused")]
     Refused(ListenAddress),
@@ -57,31 +57,28 @@ pub(crate) enum LinkError {
 
 impl LinkError {
     /// Whether the call may have been carried out, or may be yet.
-    pub(crate) fn may_have_arrived(&self) -> bool {
+    pub fn may_have_arrived(&self) -> bool {
         matches!(self, Self::Closed(_) | Self::TimedOut)
     }
 }
 
 /// A call that has arrived.
 #[derive(Debug)]
-pub(crate) struct Request {
-    pub(crate) kind: u16,
+pub struct Request {
+    pub kind: u16,
     pub(super) body: Bytes,
 }
 
 /// What goes back for a [`Request`].
 #[derive(Debug)]
-pub(crate) struct Reply(pub(super) Result<Vec<u8>, ErrorResponse>);
+pub struct Reply(pub(super) Result<Vec<u8>, ErrorResponse>);
 
 /// The one code of an error frame that says that the call was carried out.
 pub(super) const ANSWER_LOST: ErrorCode = ErrorCode::UnknownServerError;
 
 impl Request {
     /// Reads the call, which is of the kind `C`, and has it carried out.
-    pub(crate) async fn answer<C: Call>(
-        self,
-        carry_out: impl AsyncFnOnce(C) -> C::Answer,
-    ) -> Reply {
+    pub async fn answer<C: Call>(self, carry_out: impl AsyncFnOnce(C) -> C::Answer) -> Reply {
         assert_eq!(self.kind, C::KIND, "a request is read by its kind");
         let Self { kind, body } = self;
         let call = decode(&body);
@@ -99,12 +96,12 @@ impl Request {
     }
 
     /// For a node that cannot answer yet.
-    pub(crate) fn too_early(self, why: &str) -> Reply {
+    pub fn too_early(self, why: &str) -> Reply {
         Reply::error(ErrorCode::BrokerNotAvailable, why.to_owned())
     }
 
     /// For a kind that this seat does not serve.
-    pub(crate) fn unknown(self) -> Reply {
+    pub fn unknown(self) -> Reply {
         let words = format!(
             "calls of kind {} are unknown here: {SAME_VERSION}",
             self.kind

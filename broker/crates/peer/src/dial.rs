@@ -6,15 +6,15 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::BytesMut;
+use corelog_config::ListenAddress;
 use corelog_protocol::BrokerId;
+use corelog_runtime::{Connection, WriteHalf};
 
 use super::addresses::resolve;
 use super::call::{LinkError, Seat};
 use super::greeting::{GREETING_TIMEOUT, Greeting, Unwelcome};
 use super::node::Node;
 use super::wire::{self, Reader};
-use crate::config::ListenAddress;
-use crate::runtime::{self, Connection, WriteHalf};
 
 /// Long enough for the kernel to repeat a lost first packet once.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -59,7 +59,9 @@ impl Callee {
         address: &ListenAddress,
         found: SocketAddr,
     ) -> Result<(Reader, WriteHalf), LinkError> {
-        let socket = match runtime::timeout(CONNECT_TIMEOUT, Connection::connect(found)).await {
+        let socket = match corelog_runtime::timeout(CONNECT_TIMEOUT, Connection::connect(found))
+            .await
+        {
             Ok(Ok(socket)) => socket,
             Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused => {
                 return Err(LinkError::Refused(address.clone()));
@@ -77,7 +79,7 @@ impl Callee {
             reader: &mut reader,
             writer: &mut writer,
         };
-        match runtime::timeout(GREETING_TIMEOUT, greeting.offer(self.to, self.seat)).await {
+        match corelog_runtime::timeout(GREETING_TIMEOUT, greeting.offer(self.to, self.seat)).await {
             Ok(Ok(())) => Ok((reader, writer)),
             Ok(Err(Unwelcome::TurnedAway(why))) => {
                 self.node

@@ -9,14 +9,14 @@ use bytes::BytesMut;
 use corelog_protocol::ShardId;
 use corelog_protocol::native::peers::{PeerHello, PeerMessage};
 use corelog_protocol::native::{FRAME_HEADER_BYTES, FrameHeader};
+use corelog_runtime::{AcceptedSocket, Connection, Listener};
+use corelog_telemetry::log_limit::LogLimit;
 use futures_util::future::{Either, select};
 use tokio::sync::mpsc;
 
 use super::call::Seat;
 use super::waiting_room::WaitingRoom;
 use super::wire::GREETING;
-use crate::log_limit::LogLimit;
-use crate::runtime::{self, AcceptedSocket, Connection, Listener};
 
 /// Connections that wait for one seat to take them up. One more is closed, and its caller dials again.
 const WAITING_FOR_A_SEAT: usize = 256;
@@ -30,31 +30,31 @@ const READ_BYTES: usize = 256;
 
 /// Leads to every seat of this node, from any thread.
 #[derive(Clone, Debug)]
-pub(crate) struct Door {
+pub struct Door {
     metadata: mpsc::Sender<Incoming>,
     shards: Arc<[mpsc::Sender<Incoming>]>,
 }
 
 /// The other side of a [`Door`].
-pub(crate) struct Seats {
-    pub(crate) metadata: Arrivals,
-    pub(crate) shards: Vec<Arrivals>,
+pub struct Seats {
+    pub metadata: Arrivals,
+    pub shards: Vec<Arrivals>,
 }
 
 /// The connections for one seat.
 #[derive(Debug)]
-pub(crate) struct Arrivals(mpsc::Receiver<Incoming>);
+pub struct Arrivals(mpsc::Receiver<Incoming>);
 
 /// A connection that has come to its seat. It is a stranger's until [`serve`](super::serve) has greeted it.
 #[derive(Debug)]
-pub(crate) struct Incoming {
+pub struct Incoming {
     pub(super) socket: AcceptedSocket,
     pub(super) bytes_read: BytesMut,
     pub(super) seat: Seat,
 }
 
 /// The door of a node with so many shards.
-pub(crate) fn door(shards: u16) -> (Door, Seats) {
+pub fn door(shards: u16) -> (Door, Seats) {
     let seat = || {
         let (sender, receiver) = mpsc::channel(WAITING_FOR_A_SEAT);
         (sender, Arrivals(receiver))
@@ -70,14 +70,14 @@ pub(crate) fn door(shards: u16) -> (Door, Seats) {
 
 impl Arrivals {
     /// `None` once nobody accepts any more. Cancel safe.
-    pub(crate) async fn next(&mut self) -> Option<Incoming> {
+    pub async fn next(&mut self) -> Option<Incoming> {
         self.0.recv().await
     }
 }
 
 impl Door {
     /// Whether a connection whose first frame has this header is a node's.
-    pub(crate) fn is_for(header: &FrameHeader) -> bool {
+    pub fn is_for(header: &FrameHeader) -> bool {
         header.api == PeerHello::API
             && header.metadata_length <= GREETING.max_metadata
             && header.payload_length == 0
@@ -85,7 +85,7 @@ impl Door {
 
     /// Hands a connection on, with all that was read of it. One that names no seat of this node goes to the metadata
     /// thread, which tells it so.
-    pub(crate) fn pass(&self, socket: AcceptedSocket, bytes_read: BytesMut) {
+    pub fn pass(&self, socket: AcceptedSocket, bytes_read: BytesMut) {
         let to_shard = |shard: ShardId| {
             let sender = self.shards.get(usize::from(shard.get()))?;
             Some((Seat::Shard(shard), sender))
@@ -109,7 +109,7 @@ impl Door {
 
     /// Reads until it shows whose connection this is, or until `patience` ends, and hands on a node's. Any other
     /// comes back with what was read of it, unless it has ended.
-    pub(crate) async fn sort(
+    pub async fn sort(
         &self,
         socket: AcceptedSocket,
         patience: impl Future,
@@ -168,23 +168,23 @@ async fn read_opening(socket: &mut Connection, bytes: &mut BytesMut) -> io::Resu
 }
 
 /// Accepts on a port for nodes alone, for as long as it is polled.
-pub(crate) async fn accept(listener: Listener, door: Door) {
+pub async fn accept(listener: Listener, door: Door) {
     let room = WaitingRoom::default();
     let mut log_limit = LogLimit::default();
     loop {
         let socket = match listener.accept().await {
             Ok(socket) => socket,
             Err(error) => {
-                if let Some(suppressed) = log_limit.allow(runtime::now()) {
+                if let Some(suppressed) = log_limit.allow(corelog_runtime::now()) {
                     tracing::warn!(%error, suppressed, "cannot accept a node's connection");
                 }
-                runtime::sleep(ACCEPT_PAUSE).await;
+                corelog_runtime::sleep(ACCEPT_PAUSE).await;
                 continue;
             }
         };
         let (door, place) = (door.clone(), room.enter(SILENT));
         let sort = async move {
-            let patience = place.during(runtime::sleep(FIRST_FRAME_TIMEOUT));
+            let patience = place.during(corelog_runtime::sleep(FIRST_FRAME_TIMEOUT));
             if let Some((socket, bytes_read)) = door.sort(socket, patience).await
                 && matches!(opening(&bytes_read), Opening::Other)
             {
@@ -192,8 +192,8 @@ pub(crate) async fn accept(listener: Listener, door: Door) {
                 door.pass(socket, bytes_read);
             }
         };
-        runtime::spawn(sort).detach();
+        corelog_runtime::spawn(sort).detach();
         // Who has lost its place goes before the next one comes.
-        runtime::yield_now().await;
+        corelog_runtime::yield_now().await;
     }
 }

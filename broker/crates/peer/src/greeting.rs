@@ -9,17 +9,17 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
+use corelog_config::Secret;
 use corelog_protocol::native::peers::{PeerChallenge, PeerHello, PeerMessage, PeerProof};
 use corelog_protocol::native::{ErrorResponse, Frame, FrameKind};
 use corelog_protocol::{BrokerId, ErrorCode};
+use corelog_runtime::WriteHalf;
 use hmac::{Hmac, KeyInit, Mac};
 use sha2::Sha256;
 
 use super::call::{SAME_VERSION, Seat};
 use super::node::Node;
 use super::wire::{self, Broken, GREETING, Reader};
-use crate::config::Secret;
-use crate::runtime::{self, WriteHalf};
 
 /// For all four frames.
 pub(super) const GREETING_TIMEOUT: Duration = Duration::from_secs(5);
@@ -246,6 +246,6 @@ impl Said {
 
 fn nonce() -> Vec<u8> {
     [(); 2]
-        .map(|()| runtime::random_u64().to_le_bytes())
+        .map(|()| corelog_runtime::random_u64().to_le_bytes())
         .concat()
 }

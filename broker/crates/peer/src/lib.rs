@@ -26,10 +26,10 @@ mod tests;
 mod waiting_room;
 mod wire;
 
-pub(crate) use call::{Call, IDENTIFY, LinkError, Reply, Request, Seat};
-pub(crate) use door::{Arrivals, Door, accept, door};
-pub(crate) use peers::Peers;
-pub(crate) use serve::{serve, serve_with_streams};
-pub(crate) use stream::{Stream, StreamReader, StreamWriter};
-pub(crate) use waiting_room::WaitingRoom;
-pub(crate) use wire::Broken;
+pub use call::{Call, IDENTIFY, LinkError, Reply, Request, Seat};
+pub use door::{Arrivals, Door, accept, door};
+pub use peers::Peers;
+pub use serve::{serve, serve_with_streams};
+pub use stream::{Stream, StreamReader, StreamWriter};
+pub use waiting_room::WaitingRoom;
+pub use wire::Broken;

@@ -13,6 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use corelog_protocol::native::FrameKind;
 use corelog_protocol::native::peers::{PeerAnswer, PeerCall};
+use corelog_runtime::{Instant, Notify, Permit, Semaphore, WriteHalf, oneshot};
 use futures_util::future::{Either, select};
 
 use super::call::{ANSWER_LOST, LinkError};
@@ -20,7 +21,6 @@ use super::dial::Callee;
 use super::wire::{
     self, Broken, CALLS, CALLS_PER_CONNECTION, FRAMES_PER_WRITE, MAX_BODY_BYTES, Reader,
 };
-use crate::runtime::{self, Instant, Notify, Permit, Semaphore, WriteHalf, oneshot};
 
 type Answer = oneshot::Sender<Result<Bytes, LinkError>>;
 
@@ -95,7 +95,7 @@ impl Link {
         body: Vec<u8>,
         timeout: Duration,
     ) -> Result<Bytes, LinkError> {
-        let deadline = runtime::now() + timeout;
+        let deadline = corelog_runtime::now() + timeout;
         let is_sent = Rc::<Cell<bool>>::default();
         let answered = async {
             let place = self.places.acquire(1).await;
@@ -114,11 +114,11 @@ impl Link {
             self.changed.notify_waiters();
             if self.state.get() == State::Unconnected {
                 self.state.set(State::Dialling);
-                runtime::spawn(Rc::clone(&self).run()).detach();
+                corelog_runtime::spawn(Rc::clone(&self).run()).detach();
             }
             answered.await
         };
-        match runtime::timeout(timeout, answered).await {
+        match corelog_runtime::timeout(timeout, answered).await {
             Ok(Ok(answer)) => answer,
             _ if is_sent.get() => Err(LinkError::TimedOut),
             _ => Err(LinkError::NotSent(match self.state.get() {
@@ -241,7 +241,7 @@ impl Link {
     /// have come meanwhile is kept: that call was slow, and the connection is sound.
     async fn watch(&self) -> &'static str {
         loop {
-            let now = runtime::now();
+            let now = corelog_runtime::now();
             let mut is_silent = false;
             self.sent.borrow_mut().retain(|_, sent| {
                 is_silent |= sent.deadline <= now && sent.reads == self.reads.get();
@@ -253,7 +253,7 @@ impl Link {
             let changed = self.changed.notified();
             let next = self.sent.borrow().values().map(|sent| sent.deadline).min();
             match next {
-                Some(deadline) => drop(runtime::timeout(deadline - now, changed).await),
+                Some(deadline) => drop(corelog_runtime::timeout(deadline - now, changed).await),
                 None if self.is_retired.get() && self.waiting.borrow().is_empty() => {
                     return "the connection is not needed any more";
                 }
@@ -265,6 +265,6 @@ impl Link {
 
 impl Waiting {
     fn is_wanted(&self) -> bool {
-        !self.answer.is_closed() && runtime::now() < self.deadline
+        !self.answer.is_closed() && corelog_runtime::now() < self.deadline
     }
 }

@@ -2,12 +2,12 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use corelog_config::{BrokerConfig, Secret};
 use corelog_protocol::BrokerId;
+use corelog_runtime::Instant;
+use corelog_telemetry::log_limit::LogLimit;
 
 use super::addresses::Addresses;
-use crate::config::{BrokerConfig, Secret};
-use crate::log_limit::LogLimit;
-use crate::runtime::{self, Instant};
 
 /// A node that is turned away tries again several times a second; the log hears of it once in this time.
 const REPEAT_AFTER: Duration = Duration::from_secs(60);
@@ -53,7 +53,7 @@ impl Node {
 
     /// Logs a warning, unless it was just given.
     pub(super) fn warn(&self, words: String) {
-        let now = runtime::now();
+        let now = corelog_runtime::now();
         let mut told = self.told.borrow_mut();
         told.retain(|_, at| now - *at < REPEAT_AFTER);
         if !told.contains_key(&words)

@@ -3,6 +3,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
+use corelog_config::{BrokerConfig, ListenAddress};
 use corelog_protocol::{BrokerId, ShardId};
 
 use super::call::{self, Call, LinkError, Seat};
@@ -11,10 +12,9 @@ use super::link::Link;
 use super::node::Node;
 use super::serve::Guests;
 use super::stream::Stream;
-use crate::config::{BrokerConfig, ListenAddress};
 
 /// The other nodes, as one thread reaches them and is reached by them.
-pub(crate) struct Peers {
+pub struct Peers {
     pub(super) node: Rc<Node>,
     pub(super) guests: Guests,
     links: RefCell<BTreeMap<(BrokerId, Seat), Rc<Link>>>,
@@ -22,7 +22,7 @@ pub(crate) struct Peers {
 
 impl Peers {
     /// Knows the addresses of `cluster.nodes`, and connects to none before it is needed.
-    pub(crate) fn new(config: &BrokerConfig) -> Rc<Self> {
+    pub fn new(config: &BrokerConfig) -> Rc<Self> {
         Rc::new(Self {
             node: Rc::new(Node::new(config)),
             guests: Guests::default(),
@@ -31,26 +31,26 @@ impl Peers {
     }
 
     /// From now on nodes of other clusters are turned away, also over connections that stand.
-    pub(crate) fn set_cluster_id(&self, cluster_id: &str) {
+    pub fn set_cluster_id(&self, cluster_id: &str) {
         self.node.cluster_id.replace(Some(cluster_id.to_owned()));
     }
 
     /// Notes the address that a node has told. It is tried before the one in `cluster.nodes`.
-    pub(crate) fn learn(&self, broker: BrokerId, address: ListenAddress) {
+    pub fn learn(&self, broker: BrokerId, address: ListenAddress) {
         self.set_address(broker, Some(address));
     }
 
     /// Forgets what was learnt. What `cluster.nodes` says stays.
-    pub(crate) fn forget(&self, broker: BrokerId) {
+    pub fn forget(&self, broker: BrokerId) {
         self.set_address(broker, None);
     }
 
-    pub(crate) fn address(&self, broker: BrokerId) -> Option<ListenAddress> {
+    pub fn address(&self, broker: BrokerId) -> Option<ListenAddress> {
         self.node.addresses.of(broker).into_iter().next()
     }
 
     /// Asks a seat of a node. The time includes making a connection, where there is none.
-    pub(crate) async fn call<C: Call>(
+    pub async fn call<C: Call>(
         &self,
         broker: BrokerId,
         seat: Seat,
@@ -62,7 +62,7 @@ impl Peers {
 
     /// Asks the metadata thread at `address`, over a connection for this call alone. Without `broker` it is that of
     /// whoever is there, who takes no call but [`IDENTIFY`](super::IDENTIFY), and whose answer is not proved.
-    pub(crate) async fn call_at<C: Call>(
+    pub async fn call_at<C: Call>(
         &self,
         broker: Option<BrokerId>,
         address: &ListenAddress,
@@ -80,11 +80,7 @@ impl Peers {
     }
 
     /// Dials a shard of a broker for a stream, whose first frame is the caller's.
-    pub(crate) async fn open_stream(
-        &self,
-        broker: BrokerId,
-        shard: ShardId,
-    ) -> Result<Stream, LinkError> {
+    pub async fn open_stream(&self, broker: BrokerId, shard: ShardId) -> Result<Stream, LinkError> {
         let halves = self.callee(broker, Seat::Shard(shard))?.dial().await?;
         Ok(Stream::new(broker, halves, true))
     }

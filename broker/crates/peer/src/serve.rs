@@ -8,6 +8,7 @@ use bytes::Bytes;
 use corelog_protocol::native::peers::{PeerAnswer, PeerCall, PeerMessage};
 use corelog_protocol::native::{Frame, FrameKind, FrameLimits};
 use corelog_protocol::{BrokerId, ErrorCode};
+use corelog_runtime::{Permit, Semaphore, WriteHalf, queue};
 use futures_util::future::select;
 
 use super::call::{IDENTIFY, Reply, Request};
@@ -20,7 +21,6 @@ use super::wire::{
     self, Broken, CALL_READ_TIMEOUT, CALLS, CALLS_PER_CONNECTION, FRAMES_PER_WRITE, MAX_BODY_BYTES,
     Reader,
 };
-use crate::runtime::{self, Permit, Semaphore, WriteHalf, queue};
 
 /// Connections of one thread that are being greeted.
 pub(super) const UNGREETED: usize = 128;
@@ -62,7 +62,7 @@ type Answered = (Bytes, Permit);
 
 /// Greets a connection and has its calls answered, each in a task of its own that runs to its end. Returns when the
 /// connection has ended, with the node whose it was; `None` if it was nobody's.
-pub(crate) async fn serve<F: Future<Output = Reply> + 'static>(
+pub async fn serve<F: Future<Output = Reply> + 'static>(
     peers: Rc<Peers>,
     incoming: Incoming,
     handler: impl Fn(Request) -> F,
@@ -73,7 +73,7 @@ pub(crate) async fn serve<F: Future<Output = Reply> + 'static>(
 }
 
 /// As [`serve`], at a seat that also takes streams: a connection whose first frame begins one is `feed`'s.
-pub(crate) async fn serve_with_streams<F: Future<Output = Reply> + 'static>(
+pub async fn serve_with_streams<F: Future<Output = Reply> + 'static>(
     peers: Rc<Peers>,
     incoming: Incoming,
     handler: impl Fn(Request) -> F,
@@ -81,7 +81,7 @@ pub(crate) async fn serve_with_streams<F: Future<Output = Reply> + 'static>(
 ) -> Option<BrokerId> {
     let (caller, mut halves, _counted) = greet(&peers, incoming).await?;
     // Whatever is wrong with it is found again by who reads calls.
-    let first = runtime::timeout(CALL_READ_TIMEOUT, halves.0.header(&CALLS)).await;
+    let first = corelog_runtime::timeout(CALL_READ_TIMEOUT, halves.0.header(&CALLS)).await;
     match first {
         Ok(Ok(first)) if first.api == STREAM_API && caller.means_this_node => {
             feed(Stream::new(caller.id, halves, false)).await;
@@ -102,7 +102,7 @@ async fn greet(peers: &Peers, incoming: Incoming) -> Option<(Caller, (Reader, Wr
         reader: &mut reader,
         writer: &mut writer,
     };
-    let greeted = runtime::timeout(GREETING_TIMEOUT, greeting.answer(incoming.seat));
+    let greeted = corelog_runtime::timeout(GREETING_TIMEOUT, greeting.answer(incoming.seat));
     let place = peers.guests.ungreeted.enter(UNGREETED);
     let caller = match place.during(greeted).await?.ok()? {
         Ok(caller) => caller,
@@ -170,7 +170,7 @@ impl Calls<'_> {
         handler: impl Fn(Request) -> F,
     ) -> Result<(), Broken> {
         reader.begun().await?;
-        let received = runtime::timeout(CALL_READ_TIMEOUT, self.receive(reader)).await;
+        let received = corelog_runtime::timeout(CALL_READ_TIMEOUT, self.receive(reader)).await;
         let (frame, bytes) = received.map_err(|_| Broken::Unfinished)??;
         let id = frame.header.correlation_id;
         let call: PeerCall = wire::message(&frame, FrameKind::Request)?;
@@ -190,7 +190,7 @@ impl Calls<'_> {
             // There is room for every place, unless the connection has ended.
             let _ = answers.try_send((frame_of(id, reply), place));
         };
-        runtime::spawn(answer).detach();
+        corelog_runtime::spawn(answer).detach();
         Ok(())
     }
 

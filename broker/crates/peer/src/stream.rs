@@ -11,9 +11,9 @@ use std::time::Duration;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use corelog_protocol::BrokerId;
 use corelog_protocol::native::{FRAME_HEADER_BYTES, FrameHeader, FrameKind, FrameLimits};
+use corelog_runtime::{ReadHalf, WriteHalf, sleep};
 
 use super::wire::{Broken, Reader};
-use crate::runtime::{ReadHalf, WriteHalf, sleep};
 
 /// Of all frames of a stream.
 pub(super) const STREAM_API: u16 = 1027;
@@ -33,14 +33,14 @@ const TRUSTED_BYTES: usize = 2 << 20;
 const SILENT_SECONDS: u32 = 5;
 
 /// A greeted connection between two shards.
-pub(crate) struct Stream {
+pub struct Stream {
     /// Who is at the other end.
-    pub(crate) node: BrokerId,
-    pub(crate) reader: StreamReader,
-    pub(crate) writer: StreamWriter,
+    pub node: BrokerId,
+    pub reader: StreamReader,
+    pub writer: StreamWriter,
 }
 
-pub(crate) struct StreamReader {
+pub struct StreamReader {
     socket: ReadHalf,
     unread: BytesMut,
     /// What the other end sends.
@@ -50,7 +50,7 @@ pub(crate) struct StreamReader {
     has_heard: Rc<Cell<bool>>,
 }
 
-pub(crate) struct StreamWriter {
+pub struct StreamWriter {
     socket: WriteHalf,
     kind: FrameKind,
 }
@@ -86,7 +86,7 @@ impl Stream {
 
 impl StreamReader {
     /// The metadata of the next frame. The payload of the one before has to be taken by now.
-    pub(crate) async fn next(&mut self) -> Result<Bytes, Broken> {
+    pub async fn next(&mut self) -> Result<Bytes, Broken> {
         if self.bytes_left > 0 {
             return Err(Broken::PayloadLength);
         }
@@ -106,7 +106,7 @@ impl StreamReader {
     }
 
     /// The next piece of the payload.
-    pub(crate) async fn take(&mut self, length: usize) -> Result<Bytes, Broken> {
+    pub async fn take(&mut self, length: usize) -> Result<Bytes, Broken> {
         if length == 0 {
             return Ok(Bytes::new());
         }
@@ -121,7 +121,7 @@ impl StreamReader {
     }
 
     /// Drops the next piece of the payload.
-    pub(crate) async fn skip(&mut self, length: usize) -> Result<(), Broken> {
+    pub async fn skip(&mut self, length: usize) -> Result<(), Broken> {
         for done in (0..length).step_by(READ_BYTES) {
             self.take(READ_BYTES.min(length - done)).await?;
         }
@@ -129,12 +129,12 @@ impl StreamReader {
     }
 
     /// This end does not read just now, so the other end's [silence](Self::silence) begins anew.
-    pub(crate) fn excuse_silence(&self) {
+    pub fn excuse_silence(&self) {
         self.has_heard.set(true);
     }
 
     /// Fills `room` with the next piece of the payload, from the socket as far as it was not read before.
-    pub(crate) async fn fill(&mut self, mut room: impl BufMut) -> Result<(), Broken> {
+    pub async fn fill(&mut self, mut room: impl BufMut) -> Result<(), Broken> {
         self.count_off(room.remaining_mut())?;
         let early = self.unread.len().min(room.remaining_mut());
         room.put_slice(&self.unread[..early]);
@@ -148,10 +148,7 @@ impl StreamReader {
 
     /// Resolves when nothing has arrived for some seconds, and calls `each_second` until then. Seconds in which this
     /// process stood still do not count.
-    pub(crate) fn silence<F: FnMut()>(
-        &self,
-        mut each_second: F,
-    ) -> impl Future<Output = Broken> + use<F> {
+    pub fn silence<F: FnMut()>(&self, mut each_second: F) -> impl Future<Output = Broken> + use<F> {
         let has_heard = Rc::clone(&self.has_heard);
         async move {
             let mut silent = 0;
@@ -195,7 +192,7 @@ impl StreamReader {
 
 impl StreamWriter {
     /// Sends one frame from where its parts lie. It waits for as long as the other end takes nothing.
-    pub(crate) async fn send<'a>(
+    pub async fn send<'a>(
         &mut self,
         metadata: &[u8],
         payload: impl Iterator<Item = &'a [u8]> + Clone,

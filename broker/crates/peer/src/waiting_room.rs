@@ -3,20 +3,19 @@ use std::collections::BTreeMap;
 use std::pin::pin;
 use std::rc::Rc;
 
+use corelog_runtime::oneshot;
 use futures_util::future::{Either, select};
-
-use crate::runtime::oneshot;
 
 /// Bounds the connections of which nobody knows yet whose they are. When it is full, the one that has waited longest
 /// makes room: a node says who it is at once, so those who say nothing cannot keep it out.
 #[derive(Default)]
-pub(crate) struct WaitingRoom {
+pub struct WaitingRoom {
     places: Rc<RefCell<BTreeMap<u64, oneshot::Sender<()>>>>,
     next: Cell<u64>,
 }
 
 /// A place in a [`WaitingRoom`], given up on drop.
-pub(crate) struct Place {
+pub struct Place {
     places: Rc<RefCell<BTreeMap<u64, oneshot::Sender<()>>>>,
     number: u64,
     lost: oneshot::Receiver<()>,
@@ -24,7 +23,7 @@ pub(crate) struct Place {
 
 impl WaitingRoom {
     /// Takes one of so many places.
-    pub(crate) fn enter(&self, size: usize) -> Place {
+    pub fn enter(&self, size: usize) -> Place {
         let number = self.next.replace(self.next.get() + 1);
         let (keep, lost) = oneshot::channel();
         let mut places = self.places.borrow_mut();
@@ -42,7 +41,7 @@ impl WaitingRoom {
 
 impl Place {
     /// Awaits `future` for as long as the place is kept.
-    pub(crate) async fn during<T>(mut self, future: impl Future<Output = T>) -> Option<T> {
+    pub async fn during<T>(mut self, future: impl Future<Output = T>) -> Option<T> {
         match select(pin!(future), &mut self.lost).await {
             Either::Left((output, _)) => Some(output),
             Either::Right(_) => None,

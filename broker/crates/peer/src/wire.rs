@@ -10,8 +10,7 @@ use corelog_protocol::native::{
     DecodeError, Encoder, ErrorResponse, FRAME_HEADER_BYTES, Frame, FrameError, FrameHeader,
     FrameKind, FrameLimits, decode_frame,
 };
-
-use crate::runtime::{self, Connection, ReadHalf, WriteHalf};
+use corelog_runtime::{Connection, ReadHalf, WriteHalf};
 
 /// The largest call or answer.
 pub(super) const MAX_BODY_BYTES: usize = 64 << 20;
@@ -45,7 +44,7 @@ const KEEPALIVE: Duration = Duration::from_secs(15);
 
 /// Why a connection is of no more use.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Broken {
+pub enum Broken {
     #[error("the other side closed the connection")]
     Closed,
     #[error("the connection failed: {0}")]
@@ -119,7 +118,7 @@ impl Reader {
             if let Some(frame) = decode_frame(&mut self.unread, limits)? {
                 if frame.payload.len() > KEPT_BYTES {
                     self.unread = BytesMut::from(&self.unread[..]);
-                    runtime::yield_now().await;
+                    corelog_runtime::yield_now().await;
                 }
                 return Ok(frame);
             }
@@ -142,7 +141,8 @@ pub(super) async fn write(
     frames: impl Iterator<Item = &Bytes>,
 ) -> Result<(), Broken> {
     let mut parts: Vec<_> = frames.map(|frame| IoSlice::new(frame)).collect();
-    let written = runtime::timeout(WRITE_TIMEOUT, socket.write_all_vectored(&mut parts)).await;
+    let written =
+        corelog_runtime::timeout(WRITE_TIMEOUT, socket.write_all_vectored(&mut parts)).await;
     Ok(written.map_err(|_| Broken::Stalled)??)
 }
 

@@ -106,7 +106,8 @@ impl BufferPool {
     }
 
     /// A buffer of the size of a charge of this pool.
-    pub(crate) fn aligned_from(&self, charge: Charge) -> AlignedBuffer {
+    #[doc(hidden)]
+    pub fn aligned_from(&self, charge: Charge) -> AlignedBuffer {
         self.make_aligned(charge.0)
     }
 
@@ -117,7 +118,8 @@ impl BufferPool {
     }
 
     /// As [`BufferPool::append_buffer`], out of a charge of this pool, which shrinks by as much.
-    pub(crate) fn append_buffer_from(&self, charge: &mut Charge, capacity: usize) -> AppendBuffer {
+    #[doc(hidden)]
+    pub fn append_buffer_from(&self, charge: &mut Charge, capacity: usize) -> AppendBuffer {
         self.make_append(Held {
             permit: charge.0.permit.split_off(capacity / BLOCK),
             in_share: Rc::clone(&charge.0.in_share),
@@ -138,7 +140,8 @@ impl BufferPool {
     }
 
     /// Somebody waits in line for the budget.
-    pub(crate) fn is_awaited(&self) -> bool {
+    #[doc(hidden)]
+    pub fn is_awaited(&self) -> bool {
         self.pool.blocks.has_line()
     }
 
@@ -373,7 +376,8 @@ pub struct AppendBuffer(Rc<Filled>);
 
 impl AppendBuffer {
     /// At most one block, outside every budget, so that nobody waits for it. The caller bounds how many there are.
-    pub(crate) fn unpooled(capacity: usize) -> Self {
+    #[doc(hidden)]
+    pub fn unpooled(capacity: usize) -> Self {
         assert!(capacity <= BLOCK, "larger buffers come from a pool");
         Self(Rc::new(Filled {
             len: Cell::new(0),

@@ -1,35 +1,30 @@
 //! Planted bugs. The tests that look for crashes, lost records and wrong owners are worth something only if
-//! they catch code that cheats. So a test build can make it cheat; every other build compiles the question
+//! they catch code that cheats. So a debug build can make it cheat; every other build compiles the question
 //! whether it shall to `false`.
 
-/// The bugs that a test build can plant in one module, one at a time, on its thread.
+/// The bugs that a debug build can plant in one module, one at a time, on its thread.
+#[macro_export]
 macro_rules! canaries {
     ($($(#[$what:meta])* $bug:ident,)+) => {
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-        pub(crate) enum Canary {
+        pub enum Canary {
             $($(#[$what])* $bug,)+
         }
 
-        #[cfg(test)]
         thread_local! {
             static PLANTED: std::cell::Cell<Option<Canary>> = const { std::cell::Cell::new(None) };
         }
 
-        #[cfg(test)]
-        pub(crate) fn is_planted(canary: Canary) -> bool {
-            PLANTED.get() == Some(canary)
+        #[inline]
+        pub fn is_planted(canary: Canary) -> bool {
+            cfg!(debug_assertions) && PLANTED.get() == Some(canary)
         }
 
-        #[cfg(test)]
-        pub(crate) fn plant(canary: Option<Canary>) {
+        pub fn plant(canary: Option<Canary>) {
+            if !cfg!(debug_assertions) {
+                panic!("canaries need debug assertions: use --profile seeds");
+            }
             PLANTED.set(canary);
-        }
-
-        #[cfg(not(test))]
-        pub(crate) const fn is_planted(_: Canary) -> bool {
-            false
         }
     };
 }
-
-pub(crate) use canaries;

@@ -19,7 +19,7 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use self::reserve::Reserve;
-pub(crate) use self::reserve::{first_reserve, holder_of_reserve};
+pub use self::reserve::{first_reserve, holder_of_reserve};
 use super::buffer::{AlignedBuffer, AppendBuffer, BLOCK, BufferSlice};
 use super::read_buffer::ReadBuffer;
 use super::real;
@@ -273,7 +273,7 @@ impl Storage {
 }
 
 /// The file system, or this user's part of it, has no room.
-pub(crate) fn is_full(error: &io::Error) -> bool {
+pub fn is_full(error: &io::Error) -> bool {
     matches!(
         error.kind(),
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
@@ -281,12 +281,12 @@ pub(crate) fn is_full(error: &io::Error) -> bool {
 }
 
 /// The process, or the machine, has no file descriptor left.
-pub(crate) fn is_short_of_files(error: &io::Error) -> bool {
+pub fn is_short_of_files(error: &io::Error) -> bool {
     matches!(system_code(error), Some(libc::EMFILE | libc::ENFILE))
 }
 
 /// The device cannot read a sector, or the file system has found its own checksum or structure wrong.
-pub(crate) fn is_media_error(error: &io::Error) -> bool {
+pub fn is_media_error(error: &io::Error) -> bool {
     matches!(
         system_code(error),
         Some(libc::EIO | libc::ENODATA | libc::EILSEQ | libc::EBADMSG | libc::EUCLEAN)

@@ -13,6 +13,7 @@
 mod allowance;
 mod backend;
 mod buffer;
+mod canary;
 mod executor;
 mod fs;
 mod memory;
@@ -28,7 +29,10 @@ mod ring;
 pub mod sim;
 mod sync;
 mod task;
+#[doc(hidden)]
+pub mod testing;
 mod time;
+mod witness;
 
 #[cfg(feature = "glommio")]
 use on_glommio as engine;
@@ -39,14 +43,12 @@ pub use allowance::Allowance;
 pub use buffer::{
     AlignedBuffer, AppendBuffer, BLOCK, BufferPool, BufferSlice, Charge, OutOfBudget,
 };
-#[cfg(test)]
-pub(crate) use executor::launch_small;
 pub use executor::{ExecutorOptions, ShardThread, available_cpus, launch_shard};
 pub use fs::{
     Behind, CachedFile, Device, DirEntry, File, FileEnd, FreeSpace, MAX_IO, OpenMode, Part,
-    PartRead, SmallFile, Storage,
+    PartRead, SmallFile, Storage, first_reserve, holder_of_reserve, is_full, is_media_error,
+    is_short_of_files,
 };
-pub(crate) use fs::{first_reserve, holder_of_reserve, is_full, is_media_error, is_short_of_files};
 pub use mesh::{Mesh, MeshFull, MeshPort, MeshSender, Progress, latest, remote};
 pub use net::{AcceptedSocket, Connection, Listener, ListeningSocket, ReadHalf, WriteHalf};
 pub use probe::{
@@ -58,9 +60,13 @@ pub use sim::{SimulatedDisk, Simulator};
 pub use sync::{
     Closed, Event, Notified, Notify, Permit, Semaphore, ShutdownSignal, WaitFor, oneshot, queue,
 };
-pub(crate) use task::pend_once;
-pub use task::{Task, beside, spawn, yield_now};
+pub use task::{Task, beside, pend_once, spawn, yield_now};
 pub use time::{
     Alarm, Elapsed, Instant, now, random_u64, sleep, sleep_until, thread_cpu_time, timeout,
     unix_millis,
 };
+
+/// The simulations do little but allocate.
+#[cfg(test)]
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

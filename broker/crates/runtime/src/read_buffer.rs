@@ -22,7 +22,8 @@ enum Bytes {
 }
 
 impl ReadBuffer {
-    pub(crate) fn from_bytes(bytes: Rc<Vec<u8>>) -> Self {
+    #[doc(hidden)]
+    pub fn from_bytes(bytes: Rc<Vec<u8>>) -> Self {
         Self {
             part: 0..bytes.len(),
             bytes: Bytes::Shared(bytes),

@@ -86,7 +86,7 @@ pub async fn beside<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static
 }
 
 /// Lets the tasks that are ready run first. Unlike [`yield_now`], it does not wait for the kernel.
-pub(crate) async fn pend_once() {
+pub async fn pend_once() {
     let mut pended = false;
     poll_fn(|context| {
         if pended {

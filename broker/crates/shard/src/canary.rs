@@ -1,6 +1,6 @@
 //! Bugs that the simulation of whole brokers must catch.
 
-use crate::canary::canaries;
+use corelog_runtime::canaries;
 
 canaries! {
     /// A partition is here only while this broker leads it, and its files go with the leadership.

@@ -2,19 +2,20 @@
 
 use std::time::Duration;
 
+use corelog_metadata::MetadataImage;
+use corelog_metadata::cluster::{ClusterView, ControllerError, VoterChange};
+use corelog_metadata::command::{Command, Outcome};
 use corelog_protocol::BrokerId;
+use corelog_replica::replication::SUCCESSION;
+use corelog_runtime::remote::ReplySender;
+use corelog_runtime::{now, timeout};
 
 use super::Router;
 use super::message::ShardMessage;
 use super::state::ShardState;
-use crate::controller::{ClusterView, Command, ControllerError, Outcome, VoterChange};
-use crate::metadata::MetadataImage;
-use crate::replication::SUCCESSION;
-use crate::runtime::remote::ReplySender;
-use crate::runtime::{now, timeout};
 
 /// In the mesh the control thread sits behind the shards, and the metadata thread behind that.
-pub(crate) fn metadata_seat(shards: u16) -> usize {
+pub fn metadata_seat(shards: u16) -> usize {
     usize::from(shards) + 1
 }
 
@@ -42,7 +43,7 @@ impl ShardState {
 
 impl Router {
     /// Resolves when this shard has an image of which that holds.
-    pub(crate) async fn image_in_which(&self, holds: impl Fn(&MetadataImage) -> bool) {
+    pub async fn image_in_which(&self, holds: impl Fn(&MetadataImage) -> bool) {
         while !holds(&self.image()) {
             self.shard.image_changed.notified().await;
         }
@@ -50,7 +51,7 @@ impl Router {
 
     /// For who is about to say that a topic does not exist: waits until this shard has all metadata that its broker
     /// knows to be committed. False if that takes too long, and the topic may exist. No other node is asked.
-    pub(crate) async fn catch_up_with_metadata(&self) -> bool {
+    pub async fn catch_up_with_metadata(&self) -> bool {
         /// Requests behind it on a Kafka connection wait too.
         const PATIENCE: Duration = Duration::from_secs(1);
         if self.image().brokers.len() <= 1 {
@@ -68,15 +69,12 @@ impl Router {
     }
 
     /// Whether `matters` holds for a leader that seems to have just died.
-    pub(crate) fn has_just_lost(&self, matters: impl FnMut(BrokerId) -> bool) -> bool {
+    pub fn has_just_lost(&self, matters: impl FnMut(BrokerId) -> bool) -> bool {
         self.shard.replication.has_just_lost(matters)
     }
 
     /// Waits while a broker that seems to have just died `leads` what is asked about, for [`SUCCESSION`] at most.
-    pub(crate) async fn wait_for_successors(
-        &self,
-        leads: impl Fn(&MetadataImage, BrokerId) -> bool,
-    ) {
+    pub async fn wait_for_successors(&self, leads: impl Fn(&MetadataImage, BrokerId) -> bool) {
         /// A stream that is back brings no image.
         const LOOK_EVERY: Duration = Duration::from_millis(10);
         let began = now();
@@ -88,13 +86,13 @@ impl Router {
     }
 
     /// The members of the quorum, and how far each is. Answers without a controller too.
-    pub(crate) async fn quorum(&self) -> Result<ClusterView, ControllerError> {
+    pub async fn quorum(&self) -> Result<ClusterView, ControllerError> {
         let question = |reply| ShardMessage::ViewCluster { reply };
         self.shard.ask_metadata_thread(question).await
     }
 
     /// Returns when the change is committed.
-    pub(crate) async fn change_voters(&self, change: VoterChange) -> Result<(), ControllerError> {
+    pub async fn change_voters(&self, change: VoterChange) -> Result<(), ControllerError> {
         let question = |reply| ShardMessage::ChangeVoters { change, reply };
         self.shard.ask_metadata_thread(question).await
     }

@@ -3,10 +3,11 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use corelog_config::CLEANER_BACKOFF;
+use corelog_runtime::{now, sleep, yield_now};
+
 use super::partitions::Slot;
 use super::state::ShardState;
-use crate::config::CLEANER_BACKOFF;
-use crate::runtime::{now, sleep, yield_now};
 
 /// After so long a changed pause counts.
 const LONGEST_SLEEP: Duration = Duration::from_secs(15);

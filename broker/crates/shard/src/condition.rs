@@ -5,16 +5,16 @@ use std::time::Duration;
 use super::state::ShardState;
 
 #[derive(Default, Debug)]
-pub(crate) struct ShardCondition {
+pub struct ShardCondition {
     /// Why it should lead nothing. A full disk is no reason: it is still read, and made room on.
-    pub(crate) trouble: Option<String>,
-    pub(crate) is_disk_full: bool,
+    pub trouble: Option<String>,
+    pub is_disk_full: bool,
     /// Some follower has lately confirmed one of its leaders.
-    pub(crate) is_followed: bool,
+    pub is_followed: bool,
     /// While appends wait: a number that changes when any of them gets on.
-    pub(crate) append_progress: Option<u64>,
+    pub append_progress: Option<u64>,
     /// A partition that it should lead and has not opened, while other replicas are in the ISR.
-    pub(crate) unserved: Option<String>,
+    pub unserved: Option<String>,
 }
 
 impl ShardState {

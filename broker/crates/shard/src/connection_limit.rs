@@ -2,38 +2,38 @@
 
 use std::sync::Arc;
 
-use crate::runtime::{self, Instant};
+use corelog_runtime::Instant;
 
 /// Counts the connections of all shards. Kept by the shard that accepts; the permits travel with
 /// the connections, and giving one back needs no message.
 #[derive(Debug, Default)]
-pub(crate) struct ConnectionLimit(Arc<()>);
+pub struct ConnectionLimit(Arc<()>);
 
 /// One open connection, wherever it is served. Given back on drop.
 #[derive(Debug)]
-pub(crate) struct ConnectionPermit {
+pub struct ConnectionPermit {
     _counted: Arc<()>,
     accepted: Instant,
 }
 
 impl ConnectionPermit {
     /// When the connection was accepted, on whichever core: what tells the newer of two connections.
-    pub(crate) fn accepted(&self) -> Instant {
+    pub fn accepted(&self) -> Instant {
         self.accepted
     }
 }
 
 impl ConnectionLimit {
     /// For a connection that has just been accepted.
-    pub(crate) fn permit(&self) -> ConnectionPermit {
+    pub fn permit(&self) -> ConnectionPermit {
         ConnectionPermit {
             _counted: Arc::clone(&self.0),
-            accepted: runtime::now(),
+            accepted: corelog_runtime::now(),
         }
     }
 
     /// Permits that are out.
-    pub(crate) fn open(&self) -> usize {
+    pub fn open(&self) -> usize {
         Arc::strong_count(&self.0) - 1
     }
 }

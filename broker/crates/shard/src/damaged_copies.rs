@@ -3,12 +3,12 @@
 
 use std::rc::Rc;
 
+use corelog_log::DamagedCopy;
+use corelog_metadata::{MetadataImage, PartitionImage, shard_of};
 use corelog_protocol::{BrokerId, PartitionIndex};
+use corelog_runtime::Event;
 
 use super::state::ShardState;
-use crate::log::DamagedCopy;
-use crate::metadata::{MetadataImage, PartitionImage, shard_of};
-use crate::runtime::Event;
 
 /// Runs until the shard closes. While there are such folders it looks at every image: the mark of an unclean election
 /// lasts only until all replicas are in sync.

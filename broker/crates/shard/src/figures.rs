@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use corelog_runtime::{timeout, yield_now};
+use corelog_telemetry::metrics::{CommittedOffset, ShardFigures};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 
 use super::partitions::Slot;
 use super::state::ShardState;
-use crate::metrics::{CommittedOffset, ShardFigures};
-use crate::runtime::{timeout, yield_now};
 
 /// Partitions that are looked at before the shard's other tasks have their turn.
 const PARTITIONS_PER_TURN: usize = 256;

@@ -8,13 +8,14 @@ use std::collections::BTreeMap;
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
+use corelog_metadata::cluster::ControllerError;
+use corelog_metadata::command::Command;
 use corelog_protocol::{LeaderEpoch, PartitionIndex, TopicId};
+use corelog_replica::partition::Partition;
+use corelog_runtime::{sleep, spawn};
+use corelog_types::TopicPartition;
 
 use super::state::ShardState;
-use crate::controller::{Command, ControllerError};
-use crate::log::TopicPartition;
-use crate::partition::Partition;
-use crate::runtime::{sleep, spawn};
 
 /// No leader in good faith gets near the last epoch, and each start of the broker needs another one.
 const EPOCHS_END: i32 = i32::MAX - 1_000_000;

@@ -13,9 +13,10 @@ use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll};
 
+use corelog_runtime::{MeshPort, Notify, remote, spawn};
+use corelog_telemetry::metrics::ShardMetrics;
+
 use super::message::ShardMessage;
-use crate::metrics::ShardMetrics;
-use crate::runtime::{MeshPort, Notify, remote, spawn};
 
 pub(crate) struct Forwarder {
     mesh: Rc<MeshPort<ShardMessage>>,

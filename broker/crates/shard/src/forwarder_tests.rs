@@ -3,12 +3,12 @@
 use std::rc::Rc;
 
 use corelog_protocol::{ErrorCode, PartitionIndex, TopicId};
+use corelog_replica::partition::{DescribeOutcome, Outcome};
+use corelog_runtime::{Mesh, MeshPort, Simulator, remote, yield_now};
+use corelog_types::{Refusal, TopicPartition};
 
 use super::forwarder::{Forwarded, Forwarder};
 use super::message::ShardMessage;
-use crate::log::TopicPartition;
-use crate::partition::{DescribeOutcome, Outcome, Refusal};
-use crate::runtime::{Mesh, MeshPort, Simulator, remote, yield_now};
 
 /// A forwarder of `places` to the second of two shards, over mesh queues of `queue` messages.
 fn forwarder(places: usize, queue: usize) -> (Rc<Forwarder>, MeshPort<ShardMessage>) {

@@ -6,25 +6,23 @@ use std::collections::{BTreeMap, HashSet};
 use std::rc::Rc;
 use std::time::Duration;
 
+use corelog_config::BrokerConfig;
+use corelog_coordinator::group::consumer::Topics;
+use corelog_coordinator::group::coordinator::{Answer, Command, CoordinatorConfig, ListedGroup};
+use corelog_metadata::OFFSETS_TOPIC;
+use corelog_metadata::command::NewTopic;
 use corelog_protocol::{ErrorCode, RouteHint, ShardId, TopicId};
+use corelog_types::{GroupId, Refusal, TopicPartition};
 
 use super::coordinator::GroupCoordinator;
 use super::ledger::{CoordinatorPlace, Spread, compacted_topic};
 use super::message::ShardMessage;
 use super::router::Router;
 use super::state::ShardState;
-use crate::config::BrokerConfig;
-use crate::controller::NewTopic;
-use crate::group::GroupId;
-use crate::group::consumer::Topics;
-use crate::group::coordinator::{Answer, Command, CoordinatorConfig, ListedGroup};
-use crate::log::TopicPartition;
-use crate::metadata::OFFSETS_TOPIC;
-use crate::partition::Refusal;
 
 /// How the topic of offsets is made, where nobody made it.
 #[derive(Clone, Debug)]
-pub(crate) struct OffsetsTopicOptions {
+pub struct OffsetsTopicOptions {
     /// `offsets.topic.num.partitions`
     pub(crate) partitions: u32,
     /// `offsets.topic.segment.bytes`
@@ -41,7 +39,7 @@ impl From<&BrokerConfig> for OffsetsTopicOptions {
 }
 
 impl OffsetsTopicOptions {
-    pub(crate) fn new_topic(&self) -> NewTopic {
+    pub fn new_topic(&self) -> NewTopic {
         compacted_topic(OFFSETS_TOPIC, self.partitions, self.segment_bytes)
     }
 }
@@ -59,7 +57,7 @@ pub(super) struct Groups {
 
 /// The answer about one group.
 #[derive(Debug)]
-pub(crate) struct GroupOutcome {
+pub struct GroupOutcome {
     pub result: Result<Answer, Refusal>,
     /// Where to send the next command for this group: set when this one reached the wrong shard or broker.
     pub hint: Option<RouteHint>,
@@ -187,7 +185,7 @@ impl ShardState {
 impl Router {
     /// Has a group's command carried out. Answers when the outcome is durable; a heartbeat that finds its
     /// coordinator here may wait so long until there is something to answer.
-    pub(crate) async fn group(
+    pub async fn group(
         &self,
         group_id: GroupId,
         command: Command,
@@ -234,10 +232,7 @@ impl Router {
     }
 
     /// Finds the coordinator of a group. The first who asks has the topic of offsets made.
-    pub(crate) async fn coordinator(
-        &self,
-        group_id: &GroupId,
-    ) -> Result<CoordinatorPlace, Refusal> {
+    pub async fn coordinator(&self, group_id: &GroupId) -> Result<CoordinatorPlace, Refusal> {
         let topic = || self.shard.groups.topic.new_topic();
         self.make_ledgers(OFFSETS_TOPIC, topic).await?;
         let spread = match self.image().groups_lie_as_in_kafka {
@@ -249,7 +244,7 @@ impl Router {
     }
 
     /// Every group of this broker, in order of its name.
-    pub(crate) async fn list_groups(&self) -> Result<Vec<ListedGroup>, Refusal> {
+    pub async fn list_groups(&self) -> Result<Vec<ListedGroup>, Refusal> {
         let mut groups = Vec::new();
         for shard in (0..self.shards()).map(ShardId::new) {
             if shard == self.shard_id() {

@@ -3,8 +3,9 @@
 use std::cell::RefCell;
 use std::collections::VecDeque;
 
+use corelog_runtime::Notify;
+
 use super::message::{HandedOff, Listening};
-use crate::runtime::Notify;
 
 /// Waiting connections of one listener at most. One more is closed; its client tries again.
 const MAX_WAITING: usize = 1024;

@@ -1,5 +1,5 @@
 //! Planned moves of leaders. The controller names a successor in the image; for as long as it does, the leader tries
-//! again and again to [hand over](crate::partition::Hold) to it.
+//! again and again to [hand over](corelog_replica::partition::Hold) to it.
 //!
 //! Each such partition has a task. The offers of those that get ready together travel in one command.
 
@@ -8,14 +8,15 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
+use corelog_metadata::cluster::ControllerError;
+use corelog_metadata::command::{Command, Outcome, SeenPartition};
 use corelog_protocol::BrokerId;
+use corelog_replica::partition::{Hold, Offer, Partition};
+use corelog_runtime::{Event, Notify, now, sleep, spawn, timeout};
+use corelog_telemetry::metrics::Histogram;
+use corelog_types::{LEASE, TopicPartition};
 
 use super::state::ShardState;
-use crate::controller::{Command, ControllerError, Outcome, SeenPartition};
-use crate::log::TopicPartition;
-use crate::metrics::Histogram;
-use crate::partition::{Hold, LEASE, Offer, Partition};
-use crate::runtime::{Event, Notify, now, sleep, spawn, timeout};
 
 /// Before another look at a partition whose produces did not have to wait. It doubles, up to the next.
 const FIRST_PAUSE: Duration = Duration::from_millis(10);

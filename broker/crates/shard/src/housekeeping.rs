@@ -9,12 +9,12 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
+use corelog_runtime::{ShutdownSignal, random_u64, sleep};
 use futures_util::future::{Either, select};
 
 use super::partitions::Slot;
 use super::router::Router;
 use super::state::ShardState;
-use crate::runtime::{ShutdownSignal, random_u64, sleep};
 
 /// Runs until `stop`; whatever it is at is finished first.
 pub(super) async fn keep_house(shard: Rc<ShardState>, interval: Duration, stop: ShutdownSignal) {

@@ -9,26 +9,26 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use corelog_config::BrokerConfig;
+use corelog_log::{
+    JournalOptions, KnownTopics, LogOptions, ShardLog, recover, remove_deleted_topics,
+};
+use corelog_metadata::{
+    BrokerDefaults, BrokerRegistration, Incarnation, MetadataImage, MetadataRecord, PartitionImage,
+};
 use corelog_protocol::record::BatchBuilder;
 use corelog_protocol::{BrokerId, Compression, PartitionIndex, ShardId, Timestamp, TopicId};
+use corelog_runtime::sim::Operation;
+use corelog_runtime::{
+    BufferPool, Mesh, Progress, SimulatedDisk, Simulator, Storage, sleep, unix_millis,
+};
+use corelog_types::TopicPartition;
 use futures_util::future::join;
 
 use super::ledger::append_of;
-use super::one_topic::{BROKER, INCARNATION, OneTopic};
 use super::partitions::Slot;
 use super::{OffsetsTopicOptions, Shard, ShardParts};
-use crate::config::BrokerConfig;
-use crate::log::{
-    JournalOptions, KnownTopics, LogOptions, ShardLog, TopicPartition, recover,
-    remove_deleted_topics,
-};
-use crate::metadata::{
-    BrokerDefaults, BrokerRegistration, Incarnation, MetadataImage, MetadataRecord, PartitionImage,
-};
-use crate::runtime::sim::Operation;
-use crate::runtime::{
-    BufferPool, Mesh, Progress, SimulatedDisk, Simulator, Storage, sleep, unix_millis,
-};
+use crate::testing::one_topic::{BROKER, INCARNATION, OneTopic};
 
 const ORDERS: OneTopic = OneTopic {
     id: TopicId::from_bytes([8; 16]),

@@ -7,11 +7,13 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use corelog_metadata::cluster::ControllerError;
+use corelog_metadata::command::{Command, InSyncProposal, Outcome, SeenPartition};
+use corelog_replica::partition::InSyncChange;
+use corelog_runtime::sleep;
+use corelog_types::TopicPartition;
+
 use super::state::ShardState;
-use crate::controller::{Command, ControllerError, InSyncProposal, Outcome, SeenPartition};
-use crate::log::TopicPartition;
-use crate::partition::InSyncChange;
-use crate::runtime::sleep;
 
 const PROPOSALS_PER_COMMAND: usize = 4096;
 /// After a command that has changed nothing.

@@ -5,17 +5,17 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use corelog_metadata::{MetadataImage, PartitionImage};
 use corelog_protocol::LeaderEpoch;
+use corelog_replica::partition::{Beginning, Partition, Terms};
+use corelog_runtime::{Instant, now};
+use corelog_types::{Freshness, TopicPartition};
 
 use super::hand_overs::HandOvers;
 use super::ownership::OwnedPartition;
 use super::partitions::Slot;
 use super::router::Router;
 use super::state::ShardState;
-use crate::log::TopicPartition;
-use crate::metadata::{MetadataImage, PartitionImage};
-use crate::partition::{Beginning, Freshness, Partition, Terms};
-use crate::runtime::{Instant, now};
 
 #[derive(Default)]
 pub(super) struct Leadership {
@@ -108,14 +108,14 @@ impl ShardState {
 impl Router {
     /// This shard's image names its own broker as the leader, which has most likely been replaced. Clients are then
     /// told of no leader, or they would keep coming here.
-    pub(crate) fn is_replaced_as_leader(&self, partition: &PartitionImage) -> bool {
+    pub fn is_replaced_as_leader(&self, partition: &PartitionImage) -> bool {
         partition.leader == Some(self.shard.broker_id)
             && partition.holders().nth(1).is_some()
             && self.shard.leadership.freshness.borrow().is_outdated(now)
     }
 
     /// As [`Router::image`], or newer while that is applied: it names the leader for whom a partition has just refused.
-    pub(crate) fn image_of_roles(&self) -> Arc<MetadataImage> {
+    pub fn image_of_roles(&self) -> Arc<MetadataImage> {
         self.shard.image_of_roles()
     }
 }

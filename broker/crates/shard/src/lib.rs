@@ -6,13 +6,13 @@
 //! (`forwarder::Forwarder`), which are bounded.
 //!
 //! Listeners hold a [`Router`]. Which shard owns a partition is computed from its id and the
-//! number of shards ([`crate::metadata::shard_of`]); it is stored nowhere.
+//! number of shards ([`corelog_metadata::shard_of`]); it is stored nowhere.
 //!
 //! The shard follows the metadata: for each image it gives its partitions their roles (`roles`), deletes
 //! and opens some (`ownership`), and only then acknowledges the image, so that whoever created a topic finds it
 //! on every shard.
 
-pub(crate) mod canary;
+pub mod canary;
 mod cluster;
 mod compaction;
 mod condition;
@@ -36,8 +36,6 @@ mod ledger;
 mod log_reports;
 mod message;
 mod near_reads;
-#[cfg(test)]
-pub(crate) mod one_topic;
 mod ownership;
 #[cfg(test)]
 mod ownership_tests;
@@ -55,39 +53,43 @@ mod serve;
 mod setting_aside;
 mod snapshot;
 mod state;
+#[doc(hidden)]
+pub mod testing;
 mod transactions;
+pub mod witness;
 
-pub(crate) use cluster::metadata_seat;
-pub(crate) use condition::ShardCondition;
-pub(crate) use connection_limit::{ConnectionLimit, ConnectionPermit};
-pub(crate) use groups::OffsetsTopicOptions;
-pub(crate) use message::{HandedOff, Listening, ShardMessage, StopPhase, StopReply};
-pub(crate) use near_reads::Reader;
-pub(crate) use pending_produce::{Crowded, PendingProduce};
-pub(crate) use replica_logs::ReplicaLogs;
-pub(crate) use router::Router;
-pub(crate) use serve::StopRequest;
-pub(crate) use state::ShardParts;
+pub use cluster::metadata_seat;
+pub use condition::ShardCondition;
+pub use connection_limit::{ConnectionLimit, ConnectionPermit};
+pub use groups::OffsetsTopicOptions;
+pub use message::{HandedOff, Listening, ShardMessage, StopPhase, StopReply};
+pub use near_reads::Reader;
+pub use pending_produce::{Crowded, PendingProduce};
+pub use replica_logs::ReplicaLogs;
+pub use router::Router;
+pub use serve::StopRequest;
+pub use state::ShardParts;
 
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::log::{LogError, Recovered};
-use crate::metadata::MetadataImage;
-use crate::runtime::latest::Subscriber;
-use crate::runtime::{Progress, queue, spawn};
+use corelog_log::{LogError, Recovered};
+use corelog_metadata::MetadataImage;
+use corelog_runtime::latest::Subscriber;
+use corelog_runtime::{Progress, queue, spawn};
+
 use state::{ShardState, Start};
 
 /// One shard, as the broker starts and stops it.
-pub(crate) struct Shard(Rc<ShardState>);
+pub struct Shard(Rc<ShardState>);
 
 impl Shard {
-    pub(crate) fn new(parts: ShardParts) -> Self {
+    pub fn new(parts: ShardParts) -> Self {
         Self(ShardState::new(parts))
     }
 
-    pub(crate) fn router(&self) -> Router {
+    pub fn router(&self) -> Router {
         Router {
             shard: Rc::clone(&self.0),
         }
@@ -95,7 +97,7 @@ impl Shard {
 
     /// Opens the partitions that `image` gives to this shard, as the start found them, and tells
     /// `progress` of each. It leads none of them before an image holds the registration of this start.
-    pub(crate) async fn open_partitions(
+    pub async fn open_partitions(
         &self,
         image: Arc<MetadataImage>,
         recovered: &Recovered,
@@ -110,29 +112,29 @@ impl Shard {
 
     /// Follows the metadata from now on, and tells the controller of each image when all that it
     /// changes here is done.
-    pub(crate) fn follow(&self, images: Subscriber<MetadataImage>) {
+    pub fn follow(&self, images: Subscriber<MetadataImage>) {
         let shard = Rc::clone(&self.0);
         spawn(async move { shard.follow(images).await }).detach();
     }
 
     /// Has the cluster raise leader epochs that records from another cluster are ahead of. What is opened
     /// later is looked after by itself.
-    pub(crate) fn raise_leader_epochs(&self) {
+    pub fn raise_leader_epochs(&self) {
         self.0.raise_leader_epochs();
     }
 
     /// Compacts logs in the background, looking for work after every `backoff` without any.
-    pub(crate) fn compact_logs(&self, backoff: Duration) {
+    pub fn compact_logs(&self, backoff: Duration) {
         spawn(compaction::compact_logs(Rc::clone(&self.0), backoff)).detach();
     }
 
     /// Has every partition's old segments looked at once in `interval`, until the logs close.
-    pub(crate) fn keep_house(&self, interval: Duration) {
+    pub fn keep_house(&self, interval: Duration) {
         self.0.keep_house(interval);
     }
 
     /// Serves the other shards and the control thread. The steps of the broker's stop come out.
-    pub(crate) fn serve(&self) -> queue::Receiver<StopRequest> {
+    pub fn serve(&self) -> queue::Receiver<StopRequest> {
         let (stops, stop_requests) = queue::bounded(1);
         spawn(serve::serve(Rc::clone(&self.0), stops)).detach();
         spawn(transactions::answer_questions(self.router())).detach();
@@ -141,18 +143,18 @@ impl Shard {
     }
 
     /// Closes every partition, then the log; everything taken before is answered.
-    pub(crate) async fn close_logs(&self) -> Result<(), LogError> {
+    pub async fn close_logs(&self) -> Result<(), LogError> {
         self.0.close_logs().await
     }
 
     /// Also after a stop that found no room on the disk, which is no error, and may lose what was only in memory.
-    pub(crate) fn has_log_failed(&self) -> bool {
+    pub fn has_log_failed(&self) -> bool {
         self.0.log.failure().is_some()
     }
 
     /// Resolves when the logs have ended: with the error, if files of them have disappeared and there are other brokers
     /// to copy from. A single broker had better keep serving what it still has open.
-    pub(crate) fn lost_files(&self) -> impl Future<Output = Option<String>> + use<> {
+    pub fn lost_files(&self) -> impl Future<Output = Option<String>> + use<> {
         let shard = Rc::clone(&self.0);
         async move {
             let failure = shard.log.failed().await;
@@ -162,7 +164,12 @@ impl Shard {
     }
 
     /// Nothing of this shard starts a task any more: its executor is about to end.
-    pub(crate) fn end(&self) {
+    pub fn end(&self) {
         self.0.close_forwarders();
     }
 }
+
+/// The simulations do little but allocate.
+#[cfg(test)]
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

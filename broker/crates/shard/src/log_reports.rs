@@ -6,14 +6,15 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
+use corelog_metadata::cluster::ControllerError;
+use corelog_metadata::command::{Command, LogOfReplica};
+use corelog_metadata::{LogSummary, MetadataImage};
+use corelog_runtime::timeout;
 use futures_util::future::select;
 
 use super::ownership::OwnedPartition;
 use super::partitions::Slot;
 use super::state::ShardState;
-use crate::controller::{Command, ControllerError, LogOfReplica};
-use crate::metadata::{LogSummary, MetadataImage};
-use crate::runtime::timeout;
 
 const REPORTS_PER_COMMAND: usize = 1024;
 /// A log may become usable, and a controller reachable, without a new image.

@@ -5,28 +5,28 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use corelog_coordinator::{group, transaction};
+use corelog_metadata::cluster::{ClusterView, ControllerError, VoterChange};
+use corelog_metadata::command;
 use corelog_protocol::TopicId;
+use corelog_replica::partition::{
+    DeleteRecordsCommand, DeleteRecordsOutcome, DescribeOutcome, DescribeProducersOutcome,
+    FetchCommand, Fetched, ListOffsetsCommand, ListOffsetsOutcome, Outcome, ProduceCommand,
+    ProduceOutcome, Source,
+};
+use corelog_runtime::{AcceptedSocket, Instant, remote};
+use corelog_telemetry::metrics::{ClusterSnapshot, Lags, ShardFigures, ShardSnapshot};
+use corelog_types::{GroupId, Marker, Refusal, Sender, TopicPartition, TransactionalId};
 
 use super::connection_limit::ConnectionPermit;
 use super::replica_logs::ReplicaLogs;
 use super::transactions::{Listing, Round};
-use crate::controller::{self, ControllerError};
-use crate::group::{self, GroupId};
-use crate::log::TopicPartition;
-use crate::metrics::{ClusterSnapshot, Lags, ShardFigures, ShardSnapshot};
-use crate::partition::{
-    DeleteRecordsCommand, DeleteRecordsOutcome, DescribeOutcome, DescribeProducersOutcome,
-    FetchCommand, Fetched, ListOffsetsCommand, ListOffsetsOutcome, Marker, Outcome, ProduceCommand,
-    ProduceOutcome, Refusal, Sender, Source, TransactionalId,
-};
-use crate::runtime::{AcceptedSocket, Instant, remote};
-use crate::transaction;
 
 /// A fetch's answer on the mesh: a copy, because the log's buffers never leave their core.
 pub(crate) type CopiedFetchOutcome = Outcome<Fetched<Bytes>>;
 
 #[derive(Debug)]
-pub(crate) enum ShardMessage {
+pub enum ShardMessage {
     Produce {
         command: ProduceCommand,
         sender: Option<Sender>,
@@ -91,12 +91,12 @@ pub(crate) enum ShardMessage {
     },
     /// To the metadata thread.
     Controller {
-        command: controller::Command,
-        reply: remote::ReplySender<Result<controller::Outcome, ControllerError>>,
+        command: command::Command,
+        reply: remote::ReplySender<Result<command::Outcome, ControllerError>>,
     },
     /// To the metadata thread.
     ViewCluster {
-        reply: remote::ReplySender<Result<controller::ClusterView, ControllerError>>,
+        reply: remote::ReplySender<Result<ClusterView, ControllerError>>,
     },
     /// To the metadata thread.
     HighestMetadataOffset {
@@ -104,7 +104,7 @@ pub(crate) enum ShardMessage {
     },
     /// To the metadata thread.
     ChangeVoters {
-        change: controller::VoterChange,
+        change: VoterChange,
         reply: remote::ReplySender<Result<(), ControllerError>>,
     },
     /// To the metadata thread: the sender has done all that the metadata image at `offset` asks of it.
@@ -152,14 +152,14 @@ pub(crate) enum ShardMessage {
 
 /// What a connection speaks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Listening {
+pub enum Listening {
     Native,
     Kafka,
 }
 
 /// A connection on its way to the shard that is to serve it.
 #[derive(Debug)]
-pub(crate) struct HandedOff {
+pub struct HandedOff {
     pub listening: Listening,
     pub socket: AcceptedSocket,
     /// What the accepting shard read from the socket, a Hello included.
@@ -170,7 +170,7 @@ pub(crate) struct HandedOff {
 
 /// The steps of a clean stop. Every shard finishes a step before any shard begins the next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum StopPhase {
+pub enum StopPhase {
     /// The metadata thread has other brokers take over what this one leads.
     Leaders,
     /// Accept nothing more, tell the connections, answer what they asked, close them.
@@ -182,4 +182,4 @@ pub(crate) enum StopPhase {
 }
 
 /// A thread has finished a step of the stop: what went wrong on the way.
-pub(crate) type StopReply = remote::ReplySender<Result<(), String>>;
+pub type StopReply = remote::ReplySender<Result<(), String>>;

@@ -5,21 +5,21 @@
 
 use std::rc::Rc;
 
+use corelog_metadata::{BrokerRegistration, shard_of};
 use corelog_protocol::{BrokerId, RouteHint};
+use corelog_replica::partition::{FetchCommand, FetchOutcome, Source};
+use corelog_runtime::now;
+use corelog_types::TopicPartition;
 
 use super::router::Router;
 use super::serve::fetch_local;
-use crate::log::TopicPartition;
-use crate::metadata::{BrokerRegistration, shard_of};
-use crate::partition::{FetchCommand, FetchOutcome, Source};
-use crate::runtime::now;
 
 /// No broker has a longer one, as far as readers are concerned: a connection keeps it.
 const RACK_BYTES_MAX: usize = 1024;
 
 /// A client that has said where it is.
 #[derive(Clone, Debug)]
-pub(crate) struct Reader {
+pub struct Reader {
     rack: Rc<str>,
     /// Not every broker speaks Kafka's protocol.
     is_kafkas: bool,
@@ -33,14 +33,14 @@ enum Near {
 
 impl Reader {
     /// `None` for a rack without a name.
-    pub(crate) fn native(rack: &str) -> Option<Self> {
+    pub fn native(rack: &str) -> Option<Self> {
         (1..=RACK_BYTES_MAX).contains(&rack.len()).then(|| Self {
             rack: rack.into(),
             is_kafkas: false,
         })
     }
 
-    pub(crate) fn of_kafka(rack: &str) -> Option<Self> {
+    pub fn of_kafka(rack: &str) -> Option<Self> {
         let is_kafkas = true;
         Self::native(rack).map(|it| Self { is_kafkas, ..it })
     }
@@ -54,11 +54,7 @@ impl Reader {
 
 impl Router {
     /// As [`Router::fetch`]. In place of records the answer may name a [nearer replica](Router::nearer_replica).
-    pub(crate) async fn fetch_for(
-        &self,
-        reader: Option<&Reader>,
-        command: FetchCommand,
-    ) -> FetchOutcome {
+    pub async fn fetch_for(&self, reader: Option<&Reader>, command: FetchCommand) -> FetchOutcome {
         match reader.and_then(|reader| self.near(reader, command.topic_partition)) {
             None => self.fetch(command).await,
             // Apart, or every fetch would carry the memory of this future.
@@ -67,7 +63,7 @@ impl Router {
     }
 
     /// The broker that the reader is to ask from now on.
-    pub(crate) fn nearer_replica(&self, outcome: &FetchOutcome) -> Option<BrokerId> {
+    pub fn nearer_replica(&self, outcome: &FetchOutcome) -> Option<BrokerId> {
         let hint = outcome.hint.filter(|_| outcome.result.is_ok())?;
         (hint.broker != self.broker_id()).then_some(hint.broker)
     }

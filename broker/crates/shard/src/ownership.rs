@@ -5,13 +5,13 @@
 
 use std::sync::Arc;
 
+use corelog_metadata::{Incarnation, MetadataImage, PartitionImage, TopicImage, shard_of};
 use corelog_protocol::{BrokerId, PartitionIndex, RouteHint, ShardId};
+use corelog_replica::partition::{Assignment, Leader};
+use corelog_replica::replication::Duty;
+use corelog_types::TopicPartition;
 
 use super::canary::{Canary, is_planted};
-use crate::log::TopicPartition;
-use crate::metadata::{Incarnation, MetadataImage, PartitionImage, TopicImage, shard_of};
-use crate::partition::{Assignment, Leader};
-use crate::replication::Duty;
 
 /// Which partitions are a shard's: those of which its broker is a replica, and that are placed on it.
 #[derive(Clone, Copy, Debug)]

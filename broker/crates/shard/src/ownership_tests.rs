@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use corelog_protocol::{BrokerId, LeaderEpoch, PartitionIndex, ShardId, TopicId};
-
-use super::one_topic::INCARNATION;
-use super::ownership::{OwnedPartition, Owner};
-use crate::metadata::{
+use corelog_metadata::{
     BrokerDefaults, BrokerRegistration, MetadataImage, MetadataRecord, PartitionImage,
 };
+use corelog_protocol::{BrokerId, LeaderEpoch, PartitionIndex, ShardId, TopicId};
+
+use super::ownership::{OwnedPartition, Owner};
+use crate::testing::one_topic::INCARNATION;
 
 const HERE: BrokerId = BrokerId::new(1);
 const ELSEWHERE: BrokerId = BrokerId::new(2);

@@ -5,9 +5,8 @@ use std::collections::{BTreeSet, HashMap};
 use std::rc::Rc;
 
 use corelog_protocol::LeaderEpoch;
-
-use crate::log::TopicPartition;
-use crate::partition::{Partition, Refusal};
+use corelog_replica::partition::Partition;
+use corelog_types::{Refusal, TopicPartition};
 
 #[derive(Clone)]
 pub(super) enum Slot {

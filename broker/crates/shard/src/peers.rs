@@ -7,20 +7,20 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use corelog_config::BrokerConfig;
+use corelog_metadata::{MetadataImage, shard_of};
+use corelog_peer::{Arrivals, Call, LinkError, Peers, Seat};
 use corelog_protocol::{BrokerId, RouteHint};
+use corelog_replica::partition::Leader;
+use corelog_replica::replication::{ReplicationParts, Throttles, share_budget_of};
+use corelog_runtime::spawn;
+use corelog_types::TopicPartition;
 
 use super::in_sync_changes::propose_changes;
 use super::log_reports::report_logs;
 use super::setting_aside::look_after_damaged;
 use super::state::ShardState;
 use super::{Shard, transactions};
-use crate::config::BrokerConfig;
-use crate::log::TopicPartition;
-use crate::metadata::{MetadataImage, shard_of};
-use crate::partition::Leader;
-use crate::peer::{self, Arrivals, Call, LinkError, Peers, Seat};
-use crate::replication::{ReplicationParts, Throttles, share_budget_of};
-use crate::runtime::spawn;
 
 #[derive(Default)]
 pub(super) struct OtherBrokers {
@@ -32,7 +32,7 @@ pub(super) struct OtherBrokers {
 
 impl Shard {
     /// From now on this shard calls those of other brokers, and answers their calls.
-    pub(crate) fn meet_peers(&self, config: &BrokerConfig, mut arrivals: Arrivals) {
+    pub fn meet_peers(&self, config: &BrokerConfig, mut arrivals: Arrivals) {
         let router = self.router();
         router.shard.others.peers.get_or_init(|| Peers::new(config));
         let welcome = async move {
@@ -42,7 +42,10 @@ impl Shard {
                 let (router, shard) = (router.clone(), Rc::clone(&router.shard));
                 let answer = move |request| transactions::answer_call(router.clone(), request);
                 let feed = async move |stream| shard.replication.feed(stream).await;
-                spawn(peer::serve_with_streams(peers, incoming, answer, feed)).detach();
+                spawn(corelog_peer::serve_with_streams(
+                    peers, incoming, answer, feed,
+                ))
+                .detach();
             }
         };
         spawn(welcome).detach();
@@ -50,7 +53,7 @@ impl Shard {
 
     /// From now on its replicas feed and follow those of other brokers. After [`Shard::meet_peers`], and before it
     /// follows the metadata.
-    pub(crate) fn replicate(&self, config: &BrokerConfig, throttles: Arc<Throttles>) {
+    pub fn replicate(&self, config: &BrokerConfig, throttles: Arc<Throttles>) {
         let shard = &self.0;
         let parts = ReplicationParts {
             broker: shard.broker_id,

@@ -7,14 +7,15 @@ use std::task::{Context, Poll};
 
 use corelog_protocol::ErrorCode;
 use corelog_protocol::RouteHint;
+use corelog_replica::partition::{CrowdedPartition, Outcome, ProduceOutcome, SubmittedProduce};
+use corelog_types::Refusal;
 
 use super::forwarder::{Forwarded, Forwarder};
-use crate::partition::{CrowdedPartition, Outcome, ProduceOutcome, Refusal, SubmittedProduce};
 
 /// Resolves to the answer of one partition. Its place in that partition's order was settled when
 /// [`super::Router::produce`] returned it; dropping it takes nothing back.
 #[must_use = "a connection has to answer, or at least to mind `room`"]
-pub(crate) struct PendingProduce(State);
+pub struct PendingProduce(State);
 
 enum State {
     Answered(Option<Box<ProduceOutcome>>),
@@ -45,7 +46,7 @@ impl PendingProduce {
     /// Set when the partition, or the way to its shard, has as much to do as it takes on: the
     /// connection must not read another request before [`Crowded::room`] resolves. This is how
     /// back-pressure reaches the sender, and what bounds the memory of waiting requests.
-    pub(crate) fn crowded(&self) -> Option<Crowded> {
+    pub fn crowded(&self) -> Option<Crowded> {
         match &self.0 {
             State::Here(produce) => produce.crowded().map(|full| Crowded(Full::Partition(full))),
             State::Forwarded { answer, .. } if answer.forwarder().is_full() => {
@@ -57,7 +58,7 @@ impl PendingProduce {
 }
 
 /// What has to come to less work before a connection may bring more.
-pub(crate) struct Crowded(Full);
+pub struct Crowded(Full);
 
 enum Full {
     Partition(CrowdedPartition),
@@ -66,7 +67,7 @@ enum Full {
 
 impl Crowded {
     /// Resolves when further requests are taken.
-    pub(crate) async fn room(&self) {
+    pub async fn room(&self) {
         match &self.0 {
             Full::Partition(partition) => partition.room().await,
             Full::Forwarder(forwarder) => forwarder.room().await,

@@ -6,10 +6,12 @@ use std::collections::BTreeMap;
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
+use corelog_log::PartitionStart;
+use corelog_runtime::{sleep, spawn};
+use corelog_types::TopicPartition;
+
 use super::partitions::Slot;
 use super::state::ShardState;
-use crate::log::{PartitionStart, TopicPartition};
-use crate::runtime::{sleep, spawn};
 
 /// Before the first attempt; twice as long before each that follows, ...
 const PAUSE: Duration = Duration::from_secs(1);

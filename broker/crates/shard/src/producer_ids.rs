@@ -10,13 +10,14 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
+use corelog_metadata::cluster::ControllerError;
+use corelog_metadata::command::{Command, Outcome, ProducerIdBlock};
 use corelog_protocol::{ErrorCode, ProducerEpoch, ProducerId};
+use corelog_runtime::{Notify, Semaphore, Task, sleep, spawn};
+use corelog_types::Refusal;
 
 use super::Router;
 use super::state::ShardState;
-use crate::controller::{Command, ControllerError, Outcome, ProducerIdBlock};
-use crate::partition::Refusal;
-use crate::runtime::{Notify, Semaphore, Task, sleep, spawn};
 
 /// The last epoch that a producer is given; the one behind it is left for who fences it (Kafka's
 /// `TransactionMetadata.isEpochExhausted`).
@@ -171,7 +172,7 @@ impl ShardState {
 impl Router {
     /// A new producer id with epoch 0; for a producer that has an id, the same with the next epoch, which
     /// fences the one it has, or a new id when there is no further epoch.
-    pub(crate) async fn init_producer_id(
+    pub async fn init_producer_id(
         &self,
         current: Option<(ProducerId, ProducerEpoch)>,
     ) -> Result<(ProducerId, ProducerEpoch), Refusal> {

@@ -5,12 +5,12 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
+use corelog_log::quarantine_in;
 use corelog_protocol::native::messages::Quarantine;
+use corelog_runtime::{Notify, spawn, timeout};
 
 use super::Router;
 use super::state::ShardState;
-use crate::log::quarantine_in;
-use crate::runtime::{Notify, spawn, timeout};
 
 /// After so long, who asks gets the last listing: `/health` must not wait for a slow disk.
 const PATIENCE: Duration = Duration::from_millis(100);
@@ -56,7 +56,7 @@ impl ShardState {
 
 impl Router {
     /// `None` if nothing in it waits for an operator.
-    pub(crate) async fn quarantine(&self) -> Option<Quarantine> {
+    pub async fn quarantine(&self) -> Option<Quarantine> {
         let shard = &self.shard;
         shard.list_quarantine().await;
         let folders = shard.quarantine.folders.borrow();

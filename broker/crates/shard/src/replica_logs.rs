@@ -5,27 +5,27 @@ use std::sync::Arc;
 
 use corelog_protocol::native::messages::ReplicaLog;
 use corelog_protocol::{ShardId, TopicId};
+use corelog_runtime::yield_now;
+use corelog_types::TopicPartition;
 use futures_util::future::join_all;
 
 use super::Router;
 use super::message::ShardMessage;
 use super::partitions::Slot;
 use super::state::ShardState;
-use crate::log::TopicPartition;
-use crate::runtime::yield_now;
 
 /// Partitions that are looked at before the shard's other tasks have their turn.
 const PARTITIONS_PER_TURN: usize = 256;
 
-pub(crate) type ReplicaLogs = BTreeMap<TopicPartition, OwnReplica>;
+pub type ReplicaLogs = BTreeMap<TopicPartition, OwnReplica>;
 
 /// What a broker knows of one of its replicas.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct OwnReplica {
+pub struct OwnReplica {
     /// Absent if it cannot be opened.
-    pub(crate) log: Option<ReplicaLog>,
+    pub log: Option<ReplicaLog>,
     /// It was found damaged, and is not being copied anew yet.
-    pub(crate) is_damaged: bool,
+    pub is_damaged: bool,
 }
 
 impl ShardState {
@@ -75,7 +75,7 @@ impl ShardState {
 
 impl Router {
     /// The replicas of these topics on all shards. One that is being opened is left out.
-    pub(crate) async fn replica_logs(&self, topics: BTreeSet<TopicId>) -> ReplicaLogs {
+    pub async fn replica_logs(&self, topics: BTreeSet<TopicId>) -> ReplicaLogs {
         let (shard, topics) = (&self.shard, Arc::new(topics));
         let asking = (0..shard.shards).map(ShardId::new).map(async |owner| {
             if owner == shard.id {

@@ -6,15 +6,15 @@
 
 use std::rc::Rc;
 
+use corelog_log::PartitionLog;
+use corelog_metadata::MetadataImage;
+use corelog_replica::partition::Partition;
+use corelog_types::TopicPartition;
 use futures_util::future::join_all;
 
 use super::ownership::OwnedPartition;
 use super::partitions::Slot;
 use super::state::ShardState;
-use crate::log::{PartitionLog, TopicPartition};
-use crate::metadata::MetadataImage;
-use crate::partition::Partition;
-#[cfg(test)]
 use crate::witness::{Sight, show};
 
 impl ShardState {
@@ -34,8 +34,7 @@ impl ShardState {
             self.mailbox_commands,
         );
         self.give_terms(owned, &partition, None);
-        #[cfg(test)]
-        show(Sight::Role(owned.id, partition.leads_in()));
+        show(|| Sight::Role(owned.id, partition.leads_in()));
         self.foreign_epochs.note(owned.id, &partition);
         let partition = Rc::new(partition);
         self.give_duty(image, owned, &partition);
@@ -57,8 +56,7 @@ impl ShardState {
             if partition.leads_in() == led_in {
                 continue;
             }
-            #[cfg(test)]
-            show(Sight::Role(owned.id, partition.leads_in()));
+            show(|| Sight::Role(owned.id, partition.leads_in()));
             self.foreign_epochs.note(owned.id, &partition);
             if led_in.is_some() && self.is_ledger(owned.id) {
                 ended.push(self.end_coordinator(owned.id));

@@ -3,25 +3,26 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
+use corelog_log::{Berth, Lending, Loan, Room};
+use corelog_metadata::cluster::ControllerError;
+use corelog_metadata::command;
+use corelog_metadata::{MetadataImage, shard_of};
 use corelog_protocol::RouteHint;
 use corelog_protocol::{BrokerId, ErrorCode, ShardId};
+use corelog_replica::partition::{
+    Batches, CopiedData, DeleteRecordsCommand, DeleteRecordsOutcome, DescribeOutcome,
+    DescribeProducersOutcome, FetchCommand, FetchOutcome, Fetched, FetchedData, Leader,
+    ListOffsetsCommand, ListOffsetsOutcome, Outcome, Partition, ProduceCommand, Source, not_leader,
+};
+use corelog_runtime::{FreeSpace, Instant, now};
+use corelog_telemetry::metrics::ShardMetrics;
+use corelog_types::{Refusal, Sender, TopicPartition};
 
 use super::forwarder::{Forwarded, Forwarder};
 use super::message::{CopiedFetchOutcome, HandedOff, Listening, ShardMessage};
 use super::partitions::Slot;
 use super::pending_produce::{PendingProduce, hinted};
 use super::state::ShardState;
-use crate::controller::{self, ControllerError};
-use crate::log::{Berth, Lending, Loan, Room, TopicPartition};
-use crate::metadata::{MetadataImage, shard_of};
-use crate::metrics::ShardMetrics;
-use crate::partition::{
-    Batches, CopiedData, DeleteRecordsCommand, DeleteRecordsOutcome, DescribeOutcome,
-    DescribeProducersOutcome, FetchCommand, FetchOutcome, Fetched, FetchedData, Leader,
-    ListOffsetsCommand, ListOffsetsOutcome, Outcome, Partition, ProduceCommand, Refusal, Sender,
-    Source, not_leader,
-};
-use crate::runtime::{FreeSpace, Instant, now};
 
 /// What a listener holds of its shard. Cheap to clone; stays on its core.
 ///
@@ -29,7 +30,7 @@ use crate::runtime::{FreeSpace, Instant, now};
 /// hint. A request is never refused for having come to the wrong core. One that has come to the wrong
 /// broker is, with a hint to the leader.
 #[derive(Clone)]
-pub(crate) struct Router {
+pub struct Router {
     pub(super) shard: Rc<ShardState>,
 }
 
@@ -45,39 +46,39 @@ enum Place {
 
 impl Router {
     /// The metadata as this shard has applied it.
-    pub(crate) fn image(&self) -> Arc<MetadataImage> {
+    pub fn image(&self) -> Arc<MetadataImage> {
         self.shard.image()
     }
 
-    pub(crate) fn broker_id(&self) -> BrokerId {
+    pub fn broker_id(&self) -> BrokerId {
         self.shard.broker_id
     }
 
-    pub(crate) fn shard_id(&self) -> ShardId {
+    pub fn shard_id(&self) -> ShardId {
         self.shard.id
     }
 
     /// How many shards the broker has; their ids count from 0.
-    pub(crate) fn shards(&self) -> u16 {
+    pub fn shards(&self) -> u16 {
         self.shard.shards
     }
 
-    pub(crate) fn metrics(&self) -> &Rc<ShardMetrics> {
+    pub fn metrics(&self) -> &Rc<ShardMetrics> {
         &self.shard.metrics
     }
 
     /// Others wait for the memory that this shard's readers hold.
-    pub(crate) fn is_lent_memory_awaited(&self) -> bool {
+    pub fn is_lent_memory_awaited(&self) -> bool {
         self.shard.log.is_lent_memory_awaited()
     }
 
     /// What this shard's readers hold of its memory.
-    pub(crate) fn lending(&self) -> &Lending {
+    pub fn lending(&self) -> &Lending {
         self.shard.log.lending()
     }
 
     /// Memory in which to receive `length` bytes for a partition, if it is this shard's and has some.
-    pub(crate) fn berth(&self, topic_partition: TopicPartition, length: usize) -> Option<Berth> {
+    pub fn berth(&self, topic_partition: TopicPartition, length: usize) -> Option<Berth> {
         match self.shard.partitions.get(topic_partition)? {
             Slot::Open(partition) => partition.berth(length),
             Slot::Unusable(_) => None,
@@ -89,7 +90,7 @@ impl Router {
     /// The order of calls is the order of offsets: the place in line is settled when this
     /// returns, and the future only waits for the answer. See [`PendingProduce::crowded`] for
     /// what the caller owes in return. A request that names a transactional id has a `sender`.
-    pub(crate) fn produce(
+    pub fn produce(
         &self,
         command: ProduceCommand<impl Into<Batches>>,
         sender: Option<Sender>,
@@ -126,7 +127,7 @@ impl Router {
 
     /// Reads from a partition, waiting until the deadline for `min_bytes`. Dropping the future
     /// ends the wait.
-    pub(crate) async fn fetch(&self, command: FetchCommand) -> FetchOutcome {
+    pub async fn fetch(&self, command: FetchCommand) -> FetchOutcome {
         match self.find(command.topic_partition) {
             Place::Here(partition) => partition.fetch(command).await,
             Place::Elsewhere(owner) => self.fetch_elsewhere(Source::Leader, command, owner).await,
@@ -187,7 +188,7 @@ impl Router {
     }
 
     /// `asked` is when the client's request came: one confirmation of a leader after that serves all its partitions.
-    pub(crate) async fn list_offsets(
+    pub async fn list_offsets(
         &self,
         command: ListOffsetsCommand,
         asked: Instant,
@@ -212,10 +213,7 @@ impl Router {
     }
 
     /// Deletes the oldest records of a partition. Answers when that is durable.
-    pub(crate) async fn delete_records(
-        &self,
-        command: DeleteRecordsCommand,
-    ) -> DeleteRecordsOutcome {
+    pub async fn delete_records(&self, command: DeleteRecordsCommand) -> DeleteRecordsOutcome {
         match self.find(command.topic_partition) {
             Place::Here(partition) => partition.delete_records(command).await,
             Place::Elsewhere(owner) => {
@@ -236,7 +234,7 @@ impl Router {
 
     /// The marks and sizes of a partition. Crossing the mesh for them is in order and neither
     /// counted as a hop nor answered with a hint: topics are described as a whole.
-    pub(crate) async fn describe(&self, topic_partition: TopicPartition) -> DescribeOutcome {
+    pub async fn describe(&self, topic_partition: TopicPartition) -> DescribeOutcome {
         match self.find(topic_partition) {
             Place::Here(partition) => partition.describe(),
             Place::Elsewhere(owner) => {
@@ -258,7 +256,7 @@ impl Router {
     }
 
     /// The producers that a partition's leader remembers.
-    pub(crate) async fn describe_producers(
+    pub async fn describe_producers(
         &self,
         topic_partition: TopicPartition,
     ) -> DescribeProducersOutcome {
@@ -266,7 +264,7 @@ impl Router {
             .await
     }
 
-    pub(crate) async fn describe_producers_from(
+    pub async fn describe_producers_from(
         &self,
         source: Source,
         topic_partition: TopicPartition,
@@ -305,33 +303,33 @@ impl Router {
 
     /// Has the controller carry out a command. When it returns, every shard has applied the
     /// outcome.
-    pub(crate) async fn control(
+    pub async fn control(
         &self,
-        command: controller::Command,
-    ) -> Result<controller::Outcome, ControllerError> {
+        command: command::Command,
+    ) -> Result<command::Outcome, ControllerError> {
         self.shard.control(command).await
     }
 
     /// The room of the file system on which the data folder lies, if it says.
-    pub(crate) fn free_space(&self) -> Option<FreeSpace> {
+    pub fn free_space(&self) -> Option<FreeSpace> {
         self.shard.log.free_space()
     }
 
     /// Gives a connection to the shard it asked for. The connection is lost when this fails.
-    pub(crate) async fn hand_off(&self, to: ShardId, connection: HandedOff) {
+    pub async fn hand_off(&self, to: ShardId, connection: HandedOff) {
         let message = ShardMessage::HandOff(connection);
         self.shard.mesh.send(usize::from(to.get()), message).await;
     }
 
     /// The next connection to a listener that another shard hands to this one.
-    pub(crate) async fn next_handed_off(&self, listening: Listening) -> HandedOff {
+    pub async fn next_handed_off(&self, listening: Listening) -> HandedOff {
         self.shard.hand_offs.next(listening).await
     }
 
     pub(super) fn forward<T: Send + 'static>(
         &self,
         forwarder: &Rc<Forwarder>,
-        request: impl FnOnce(crate::runtime::remote::ReplySender<T>) -> ShardMessage,
+        request: impl FnOnce(corelog_runtime::remote::ReplySender<T>) -> ShardMessage,
     ) -> Forwarded<T> {
         self.shard.metrics.mesh_hops.increment();
         forwarder.send(request)

@@ -7,14 +7,14 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
+use corelog_metadata::MetadataImage;
 use corelog_protocol::Offset;
+use corelog_replica::partition::{FetchedData, next_offset};
+use corelog_telemetry::metrics::{Sent, SentOfPartition};
+use corelog_types::TopicPartition;
 
 use super::partitions::Slot;
 use super::router::Router;
-use crate::log::TopicPartition;
-use crate::metadata::MetadataImage;
-use crate::metrics::{Sent, SentOfPartition};
-use crate::partition::{FetchedData, next_offset};
 
 /// By partition of another core; no more than there are.
 #[derive(Default)]
@@ -38,7 +38,7 @@ impl SentElsewhere {
 
 impl Router {
     /// Counts what was read from an offset on and goes to a client.
-    pub(crate) fn count_sent(&self, id: TopicPartition, from: Offset, data: &FetchedData) {
+    pub fn count_sent(&self, id: TopicPartition, from: Offset, data: &FetchedData) {
         let Some(next_offset) = next_offset(data) else {
             return;
         };

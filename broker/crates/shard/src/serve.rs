@@ -5,24 +5,24 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use corelog_protocol::ErrorCode;
+use corelog_replica::partition::{
+    FetchCommand, FetchOutcome, FetchedData, Outcome, Partition, ProduceReply, Source,
+};
+use corelog_runtime::{queue, spawn};
+use corelog_types::{Refusal, TopicPartition};
 
 use super::message::{CopiedFetchOutcome, ShardMessage, StopPhase, StopReply};
 use super::partitions::Slot;
 use super::state::ShardState;
-use crate::log::TopicPartition;
-use crate::partition::{
-    FetchCommand, FetchOutcome, FetchedData, Outcome, Partition, ProduceReply, Refusal, Source,
-};
-use crate::runtime::{queue, spawn};
 
 /// The most one forwarded fetch copies, whatever it asks for: the copy is memory outside of both
 /// shards' pools. A reader that wants more per request follows the hint.
 const MAX_COPIED_FETCH_BYTES: usize = 1 << 20;
 
 /// A step of the broker's stop, and whom to tell when it is done.
-pub(crate) struct StopRequest {
-    pub(crate) phase: StopPhase,
-    pub(crate) done: StopReply,
+pub struct StopRequest {
+    pub phase: StopPhase,
+    pub done: StopReply,
 }
 
 /// Receives for ever. Nothing in here waits, or one slow partition would hold up all: what takes

@@ -8,18 +8,19 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use corelog_log::Aside;
+use corelog_metadata::cluster::ControllerError;
+use corelog_metadata::command::{Command, Outcome};
+use corelog_metadata::{MetadataImage, PartitionImage};
 use corelog_protocol::{BrokerId, ErrorCode};
+use corelog_replica::replication::Harm;
+use corelog_runtime::{Event, sleep, spawn, timeout};
+use corelog_types::{Refusal, TopicPartition};
 
 use super::damaged_copies;
 use super::ownership::OwnedPartition;
 use super::partitions::Slot;
 use super::state::ShardState;
-use crate::controller::{Command, ControllerError, Outcome};
-use crate::log::{Aside, TopicPartition};
-use crate::metadata::{MetadataImage, PartitionImage};
-use crate::partition::Refusal;
-use crate::replication::Harm;
-use crate::runtime::{Event, sleep, spawn, timeout};
 
 /// Before the second look at what is left to do; twice as long before each that follows, and this at most.
 const PAUSE: Duration = Duration::from_millis(250);

@@ -1,10 +1,10 @@
 //! One shard's numbers at one moment, for the control thread.
 
 use corelog_protocol::ShardId;
+use corelog_runtime::thread_cpu_time;
+use corelog_telemetry::metrics::ShardSnapshot;
 
 use super::state::ShardState;
-use crate::metrics::ShardSnapshot;
-use crate::runtime::thread_cpu_time;
 
 impl ShardState {
     /// What the shard counts itself, and what its log and its buffers know.

@@ -7,7 +7,21 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use corelog_coordinator::group::coordinator::CoordinatorConfig;
+use corelog_coordinator::transaction::TransactionConfig;
+use corelog_log::{
+    CreatedLogs, LogConfig, LogError, NewPartition, PartitionStart, Recovered, ShardLog,
+};
+use corelog_metadata::{BrokerDefaults, Incarnation, MetadataImage};
 use corelog_protocol::{BrokerId, ErrorCode, ShardId, TopicId};
+use corelog_replica::partition::Questions;
+use corelog_replica::replication::{Damaged, Harm, Replication};
+use corelog_runtime::latest::Subscriber;
+use corelog_runtime::{
+    BufferPool, MeshPort, Notify, Progress, Semaphore, ShutdownSignal, Task, spawn,
+};
+use corelog_telemetry::metrics::ShardMetrics;
+use corelog_types::{Refusal, TopicPartition};
 use futures_util::{StreamExt, stream};
 
 use super::cluster::metadata_seat;
@@ -26,20 +40,7 @@ use super::producer_ids::ProducerIds;
 use super::quarantine::QuarantineListing;
 use super::sent::SentElsewhere;
 use super::transactions::Transactions;
-use crate::group::coordinator::CoordinatorConfig;
-use crate::log::{
-    CreatedLogs, LogConfig, LogError, NewPartition, PartitionStart, Recovered, ShardLog,
-    TopicPartition,
-};
-use crate::metadata::{BrokerDefaults, Incarnation, MetadataImage};
-use crate::metrics::ShardMetrics;
-use crate::partition::{Questions, Refusal};
-use crate::replication::{Damaged, Harm, Replication};
-use crate::runtime::latest::Subscriber;
-use crate::runtime::{
-    BufferPool, MeshPort, Notify, Progress, Semaphore, ShutdownSignal, Task, spawn,
-};
-use crate::transaction::TransactionConfig;
+use crate::witness::{self, Sight};
 
 /// Fetches that may be under way to another shard for each other request that may: most of them
 /// wait for records.
@@ -97,25 +98,25 @@ pub(crate) struct ShardState {
 }
 
 /// What a shard is made of.
-pub(crate) struct ShardParts {
-    pub(crate) id: ShardId,
-    pub(crate) shards: u16,
-    pub(crate) broker_id: BrokerId,
+pub struct ShardParts {
+    pub id: ShardId,
+    pub shards: u16,
+    pub broker_id: BrokerId,
     /// This start of the broker: the shard leads only by an image in which it is registered.
-    pub(crate) incarnation: Incarnation,
-    pub(crate) mesh: MeshPort<ShardMessage>,
-    pub(crate) log: ShardLog,
-    pub(crate) pool: BufferPool,
-    pub(crate) data_dir: PathBuf,
-    pub(crate) metrics: Rc<ShardMetrics>,
-    pub(crate) defaults: BrokerDefaults,
+    pub incarnation: Incarnation,
+    pub mesh: MeshPort<ShardMessage>,
+    pub log: ShardLog,
+    pub pool: BufferPool,
+    pub data_dir: PathBuf,
+    pub metrics: Rc<ShardMetrics>,
+    pub defaults: BrokerDefaults,
     /// `partition.mailbox.commands`
-    pub(crate) mailbox_commands: usize,
+    pub mailbox_commands: usize,
     /// `shard.mesh.messages`
-    pub(crate) mesh_messages: usize,
-    pub(crate) coordinators: CoordinatorConfig,
-    pub(crate) offsets_topic: OffsetsTopicOptions,
-    pub(crate) transactions: TransactionConfig,
+    pub mesh_messages: usize,
+    pub coordinators: CoordinatorConfig,
+    pub offsets_topic: OffsetsTopicOptions,
+    pub transactions: TransactionConfig,
 }
 
 impl ShardState {
@@ -216,8 +217,7 @@ impl ShardState {
     /// Requests see `new` when this returns.
     pub(super) async fn apply(self: &Rc<Self>, new: Arc<MetadataImage>, start: Option<Start<'_>>) {
         let _turn = self.changing.acquire(1).await;
-        #[cfg(test)]
-        crate::witness::show(crate::witness::Sight::Applied(Arc::clone(&new)));
+        witness::show(|| Sight::Applied(Arc::clone(&new)));
         if new.compares_logs() {
             self.log.keep_manifests();
         }

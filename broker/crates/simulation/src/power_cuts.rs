@@ -12,19 +12,19 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
+use corelog_log::canary::{Canary, plant};
+use corelog_log::testing::model::{Fault, Model};
+use corelog_log::testing::rig::{EPOCH, batch, small_options, start, start_any, storage, synced};
+use corelog_log::testing::workload::{
+    CHECKSUMS_CHECKED, Plan, Stop, check_all, new_models, plan, round_of_appends,
+};
+use corelog_log::{LogConfig, PartitionLog};
 use corelog_protocol::{Durability, Offset};
+use corelog_runtime::testing::seeds;
+use corelog_runtime::{Simulator, sleep};
 use futures_util::future::select;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
-
-use super::model::{Fault, Model};
-use super::rig::{EPOCH, batch, small_options, start, start_any, storage, synced};
-use super::workload::{
-    CHECKSUMS_CHECKED, Plan, Stop, check_all, new_models, plan, round_of_appends, seeds,
-};
-use crate::log::canary::{Canary, plant};
-use crate::log::{LogConfig, PartitionLog};
-use crate::runtime::{Simulator, sleep};
 
 const SEEDS: u64 = 500;
 /// Few starts take more.

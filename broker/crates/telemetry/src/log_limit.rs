@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use crate::runtime::Instant;
+use corelog_runtime::Instant;
 
 const WINDOW: Duration = Duration::from_secs(10);
 const LINES_PER_WINDOW: u32 = 10;
 
 #[derive(Debug, Default)]
-pub(crate) struct LogLimit {
+pub struct LogLimit {
     window: Option<Instant>,
     lines: u32,
     suppressed: u64,
@@ -16,7 +16,7 @@ pub(crate) struct LogLimit {
 
 impl LogLimit {
     /// Whether a line may be written now; if so, how many were not since the last one.
-    pub(crate) fn allow(&mut self, now: Instant) -> Option<u64> {
+    pub fn allow(&mut self, now: Instant) -> Option<u64> {
         let is_over = |window: Instant| now.duration_since(window) >= WINDOW;
         if self.window.is_none_or(is_over) {
             self.window = Some(now);
@@ -34,11 +34,10 @@ impl LogLimit {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::runtime;
 
     #[test]
     fn a_flood_writes_ten_lines_a_window_and_tells_how_many_are_missing() {
-        let start = runtime::now();
+        let start = corelog_runtime::now();
         let mut limit = LogLimit::default();
         for _ in 0..10 {
             assert_eq!(limit.allow(start), Some(0));

@@ -8,6 +8,8 @@ use std::sync::{Mutex, OnceLock, PoisonError};
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::EnvFilter;
 
+use crate::loggers::{LineFormat, is_below, with_targets};
+
 const NAME_BYTES_MAX: usize = 100;
 /// Levels of one request, and of all together.
 const LEVELS_MAX: usize = 100;
@@ -64,7 +66,8 @@ pub fn start() {
     let builder = tracing_subscriber::fmt()
         .with_writer(io::stderr)
         .with_ansi(io::stderr().is_terminal())
-        .with_env_filter(EnvFilter::new(format!("{QUIET},{started_with}")))
+        .event_format(LineFormat)
+        .with_env_filter(with_targets(&format!("{QUIET},{started_with}")))
         .with_filter_reloading();
     let handle = builder.reload_handle();
     builder.init();
@@ -128,7 +131,7 @@ pub fn set_levels(levels: &[(&str, Option<&str>)]) -> Result<(), LevelError> {
         .chain(own)
         .collect();
     let filter = EnvFilter::builder().with_regex(false);
-    match (logging.reload)(filter.parse_lossy(directives.join(","))) {
+    match (logging.reload)(filter.parse_lossy(with_targets(&directives.join(",")))) {
         true => Ok(()),
         false => Err(LevelError::NotOurs),
     }
@@ -168,11 +171,6 @@ fn check_level(logger: &str, level: Option<&str>) -> Result<(), LevelError> {
         Some(level) if parse(level).is_none() => Err(LevelError::NoLevel(level.to_owned())),
         _ => Ok(()),
     }
-}
-
-fn is_below(logger: &str, above: &str) -> bool {
-    let rest = logger.strip_prefix(above);
-    rest.is_some_and(|rest| rest.is_empty() || rest.starts_with("::"))
 }
 
 fn parse(level: &str) -> Option<LevelFilter> {

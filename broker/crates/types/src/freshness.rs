@@ -5,25 +5,25 @@
 
 use std::collections::VecDeque;
 
-use crate::runtime::Instant;
+use corelog_runtime::Instant;
 
 /// Vouchers that wait for the node to catch up. Beyond that the oldest is dropped, which only costs freshness.
 const WAITING_MAX: usize = 16;
 
 #[derive(Debug, Default)]
-pub(crate) struct Freshness {
+pub struct Freshness {
     reached: Option<i64>,
     as_of: Option<Instant>,
     waiting: VecDeque<(Instant, i64)>,
     /// Until then the node asks to be fenced.
     troubled_until: Option<Instant>,
     /// Until then others may lead in the node's place without its knowing.
-    pub(crate) outdated_until: Option<Instant>,
+    pub outdated_until: Option<Instant>,
 }
 
 impl Freshness {
     /// At that time nothing beyond `end` was committed.
-    pub(crate) fn vouch(&mut self, at: Instant, end: i64) {
+    pub fn vouch(&mut self, at: Instant, end: i64) {
         if Some(end) <= self.reached {
             self.as_of = self.as_of.max(Some(at));
             return;
@@ -35,7 +35,7 @@ impl Freshness {
     }
 
     /// The node knows all up to here.
-    pub(crate) fn reach(&mut self, point: i64) {
+    pub fn reach(&mut self, point: i64) {
         self.reached = Some(point);
         let met = self.waiting.iter().filter(|(_, end)| *end <= point);
         self.as_of = self.as_of.max(met.map(|(at, _)| *at).max());
@@ -43,22 +43,22 @@ impl Freshness {
     }
 
     /// The node's heartbeats report trouble, for which its leaders are replaced at once. It may not get to know that.
-    pub(crate) fn note_trouble(&mut self, until: Instant) {
+    pub fn note_trouble(&mut self, until: Instant) {
         self.troubled_until = self.troubled_until.max(Some(until));
     }
 
     /// `now` is asked only if the node ever was.
-    pub(crate) fn is_outdated(&self, now: impl FnOnce() -> Instant) -> bool {
+    pub fn is_outdated(&self, now: impl FnOnce() -> Instant) -> bool {
         self.outdated_until.is_some_and(|until| now() < until)
     }
 
     /// Whether the answer to a question of that time gives a lease.
-    pub(super) fn gives_lease(&self, asked: Instant) -> bool {
+    pub fn gives_lease(&self, asked: Instant) -> bool {
         self.troubled_until <= Some(asked)
     }
 
     /// The node knows all that was committed before this time.
-    pub(crate) fn as_of(&self) -> Option<Instant> {
+    pub fn as_of(&self) -> Option<Instant> {
         self.as_of
     }
 }
@@ -67,8 +67,9 @@ impl Freshness {
 mod tests {
     use std::time::Duration;
 
+    use corelog_runtime::now;
+
     use super::*;
-    use crate::runtime::now;
 
     #[test]
     fn a_voucher_counts_once_the_node_has_come_so_far() {

@@ -5,20 +5,20 @@ use std::fmt;
 use std::sync::Arc;
 
 use corelog_protocol::{ErrorCode, LeaderEpoch, ProducerEpoch, ProducerId, TransactionOutcome};
+use corelog_runtime::Instant;
 use serde::{Deserialize, Serialize};
 
-use super::request::Refusal;
-use crate::runtime::Instant;
+use crate::Refusal;
 
 /// The longest transactional id, in bytes: that of a group's id.
 const ID_BYTES_MAX: usize = 1024;
 
 /// The name under which one producer after the other writes transactions. Cheap to clone.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub(crate) struct TransactionalId(Arc<str>);
+pub struct TransactionalId(Arc<str>);
 
 impl TransactionalId {
-    pub(crate) fn as_str(&self) -> &str {
+    pub fn as_str(&self) -> &str {
         &self.0
     }
 }
@@ -48,7 +48,7 @@ impl fmt::Display for TransactionalId {
 
 /// A producer in one of its epochs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub(crate) struct Identity {
+pub struct Identity {
     pub id: ProducerId,
     pub epoch: ProducerEpoch,
 }
@@ -61,7 +61,7 @@ impl fmt::Display for Identity {
 
 /// Which of Kafka's two protocols of transactions a producer speaks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Protocol {
+pub enum Protocol {
     /// KIP-98: the producer enlists its partitions itself, and keeps its epoch from one transaction
     /// to the next.
     V1,
@@ -71,7 +71,7 @@ pub(crate) enum Protocol {
 
 /// Who sent batches or offsets that belong to a transaction.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Sender {
+pub struct Sender {
     pub transactional_id: TransactionalId,
     pub protocol: Protocol,
     /// When its connection was accepted.
@@ -80,7 +80,7 @@ pub(crate) struct Sender {
 
 /// The end of a transaction, for one of its partitions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Marker {
+pub struct Marker {
     /// Whose transaction it ends: one of exactly this epoch, and no other.
     pub producer: Identity,
     /// The epoch that it leaves behind: the same, or the next.

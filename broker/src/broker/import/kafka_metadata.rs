@@ -9,12 +9,11 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 
+use corelog_config::TopicConfig;
 use corelog_protocol::TopicId;
 use corelog_protocol::kafka::{ReadError, Reader};
 use corelog_protocol::record::split_batches;
-
-use crate::config::TopicConfig;
-use crate::runtime::Storage;
+use corelog_runtime::Storage;
 
 pub(super) const METADATA: &str = "__cluster_metadata";
 

@@ -2,9 +2,10 @@
 
 use std::path::Path;
 
+use corelog_runtime::{DirEntry, Storage};
+
 use super::{OF_KAFKA_ALONE, named, partition_of};
 use crate::data_dir::IMPORT;
-use crate::runtime::{DirEntry, Storage};
 
 /// Names in Kafka's log folders begin so. Copies of several keep numbers behind them.
 const FILES: [&str; 6] = [

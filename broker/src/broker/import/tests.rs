@@ -4,18 +4,19 @@
 
 use std::time::Duration;
 
+use corelog_config::BrokerConfig;
+use corelog_controller::testing::alone;
+use corelog_log::{JournalOptions, LogConfig, LogOptions, ShardLog, recover};
 use corelog_protocol::record::{BatchBuilder, patch_base_offset};
 use corelog_protocol::{BrokerId, Compression, LeaderEpoch, Offset, ShardId, Timestamp};
+use corelog_runtime::sim::{Fault, Operation, SimulatedDisk};
+use corelog_runtime::testing::seeds;
+use corelog_runtime::{BufferPool, Simulator};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use super::*;
 use crate::broker::shard_thread::known_topics;
-use crate::config::BrokerConfig;
-use crate::controller::alone;
-use crate::log::{JournalOptions, LogConfig, LogOptions, ShardLog, recover};
-use crate::runtime::sim::{Fault, Operation, SimulatedDisk, seeds};
-use crate::runtime::{BufferPool, Simulator};
 
 const BROKER: BrokerId = BrokerId::new(1);
 const THEIR_ID: &str = "uxRC4BlhTvqiSqLrrZbv4g";

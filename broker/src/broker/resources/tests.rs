@@ -30,7 +30,7 @@ fn with_memory(cpus: usize, memory: u64) -> Machine {
 }
 
 fn set(settings: &[(&str, &str)]) -> BrokerConfig {
-    let mut layers = crate::config::ConfigLayers::new();
+    let mut layers = corelog_config::ConfigLayers::new();
     for (key, value) in settings {
         layers.flag(key, value).unwrap();
     }

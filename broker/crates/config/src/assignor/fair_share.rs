@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use crate::group::consumer::Partitions;
+use super::Partitions;
 
 /// In what order free partitions go to those who lack some.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -5,6 +5,7 @@
 
 mod fair_share;
 mod mixed;
+mod partitions;
 mod range;
 mod uniform;
 
@@ -15,7 +16,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use corelog_protocol::{PartitionIndex, TopicId};
 
-use super::{Assignor, Partitions, TopicPartition};
+use super::Assignor;
+pub use partitions::{Partitions, TopicPartition};
 
 /// What an assignor knows about a member.
 #[derive(Clone, Default, PartialEq, Debug)]

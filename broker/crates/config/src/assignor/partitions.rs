@@ -12,4 +12,4 @@ pub struct TopicPartition {
 }
 
 /// A set of partitions, in order of topic and index.
-pub(crate) type Partitions = BTreeSet<TopicPartition>;
+pub type Partitions = BTreeSet<TopicPartition>;

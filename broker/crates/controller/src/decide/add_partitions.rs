@@ -1,5 +1,7 @@
 //! More partitions for topics that exist.
 
+use corelog_metadata::command::{MorePartitions, Outcome, TopicError, TopicSelector};
+use corelog_metadata::{MetadataImage, MetadataRecord, TopicImage};
 use corelog_protocol::{ErrorCode, PartitionIndex};
 
 use super::placement::Placement;
@@ -7,8 +9,6 @@ use super::{
     Decision, Rules, check_cluster_bound, check_topic_bound, find, held_partitions, named_twice,
     repeated,
 };
-use crate::controller::command::{MorePartitions, Outcome, TopicError, TopicSelector};
-use crate::metadata::{MetadataImage, MetadataRecord, TopicImage};
 
 pub(super) fn add_partitions(
     rules: &Rules,

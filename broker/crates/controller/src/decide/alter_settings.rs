@@ -2,16 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use corelog_protocol::{BrokerId, ErrorCode};
-
-use super::super::command::{AlterSettings, Outcome, TopicError};
-use super::{Decision, Rules};
-use crate::config::{
+use corelog_config::{
     BrokerConfig, ClientMetricsConfig, Contradiction, GroupConfig, MIN_IN_SYNC, SettingError,
     Settings,
 };
-use crate::group::{GroupId, ID_BYTES_MAX};
-use crate::metadata::{MetadataImage, MetadataRecord, SettingsOwner};
+use corelog_metadata::command::{AlterSettings, Outcome, TopicError};
+use corelog_metadata::{MetadataImage, MetadataRecord, SettingsOwner};
+use corelog_protocol::{BrokerId, ErrorCode};
+use corelog_types::{GroupId, ID_BYTES_MAX};
+
+use super::{Decision, Rules};
 
 /// What all of them may take: every change of one copies all.
 const BYTES_MAX: usize = 4 << 20;

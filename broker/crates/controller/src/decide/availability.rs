@@ -1,8 +1,7 @@
 //! How ready each broker is to lead and to take replicas, as it will be when a decision is committed.
 
+use corelog_metadata::{BrokerRegistration, MetadataImage};
 use corelog_protocol::BrokerId;
-
-use crate::metadata::{BrokerRegistration, MetadataImage};
 
 /// The best first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]

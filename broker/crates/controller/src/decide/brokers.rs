@@ -5,6 +5,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use corelog_config::{ListenAddress, Settings};
+use corelog_metadata::{
+    BrokerRegistration, DirectoryId, FeatureLevels, Incarnation, LastRun, MetadataImage,
+    MetadataRecord, PartitionImage, RunEnd,
+};
 use corelog_protocol::{BrokerId, Durability};
 use serde::{Deserialize, Serialize};
 
@@ -12,12 +17,7 @@ use super::availability::{Availability, Brokers};
 use super::elections::settle_those_of;
 use super::revision::{Revision, revise_all};
 use super::unregister::{remedy_for_lost_disk, sole_replicas};
-use crate::config::{ListenAddress, Settings};
-use crate::controller::canary::{Canary, is_planted};
-use crate::metadata::{
-    BrokerRegistration, DirectoryId, FeatureLevels, Incarnation, LastRun, MetadataImage,
-    MetadataRecord, PartitionImage, RunEnd,
-};
+use crate::canary::{Canary, is_planted};
 
 /// Why a broker is not registered.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error, Serialize, Deserialize)]

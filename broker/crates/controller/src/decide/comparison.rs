@@ -3,19 +3,19 @@
 //! After a crash, a start cannot tell a torn write from an acknowledged one that the disk has damaged, nor its folder
 //! from a copy made earlier in the same run ("Protocol-Aware Recovery for Consensus-Based Storage", FAST 2018). The
 //! other replicas can. So while a partition has no leader, each replica reports its log, and the election waits for
-//! all live replicas and for the [compared](crate::metadata::PartitionImage::compared) ones. Reports are metadata
+//! all live replicas and for the [compared](corelog_metadata::PartitionImage::compared) ones. Reports are metadata
 //! records: they outlive the controller, and are void in the next leader epoch or after their broker's restart.
 //!
 //! The election is clean if an eligible replica's log took part. If none is eligible any more, the best log leads
 //! and the partition is recovering. Only the operator or `unclean.leader.election.enable` ends the wait earlier.
 
+use corelog_metadata::command::{LogOfReplica, Outcome};
+use corelog_metadata::{Incarnation, LogReport, LogSummary, MetadataImage};
 use corelog_protocol::BrokerId;
 
 use super::Decision;
 use super::availability::Brokers;
 use super::revision::{Revision, Revisions};
-use crate::controller::command::{LogOfReplica, Outcome};
-use crate::metadata::{Incarnation, LogReport, LogSummary, MetadataImage};
 
 pub(super) fn report_logs(
     image: &MetadataImage,

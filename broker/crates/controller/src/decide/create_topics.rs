@@ -2,6 +2,9 @@
 
 use std::collections::{HashMap, HashSet};
 
+use corelog_metadata::command::{CreatedTopic, NewTopic, Outcome, TopicError};
+use corelog_metadata::topic_name::{check_name, collision_key, may_collide};
+use corelog_metadata::{MetadataImage, MetadataRecord, OFFSETS_TOPIC, is_internal};
 use corelog_protocol::{ErrorCode, TopicId};
 
 use super::placement::Placement;
@@ -9,9 +12,6 @@ use super::topic_configs::{check_agreement, explicit_configs};
 use super::{
     Decision, Rules, check_cluster_bound, check_topic_bound, held_partitions, named_twice, repeated,
 };
-use crate::controller::command::{CreatedTopic, NewTopic, Outcome, TopicError};
-use crate::controller::topic_name::{check_name, collision_key, may_collide};
-use crate::metadata::{MetadataImage, MetadataRecord, OFFSETS_TOPIC, is_internal};
 
 pub(super) fn create_topics(
     rules: &Rules,

@@ -2,11 +2,11 @@
 //!
 //! It is not fenced: it stays the leader of its other partitions, for reads and for the deletions that make room.
 
+use corelog_metadata::{MetadataImage, MetadataRecord, PartitionImage};
 use corelog_protocol::BrokerId;
 
 use super::availability::Brokers;
 use super::revision::revise_all;
-use crate::metadata::{MetadataImage, MetadataRecord, PartitionImage};
 
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct Demotion {

@@ -2,6 +2,8 @@
 //!
 //! A drain takes nothing from a partition: a leader without a successor stays, and the outcome names it.
 
+use corelog_metadata::command::{Drain, Drained, Outcome, TopicError};
+use corelog_metadata::{MetadataImage, MetadataRecord, PartitionImage, Replicas};
 use corelog_protocol::{BrokerId, ErrorCode};
 
 use super::availability::{Availability, Brokers};
@@ -9,8 +11,6 @@ use super::features::check_replication;
 use super::placement::Placement;
 use super::revision::{Revision, revise_all};
 use super::{Decision, PartitionsInWords};
-use crate::controller::command::{Drain, Drained, Outcome, TopicError};
-use crate::metadata::{MetadataImage, MetadataRecord, PartitionImage, Replicas};
 
 pub(super) fn drain(image: &MetadataImage, id: BrokerId, drain: Drain) -> Decision {
     let (records, outcome) = match decide(image, id, drain) {

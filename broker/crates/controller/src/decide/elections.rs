@@ -11,11 +11,11 @@
 //! Among equals, a broker that is not drained comes first, and then the order of the assignment. After an unclean
 //! election, such as 3 and 4, the partition is *recovering*, which alone lets followers give up committed records.
 
+use corelog_metadata::{MetadataImage, MetadataRecord, PartitionImage};
 use corelog_protocol::{BrokerId, LeaderEpoch};
 
 use super::availability::{Availability, Brokers};
 use super::revision::{Revision, revise_all};
-use crate::metadata::{MetadataImage, MetadataRecord, PartitionImage};
 
 /// What changes of a broker's partitions when it becomes so available.
 pub(super) fn settle_those_of(

@@ -1,10 +1,10 @@
 //! The feature level: what it allows, and when it may rise.
 
+use corelog_metadata::command::{Outcome, TopicError};
+use corelog_metadata::{FeatureLevels, MetadataImage, MetadataRecord, REPLICATION_LEVEL};
 use corelog_protocol::{BrokerId, ErrorCode};
 
 use super::Decision;
-use crate::controller::command::{Outcome, TopicError};
-use crate::metadata::{FeatureLevels, MetadataImage, MetadataRecord, REPLICATION_LEVEL};
 
 /// Refuses `what` with its remedy, unless partitions may have several replicas.
 pub(super) fn check_replication(image: &MetadataImage, what: &str) -> Result<(), String> {

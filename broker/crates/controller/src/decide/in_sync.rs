@@ -4,13 +4,13 @@
 //! becomes eligible, because the high watermark stands still from then on (KIP-966). A replica that leaves
 //! without becoming eligible is a last known eligible replica for as long as fewer than two are in sync.
 
+use corelog_metadata::command::{InSyncProposal, Outcome, SeenPartition};
+use corelog_metadata::{Incarnation, MetadataImage, Replicas};
 use corelog_protocol::{BrokerId, ErrorCode, PartitionIndex, TopicId};
 
 use super::Decision;
 use super::availability::{Availability, Brokers};
 use super::revision::{Revision, Revisions};
-use crate::controller::command::{InSyncProposal, Outcome, SeenPartition};
-use crate::metadata::{Incarnation, MetadataImage, Replicas};
 
 pub(super) fn change_in_sync(image: &MetadataImage, proposals: &[InSyncProposal]) -> Decision {
     let (brokers, mut revisions) = (Brokers::of(image), Revisions::new(image));

@@ -3,14 +3,14 @@
 //! Here the controller does not take the lead from a live broker. It names a successor, and moves the lead when the leader
 //! says that the successor has all that it has, also what was acknowledged at acks=1.
 
+use corelog_metadata::command::{Elected, Election, Outcome, SeenPartition, TopicError};
+use corelog_metadata::{MetadataImage, MetadataRecord, PartitionImage};
 use corelog_protocol::{BrokerId, ErrorCode};
 
 use super::availability::Brokers;
 use super::in_sync::as_seen;
 use super::revision::{Revision, Revisions, revise_all};
 use super::{Decision, brokers_in_words};
-use crate::controller::command::{Elected, Election, Outcome, SeenPartition, TopicError};
-use crate::metadata::{MetadataImage, MetadataRecord, PartitionImage};
 
 pub(super) fn handed_over(image: &MetadataImage, partitions: &[SeenPartition]) -> Decision {
     let (brokers, mut revisions) = (Brokers::of(image), Revisions::new(image));

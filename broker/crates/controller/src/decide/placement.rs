@@ -8,17 +8,17 @@
 //! The partitions that a broker leads follow each other. They go round its shards by their index ([`shard_of`]):
 //! dealt in turn to three brokers of three shards, all that a broker got would lie on one shard.
 //!
-//! [`shard_of`]: crate::metadata::shard_of
+//! [`shard_of`]: corelog_metadata::shard_of
 
 use std::collections::BTreeMap;
 
+use corelog_metadata::command::TopicError;
+use corelog_metadata::{BrokerRegistration, MetadataImage, PartitionImage, Replicas, TopicImage};
 use corelog_protocol::{BrokerId, ErrorCode, TopicId};
 
 use super::availability::Availability;
 use super::brokers_in_words;
 use super::features::check_replication;
-use crate::controller::command::TopicError;
-use crate::metadata::{BrokerRegistration, MetadataImage, PartitionImage, Replicas, TopicImage};
 
 /// Places the replicas of one command, and counts them as it goes.
 pub(super) struct Placement<'a> {

@@ -1,6 +1,10 @@
 //! Replicas that move (KIP-455): the new ones are added, catch up, take the lead if it must move, and then the old
 //! ones go. All of it stands in the partition, so it goes on after any crash.
 
+use corelog_metadata::command::{Outcome, Reassigned, Reassignment, TopicError};
+use corelog_metadata::{
+    MetadataImage, MetadataRecord, OFFSETS_TOPIC, Replicas, TRANSACTIONS_TOPIC,
+};
 use corelog_protocol::{BrokerId, ErrorCode};
 
 use super::availability::{Availability, Brokers};
@@ -8,8 +12,6 @@ use super::features::check_replication;
 use super::placement::{Placement, check_replicas};
 use super::revision::{Revision, Revisions};
 use super::{Decision, Rules, brokers_in_words};
-use crate::controller::command::{Outcome, Reassigned, Reassignment, TopicError};
-use crate::metadata::{MetadataImage, MetadataRecord, OFFSETS_TOPIC, Replicas, TRANSACTIONS_TOPIC};
 
 pub(super) fn reassign(
     image: &MetadataImage,

@@ -4,11 +4,13 @@
 use std::collections::BTreeMap;
 use std::ops::{Deref, DerefMut};
 
+use corelog_metadata::command::{NamedPartition, TopicError, TopicSelector};
+use corelog_metadata::{
+    MetadataImage, MetadataRecord, PartitionChange, PartitionImage, TopicImage,
+};
 use corelog_protocol::{ErrorCode, PartitionIndex, TopicId};
 
 use super::find;
-use crate::controller::command::{NamedPartition, TopicError, TopicSelector};
-use crate::metadata::{MetadataImage, MetadataRecord, PartitionChange, PartitionImage, TopicImage};
 
 /// A partition as it is going to be. Its rules are in `elections`, `comparison`, `in_sync` and `reassignments`.
 pub(super) struct Revision<'a> {

@@ -13,15 +13,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use corelog_protocol::{BrokerId, LeaderEpoch};
-
-use super::super::command::{
+use corelog_config::{ByteSize, TopicConfig, ValueSource};
+use corelog_metadata::command::{
     AlterSettings, AlterTopic, ConfigChange, CreatedTopic, MorePartitions, NewTopic,
 };
+use corelog_metadata::{BrokerDefaults, BrokerRegistration, PartitionImage, SettingsOwner};
+use corelog_protocol::{BrokerId, LeaderEpoch};
+
 use super::topic_configs::check_internal;
 use super::*;
-use crate::config::{ByteSize, TopicConfig, ValueSource};
-use crate::metadata::{BrokerDefaults, BrokerRegistration, PartitionImage, SettingsOwner};
 
 fn rules() -> Rules {
     Rules {

@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, HashSet};
 
+use corelog_config::{TopicConfig, TopicConfigError};
+use corelog_metadata::command::{AlterTopic, Outcome, TopicError, TopicSelector};
+use corelog_metadata::{MetadataImage, MetadataRecord, TRANSACTIONS_TOPIC, TopicImage};
 use corelog_protocol::ErrorCode;
 
 use super::{Decision, find, named_twice, repeated};
-use crate::config::{TopicConfig, TopicConfigError};
-use crate::controller::command::{AlterTopic, Outcome, TopicError, TopicSelector};
-use crate::metadata::{MetadataImage, MetadataRecord, TRANSACTIONS_TOPIC, TopicImage};
 
 pub(super) fn alter_topic_configs(
     image: &MetadataImage,

@@ -1,5 +1,7 @@
 //! A broker that is gone for good, and the partitions that went with it.
 
+use corelog_metadata::command::{Outcome, TopicError};
+use corelog_metadata::{MetadataImage, MetadataRecord, PartitionImage, Replicas};
 use corelog_protocol::{BrokerId, ErrorCode};
 
 use super::availability::Brokers;
@@ -7,8 +9,6 @@ use super::drain::target_without;
 use super::placement::Placement;
 use super::revision::{Revision, revise_all};
 use super::{Decision, PartitionsInWords};
-use crate::controller::command::{Outcome, TopicError};
-use crate::metadata::{MetadataImage, MetadataRecord, PartitionImage, Replicas};
 
 pub(super) fn unregister(
     image: &MetadataImage,

@@ -3,9 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use corelog_metadata::TopicImage;
 use corelog_protocol::BrokerId;
-
-use crate::metadata::TopicImage;
 
 /// Topics that are named; the others are counted.
 const TOPICS_NAMED_MAX: usize = 5;

@@ -2,14 +2,15 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+use corelog_metadata::Incarnation;
+use corelog_metadata::command::NewTopic;
 use corelog_protocol::ErrorCode;
+use corelog_runtime::sim::{Fault, Operation};
+use corelog_runtime::{SimulatedDisk, Simulator, Storage};
 use futures_util::future::join_all;
 
-use super::super::{NewTopic, alone};
 use super::*;
-use crate::metadata::Incarnation;
-use crate::runtime::sim::{Fault, Operation};
-use crate::runtime::{SimulatedDisk, Simulator, Storage};
+use crate::testing::alone;
 
 /// With `shards` shards, none of which has applied anything.
 fn run<T>(seed: u64, shards: u16, test: impl AsyncFnOnce(&Controller, SimulatedDisk) -> T) -> T {

@@ -5,21 +5,19 @@
 
 use std::rc::Rc;
 
+use corelog_metadata::BrokerDefaults;
+use corelog_peer::Peers;
+use corelog_runtime::{Storage, now};
+
 use super::{EnterError, Node, Waiting};
-use crate::controller::catch_up::Membership;
-use crate::controller::forming::Asked;
-use crate::controller::member::Controller;
-use crate::controller::store::{EmptyStore, MetadataStore};
-use crate::metadata::BrokerDefaults;
-use crate::peer::Peers;
-use crate::runtime::{Storage, now};
+use crate::catch_up::Membership;
+use crate::forming::Asked;
+use crate::member::Controller;
+use crate::store::{EmptyStore, MetadataStore};
 
 impl Node {
     /// After [`Node::enter`]: waits for the controller's metadata, however long there is no controller.
-    pub(crate) async fn catch_up(
-        self: &Rc<Self>,
-        storage: &Storage,
-    ) -> Result<Controller, EnterError> {
+    pub async fn catch_up(self: &Rc<Self>, storage: &Storage) -> Result<Controller, EnterError> {
         loop {
             let controller = self.controller().expect("the node has entered");
             self.opened.take();

@@ -6,6 +6,8 @@
 use std::cmp::Ordering;
 use std::rc::Rc;
 
+use corelog_metadata::BrokerDefaults;
+use corelog_peer::{Call, Reply, Request};
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest,
 };
@@ -17,10 +19,7 @@ use super::calls::{
 use super::engine::Lock;
 use super::node::Node;
 use super::{members, types};
-use crate::controller::store::{EntryId, EntryKind, State, Vote};
-use crate::metadata::BrokerDefaults;
-use crate::peer::{Call, Reply, Request};
-use crate::runtime;
+use crate::store::{EntryId, EntryKind, State, Vote};
 
 /// The largest snapshot that is received.
 const SNAPSHOT_BYTES_MAX: u64 = 1 << 30;
@@ -120,7 +119,7 @@ impl Node {
             // What a leader that is gone has left of its snapshot.
             *arriving = None;
         }
-        self.leader_heard.set(Some(runtime::now()));
+        self.leader_heard.set(Some(corelog_runtime::now()));
         Ok(appended)
     }
 

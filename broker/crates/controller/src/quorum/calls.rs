@@ -2,10 +2,10 @@
 //! brokers of neighbouring versions must understand each other whatever Raft they are built on.
 
 use bytes::Bytes;
+use corelog_peer::Call;
 use serde::{Deserialize, Serialize};
 
-use crate::controller::store::{Entry, EntryId, NodeNumber, Vote};
-use crate::peer::Call;
+use crate::store::{Entry, EntryId, NodeNumber, Vote};
 
 /// A snapshot travels in pieces of this size. A call with entries has as much, or one larger entry.
 pub(super) const PIECE_BYTES: usize = 1 << 20;

@@ -6,6 +6,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use corelog_metadata::{MetadataImage, MetadataRecord};
+use corelog_runtime::Permit;
 use openraft::errors::ClientWriteError;
 use openraft::impls::ProgressResponder;
 use openraft::{Precondition, ReadPolicy};
@@ -14,9 +16,7 @@ use super::members::{self, Sight};
 use super::node::Node;
 use super::types::{self, Leader, Payload, Raft};
 use super::{MembersError, ProposeError, Role};
-use crate::controller::store::{EntryKind, Members, MetadataError};
-use crate::metadata::{MetadataImage, MetadataRecord};
-use crate::runtime::{self, Permit};
+use crate::store::{EntryKind, Members, MetadataError};
 
 const MAKE_WAY_EVERY: Duration = Duration::from_secs(60);
 
@@ -64,7 +64,7 @@ impl Node {
         if has_tried || !self.hand_over(term).await {
             return false;
         }
-        self.made_way.set(Some(runtime::now()));
+        self.made_way.set(Some(corelog_runtime::now()));
         true
     }
 
@@ -126,9 +126,9 @@ impl Node {
         let Turn { term, permit } = turn;
         let node = self.number;
         let appending = append(self.raft.clone(), Leader { term, node }, kind);
-        let (sender, outcome) = runtime::oneshot::channel();
+        let (sender, outcome) = corelog_runtime::oneshot::channel();
         // The turn lasts as long as the entry is under way, also when nobody waits for it any more.
-        runtime::spawn(async move {
+        corelog_runtime::spawn(async move {
             drop(sender.send(appending.await));
             drop(permit);
         })

@@ -8,12 +8,12 @@ use std::io;
 use std::rc::Rc;
 use std::time::Duration;
 
+use corelog_metadata::MetadataRecord;
+use corelog_runtime::{Instant, Notify};
 use openraft::rt::Mutex;
 
 use super::engine::{Held, Lock};
-use crate::controller::store::{Entry, EntryId, MetadataError, MetadataStore, State, Vote};
-use crate::metadata::MetadataRecord;
-use crate::runtime::{self, Instant, Notify};
+use crate::store::{Entry, EntryId, MetadataError, MetadataStore, State, Vote};
 
 const LOOK_FOR_ROOM_EVERY: Duration = Duration::from_millis(250);
 
@@ -158,7 +158,7 @@ impl Disk {
 
     async fn take(&self) -> Busy<'_> {
         let store = self.store.lock().await;
-        self.busy_since.set(Some(runtime::now()));
+        self.busy_since.set(Some(corelog_runtime::now()));
         Busy { store, disk: self }
     }
 
@@ -170,7 +170,7 @@ impl Disk {
             tracing::error!(%error, "the metadata stands still on this node until its disk has room");
             self.stirred.notify_waiters();
         }
-        runtime::sleep(LOOK_FOR_ROOM_EVERY).await;
+        corelog_runtime::sleep(LOOK_FOR_ROOM_EVERY).await;
         Ok(())
     }
 }

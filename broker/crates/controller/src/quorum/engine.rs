@@ -13,10 +13,9 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use corelog_runtime::{Closed, Elapsed, Instant, Permit, Semaphore, Task, oneshot};
 use futures_util::future::LocalBoxFuture;
 use openraft::rt;
-
-use crate::runtime::{self, Closed, Elapsed, Instant, Permit, Semaphore, Task, oneshot};
 
 /// The executor of the calling thread, real or simulated.
 #[derive(Debug)]
@@ -39,19 +38,19 @@ impl rt::AsyncRuntime for Engine {
     fn spawn<F: Future<Output: 'static> + 'static>(future: F) -> Joining<F::Output> {
         // Boxed, so that the executors are compiled once for each output, not for each future.
         let future: LocalBoxFuture<'static, F::Output> = Box::pin(future);
-        Joining(Some(runtime::spawn(future)))
+        Joining(Some(corelog_runtime::spawn(future)))
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {
-        Self::sleep_until(Time(runtime::now() + duration))
+        Self::sleep_until(Time(corelog_runtime::now() + duration))
     }
 
     fn sleep_until(deadline: Time) -> Self::Sleep {
-        Box::pin(runtime::sleep_until(deadline.0))
+        Box::pin(corelog_runtime::sleep_until(deadline.0))
     }
 
     fn timeout<R, F: Future<Output = R>>(duration: Duration, future: F) -> Timeout<F> {
-        Self::timeout_at(Time(runtime::now() + duration), future)
+        Self::timeout_at(Time(corelog_runtime::now() + duration), future)
     }
 
     fn timeout_at<R, F: Future<Output = R>>(deadline: Time, future: F) -> Timeout<F> {
@@ -120,7 +119,7 @@ pub(super) struct Time(pub(super) Instant);
 
 impl rt::Instant for Time {
     fn now() -> Self {
-        Self(runtime::now())
+        Self(corelog_runtime::now())
     }
 }
 
@@ -166,34 +165,37 @@ impl rand_core::TryRng for Dice {
     type Error = Infallible;
 
     fn try_next_u32(&mut self) -> Result<u32, Infallible> {
-        Ok((runtime::random_u64() >> 32) as u32)
+        Ok((corelog_runtime::random_u64() >> 32) as u32)
     }
 
     fn try_next_u64(&mut self) -> Result<u64, Infallible> {
-        Ok(runtime::random_u64())
+        Ok(corelog_runtime::random_u64())
     }
 
     fn try_fill_bytes(&mut self, bytes: &mut [u8]) -> Result<(), Infallible> {
         for word in bytes.chunks_mut(8) {
-            word.copy_from_slice(&runtime::random_u64().to_le_bytes()[..word.len()]);
+            word.copy_from_slice(&corelog_runtime::random_u64().to_le_bytes()[..word.len()]);
         }
         Ok(())
     }
 }
 
 impl rt::Oneshot for Engine {
-    type Sender<T> = oneshot::Sender<T>;
+    type Sender<T> = OneshotSender<T>;
     type Receiver<T> = oneshot::Receiver<T>;
     type ReceiverError = Closed;
 
-    fn channel<T>() -> (oneshot::Sender<T>, oneshot::Receiver<T>) {
-        oneshot::channel()
+    fn channel<T>() -> (OneshotSender<T>, oneshot::Receiver<T>) {
+        let (sender, receiver) = oneshot::channel();
+        (OneshotSender(sender), receiver)
     }
 }
 
-impl<T> rt::OneshotSender<T> for oneshot::Sender<T> {
+pub(super) struct OneshotSender<T>(oneshot::Sender<T>);
+
+impl<T> rt::OneshotSender<T> for OneshotSender<T> {
     fn send(self, value: T) -> Result<(), T> {
-        oneshot::Sender::send(self, value)
+        self.0.send(value)
     }
 }
 

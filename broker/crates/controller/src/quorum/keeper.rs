@@ -8,14 +8,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use corelog_protocol::BrokerId;
+use corelog_runtime::Instant;
 use openraft::ServerState;
 use openraft::raft::TransferLeaderRequest;
 use openraft::rt::WatchReceiver;
 
 use super::node::{HEARTBEAT, LEASE, Node};
 use super::{Role, members};
-use crate::controller::store::Vote;
-use crate::runtime::{self, Instant};
+use crate::store::Vote;
 
 /// Once the lease of a leader that is not heard has run out, each voter waits up to so much longer before it
 /// stands for election. openraft alone would wait for a whole election time-out.
@@ -67,7 +67,7 @@ pub(super) async fn watch(node: Rc<Node>, kept_bytes: usize) {
         watcher.drop_old_entries();
         let reported = match is_alone {
             true => Ok(reports.changed().await),
-            false => runtime::timeout(HEARTBEAT, reports.changed()).await,
+            false => corelog_runtime::timeout(HEARTBEAT, reports.changed()).await,
         };
         if let Ok(Err(gone)) = reported {
             return node.disk.fail(&gone);
@@ -100,12 +100,12 @@ impl Watcher {
         let due = match &mut self.campaign {
             Some((last, due)) if *last == heard => due,
             campaign => {
-                let spread = runtime::random_u64() % CAMPAIGN_SPREAD.as_micros() as u64;
+                let spread = corelog_runtime::random_u64() % CAMPAIGN_SPREAD.as_micros() as u64;
                 let due = heard + LEASE + Duration::from_micros(spread);
                 &mut campaign.insert((heard, Some(due))).1
             }
         };
-        let is_due = due.take_if(|due| *due < runtime::now()).is_some();
+        let is_due = due.take_if(|due| *due < corelog_runtime::now()).is_some();
         // One that has voted since, for itself or another, leaves that election alone. A learner is ignored.
         if is_due && self.node.report().vote.committed {
             self.ask(async |raft| drop(raft.trigger().elect(true).await));
@@ -136,7 +136,7 @@ impl Watcher {
     /// openraft may be held up by the disk. If it has stopped, its next report says so.
     fn ask(&self, request: impl AsyncFnOnce(super::types::Raft) + 'static) {
         let raft = self.node.raft.clone();
-        runtime::spawn(async move { request(raft).await }).detach();
+        corelog_runtime::spawn(async move { request(raft).await }).detach();
     }
 }
 
@@ -160,7 +160,7 @@ pub(super) async fn tend_members(node: Rc<Node>) {
             node.hand_over(term).await
         };
         if !is_done {
-            runtime::sleep(HEARTBEAT).await;
+            corelog_runtime::sleep(HEARTBEAT).await;
         }
     }
 }
@@ -186,10 +186,10 @@ impl Node {
         if self.raft.handle_transfer_leader(ended).await.is_err() {
             return;
         }
-        let began = runtime::now();
+        let began = corelog_runtime::now();
         let turns = (place as u32..).step_by(others.len());
         for after in turns.map(|it| TURN * it).take_while(|it| *it < HEARTBEAT) {
-            runtime::sleep_until(began + after).await;
+            corelog_runtime::sleep_until(began + after).await;
             if self.report().vote != vote || self.raft.trigger().elect(true).await.is_err() {
                 return;
             }

@@ -4,6 +4,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use corelog_peer::{Call, Peers, Seat};
 use corelog_protocol::BrokerId;
 use futures_util::future::{Either, select};
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
@@ -20,9 +21,7 @@ use super::calls::{
 use super::log::Log;
 use super::restart::Restart;
 use super::types::{RaftSnapshot, RaftVote, Types};
-use crate::controller::store::{EntryId, NodeNumber, State};
-use crate::peer::{Call, Peers, Seat};
-use crate::runtime;
+use crate::store::{EntryId, NodeNumber, State};
 
 /// For a call with entries or a piece of a snapshot. A member that is merely slow must be able to finish;
 /// heartbeats and votes, which must be quick, have openraft's own time-outs.
@@ -162,7 +161,7 @@ impl RaftNetworkV2<Types> for Link {
         let appended = self.call(call).await?;
         let conflict = after.filter(|_| appended == Appended::Conflict);
         if std::mem::replace(&mut self.conflict, conflict) == conflict && conflict.is_some() {
-            runtime::sleep(CONFLICT_PAUSE).await;
+            corelog_runtime::sleep(CONFLICT_PAUSE).await;
         }
         match appended {
             Appended::Flushed => Ok(AppendEntriesResponse::Success),

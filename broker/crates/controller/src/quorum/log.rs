@@ -14,14 +14,14 @@ use std::io;
 use std::ops::{Bound, RangeBounds};
 use std::rc::Rc;
 
+use corelog_runtime::BLOCK;
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::{LogState, RaftLogReader};
 
 use super::calls::PIECE_BYTES;
 use super::disk::Disk;
 use super::types::{RaftEntry, RaftId, RaftVote, Types};
-use crate::controller::store::{Entry, EntryId, EntryKind, Members, MetadataStore, Vote};
-use crate::runtime::BLOCK;
+use crate::store::{Entry, EntryId, EntryKind, Members, MetadataStore, Vote};
 
 /// A clone is the same log.
 #[derive(Clone)]

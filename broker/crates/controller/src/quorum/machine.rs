@@ -9,6 +9,8 @@ use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use corelog_metadata::MetadataImage;
+use corelog_runtime::Notify;
 use futures_util::{Stream, StreamExt};
 use openraft::RaftSnapshotBuilder;
 use openraft::storage::{EntryResponder, RaftStateMachine};
@@ -16,11 +18,8 @@ use openraft::type_config::alias::SnapshotMetaOf;
 
 use super::disk::Disk;
 use super::types::{self, RaftId, RaftMembers, RaftSnapshot, Types};
-use crate::controller::canary::{Canary, is_planted};
-use crate::controller::store::{Entry, EntryKind, MetadataError, State};
-use crate::metadata::MetadataImage;
-use crate::runtime::Notify;
-#[cfg(test)]
+use crate::canary::{Canary, is_planted};
+use crate::store::{Entry, EntryKind, MetadataError, State};
 use crate::witness::{self, Sight};
 
 /// A clone is the same machine.
@@ -72,10 +71,9 @@ impl Machine {
         let before = self.0.shown.replace(Rc::clone(&state));
         let index = |state: &State| state.id.map(|id| id.index);
         assert!(index(&state) > index(&before), "indexes only grow");
-        #[cfg(test)]
         if let ([voters], Some(id)) = (&state.members.voters[..], state.id) {
             let brokers = voters.iter().map(|it| state.members.nodes[it].broker);
-            witness::show(Sight::Voters(id.index, brokers.collect()));
+            witness::show(|| Sight::Voters(id.index, brokers.collect()));
         }
         self.0.stirred.notify_waiters();
     }
@@ -123,8 +121,7 @@ impl RaftStateMachine<Types> for Machine {
     ) -> io::Result<()> {
         self.0.foreseen.take();
         self.0.disk.install(&state).await?;
-        #[cfg(test)]
-        witness::show(Sight::SnapshotInstalled);
+        witness::show(|| Sight::SnapshotInstalled);
         self.show(state);
         Ok(())
     }

@@ -9,8 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use corelog_protocol::BrokerId;
 
 use super::MembersError;
-use crate::controller::canary::{Canary, is_planted};
-use crate::controller::store::{Member, Members, NodeNumber};
+use crate::canary::{Canary, is_planted};
+use crate::store::{Member, Members, NodeNumber};
 
 /// Each member costs the leader a link and five heartbeats a second.
 const MEMBERS_MAX: usize = 1000;

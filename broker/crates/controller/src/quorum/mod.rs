@@ -31,16 +31,16 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use corelog_config::ByteSize;
+use corelog_metadata::{MetadataImage, MetadataRecord};
+use corelog_peer::{Call, Peers, Reply, Request};
 use corelog_protocol::BrokerId;
+use corelog_runtime::Task;
 
 use self::calls::{AskVote, Refusal};
 use self::node::{LEASE, Node};
 pub(crate) use self::terms::{Description, MemberState, MembersError, ProposeError, Role};
 use super::store::{EntryId, Member, Members, MetadataError, MetadataStore, NodeNumber};
-use crate::config::ByteSize;
-use crate::metadata::{MetadataImage, MetadataRecord};
-use crate::peer::{Call, Peers, Reply, Request};
-use crate::runtime::{self, Task};
 
 #[derive(Clone, Debug)]
 pub(crate) struct QuorumOptions {
@@ -87,9 +87,9 @@ impl Quorum {
     ) -> Result<Self, MetadataError> {
         let node = Rc::new(Node::start(store, Rc::clone(&peers), options.restart_timeout).await?);
         let keeper = [
-            runtime::spawn(keeper::watch(Rc::clone(&node), options.kept_bytes)),
-            runtime::spawn(keeper::tend_members(Rc::clone(&node))),
-            runtime::spawn(restart::run(Rc::clone(&node), peers)),
+            corelog_runtime::spawn(keeper::watch(Rc::clone(&node), options.kept_bytes)),
+            corelog_runtime::spawn(keeper::tend_members(Rc::clone(&node))),
+            corelog_runtime::spawn(restart::run(Rc::clone(&node), peers)),
         ];
         let is_ready = || {
             let others_vote = node
@@ -265,7 +265,7 @@ impl Quorum {
                 }
             };
             // Else the voters elect a leader when they miss this one.
-            let _ = runtime::timeout(LEASE, handing_over).await;
+            let _ = corelog_runtime::timeout(LEASE, handing_over).await;
         }
         node.disk.begin_closing();
         let Ok(()) = node.raft.shutdown().await;

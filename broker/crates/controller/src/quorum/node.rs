@@ -6,7 +6,9 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use corelog_peer::Peers;
 use corelog_protocol::BrokerId;
+use corelog_runtime::{Instant, Notify, Semaphore};
 use futures_util::future::{Either, select};
 use openraft::rt::WatchReceiver;
 use openraft::type_config::alias::WatchReceiverOf;
@@ -21,10 +23,9 @@ use super::members::{self, Sight};
 use super::restart::Restart;
 use super::types::{Raft, Types};
 use super::{Description, MemberState, Role};
-use crate::controller::canary::{Canary, is_planted};
-use crate::controller::store::{EntryId, Members, MetadataError, MetadataStore, NodeNumber, Vote};
-use crate::peer::Peers;
-use crate::runtime::{self, Instant, Notify, Semaphore};
+use crate::canary::{Canary, is_planted};
+use crate::store::{EntryId, Members, MetadataError, MetadataStore, NodeNumber, Vote};
+use crate::witness;
 
 /// A heartbeat that is not answered before the next one counts as lost.
 pub(super) const HEARTBEAT: Duration = Duration::from_millis(200);
@@ -150,8 +151,7 @@ impl Node {
             let is_heard = self.leader_heard.get().is_some_and(is_recent);
             return Role::Follows(members.get_node(&vote.node).copied().filter(|_| is_heard));
         }
-        #[cfg(test)]
-        crate::witness::show(crate::witness::Sight::LeadsTerm(vote.term));
+        witness::show(|| witness::Sight::LeadsTerm(vote.term));
         let is_sole_voter = members.voter_ids().eq([self.number]);
         let is_backed = (report.last_quorum_acked).is_some_and(|at| is_recent(at.into_inner().0));
         let leads = report.state == ServerState::Leader
@@ -168,7 +168,10 @@ impl Node {
         let (state, report) = (self.machine.shown(), self.report());
         let members = state.members.nodes.iter().map(|(&number, &member)| {
             let (reached, last_heard) = if number == self.number {
-                (self.log.last().map(|id| id.index), Some(runtime::now()))
+                (
+                    self.log.last().map(|id| id.index),
+                    Some(corelog_runtime::now()),
+                )
             } else {
                 let reached = report.replication.as_ref().and_then(|it| *it.get(&number)?);
                 let heard = report.heartbeat.as_ref().and_then(|it| *it.get(&number)?);
@@ -221,11 +224,11 @@ impl Node {
     /// Returns when each member has answered a call from now on, or counts as silent: within [`LEASE`]. Until then
     /// one that has just stopped is in [sight](Self::sight).
     pub(super) async fn take_attendance(&self) {
-        let began = runtime::now();
+        let began = corelog_runtime::now();
         let is_in_doubt =
             |it: &MemberState| it.last_heard.is_some_and(|at| at < began && is_recent(at));
         while self.describe().members.iter().any(is_in_doubt) {
-            runtime::sleep(HEARTBEAT / 10).await;
+            corelog_runtime::sleep(HEARTBEAT / 10).await;
         }
     }
 

@@ -14,17 +14,17 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
+use corelog_peer::{Peers, Seat};
 use corelog_protocol::BrokerId;
+use corelog_runtime::Instant;
 use futures_util::future::{Either, join_all, select};
 use openraft::raft::VoteRequest;
 
 use super::calls::{AskVote, Envelope, Refusal, Voted};
 use super::members::{self, Nodes};
 use super::node::{HEARTBEAT, LEASE, Node};
-use crate::controller::canary::{Canary, is_planted};
-use crate::controller::store::{EntryId, Members, NodeNumber, Vote};
-use crate::peer::{Peers, Seat};
-use crate::runtime::{self, Instant};
+use crate::canary::{Canary, is_planted};
+use crate::store::{EntryId, Members, NodeNumber, Vote};
 
 /// Before the voters that have not answered are asked again.
 const PAUSE: Duration = Duration::from_millis(50);
@@ -83,7 +83,10 @@ pub(super) async fn run(node: Rc<Node>, peers: Rc<Peers>) {
     }
     if let Some(answers) = node.ask_voters(&peers).await {
         let caught_up = node.catch_up_with(&peers, answers);
-        if runtime::timeout(restart.timeout, caught_up).await.is_err() {
+        if corelog_runtime::timeout(restart.timeout, caught_up)
+            .await
+            .is_err()
+        {
             tracing::warn!(
                 "another voter had more of the metadata at this start, and no controller has sent it within \
                  `controller.quorum.restart.timeout.ms`: this node votes by what it has"
@@ -99,7 +102,7 @@ impl Node {
     pub(super) async fn may_follow(&self) -> bool {
         let may = || !self.awaits_voters();
         let allowed = self.until(|| may().then_some(()));
-        may() || runtime::timeout(HEARTBEAT, allowed).await.is_ok()
+        may() || corelog_runtime::timeout(HEARTBEAT, allowed).await.is_ok()
     }
 
     /// This node is a voter that has started, and too few of the others have answered it.
@@ -120,7 +123,7 @@ impl Node {
             let ahead = answers.iter().filter(|(_, it)| it.last == Some(end));
             let ahead: Nodes = ahead.map(|(voter, _)| *voter).collect();
             let asked = async {
-                runtime::sleep(HEARTBEAT).await;
+                corelog_runtime::sleep(HEARTBEAT).await;
                 self.ask_each(peers, &self.newest_members(), ahead).await
             };
             let caught_up = self.until(|| (self.last() >= Some(end)).then_some(()));
@@ -155,13 +158,13 @@ impl Node {
             }
             // While too few voters run to elect anybody, nobody waits for this one.
             if !is_voter || have_majority(&members, &absent) {
-                waits_since.get_or_insert_with(runtime::now);
+                waits_since.get_or_insert_with(corelog_runtime::now);
             }
             if waits_since.is_some_and(|it| it.elapsed() >= self.restart.timeout) {
                 warn_of(&members, &absent);
                 return None;
             }
-            runtime::sleep(PAUSE).await;
+            corelog_runtime::sleep(PAUSE).await;
         }
     }
 

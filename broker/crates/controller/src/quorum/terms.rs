@@ -1,9 +1,9 @@
 //! What the quorum and the controller say to each other.
 
 use corelog_protocol::BrokerId;
+use corelog_runtime::Instant;
 
-use crate::controller::store::{EntryId, Member, MetadataError, NodeNumber};
-use crate::runtime::Instant;
+use crate::store::{EntryId, Member, MetadataError, NodeNumber};
 
 /// What this node is in the quorum.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

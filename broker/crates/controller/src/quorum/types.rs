@@ -12,7 +12,7 @@ use openraft::{Membership, SnapshotMeta, StoredMembership};
 
 use super::engine::Engine;
 use super::machine::Machine;
-use crate::controller::store::{Entry, EntryId, EntryKind, Members, NodeNumber, State, Vote};
+use crate::store::{Entry, EntryId, EntryKind, Members, NodeNumber, State, Vote};
 
 openraft::declare_raft_types!(
     pub(super) Types:

@@ -1,12 +1,12 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+use corelog_config::ListenAddress;
+use corelog_metadata::{BrokerDefaults, MetadataRecord};
 use corelog_protocol::TopicId;
+use corelog_runtime::Simulator;
 
 use super::*;
-use crate::config::ListenAddress;
-use crate::controller::store::NodeNumber;
-use crate::metadata::{BrokerDefaults, MetadataRecord};
-use crate::runtime::Simulator;
+use crate::store::NodeNumber;
 
 const SESSION: Duration = Duration::from_secs(3);
 const ONE: BrokerId = BrokerId::new(1);
@@ -34,7 +34,7 @@ fn beat(broker: BrokerId) -> Heartbeat {
         incarnation: Incarnation::new(7),
         address: ListenAddress::new("h", 1),
         version: String::new(),
-        features: crate::metadata::FeatureLevels::OWN,
+        features: corelog_metadata::FeatureLevels::OWN,
         applied: REGISTERED_AT,
         deletions_finished: None,
         trouble: None,

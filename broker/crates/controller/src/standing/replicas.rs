@@ -1,9 +1,8 @@
 //! How well partitions are replicated, by one image.
 
+use corelog_metadata::{MetadataImage, PartitionImage, TopicImage};
 use corelog_protocol::BrokerId;
-
-use crate::metadata::{MetadataImage, PartitionImage, TopicImage};
-use crate::metrics::PartitionStates;
+use corelog_telemetry::metrics::PartitionStates;
 
 /// The partitions of the cluster, and those of which one broker has a replica.
 #[derive(Default)]

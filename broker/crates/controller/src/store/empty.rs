@@ -2,16 +2,18 @@
 
 use std::sync::Arc;
 
+use corelog_config::ByteSize;
+use corelog_metadata::{
+    BrokerDefaults, DirectoryId, FIRST_LEVEL, MetadataImage, MetadataRecord, cluster_id,
+};
+use corelog_runtime::Storage;
+
 use super::folder::{create_log, quarantine, remove_other_logs, replace_snapshot};
 use super::item::Item;
 use super::ledger::Ledger;
 use super::log_file::LogFile;
 use super::snapshot::{Identity, LogStart, Snapshot};
 use super::{EntryId, Member, Members, MetadataError, MetadataStore, NodeNumber, State, Vote};
-use crate::config::ByteSize;
-use crate::data_dir::cluster_id;
-use crate::metadata::{BrokerDefaults, DirectoryId, FIRST_LEVEL, MetadataImage, MetadataRecord};
-use crate::runtime::Storage;
 
 /// What a new cluster's first snapshot stands for. No log holds it, so all who join are sent a snapshot.
 pub(super) const FOUNDING: EntryId = EntryId {

@@ -3,17 +3,17 @@
 use std::fmt;
 
 use bytes::Bytes;
+use corelog_metadata::{MetadataRecord, encode_record};
 use serde::{Deserialize, Serialize};
 
 use super::{Members, MetadataError, NodeNumber};
-use crate::metadata::{MetadataRecord, encode_record};
 
 /// The most bytes of records in one entry: several hundred thousand partitions.
 pub(crate) const ENTRY_BYTES_MAX: usize = 16 << 20;
 
 /// Names an entry on all nodes. Of two entries of one log, the later one has the greater id.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
-pub(crate) struct EntryId {
+pub struct EntryId {
     pub term: u64,
     /// The node that wrote it first.
     pub leader: NodeNumber,

@@ -1,11 +1,11 @@
 use std::io;
 
+use corelog_metadata::{ApplyError, RecordError};
 use corelog_protocol::BrokerId;
+use corelog_runtime::is_full;
 
 use super::ENTRY_BYTES_MAX;
 use super::snapshot::VERSION;
-use crate::metadata::{ApplyError, RecordError};
-use crate::runtime::is_full;
 
 /// Why metadata could not be read or written.
 #[derive(Debug, thiserror::Error)]

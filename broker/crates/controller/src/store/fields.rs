@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use corelog_metadata::DirectoryId;
 use corelog_protocol::BrokerId;
+use corelog_types::FieldReader;
 
 use super::{EntryId, Member, Members, NodeNumber, Vote};
-use crate::field_reader::FieldReader;
-use crate::metadata::DirectoryId;
 
 /// A value with one spelling on the disk.
 pub(super) trait Field: Sized {

@@ -3,15 +3,16 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use corelog_metadata::cluster_id;
+use corelog_runtime::{File, OpenMode, Storage, unix_millis};
+
 use super::MetadataError;
-use crate::data_dir::cluster_id;
-use crate::runtime::{File, OpenMode, Storage, unix_millis};
 
 pub(super) const FOLDER: &str = "metadata";
-pub(crate) const SNAPSHOT: &str = "metadata/snapshot";
+pub const SNAPSHOT: &str = "metadata/snapshot";
 
 /// The largest snapshot that is read.
-pub(crate) const SNAPSHOT_MAX_BYTES: u64 = 1 << 30;
+pub const SNAPSHOT_MAX_BYTES: u64 = 1 << 30;
 
 const QUARANTINE: &str = "quarantine";
 

@@ -6,11 +6,12 @@ mod snapshot;
 
 use std::path::Path;
 
+use corelog_metadata::{BrokerDefaults, MetadataImage};
+use corelog_runtime::{File, OpenMode, Storage};
+
 use super::MetadataError;
 use super::folder::{SNAPSHOT, open_log};
 use super::snapshot::{LogStart, Snapshot};
-use crate::metadata::{BrokerDefaults, MetadataImage};
-use crate::runtime::{File, OpenMode, Storage};
 
 /// The image of a snapshot and its log, that log, and where its last whole entry ends.
 pub(super) async fn read(

@@ -1,10 +1,10 @@
 //! What a write to the log consists of, and its bytes.
 
 use bytes::Bytes;
+use corelog_types::FieldReader;
 
 use super::fields::{Field, get_bytes, put_bytes};
 use super::{Entry, EntryId, EntryKind, Members, Vote};
-use crate::field_reader::FieldReader;
 
 const RECORDS: u8 = 0;
 const BLANK: u8 = 1;

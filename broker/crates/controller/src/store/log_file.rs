@@ -2,14 +2,15 @@
 
 use std::io;
 
+use corelog_runtime::{BLOCK, BufferPool, File, MAX_IO, is_full};
+use corelog_types::FieldReader;
+
 use super::MetadataError;
 use super::fields::{Field, in_order};
 use super::item::Item;
 use super::ledger::Ledger;
 use super::snapshot::LogStart;
-use crate::controller::canary::{Canary, is_planted};
-use crate::field_reader::FieldReader;
-use crate::runtime::{BLOCK, BufferPool, File, MAX_IO, is_full};
+use crate::canary::{Canary, is_planted};
 
 pub(super) const HEADER_BYTES: usize = 32;
 const MAGIC: [u8; 4] = *b"CLM2";

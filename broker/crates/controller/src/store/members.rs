@@ -3,10 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use corelog_metadata::DirectoryId;
 use corelog_protocol::BrokerId;
 use serde::{Deserialize, Serialize};
-
-use crate::metadata::DirectoryId;
 
 /// Names one copy of the metadata. The log gives numbers out and never gives one twice: an empty disk
 /// under an old number could vote twice in one term.
@@ -14,7 +13,7 @@ use crate::metadata::DirectoryId;
     Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize,
 )]
 #[serde(transparent)]
-pub(crate) struct NodeNumber(pub u64);
+pub struct NodeNumber(pub u64);
 
 impl NodeNumber {
     /// No node has it.
@@ -35,7 +34,7 @@ impl fmt::Display for NodeNumber {
 
 /// Whose copy a node is.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct Member {
+pub struct Member {
     pub broker: BrokerId,
     pub directory: DirectoryId,
     /// It is a voter, or becomes one when it has caught up.
@@ -44,7 +43,7 @@ pub(crate) struct Member {
 
 /// The nodes at one point of the log.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct Members {
+pub struct Members {
     /// One set; during a change of voters the old and the new one, and each must have its majority.
     pub voters: Vec<BTreeSet<NodeNumber>>,
     /// Voters and learners.

@@ -2,15 +2,15 @@
 
 use std::path::Path;
 
+use corelog_config::ByteSize;
+use corelog_metadata::{BrokerDefaults, cluster_id};
+use corelog_runtime::{OpenMode, Storage};
+
 use super::empty::{FOUNDING, begin_alone};
 use super::folder::{self, FOLDER, SNAPSHOT};
 use super::log_file::LogFile;
 use super::snapshot::{self, Identity, Snapshot};
 use super::{EmptyStore, Member, MetadataError, MetadataStore, NodeNumber, format1};
-use crate::config::ByteSize;
-use crate::data_dir::cluster_id;
-use crate::metadata::BrokerDefaults;
-use crate::runtime::{OpenMode, Storage};
 
 /// What a start finds.
 pub(crate) enum Opened {

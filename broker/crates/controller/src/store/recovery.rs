@@ -4,15 +4,15 @@
 //! The lost voters may have agreed on entries that no copy here has seen, and brokers and clients may have
 //! acted on them. So everything that the log counts makes a leap, beyond what such entries can have used.
 
+use corelog_metadata::{BrokerDefaults, DirectoryId, MetadataImage, MetadataRecord};
 use corelog_protocol::{BrokerId, LeaderEpoch, ProducerId};
+use corelog_runtime::{OpenMode, Storage};
 
 use super::empty::{begin_alone, write_with_empty_log};
 use super::ledger::Ledger;
 use super::open::Found;
 use super::snapshot::{Identity, LogStart, Snapshot};
 use super::{EntryId, Member, MetadataError, NodeNumber, State};
-use crate::metadata::{BrokerDefaults, DirectoryId, MetadataImage, MetadataRecord};
-use crate::runtime::{OpenMode, Storage};
 
 /// For terms, indexes, node numbers, metadata offsets (which broker epochs are) and producer ids.
 pub(super) const LEAP: u32 = 1_000_000_000;
@@ -28,7 +28,7 @@ impl NodeNumber {
 }
 
 /// The metadata of a data folder in which no broker runs.
-pub(crate) struct StoredCopy {
+pub struct StoredCopy {
     this: Member,
     identity: Identity,
     log_number: u64,
@@ -40,7 +40,7 @@ pub(crate) struct StoredCopy {
 
 impl StoredCopy {
     /// Changes nothing. The metadata may be that of another folder than `this`.
-    pub(crate) async fn read(storage: &Storage, this: Member) -> Result<Self, MetadataError> {
+    pub async fn read(storage: &Storage, this: Member) -> Result<Self, MetadataError> {
         let found = Found::read(storage, this, BrokerDefaults::default(), OpenMode::Read).await?;
         found.log.close().await?;
         let Snapshot {
@@ -65,33 +65,33 @@ impl StoredCopy {
         })
     }
 
-    pub(crate) fn cluster_id(&self) -> &str {
+    pub fn cluster_id(&self) -> &str {
         &self.identity.cluster_id
     }
 
     /// The broker from whose data folder this metadata was copied; `None` if it is this folder's own.
-    pub(crate) fn copied_from(&self) -> Option<BrokerId> {
+    pub fn copied_from(&self) -> Option<BrokerId> {
         let own = (self.this.broker, self.this.directory);
         ((self.identity.broker, self.identity.folder) != own).then_some(self.identity.broker)
     }
 
     /// `None` if it waits to join.
-    pub(crate) fn node(&self) -> Option<NodeNumber> {
+    pub fn node(&self) -> Option<NodeNumber> {
         (self.node != NodeNumber::NONE).then_some(self.node)
     }
 
     /// As of the last entry that is known here to be committed.
-    pub(crate) fn committed(&self) -> &State {
+    pub fn committed(&self) -> &State {
         &self.committed
     }
 
     /// As of the last entry.
-    pub(crate) fn last(&self) -> &State {
+    pub fn last(&self) -> &State {
         &self.last
     }
 
     /// Makes it the only member, with all its entries: the others may have committed any of them.
-    pub(crate) async fn lead_alone(self, storage: &Storage) -> Result<(), MetadataError> {
+    pub async fn lead_alone(self, storage: &Storage) -> Result<(), MetadataError> {
         let leap = u64::from(LEAP);
         let id = EntryId {
             term: self.term + leap,
@@ -106,7 +106,7 @@ impl StoredCopy {
 
     /// Ends its membership: the next start asks to be admitted as a new node. What is committed stays until
     /// then, because the journals cannot be read without their topics.
-    pub(crate) async fn leave(self, storage: &Storage) -> Result<(), MetadataError> {
+    pub async fn leave(self, storage: &Storage) -> Result<(), MetadataError> {
         let snapshot = Snapshot {
             identity: Identity {
                 copy: DirectoryId::draw(),

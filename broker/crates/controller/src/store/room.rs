@@ -2,12 +2,12 @@
 
 use std::io;
 
+use corelog_metadata::MetadataRecord;
 use corelog_protocol::BrokerId;
+use corelog_runtime::{BLOCK, FreeSpace, Storage};
 
 use super::entry::encode_records;
 use super::log_file::LogFile;
-use crate::metadata::MetadataRecord;
-use crate::runtime::{BLOCK, FreeSpace, Storage};
 
 /// What a new partition needs at least: a folder, and a file in it that says whose it is.
 const PARTITION_BYTES: u64 = 2 * BLOCK as u64;

@@ -1,14 +1,14 @@
 //! The bytes of the file `metadata/snapshot`: whose copy this is, a state, and what the log that it
 //! replaced held beyond that.
 
+use corelog_metadata::{BrokerDefaults, DirectoryId};
 use corelog_protocol::BrokerId;
+use corelog_types::FieldReader;
 
 use super::fields::{Field, get_bytes, in_order, put_bytes};
 use super::item::Item;
 use super::ledger::Ledger;
 use super::{MetadataError, NodeNumber, SnapshotError, State};
-use crate::field_reader::FieldReader;
-use crate::metadata::{BrokerDefaults, DirectoryId};
 
 /// Magic, version and the header's checksum have the same places in all versions, so that an older
 /// broker can tell a newer snapshot from a damaged one.
@@ -26,11 +26,11 @@ pub(super) struct Snapshot {
 
 /// Whose copy of the metadata this is.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Identity {
-    pub(crate) cluster_id: String,
+pub struct Identity {
+    pub cluster_id: String,
     /// As `meta.properties` says them: metadata that was copied into another folder is found out.
-    pub(crate) broker: BrokerId,
-    pub(crate) folder: DirectoryId,
+    pub broker: BrokerId,
+    pub folder: DirectoryId,
     /// What the members call this copy: the folder's id, until it has to join a second time.
     pub(super) copy: DirectoryId,
 }
@@ -39,7 +39,7 @@ in_order!(Identity: cluster_id, broker, folder, copy);
 
 impl Identity {
     /// Of a snapshot that is whole and has this build's version.
-    pub(crate) fn read(bytes: &[u8]) -> Option<Self> {
+    pub fn read(bytes: &[u8]) -> Option<Self> {
         let (header, body) = bytes.split_first_chunk()?;
         let is_whole = version(bytes).ok()? == VERSION && is_whole(header, body);
         is_whole.then(|| Field::get(&mut FieldReader::new(body)))?

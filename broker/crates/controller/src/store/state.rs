@@ -2,16 +2,17 @@
 
 use std::sync::Arc;
 
+use corelog_metadata::{BrokerDefaults, MetadataImage, MetadataRecord, decode_record};
+use corelog_types::FieldReader;
+
 use super::entry::encode_records;
 use super::fields::{Field, put_count};
 use super::snapshot::VERSION;
 use super::{Entry, EntryId, EntryKind, Members, MetadataError, SnapshotError};
-use crate::field_reader::FieldReader;
-use crate::metadata::{BrokerDefaults, MetadataImage, MetadataRecord, decode_record};
 
 /// The same on every node that has applied the same entries.
 #[derive(Clone, PartialEq, Debug)]
-pub(crate) struct State {
+pub struct State {
     /// The last entry applied; `None` on a node that has joined and was sent nothing yet.
     pub id: Option<EntryId>,
     /// The entry that named the members.

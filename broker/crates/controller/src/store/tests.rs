@@ -13,14 +13,15 @@ mod replacement;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
+use corelog_metadata::{BrokerRegistration, DirectoryId, PartitionImage};
 use corelog_protocol::{BrokerId, PartitionIndex, TopicId};
+use corelog_runtime::sim::{Fault, Operation};
+use corelog_runtime::testing::seeds;
+use corelog_runtime::{BLOCK, SimulatedDisk, Simulator};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use super::*;
-use crate::metadata::{BrokerRegistration, DirectoryId, PartitionImage};
-use crate::runtime::sim::{Fault, Operation, seeds};
-use crate::runtime::{BLOCK, SimulatedDisk, Simulator};
 
 const CLUSTER: &str = "test-cluster";
 /// An interval that no test fills.

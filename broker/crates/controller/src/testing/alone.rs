@@ -4,19 +4,18 @@ use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use corelog_protocol::BrokerId;
-
-use super::store::{Member, MetadataStore, Opened, SNAPSHOT};
-use super::{Controller, Node, Own};
-use crate::config::{BrokerConfig, ByteSize, ListenAddress};
-use crate::metadata::{
+use corelog_config::{BrokerConfig, ByteSize, ListenAddress};
+use corelog_metadata::{
     BrokerDefaults, BrokerRegistration, DirectoryId, FeatureLevels, Incarnation,
 };
-use crate::peer;
-use crate::runtime::{Progress, Simulator, Storage};
+use corelog_protocol::BrokerId;
+use corelog_runtime::{Progress, Simulator, Storage};
+
+use crate::store::{Member, MetadataStore, Opened, SNAPSHOT};
+use crate::{Controller, Node, Own};
 
 /// Has registered this start. `None` where the disk fails.
-pub(crate) async fn start(storage: &Storage, shards: u16) -> Option<(Rc<Node>, Controller)> {
+pub async fn start(storage: &Storage, shards: u16) -> Option<(Rc<Node>, Controller)> {
     let config = Arc::new(BrokerConfig::default());
     let registration = BrokerRegistration {
         incarnation: Incarnation::draw(),
@@ -32,7 +31,7 @@ pub(crate) async fn start(storage: &Storage, shards: u16) -> Option<(Rc<Node>, C
         shards,
         progress: Progress::default(),
     });
-    let (_, seats) = peer::door(0);
+    let (_, seats) = corelog_peer::door(0);
     let entered = node.enter(storage.clone(), Some("cluster".to_owned()), seats.metadata);
     let controller = entered.await.ok()?;
     controller.register_alone(registration).await.ok()?;
@@ -40,7 +39,7 @@ pub(crate) async fn start(storage: &Storage, shards: u16) -> Option<(Rc<Node>, C
 }
 
 /// The snapshot with which that data folder would found that cluster.
-pub(crate) fn first_snapshot(broker: BrokerId, directory: DirectoryId, cluster: &str) -> Vec<u8> {
+pub fn first_snapshot(broker: BrokerId, directory: DirectoryId, cluster: &str) -> Vec<u8> {
     let mut simulator = Simulator::new(0);
     let disk = simulator.disk();
     let member = Member {

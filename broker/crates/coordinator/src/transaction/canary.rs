@@ -1,6 +1,6 @@
 //! Bugs that the tests of transactions in random runs must catch.
 
-use crate::canary::canaries;
+use corelog_runtime::canaries;
 
 canaries! {
     /// Markers leave while the record of their decision is still on its way to the disk.

@@ -1,16 +1,14 @@
 //! What a coordinator is asked about one transactional id, and what it answers.
 
 use corelog_protocol::{TransactionOutcome, TransactionState};
+use corelog_runtime::Instant;
+use corelog_types::{Identity, Protocol, TopicPartition, TransactionalId};
 use serde::{Deserialize, Serialize};
-
-use crate::log::TopicPartition;
-use crate::partition::{Identity, Protocol, TransactionalId};
-use crate::runtime::Instant;
 
 /// `connected` is when the connection that brought a command was accepted. It tells late requests
 /// of [`Protocol::V1`]; those of the other protocol are told by their epoch.
 #[derive(Clone, Debug)]
-pub(crate) enum Command {
+pub enum Command {
     /// A producer takes the id over, or wants a new epoch (KIP-360). Answer: [`Answer::Producer`].
     Init {
         current: Option<Identity>,
@@ -45,7 +43,7 @@ pub(crate) enum Command {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Answer {
+pub enum Answer {
     Producer(Identity),
     Done,
     Described(Description),
@@ -53,7 +51,7 @@ pub(crate) enum Answer {
 
 /// Which transactional ids a coordinator lists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Scope {
+pub enum Scope {
     All,
     /// Those whose transaction is not decided, or lacks a marker.
     Open,
@@ -61,7 +59,7 @@ pub(crate) enum Scope {
 
 /// Where a transactional id stands.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Description {
+pub struct Description {
     pub transactional_id: TransactionalId,
     /// While a transaction is being ended: the producer as its markers leave it.
     pub producer: Identity,

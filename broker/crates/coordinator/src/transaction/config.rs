@@ -1,8 +1,7 @@
 use std::time::Duration;
 
+use corelog_config::BrokerConfig;
 use corelog_protocol::ProducerEpoch;
-
-use crate::config::BrokerConfig;
 
 /// A shard's transactional ids take one byte for so many of `shard.memory.bytes`.
 const ID_MEMORY_SHARE: usize = 8;
@@ -11,7 +10,7 @@ const LEAST_ID_MEMORY_BYTES: usize = 16 << 10;
 
 /// The settings of coordinators of transactions, under Kafka's keys where Kafka has them.
 #[derive(Clone, Debug)]
-pub(crate) struct TransactionConfig {
+pub struct TransactionConfig {
     /// `transaction.state.log.num.partitions`
     pub topic_partitions: u32,
     /// `transaction.state.log.segment.bytes`
@@ -31,7 +30,7 @@ pub(crate) struct TransactionConfig {
 
 impl TransactionConfig {
     /// The settings for one of a shard's coordinators. Their shares of the memory are equal, as ids are spread by a hash.
-    pub(crate) fn for_one_of(&self, coordinators: usize) -> Self {
+    pub fn for_one_of(&self, coordinators: usize) -> Self {
         let share = self.id_memory_bytes / coordinators.max(1);
         Self {
             id_memory_bytes: share.max(LEAST_ID_MEMORY_BYTES),

@@ -10,6 +10,8 @@ use std::time::Duration;
 
 use corelog_protocol::kafka::{TransactionRecord, TransactionValue};
 use corelog_protocol::{LeaderEpoch, ProducerId};
+use corelog_runtime::Instant;
+use corelog_types::{Marker, TopicPartition, TransactionalId};
 
 use super::entry::{Entry, Moment, NoSpareId, Phase, Step, Tally};
 use super::rules::{Halt, Wait, decide_unknown};
@@ -17,9 +19,6 @@ use super::schedule::Schedule;
 use super::unrecorded::Unrecorded;
 use super::waiting::{Waiter, Waiting};
 use super::{Answer, Command, Description, Scope, TransactionConfig, TransactionError};
-use crate::log::TopicPartition;
-use crate::partition::{Marker, TransactionalId};
-use crate::runtime::Instant;
 
 /// How long after a reload no batch is begun for what can wait: expiries, and records of Complete. The disk
 /// that refused the last batch may still be full, and each refusal costs a load.
@@ -29,7 +28,7 @@ pub(super) const RESPITE: Duration = Duration::from_secs(60);
 pub(super) const GRACE: Duration = Duration::from_secs(10);
 
 /// `R` is the way of an answer to who asked. See the module's head.
-pub(crate) struct Coordinator<R> {
+pub struct Coordinator<R> {
     config: TransactionConfig,
     epoch: LeaderEpoch,
     /// Boxed, because ids that count upwards leave half of each node empty.
@@ -51,14 +50,14 @@ pub(crate) struct Coordinator<R> {
 
 /// A transaction that is decided: each of its partitions is to get the marker.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Ending {
+pub struct Ending {
     pub id: TransactionalId,
     pub marker: Marker,
     pub partitions: Vec<TopicPartition>,
 }
 
 /// What a coordinator is made of.
-pub(crate) struct Load {
+pub struct Load {
     pub config: TransactionConfig,
     /// The leader epoch of its partition.
     pub epoch: LeaderEpoch,
@@ -74,7 +73,7 @@ pub(crate) struct Load {
 
 impl<R> Coordinator<R> {
     /// Transactions that it finds decided come out as endings again.
-    pub(crate) fn new(load: Load, moment: Moment<'_>) -> Self {
+    pub fn new(load: Load, moment: Moment<'_>) -> Self {
         let respite_ends = load.is_reload.then(|| moment.now + RESPITE);
         let mut coordinator = Self {
             config: load.config,
@@ -110,13 +109,7 @@ impl<R> Coordinator<R> {
     }
 
     /// Decides about a command. Its answer comes out of this turn, or of one within half a second.
-    pub(crate) fn handle(
-        &mut self,
-        id: TransactionalId,
-        command: Command,
-        reply: R,
-        moment: Moment<'_>,
-    ) {
+    pub fn handle(&mut self, id: TransactionalId, command: Command, reply: R, moment: Moment<'_>) {
         let waiter = Waiter {
             id,
             command,
@@ -127,12 +120,7 @@ impl<R> Coordinator<R> {
     }
 
     /// The marker of an [`Ending`] is durable in this partition, or the partition is gone.
-    pub(crate) fn marked(
-        &mut self,
-        id: &TransactionalId,
-        partition: TopicPartition,
-        moment: Moment<'_>,
-    ) {
+    pub fn marked(&mut self, id: &TransactionalId, partition: TopicPartition, moment: Moment<'_>) {
         if let Some(entry) = self.entries.get_mut(id).filter(|entry| entry.is_ending()) {
             entry.partitions.remove(partition);
             self.complete_if_marked(id, moment);
@@ -140,7 +128,7 @@ impl<R> Coordinator<R> {
     }
 
     /// Does what is due, as far as the turn has room.
-    pub(crate) fn tick(&mut self, moment: Moment<'_>) {
+    pub fn tick(&mut self, moment: Moment<'_>) {
         while let Some((waiter, wait)) = self.waiting.take_due(moment.now) {
             // An id that never came to be leaves nothing behind.
             if !self.entries.contains_key(&waiter.id) && !self.waiting.has_some_of(&waiter.id) {
@@ -166,7 +154,7 @@ impl<R> Coordinator<R> {
     }
 
     /// When there is something to do that nobody asks for.
-    pub(crate) fn next_deadline(&self) -> Option<Instant> {
+    pub fn next_deadline(&self) -> Option<Instant> {
         let excess = self.next_in_excess().map(|_| self.excess_due);
         let deadlines = [
             self.schedule.due(),
@@ -178,12 +166,12 @@ impl<R> Coordinator<R> {
     }
 
     /// True while something waits for [`Self::supply`].
-    pub(crate) fn wants_producer_id(&self) -> bool {
+    pub fn wants_producer_id(&self) -> bool {
         !self.starved.is_empty()
     }
 
     /// Gives the machine a producer id that nobody has had. If nobody wants it any more, it is kept at hand.
-    pub(crate) fn supply(&mut self, producer_id: ProducerId, moment: Moment<'_>) {
+    pub fn supply(&mut self, producer_id: ProducerId, moment: Moment<'_>) {
         self.spare_id = Some(producer_id);
         while self.spare_id.is_some()
             && let Some(id) = self.starved.pop_first()
@@ -194,12 +182,12 @@ impl<R> Coordinator<R> {
     }
 
     /// True when the turn is to tell the machine no more.
-    pub(crate) fn is_full(&self) -> bool {
+    pub fn is_full(&self) -> bool {
         self.unrecorded.is_full()
     }
 
     /// The records of a turn that ends at that time.
-    pub(crate) fn take_records(&mut self, now: Instant) -> Vec<TransactionRecord> {
+    pub fn take_records(&mut self, now: Instant) -> Vec<TransactionRecord> {
         let ids = self.unrecorded.take(now).into_iter();
         let records = ids.map(|id| TransactionRecord {
             transactional_id: id.as_str().to_owned(),
@@ -209,32 +197,30 @@ impl<R> Coordinator<R> {
     }
 
     /// The records of the last turn: also those that would wait for the next.
-    pub(crate) fn take_last_records(&mut self, now: Instant) -> Vec<TransactionRecord> {
+    pub fn take_last_records(&mut self, now: Instant) -> Vec<TransactionRecord> {
         self.take_records(now + Duration::MAX)
     }
 
-    pub(crate) fn take_answers(
-        &mut self,
-    ) -> impl Iterator<Item = (R, Result<Answer, TransactionError>)> {
+    pub fn take_answers(&mut self) -> impl Iterator<Item = (R, Result<Answer, TransactionError>)> {
         self.answers.drain(..)
     }
 
-    pub(crate) fn take_endings(&mut self) -> Vec<Ending> {
+    pub fn take_endings(&mut self) -> Vec<Ending> {
         std::mem::take(&mut self.endings)
     }
 
-    pub(crate) fn take_tally(&mut self) -> Tally {
+    pub fn take_tally(&mut self) -> Tally {
         std::mem::take(&mut self.tally)
     }
 
     /// Everybody who has no answer yet.
-    pub(crate) fn into_replies(self) -> impl Iterator<Item = R> {
+    pub fn into_replies(self) -> impl Iterator<Item = R> {
         let answered = self.answers.into_iter().map(|(reply, _)| reply);
         answered.chain(self.waiting.into_replies())
     }
 
     /// In the order of the ids.
-    pub(crate) fn list(&self, scope: Scope) -> Vec<Description> {
+    pub fn list(&self, scope: Scope) -> Vec<Description> {
         let entries = self.entries.iter().filter(|(_, entry)| match scope {
             Scope::All => true,
             Scope::Open => entry.phase == Phase::Ongoing || entry.is_ending(),
@@ -242,17 +228,17 @@ impl<R> Coordinator<R> {
         entries.map(|(id, entry)| entry.describe(id)).collect()
     }
 
-    pub(crate) fn ids(&self) -> usize {
+    pub fn ids(&self) -> usize {
         self.entries.len()
     }
 
     /// Transactions that are not decided.
-    pub(crate) fn open_transactions(&self) -> usize {
+    pub fn open_transactions(&self) -> usize {
         self.schedule.ongoing
     }
 
     /// Since when the oldest of the decided transactions lacks a marker.
-    pub(crate) fn ending_since(&self) -> Option<Instant> {
+    pub fn ending_since(&self) -> Option<Instant> {
         self.schedule.ending_since()
     }
 

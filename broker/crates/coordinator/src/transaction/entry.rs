@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
+use corelog_metadata::MetadataImage;
 use corelog_protocol::{ProducerEpoch, ProducerId, TransactionOutcome, TransactionState};
+use corelog_runtime::Instant;
+use corelog_types::{Identity, Protocol};
 
 use super::TransactionConfig;
 use super::canary::{Canary, is_planted};
 use super::partitions::Partitions;
-use crate::metadata::MetadataImage;
-use crate::partition::{Identity, Protocol};
-use crate::runtime::Instant;
 
 /// The last epoch that a producer is given. The one behind it belongs to its last marker.
 pub(super) const LAST_EPOCH: ProducerEpoch = ProducerEpoch::new(i16::MAX - 1);
@@ -48,7 +48,7 @@ pub(super) enum Phase {
 
 /// The world around a decision.
 #[derive(Clone, Copy)]
-pub(crate) struct Moment<'a> {
+pub struct Moment<'a> {
     pub now: Instant,
     pub unix_millis: i64,
     pub image: &'a MetadataImage,
@@ -56,7 +56,7 @@ pub(crate) struct Moment<'a> {
 
 /// What has happened, for metrics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Tally {
+pub struct Tally {
     pub commits: u64,
     /// For whatever reason: the next two are among them.
     pub aborts: u64,

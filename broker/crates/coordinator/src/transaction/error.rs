@@ -1,11 +1,9 @@
 use corelog_protocol::{ErrorCode, ProducerId, TransactionOutcome, TransactionState};
-
-use crate::log::TopicPartition;
-use crate::partition::{Identity, Refusal};
+use corelog_types::{Identity, Refusal, TopicPartition};
 
 /// Why a command about a transactional id was not carried out.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum TransactionError {
+pub enum TransactionError {
     #[error("no producer has used the transactional id, or it has expired")]
     NotFound,
     #[error(

@@ -27,7 +27,7 @@
 //! | `unrecorded` | changes that the log does not have yet |
 //! | `waiting` | commands that wait for markers, or for a producer id |
 
-pub(crate) mod canary;
+pub mod canary;
 mod command;
 mod config;
 mod coordinator;
@@ -42,8 +42,8 @@ mod tests;
 mod unrecorded;
 mod waiting;
 
-pub(crate) use command::{Answer, Command, Description, Scope};
-pub(crate) use config::TransactionConfig;
-pub(crate) use coordinator::{Coordinator, Ending, Load};
-pub(crate) use entry::{Moment, Tally};
-pub(crate) use error::TransactionError;
+pub use command::{Answer, Command, Description, Scope};
+pub use config::TransactionConfig;
+pub use coordinator::{Coordinator, Ending, Load};
+pub use entry::{Moment, Tally};
+pub use error::TransactionError;

@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use corelog_metadata::{MetadataImage, TopicImage};
 use corelog_protocol::kafka::TransactionTopic;
 use corelog_protocol::{PartitionIndex, TopicId};
+use corelog_types::TopicPartition;
 
 use super::TransactionError;
-use crate::log::TopicPartition;
-use crate::metadata::{MetadataImage, TopicImage};
 
 /// What the partitions of one transaction may take of its record.
 pub(super) const BYTES_MAX: usize = 1 << 20;

@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use corelog_protocol::kafka::TransactionValue;
 use corelog_protocol::{ProducerEpoch, Timestamp, TransactionOutcome, TransactionState};
+use corelog_types::{Identity, Protocol};
 
 use super::TransactionConfig;
 use super::entry::{Entry, LAST_EPOCH, Moment, Phase};
 use super::partitions::Partitions;
-use crate::partition::{Identity, Protocol};
 
 /// Kafka's `transaction.version` from which on an end raises the epoch.
 const RAISING_VERSION: i16 = 2;

@@ -16,13 +16,12 @@
 //! told that it can go on after a time-out.
 
 use corelog_protocol::TransactionOutcome;
+use corelog_runtime::Instant;
+use corelog_types::{Identity, Protocol, TopicPartition, TransactionalId};
 
 use super::canary::{Canary, is_planted};
 use super::entry::{Entry, NoSpareId, Phase, Step};
 use super::{Answer, Command, Description, TransactionConfig, TransactionError};
-use crate::log::TopicPartition;
-use crate::partition::{Identity, Protocol, TransactionalId};
-use crate::runtime::Instant;
 
 /// Why a command has no answer, for good or for now.
 #[derive(Debug)]

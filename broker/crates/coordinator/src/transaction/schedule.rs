@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use corelog_runtime::Instant;
+use corelog_types::TransactionalId;
+
 use super::entry::{Entry, Phase};
-use crate::partition::TransactionalId;
-use crate::runtime::Instant;
 
 type ByDue = BTreeSet<(Instant, TransactionalId)>;
 

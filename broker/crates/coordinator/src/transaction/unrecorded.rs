@@ -7,8 +7,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::partition::TransactionalId;
-use crate::runtime::Instant;
+use corelog_runtime::Instant;
+use corelog_types::TransactionalId;
 
 /// How long the record of Complete waits for a batch.
 pub(super) const COMPLETE_LINGERS: Duration = Duration::from_millis(100);

@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use corelog_runtime::Instant;
+use corelog_types::TransactionalId;
+
 use super::rules::Wait;
 use super::{Command, TransactionError};
-use crate::partition::TransactionalId;
-use crate::runtime::Instant;
 
 /// How long a command waits before its client is told to try again.
 pub(super) const PATIENCE: Duration = Duration::from_millis(500);

@@ -7,7 +7,7 @@ use corelog_protocol::kafka::messages::{ApiVersionsRequest, ApiVersionsResponse}
 
 use super::call::{Answer, Call};
 use super::features::{self, Feature};
-use crate::listener::close::Close;
+use crate::close::Close;
 
 const FIRST_WITH_FEATURES: i16 = 3;
 

@@ -3,19 +3,19 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
+use corelog_metadata::MetadataImage;
 use corelog_protocol::ErrorCode;
 use corelog_protocol::kafka::{
     KafkaApi, KafkaMessage, RequestHeader, Writer, encode_response_header,
 };
+use corelog_replica::partition::FetchedData;
 
 use super::connection::Connection;
 use super::nodes::NodeMap;
 use super::server::Server;
-use crate::listener::close::Close;
-use crate::listener::flow::ReadUnderWay;
-use crate::listener::receive_budget::ReceiveCharge;
-use crate::metadata::MetadataImage;
-use crate::partition::FetchedData;
+use crate::close::Close;
+use crate::flow::ReadUnderWay;
+use crate::receive_budget::ReceiveCharge;
 
 /// A thousand members that wait for their group may hold so much each.
 const UNCOUNTED_COPY: usize = 64 << 10;

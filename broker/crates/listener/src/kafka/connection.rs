@@ -12,22 +12,22 @@ use std::rc::Rc;
 
 use bytes::BytesMut;
 use corelog_protocol::kafka::KafkaApi;
+use corelog_runtime::{Connection as Socket, Instant, WriteHalf};
+use corelog_shard::ConnectionPermit;
+use corelog_telemetry::metrics::RequestKind;
 
 use super::call::Call;
 use super::framing::KafkaFraming;
 use super::request;
 use super::sender::{Requests, send_replies};
 use super::server::Server;
-use crate::listener::close::{Close, Ending};
-use crate::listener::flow::{Flow, InFlight};
-use crate::listener::frame_buffer::FrameBuffer;
-use crate::listener::kafka::fetch_session::FetchSessions;
-use crate::listener::reached_by::ReachedBy;
-use crate::listener::receiver::{Receiver, discard_input};
-use crate::listener::server::{LAST_WORDS_TIMEOUT, Origin, Served};
-use crate::metrics::RequestKind;
-use crate::runtime::{self, Connection as Socket, Instant, WriteHalf};
-use crate::shard::ConnectionPermit;
+use crate::close::{Close, Ending};
+use crate::flow::{Flow, InFlight};
+use crate::frame_buffer::FrameBuffer;
+use crate::kafka::fetch_session::FetchSessions;
+use crate::reached_by::ReachedBy;
+use crate::receiver::{Receiver, discard_input};
+use crate::server::{LAST_WORDS_TIMEOUT, Origin, Served};
 
 pub(super) struct Connection {
     pub(super) server: Rc<Server>,
@@ -91,7 +91,7 @@ impl Served for Connection {
 impl Connection {
     async fn serve(self: &Rc<Self>, mut receiver: Receiver<KafkaFraming>, write_half: WriteHalf) {
         let requests = Rc::<Requests>::default();
-        let sender = runtime::spawn(send_replies(
+        let sender = corelog_runtime::spawn(send_replies(
             Rc::clone(self),
             Rc::clone(&requests),
             write_half,
@@ -117,7 +117,7 @@ impl Connection {
                 return;
             }
         };
-        if runtime::timeout(limit, sender).await.is_ok() {
+        if corelog_runtime::timeout(limit, sender).await.is_ok() {
             let (_, mut read_half) = receiver.into_parts();
             discard_input(&mut read_half, LAST_WORDS_TIMEOUT).await;
         }

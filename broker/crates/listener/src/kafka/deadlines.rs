@@ -6,9 +6,10 @@
 
 use std::time::Duration;
 
-use crate::listener::LONGEST_TIMEOUT;
-use crate::metadata::PartitionImage;
-use crate::runtime::Instant;
+use corelog_metadata::PartitionImage;
+use corelog_runtime::Instant;
+
+use crate::LONGEST_TIMEOUT;
 
 /// What clients have by default.
 const USUAL_TIMEOUT: Duration = Duration::from_secs(30);
@@ -55,7 +56,7 @@ mod tests {
 
     #[test]
     fn a_short_time_out_bounds_the_wait_for_followers_only() {
-        let now = crate::runtime::now();
+        let now = corelog_runtime::now();
         let brokers = [BrokerId::new(1), BrokerId::new(2)];
         let alone = PartitionImage::on(&brokers[..1]);
         let replicated = PartitionImage::on(&brokers);

@@ -3,18 +3,18 @@
 
 use std::ops::RangeInclusive;
 
+use corelog_metadata::command::{Command, Outcome};
+use corelog_metadata::{FeatureLevels, MetadataImage};
 use corelog_protocol::ErrorCode;
 use corelog_protocol::kafka::messages::api_versions::{FinalizedFeatureKey, SupportedFeatureKey};
 use corelog_protocol::kafka::messages::update_features::{FeatureUpdate, UpdatableFeatureResult};
 use corelog_protocol::kafka::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
+use corelog_shard::Router;
+use corelog_types::Refusal;
 
 use super::call::{Answer, Call};
-use crate::controller::{Command, Outcome};
-use crate::listener::close::Close;
-use crate::listener::topics::wrong_outcome;
-use crate::metadata::{FeatureLevels, MetadataImage};
-use crate::partition::Refusal;
-use crate::shard::Router;
+use crate::close::Close;
+use crate::topics::wrong_outcome;
 
 const FEATURE_LEVEL: &str = "corelog.version";
 

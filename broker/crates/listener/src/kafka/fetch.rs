@@ -1,10 +1,11 @@
 //! Fetch: record batches of many partitions, in sessions.
 //!
-//! How partitions are read and waited for is [`partition_reads`](crate::listener::partition_reads)'s; what a session is,
+//! How partitions are read and waited for is [`partition_reads`](crate::partition_reads)'s; what a session is,
 //! [`fetch_session`](super::fetch_session)'s.
 
 use std::time::Duration;
 
+use corelog_metadata::MetadataImage;
 use corelog_protocol::FetchPartition;
 use corelog_protocol::kafka::Records;
 use corelog_protocol::kafka::messages::fetch::{
@@ -12,17 +13,16 @@ use corelog_protocol::kafka::messages::fetch::{
 };
 use corelog_protocol::kafka::messages::{FetchRequest, FetchResponse};
 use corelog_protocol::{ErrorCode, IsolationLevel, LeaderEpoch, Offset, PartitionIndex};
+use corelog_replica::partition::{FetchOutcome, FetchedData};
+use corelog_shard::Reader;
 
 use super::call::{Answer, Call};
 use super::fetch_session::{Asked, Fetch, Told};
 use super::list_offsets::isolation_level;
 use super::new_leaders;
-use crate::listener::close::Close;
-use crate::listener::flow::InFlight;
-use crate::listener::partition_reads::{Appetite, PartitionReads};
-use crate::metadata::MetadataImage;
-use crate::partition::{FetchOutcome, FetchedData};
-use crate::shard::Reader;
+use crate::close::Close;
+use crate::flow::InFlight;
+use crate::partition_reads::{Appetite, PartitionReads};
 
 /// From this version on topics are named by their ids.
 const FIRST_WITH_IDS: i16 = 13;

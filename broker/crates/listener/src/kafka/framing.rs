@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 
-use crate::listener::close::Close;
-use crate::listener::frame_buffer::Framing;
-use crate::listener::wrong_port::is_native;
+use crate::close::Close;
+use crate::frame_buffer::Framing;
+use crate::wrong_port::is_native;
 
 const LENGTH_BYTES: usize = 4;
 /// The least that a request's header takes: API, version, correlation id, and a null client id.

@@ -1,19 +1,19 @@
 //! ListOffsets: earliest, latest, or by timestamp, also the largest.
 
+use corelog_metadata::TopicImage;
 use corelog_protocol::OffsetQuery;
 use corelog_protocol::kafka::messages::list_offsets::{
     ListOffsetsPartition, ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
 };
 use corelog_protocol::kafka::messages::{ListOffsetsRequest, ListOffsetsResponse};
 use corelog_protocol::{ErrorCode, IsolationLevel, LeaderEpoch, PartitionIndex, Timestamp};
+use corelog_replica::partition::{ListOffsetsCommand, ListOffsetsOutcome, OffsetQuestion};
+use corelog_runtime::{Instant, now};
+use corelog_types::{Refusal, TopicPartition};
 use futures_util::{StreamExt, stream};
 
 use super::call::{Answer, Call};
-use crate::listener::close::Close;
-use crate::log::TopicPartition;
-use crate::metadata::TopicImage;
-use crate::partition::{ListOffsetsCommand, ListOffsetsOutcome, OffsetQuestion, Refusal};
-use crate::runtime::{Instant, now};
+use crate::close::Close;
 
 /// Partitions of one request that are asked at the same time. A search by timestamp may read from the disk.
 const CONCURRENT_PARTITIONS: usize = 32;

@@ -3,6 +3,10 @@
 
 use std::collections::{BTreeMap, HashSet};
 
+use corelog_metadata::cluster::ControllerError;
+use corelog_metadata::command::{Command, NewTopic, Outcome};
+use corelog_metadata::topic_name::check_name;
+use corelog_metadata::{MetadataImage, PartitionImage, TopicImage, is_internal};
 use corelog_protocol::kafka::messages::metadata::{
     MetadataRequestTopic, MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
@@ -12,9 +16,7 @@ use corelog_protocol::{ErrorCode, PartitionIndex, TopicId};
 use super::call::{Answer, Call};
 use super::nodes::NodeMap;
 use super::operations;
-use crate::controller::{Command, ControllerError, NewTopic, Outcome, check_name};
-use crate::listener::close::Close;
-use crate::metadata::{MetadataImage, PartitionImage, TopicImage, is_internal};
+use crate::close::Close;
 
 /// Before this version an empty list asks for all topics, as there was no null.
 const FIRST_WITH_NULL: i16 = 1;

@@ -30,5 +30,5 @@ mod sender;
 mod server;
 mod transactions;
 
-pub(crate) use nodes::Nodes;
-pub(crate) use server::KafkaListener;
+pub use nodes::Nodes;
+pub use server::KafkaListener;

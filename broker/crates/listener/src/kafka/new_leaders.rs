@@ -1,11 +1,11 @@
 //! KIP-951: who produces or fetches at the wrong broker is told the right one, and need not ask for metadata.
 
+use corelog_metadata::MetadataImage;
 use corelog_protocol::kafka::messages::{FetchResponse, ProduceResponse, fetch, produce};
 use corelog_protocol::{ErrorCode, PartitionIndex, TopicId};
 
 use super::call::Call;
 use super::nodes::Node;
-use crate::metadata::MetadataImage;
 
 /// The first versions whose answers have a place for addresses.
 const FIRST_PRODUCE: i16 = 10;

@@ -7,15 +7,15 @@
 
 use std::net::IpAddr;
 
+use corelog_config::{BrokerConfig, THROTTLED_REPLICAS};
+use corelog_metadata::{BrokerRegistration, KafkaPorts, MetadataImage, PartitionImage, shard_of};
 use corelog_protocol::{BrokerId, ErrorCode, PartitionIndex, ShardId, TopicId};
 
-use crate::config::{BrokerConfig, THROTTLED_REPLICAS};
-use crate::listener::reached_by::{ReachedBy, is_every_address};
-use crate::metadata::{BrokerRegistration, KafkaPorts, MetadataImage, PartitionImage, shard_of};
+use crate::reached_by::{ReachedBy, is_every_address};
 
 /// How this broker's cores are shown.
 #[derive(Clone, Debug)]
-pub(crate) struct Nodes {
+pub struct Nodes {
     broker: BrokerId,
     ports: Option<KafkaPorts>,
 }
@@ -49,7 +49,7 @@ pub(super) struct PartitionNodes {
 
 impl Nodes {
     /// `listening`: the port of each node, as [`Nodes::count`] says how many there are.
-    pub(crate) fn new(config: &BrokerConfig, listening: &[u16]) -> Self {
+    pub fn new(config: &BrokerConfig, listening: &[u16]) -> Self {
         Self {
             broker: config.broker_id,
             ports: KafkaPorts::advertised(config, listening),
@@ -57,7 +57,7 @@ impl Nodes {
     }
 
     /// How many nodes a broker with so many shards is shown as.
-    pub(crate) fn count(config: &BrokerConfig, shards: u16) -> u16 {
+    pub fn count(config: &BrokerConfig, shards: u16) -> u16 {
         match config.kafka_shard_listeners {
             true => shards.min(config.kafka_shard_nodes_max),
             false => 1,

@@ -1,5 +1,6 @@
 //! OffsetForLeaderEpoch (KIP-320): where an epoch's records end, by which a consumer sees that its log and the leader's part.
 
+use corelog_metadata::TopicImage;
 use corelog_protocol::kafka::messages::offset_for_leader_epoch::{
     EpochEndOffset, OffsetForLeaderPartition, OffsetForLeaderTopicResult,
 };
@@ -7,13 +8,12 @@ use corelog_protocol::kafka::messages::{
     OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse,
 };
 use corelog_protocol::{ErrorCode, IsolationLevel, LeaderEpoch, Offset, PartitionIndex};
+use corelog_replica::partition::{ListOffsetsCommand, OffsetQuestion};
+use corelog_runtime::now;
+use corelog_types::TopicPartition;
 
 use super::call::{Answer, Call};
-use crate::listener::close::Close;
-use crate::log::TopicPartition;
-use crate::metadata::TopicImage;
-use crate::partition::{ListOffsetsCommand, OffsetQuestion};
-use crate::runtime::now;
+use crate::close::Close;
 
 pub(super) async fn answer(call: &Call) -> Result<Answer, Close> {
     let request: OffsetForLeaderEpochRequest<'_> = call.decode()?;

@@ -4,25 +4,24 @@
 //! another's.
 
 use bytes::Bytes;
+use corelog_metadata::{MetadataImage, TopicImage};
 use corelog_protocol::kafka::messages::produce::{
     BatchIndexAndErrorMessage, PartitionProduceData, PartitionProduceResponse, TopicProduceData,
     TopicProduceResponse,
 };
 use corelog_protocol::kafka::messages::{ProduceRequest, ProduceResponse};
 use corelog_protocol::{Acks, ErrorCode, PartitionIndex, TopicId};
+use corelog_replica::partition::{ProduceCommand, ProduceOutcome};
+use corelog_shard::PendingProduce;
+use corelog_types::{Refusal, Sender, TopicPartition};
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
 
 use super::call::{Answer, Call};
 use super::deadlines::Deadlines;
 use super::{new_leaders, transactions};
-use crate::listener::close::Close;
-use crate::listener::transactions::check_acks;
-use crate::log::TopicPartition;
-use crate::metadata::{MetadataImage, TopicImage};
-use crate::partition::{ProduceCommand, ProduceOutcome, Refusal, Sender};
-use crate::runtime;
-use crate::shard::PendingProduce;
+use crate::close::Close;
+use crate::transactions::check_acks;
 
 /// Where a partition's batches are.
 enum Share {
@@ -59,7 +58,7 @@ fn put_in_line(call: &Call) -> Result<(Acks, Vec<Topic>), Close> {
         image: &call.server().router.image(),
         // A response is sent to whoever did not clearly renounce it.
         acks: acks.unwrap_or(Acks::All),
-        deadlines: Deadlines::new(runtime::now(), request.timeout_ms),
+        deadlines: Deadlines::new(corelog_runtime::now(), request.timeout_ms),
         sender: sender(call, &request, acks),
     };
     let topics = request.topic_data.iter().map(|topic| line.take(topic));

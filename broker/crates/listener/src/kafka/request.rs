@@ -10,8 +10,8 @@ use super::{
     admin, api_versions, features, fetch, groups, list_offsets, metadata, offset_for_leader_epoch,
     produce, sasl, transactions,
 };
-use crate::listener::close::Close;
-use crate::listener::flow::InFlight;
+use crate::close::Close;
+use crate::flow::InFlight;
 
 /// Starts what a request asks for. A produce has its places in its partitions' lines when this returns.
 pub(super) fn start(call: Call, mut in_flight: InFlight) -> LocalBoxFuture<'static, Finished> {

@@ -6,7 +6,7 @@ use corelog_protocol::kafka::messages::{
 };
 
 use super::call::{Answer, Call};
-use crate::listener::close::Close;
+use crate::close::Close;
 
 pub(super) fn handshake(call: &Call) -> Result<Answer, Close> {
     let _: SaslHandshakeRequest<'_> = call.decode()?;

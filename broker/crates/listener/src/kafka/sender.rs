@@ -8,18 +8,18 @@ use std::rc::Rc;
 use std::task::{Context, Poll};
 
 use corelog_protocol::kafka::KafkaApi;
+use corelog_replica::partition::FetchedData;
+use corelog_runtime::WriteHalf;
 use futures_util::Stream;
 use futures_util::future::LocalBoxFuture;
 use futures_util::stream::FuturesOrdered;
 
 use super::call::{Answer, Reply};
 use super::connection::Connection;
-use crate::listener::close::{Close, Ending};
-use crate::listener::flow::InFlight;
-use crate::listener::server::Served;
-use crate::listener::vectored::{BATCH_BYTES, send_slices};
-use crate::partition::FetchedData;
-use crate::runtime::WriteHalf;
+use crate::close::{Close, Ending};
+use crate::flow::InFlight;
+use crate::server::Served;
+use crate::vectored::{BATCH_BYTES, send_slices};
 
 /// A request that has been carried out.
 pub(super) struct Finished {

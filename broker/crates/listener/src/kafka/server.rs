@@ -5,16 +5,16 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::BytesMut;
+use corelog_config::BrokerConfig;
 use corelog_protocol::ShardId;
+use corelog_runtime::{AcceptedSocket, Listener, Task};
+use corelog_shard::{ConnectionLimit, ConnectionPermit, HandedOff, Listening, Router};
 
 use super::connection::Connection;
 use super::nodes::Nodes;
-use crate::config::BrokerConfig;
-use crate::listener::ReceiveBudget;
-use crate::listener::options::ListenerOptions;
-use crate::listener::server::{self, Origin, adopt, sweep};
-use crate::runtime::{self, AcceptedSocket, Listener, Task};
-use crate::shard::{ConnectionLimit, ConnectionPermit, HandedOff, Listening, Router};
+use crate::ReceiveBudget;
+use crate::options::ListenerOptions;
+use crate::server::{self, Origin, adopt, sweep};
 
 /// What the Kafka connections of a core share.
 pub(super) type Server = server::Server<Connection>;
@@ -27,7 +27,7 @@ pub(super) struct Shared {
 
 /// Kafka's protocol on one core. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct KafkaListener {
+pub struct KafkaListener {
     server: Rc<Server>,
     /// They end with the last clone.
     _tasks: Rc<[Task<()>; 2]>,
@@ -35,7 +35,7 @@ pub(crate) struct KafkaListener {
 
 impl KafkaListener {
     /// Starts to serve the connections that other cores hand to this one.
-    pub(crate) fn start(
+    pub fn start(
         router: Router,
         options: ListenerOptions,
         config: Arc<BrokerConfig>,
@@ -48,8 +48,8 @@ impl KafkaListener {
         };
         let server = Rc::new(Server::new(router, options, config, receive_budget, shared));
         let tasks = [
-            runtime::spawn(sweep(Rc::clone(&server))),
-            runtime::spawn(adopt(Rc::clone(&server), Listening::Kafka)),
+            corelog_runtime::spawn(sweep(Rc::clone(&server))),
+            corelog_runtime::spawn(adopt(Rc::clone(&server), Listening::Kafka)),
         ];
         Self {
             server,
@@ -59,7 +59,7 @@ impl KafkaListener {
 
     /// Accepts the connections to a node of this broker until [`KafkaListener::stop`]. On one core of the broker; each
     /// connection goes to the next in turn of the node's cores. `limit` counts those of all listeners.
-    pub(crate) async fn accept(&self, node: usize, listener: Listener, limit: Rc<ConnectionLimit>) {
+    pub async fn accept(&self, node: usize, listener: Listener, limit: Rc<ConnectionLimit>) {
         let server = &self.server;
         let shards: Vec<_> = server
             .shared
@@ -72,7 +72,8 @@ impl KafkaListener {
                 let shard = turn.next().expect("a node has shards");
                 match refusal {
                     None if shard != server.router.shard_id() => {
-                        runtime::spawn(hand_off(Rc::clone(server), shard, socket, permit)).detach();
+                        corelog_runtime::spawn(hand_off(Rc::clone(server), shard, socket, permit))
+                            .detach();
                     }
                     refusal => {
                         server.serve(socket, BytesMut::new(), permit, Origin::Accepted, refusal);
@@ -84,7 +85,7 @@ impl KafkaListener {
     }
 
     /// Lets every connection finish what is under way, and returns when all are closed.
-    pub(crate) async fn stop(&self) {
+    pub async fn stop(&self) {
         self.server.stop().await;
     }
 }

@@ -1,14 +1,14 @@
 //! AlterTopicConfigs: to the controller. The reply comes when every shard goes by the new values.
 
+use corelog_metadata::command::{AlterTopic, Command, ConfigChange, Outcome, TopicError};
 use corelog_protocol::ErrorCode;
 use corelog_protocol::native::messages::{
     AlterTopicConfigsRequest, AlterTopicConfigsResponse, AlteredTopic,
 };
+use corelog_shard::Router;
+use corelog_types::Refusal;
 
-use crate::controller::{AlterTopic, Command, ConfigChange, Outcome, TopicError};
-use crate::listener::topics::wrong_outcome;
-use crate::partition::Refusal;
-use crate::shard::Router;
+use crate::topics::wrong_outcome;
 
 /// # Errors
 /// The command as a whole was not carried out.

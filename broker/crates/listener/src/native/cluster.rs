@@ -1,22 +1,20 @@
 //! What concerns brokers and the quorum. DescribeCluster has the brokers from the image and the quorum from the metadata
 //! thread; the others go to the controller.
 
+use corelog_metadata::SettingsOwner;
+use corelog_metadata::cluster::{ControllerError, MemberView, VoterChange};
+use corelog_metadata::command::{AlterSettings, Command, ConfigChange, Outcome, TopicError};
 use corelog_protocol::ErrorCode;
 use corelog_protocol::native::messages::{
     AlterBrokerConfigsRequest, AlterBrokerConfigsResponse, ChangeVoterRequest, ChangeVoterResponse,
     DescribeClusterResponse, FinalizeUpgradeRequest, FinalizeUpgradeResponse, QuorumMember,
     RegisteredBroker, RemoveBrokerRequest, RemoveBrokerResponse,
 };
+use corelog_shard::Router;
+use corelog_types::Refusal;
 
-use crate::controller::{
-    AlterSettings, Command, ConfigChange, ControllerError, MemberView, Outcome, TopicError,
-    VoterChange,
-};
-use crate::listener::reached_by::ReachedBy;
-use crate::listener::topics::wrong_outcome;
-use crate::metadata::SettingsOwner;
-use crate::partition::Refusal;
-use crate::shard::Router;
+use crate::reached_by::ReachedBy;
+use crate::topics::wrong_outcome;
 
 /// # Errors
 /// The broker is stopping.

@@ -14,8 +14,11 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 
 use bytes::BytesMut;
+use corelog_peer::Door;
 use corelog_protocol::ShardId;
 use corelog_protocol::native::messages::GoodbyePush;
+use corelog_runtime::{AcceptedSocket, Connection as Socket, Instant, WriteHalf};
+use corelog_shard::{ConnectionPermit, HandedOff, Listening, Reader};
 
 use super::framing::{Frame, NativeFraming};
 use super::groups;
@@ -27,15 +30,12 @@ use super::request;
 use super::sender::{RequestSet, send_replies};
 use super::server::Server;
 use super::subscribe::Subscriptions;
-use crate::listener::close::{Close, Ending};
-use crate::listener::flow::Flow;
-use crate::listener::frame_buffer::FrameBuffer;
-use crate::listener::reached_by::ReachedBy;
-use crate::listener::receiver::{Receiver, discard_input};
-use crate::listener::server::{LAST_WORDS_TIMEOUT, Origin, Served};
-use crate::peer::Door;
-use crate::runtime::{self, AcceptedSocket, Connection as Socket, Instant, WriteHalf};
-use crate::shard::{ConnectionPermit, HandedOff, Listening, Reader};
+use crate::close::{Close, Ending};
+use crate::flow::Flow;
+use crate::frame_buffer::FrameBuffer;
+use crate::reached_by::ReachedBy;
+use crate::receiver::{Receiver, discard_input};
+use crate::server::{LAST_WORDS_TIMEOUT, Origin, Served};
 
 pub(super) struct Connection {
     pub(super) server: Rc<Server>,
@@ -111,7 +111,7 @@ impl Served for Connection {
         {
             // One that takes nothing has to do without.
             let sending = write_half.write_all(&refusal);
-            let _ = runtime::timeout(LAST_WORDS_TIMEOUT, sending).await;
+            let _ = corelog_runtime::timeout(LAST_WORDS_TIMEOUT, sending).await;
         }
         self.serve(receiver, write_half).await;
         self.drop_unsent();
@@ -201,7 +201,7 @@ impl Connection {
     /// its last words.
     async fn serve(self: &Rc<Self>, mut receiver: Receiver<NativeFraming>, write_half: WriteHalf) {
         let requests = Rc::new(RequestSet::default());
-        let sender = runtime::spawn(send_replies(
+        let sender = corelog_runtime::spawn(send_replies(
             Rc::clone(self),
             Rc::clone(&requests),
             write_half,
@@ -222,7 +222,7 @@ impl Connection {
                 return;
             }
         };
-        if runtime::timeout(limit, sender).await.is_ok() {
+        if corelog_runtime::timeout(limit, sender).await.is_ok() {
             let (_, mut read_half) = receiver.into_parts();
             discard_input(&mut read_half, LAST_WORDS_TIMEOUT).await;
         }

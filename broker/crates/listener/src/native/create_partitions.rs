@@ -1,12 +1,12 @@
 //! CreatePartitions: to the controller. The reply comes when every shard has opened the partitions.
 
+use corelog_metadata::command::{Command, MorePartitions, Outcome};
 use corelog_protocol::native::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
+use corelog_shard::Router;
+use corelog_types::Refusal;
 
 use super::alter_topic_configs::altered_topic;
-use crate::controller::{Command, MorePartitions, Outcome};
-use crate::listener::topics::wrong_outcome;
-use crate::partition::Refusal;
-use crate::shard::Router;
+use crate::topics::wrong_outcome;
 
 /// # Errors
 /// The command as a whole was not carried out.

@@ -1,13 +1,13 @@
 //! CreateTopics: to the controller. The reply comes when every shard has opened the partitions.
 
+use corelog_metadata::command::{self, NewTopic};
 use corelog_protocol::native::messages::{CreateTopicsRequest, CreateTopicsResponse, CreatedTopic};
 use corelog_protocol::{ErrorCode, TopicId};
+use corelog_shard::Router;
+use corelog_types::Refusal;
 
 use super::describe_topics::config_entry;
-use crate::controller::{self, NewTopic};
-use crate::listener::topics;
-use crate::partition::Refusal;
-use crate::shard::Router;
+use crate::topics;
 
 /// # Errors
 /// The command as a whole was not carried out.
@@ -29,7 +29,7 @@ pub(super) async fn answer(
     })
 }
 
-fn created_topic(result: Result<controller::CreatedTopic, controller::TopicError>) -> CreatedTopic {
+fn created_topic(result: Result<command::CreatedTopic, command::TopicError>) -> CreatedTopic {
     match result {
         Ok(topic) => CreatedTopic {
             name: topic.name,

@@ -6,13 +6,12 @@ use std::time::Duration;
 use corelog_protocol::native::messages::{
     DeleteRecordsPartitionResponse, DeleteRecordsRequest, DeleteRecordsResponse,
 };
+use corelog_replica::partition::{DeleteRecordsCommand, DeleteRecordsOutcome};
+use corelog_types::TopicPartition;
 use futures_util::{StreamExt, stream};
 
 use super::server::Server;
-use crate::listener::LONGEST_TIMEOUT;
-use crate::log::TopicPartition;
-use crate::partition::{DeleteRecordsCommand, DeleteRecordsOutcome};
-use crate::runtime;
+use crate::LONGEST_TIMEOUT;
 
 /// Partitions of one request that are deleted from at the same time. Each waits for a flush of its
 /// shard's journal, so together they wait little longer than one.
@@ -23,7 +22,7 @@ pub(super) async fn answer(
     request: DeleteRecordsRequest,
 ) -> DeleteRecordsResponse {
     let timeout = Duration::from_millis(request.timeout_ms.into()).min(LONGEST_TIMEOUT);
-    let deadline = runtime::now() + timeout;
+    let deadline = corelog_runtime::now() + timeout;
     let server = &*server;
     let partitions = stream::iter(request.partitions)
         .map(|partition| async move {

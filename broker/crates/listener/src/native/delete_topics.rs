@@ -1,14 +1,14 @@
 //! DeleteTopics: to the controller. The reply comes when no shard serves the topic any more.
 
+use corelog_metadata::command::{self, Command, Outcome, TopicSelector};
 use corelog_protocol::ErrorCode;
 use corelog_protocol::native::messages::{
     self, DeleteTopicsRequest, DeleteTopicsResponse, DeletedTopic,
 };
+use corelog_shard::Router;
+use corelog_types::Refusal;
 
-use crate::controller::{self, Command, Outcome, TopicSelector};
-use crate::listener::topics::wrong_outcome;
-use crate::partition::Refusal;
-use crate::shard::Router;
+use crate::topics::wrong_outcome;
 
 /// # Errors
 /// The command as a whole was not carried out.
@@ -32,7 +32,7 @@ pub(super) async fn answer(
     }
 }
 
-fn deleted_topic(result: Result<controller::DeletedTopic, controller::TopicError>) -> DeletedTopic {
+fn deleted_topic(result: Result<command::DeletedTopic, command::TopicError>) -> DeletedTopic {
     match result {
         Ok(topic) => DeletedTopic {
             name: Some(topic.name),

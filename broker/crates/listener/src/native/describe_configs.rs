@@ -1,16 +1,16 @@
 //! DescribeConfigs: a topic's settings from the image, the broker's from what it was started with.
 
+use corelog_config::{BrokerConfig, ConfigDescription, ValueType};
+use corelog_metadata::SettingsOwner;
 use corelog_protocol::ErrorCode;
 use corelog_protocol::native::messages::{
     self, ConfigResource, ConfigResourceDescription, ConfigResourceKind, ConfigType,
     DescribeConfigsRequest, DescribeConfigsResponse,
 };
+use corelog_shard::Router;
+use corelog_types::Refusal;
 
 use super::describe_topics::config_source;
-use crate::config::{BrokerConfig, ConfigDescription, ValueType};
-use crate::metadata::SettingsOwner;
-use crate::partition::Refusal;
-use crate::shard::Router;
 
 /// How often one answer explains the settings of the broker.
 const EXPLAINED_TIMES: usize = 8;

@@ -2,17 +2,17 @@
 
 use std::collections::BTreeSet;
 
+use corelog_config::THROTTLED_REPLICAS;
+use corelog_metadata::{BrokerRegistration, TopicImage};
 use corelog_protocol::native::messages::{
     BrokerStanding, DescribeReplicasRequest, DescribeReplicasResponse, PartitionDamage,
     PartitionReplicas, ReplicasWithDamage, TopicReplicas, TopicSelector,
 };
 use corelog_protocol::{BrokerId, ErrorCode};
+use corelog_shard::{ReplicaLogs, Router};
+use corelog_types::TopicPartition;
 
 use super::metadata::{find, missing};
-use crate::config::THROTTLED_REPLICAS;
-use crate::log::TopicPartition;
-use crate::metadata::{BrokerRegistration, TopicImage};
-use crate::shard::{ReplicaLogs, Router};
 
 pub(super) async fn answer(router: Router, request: DescribeReplicasRequest) -> ReplicasWithDamage {
     let image = router.image();

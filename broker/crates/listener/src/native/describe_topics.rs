@@ -1,18 +1,18 @@
 //! DescribeTopics: configuration from the image, offsets and sizes from the partitions that this broker leads.
 
+use corelog_config::{ConfigDescription, ValueSource};
+use corelog_metadata::{MetadataImage, PartitionImage, TopicImage};
 use corelog_protocol::native::messages::{
     ConfigEntry, ConfigSource, DescribeTopicsRequest, DescribeTopicsResponse, PartitionDescription,
     TopicDescription, TopicSelector,
 };
 use corelog_protocol::{ErrorCode, Offset, PartitionIndex};
+use corelog_replica::partition::DescribeOutcome;
+use corelog_shard::Router;
+use corelog_types::TopicPartition;
 use futures_util::{StreamExt, stream};
 
 use super::metadata::{find, leader_shard, missing, names_unknown_topic};
-use crate::config::{ConfigDescription, ValueSource};
-use crate::log::TopicPartition;
-use crate::metadata::{MetadataImage, PartitionImage, TopicImage};
-use crate::partition::DescribeOutcome;
-use crate::shard::Router;
 
 /// Partitions of a topic that are asked at the same time.
 const CONCURRENT_PARTITIONS: usize = 64;

@@ -10,16 +10,16 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::BytesMut;
+use corelog_peer::{Door, WaitingRoom};
 use corelog_protocol::ErrorCode;
 use corelog_protocol::native::{Encoder, ErrorResponse, FrameHeader, FrameLimits};
+use corelog_runtime::{AcceptedSocket, Event, Listener, Progress, Task};
+use corelog_shard::ConnectionLimit;
+use corelog_telemetry::log_limit::LogLimit;
 
 use super::server::Server;
-use crate::listener::options::{ListenerOptions, refused_politely};
-use crate::listener::server::{ACCEPT_PAUSE, Origin};
-use crate::log_limit::LogLimit;
-use crate::peer::{Door, WaitingRoom};
-use crate::runtime::{self, AcceptedSocket, Event, Listener, Progress, Task};
-use crate::shard::ConnectionLimit;
+use crate::options::{ListenerOptions, refused_politely};
+use crate::server::{ACCEPT_PAUSE, Origin};
 
 /// Clients that wait for the end of the start, at most: as many as the kernel would have kept unaccepted.
 const WAITING_FOR_THE_START: usize = 1024;
@@ -30,7 +30,7 @@ const PATIENCE: Duration = Duration::from_millis(500);
 const START_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Accepts until it is dropped.
-pub(crate) struct Entrance {
+pub struct Entrance {
     porch: Rc<Porch>,
     _accepting: Task<()>,
 }
@@ -52,7 +52,7 @@ struct Clients {
 
 impl Entrance {
     /// Lets nodes through `door` from now on. Clients wait for `NativeListener::admit`.
-    pub(crate) fn open(
+    pub fn open(
         listener: Listener,
         door: Door,
         options: &ListenerOptions,
@@ -67,7 +67,7 @@ impl Entrance {
             serving: Event::new(),
         });
         Self {
-            _accepting: runtime::spawn(Rc::clone(&porch).accept(listener)),
+            _accepting: corelog_runtime::spawn(Rc::clone(&porch).accept(listener)),
             porch,
         }
     }
@@ -87,10 +87,10 @@ impl Porch {
             match listener.accept().await {
                 Ok(socket) => self.welcome(socket).await,
                 Err(error) => {
-                    if let Some(suppressed) = log_limit.allow(runtime::now()) {
+                    if let Some(suppressed) = log_limit.allow(corelog_runtime::now()) {
                         tracing::warn!(%error, suppressed, "cannot accept a connection");
                     }
-                    runtime::sleep(ACCEPT_PAUSE).await;
+                    corelog_runtime::sleep(ACCEPT_PAUSE).await;
                 }
             }
         }
@@ -104,10 +104,10 @@ impl Porch {
             Some(_) => {
                 let place = self.room.enter(beyond_the_limit);
                 let sort = async move {
-                    let patience = place.during(runtime::sleep(PATIENCE));
+                    let patience = place.during(corelog_runtime::sleep(PATIENCE));
                     porch.serve(porch.door.sort(socket, patience).await);
                 };
-                runtime::spawn(sort).detach();
+                corelog_runtime::spawn(sort).detach();
             }
             None => {
                 let places = WAITING_FOR_THE_START.min(self.max_connections + beyond_the_limit);
@@ -118,15 +118,15 @@ impl Porch {
                         porch.serve_after_start(socket, bytes_read).await;
                     }
                 };
-                runtime::spawn(place.during(wait)).detach();
+                corelog_runtime::spawn(place.during(wait)).detach();
             }
         }
         // Who has lost its place goes before the next one comes.
-        runtime::yield_now().await;
+        corelog_runtime::yield_now().await;
     }
 
     async fn serve_after_start(&self, socket: AcceptedSocket, bytes_read: BytesMut) {
-        while runtime::timeout(START_TIMEOUT, self.serving.wait())
+        while corelog_runtime::timeout(START_TIMEOUT, self.serving.wait())
             .await
             .is_err()
         {
@@ -182,5 +182,5 @@ async fn refuse(socket: AcceptedSocket, mut bytes: BytesMut, message: String) ->
             }
         }
     };
-    runtime::timeout(PATIENCE, answered).await.ok()?
+    corelog_runtime::timeout(PATIENCE, answered).await.ok()?
 }

@@ -1,4 +1,4 @@
-//! Fetch: record batches by request. See [`partition_reads`](crate::listener::partition_reads).
+//! Fetch: record batches by request. See [`partition_reads`](crate::partition_reads).
 
 use std::future::Future;
 use std::rc::Rc;
@@ -7,16 +7,16 @@ use std::time::Duration;
 use corelog_protocol::native::messages::{
     FetchPartition, FetchPartitionResponse, FetchRequest, FetchResponse,
 };
+use corelog_replica::partition::{FetchOutcome, FetchedData};
+use corelog_shard::Router;
+use corelog_types::{Refusal, TopicPartition};
 
 use super::connection::Connection;
 use super::outbox::{Payload, Reply};
 use super::receiver::Request;
 use super::reply_order::TouchedPartitions;
 use super::request::{Answer, Order, decode};
-use crate::listener::partition_reads::{Appetite, PartitionReads, topic_partition};
-use crate::log::TopicPartition;
-use crate::partition::{FetchOutcome, FetchedData, Refusal};
-use crate::shard::Router;
+use crate::partition_reads::{Appetite, PartitionReads, topic_partition};
 
 pub(super) fn start(
     connection: &Rc<Connection>,

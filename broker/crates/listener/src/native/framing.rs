@@ -5,11 +5,11 @@
 
 use bytes::{Bytes, BytesMut};
 use corelog_protocol::native::{FRAME_HEADER_BYTES, FrameHeader, FrameLimits};
+use corelog_replica::partition::Batches;
 
-use crate::listener::close::Close;
-use crate::listener::frame_buffer::Framing;
-use crate::listener::wrong_port::{KafkaOpening, is_native};
-use crate::partition::Batches;
+use crate::close::Close;
+use crate::frame_buffer::Framing;
+use crate::wrong_port::{KafkaOpening, is_native};
 
 /// A whole frame, its parts shared with the buffer that received it.
 #[derive(Debug)]
@@ -114,7 +114,7 @@ mod tests {
     use corelog_protocol::native::{FrameError, FrameKind, encode_frame};
 
     use super::*;
-    use crate::listener::frame_buffer::{FrameBuffer, FrameCharge, READ_STEP};
+    use crate::frame_buffer::{FrameBuffer, FrameCharge, READ_STEP};
 
     fn reader(bytes: &[u8]) -> FrameBuffer<NativeFraming> {
         FrameBuffer::new(

@@ -9,6 +9,7 @@ use corelog_protocol::ErrorCode;
 use corelog_protocol::ShardId;
 use corelog_protocol::native::messages::{HelloFromRack, HelloRequest, HelloResponse};
 use corelog_protocol::native::{ApiKey, FrameKind, Message};
+use corelog_types::Refusal;
 
 use super::api_versions::MESSAGE_VERSION;
 use super::connection::Connection;
@@ -16,9 +17,8 @@ use super::framing::Frame;
 use super::outbox::{Outgoing, Reply};
 use super::request::refuse;
 use super::server::Server;
-use crate::listener::close::Close;
-use crate::listener::server::Origin;
-use crate::partition::Refusal;
+use crate::close::Close;
+use crate::server::Origin;
 
 /// What becomes of a connection after its first frame.
 pub(super) enum Greeting {

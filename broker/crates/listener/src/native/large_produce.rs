@@ -2,16 +2,17 @@
 //! further copy. Every other frame, and a produce that cannot be read, is received whole.
 
 use bytes::{BufMut, Bytes, BytesMut};
+use corelog_log::Berth;
 use corelog_protocol::native::messages::{ProducePartition, ProduceRequest};
 use corelog_protocol::native::{ApiKey, FRAME_HEADER_BYTES, FrameHeader};
+use corelog_replica::partition::Batches;
+use corelog_shard::Router;
+use corelog_types::TopicPartition;
 
 use super::framing::{Frame, NativeFraming};
-use crate::listener::close::Close;
-use crate::listener::frame_buffer::FrameBuffer;
-use crate::listener::receiver::Receiver;
-use crate::log::{Berth, TopicPartition};
-use crate::partition::Batches;
-use crate::shard::Router;
+use crate::close::Close;
+use crate::frame_buffer::FrameBuffer;
+use crate::receiver::Receiver;
 
 enum Arrived {
     Whole(Frame),

@@ -5,12 +5,12 @@ use std::rc::Rc;
 use corelog_protocol::native::messages::{
     ListOffsetsPartitionResponse, ListOffsetsRequest, ListOffsetsResponse,
 };
+use corelog_replica::partition::{ListOffsetsCommand, ListOffsetsOutcome, OffsetQuestion};
+use corelog_runtime::now;
+use corelog_types::TopicPartition;
 use futures_util::{StreamExt, stream};
 
 use super::server::Server;
-use crate::log::TopicPartition;
-use crate::partition::{ListOffsetsCommand, ListOffsetsOutcome, OffsetQuestion};
-use crate::runtime::now;
 
 /// Partitions of one request that are asked at the same time. A search by timestamp may read
 /// from the disk.

@@ -1,13 +1,13 @@
 //! Metadata: live brokers, topics, leaders and shards, as this core's image has them.
 
+use corelog_metadata::{MetadataImage, PartitionImage, TopicImage, shard_of};
 use corelog_protocol::native::messages::{
     BrokerInfo, MetadataRequest, MetadataResponse, PartitionMetadata, TopicMetadata, TopicSelector,
 };
 use corelog_protocol::{BrokerId, Durability, ErrorCode, PartitionIndex, ShardId, TopicId};
+use corelog_shard::Router;
 
-use crate::listener::reached_by::ReachedBy;
-use crate::metadata::{MetadataImage, PartitionImage, TopicImage, shard_of};
-use crate::shard::Router;
+use crate::reached_by::ReachedBy;
 
 pub(super) fn answer(
     router: &Router,

@@ -39,5 +39,5 @@ mod subscribe;
 mod tests;
 mod transactions;
 
-pub(crate) use entrance::Entrance;
-pub(crate) use server::NativeListener;
+pub use entrance::Entrance;
+pub use server::NativeListener;

@@ -1,17 +1,17 @@
 //! ElectLeaders, Reassign and DrainBroker, on their way to the controller. Each fails as a whole if that did not decide.
 
+use corelog_metadata::command::{
+    Command, Drain, Drained, Election, NamedPartition, Outcome, Reassignment, TopicError,
+};
 use corelog_protocol::ErrorCode;
 use corelog_protocol::native::messages::{
     DrainBrokerRequest, DrainBrokerResponse, ElectLeadersRequest, ElectLeadersResponse,
     MoveOutcome, ReassignRequest, ReassignResponse,
 };
+use corelog_shard::Router;
+use corelog_types::Refusal;
 
-use crate::controller::{
-    Command, Drain, Drained, Election, NamedPartition, Outcome, Reassignment, TopicError,
-};
-use crate::listener::topics::wrong_outcome;
-use crate::partition::Refusal;
-use crate::shard::Router;
+use crate::topics::wrong_outcome;
 
 /// Partitions that a warning names.
 const NAMED: usize = 8;

@@ -20,10 +20,11 @@ use corelog_protocol::native::messages::{
     UnsubscribeResponse,
 };
 use corelog_protocol::native::{Encoder, FrameError, FrameKind};
+use corelog_replica::partition::FetchedData;
+use corelog_runtime::Notify;
+use corelog_types::Refusal;
 
-use crate::listener::flow::InFlight;
-use crate::partition::{FetchedData, Refusal};
-use crate::runtime::Notify;
+use crate::flow::InFlight;
 
 /// At or above this many bytes of pushes waiting to be sent, or the part of what readers may hold
 /// that is [`PUSH_SHARE`], subscriptions do not push. However much credit a slow reader grants, this

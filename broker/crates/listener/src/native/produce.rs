@@ -11,6 +11,9 @@ use corelog_protocol::Acks;
 use corelog_protocol::native::messages::{
     ProducePartition, ProducePartitionResponse, ProduceRequest, ProduceResponse,
 };
+use corelog_replica::partition::{Batches, ProduceCommand, ProduceOutcome};
+use corelog_shard::PendingProduce;
+use corelog_types::{Refusal, TopicPartition};
 use futures_util::future::Either;
 
 use super::connection::Connection;
@@ -20,13 +23,9 @@ use super::reply_order::TouchedPartitions;
 use super::request::{Answer, Order, refuse};
 use super::server::Server;
 use super::transactions;
-use crate::listener::LONGEST_TIMEOUT;
-use crate::listener::close::Close;
-use crate::listener::transactions::check_acks;
-use crate::log::TopicPartition;
-use crate::partition::{Batches, ProduceCommand, ProduceOutcome, Refusal};
-use crate::runtime;
-use crate::shard::PendingProduce;
+use crate::LONGEST_TIMEOUT;
+use crate::close::Close;
+use crate::transactions::check_acks;
 
 /// Puts every partition's batches in line. Call order is offset order.
 pub(super) fn start(
@@ -41,7 +40,7 @@ pub(super) fn start(
     });
     let sender = sender.transpose()?;
     let timeout = Duration::from_millis(produce.timeout_ms.into()).min(LONGEST_TIMEOUT);
-    let deadline = runtime::now() + timeout;
+    let deadline = corelog_runtime::now() + timeout;
     let router = &connection.server.router;
     let mut pending = Vec::with_capacity(produce.partition_count());
     let mut put_in_line = |share: ProducePartition, batches: Batches| {

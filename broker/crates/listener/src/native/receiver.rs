@@ -2,17 +2,17 @@
 
 use bytes::Bytes;
 use corelog_protocol::native::{FrameHeader, FrameKind};
+use corelog_replica::partition::Batches;
+use corelog_telemetry::metrics::RequestKind;
 
 use super::connection::Connection;
 use super::framing::{Frame, NativeFraming};
 use super::large_produce;
-use crate::listener::close::Close;
-use crate::listener::flow::InFlight;
-use crate::listener::receive_budget::ReceiveCharge;
-use crate::listener::receiver::Receiver;
-use crate::listener::server::Served;
-use crate::metrics::RequestKind;
-use crate::partition::Batches;
+use crate::close::Close;
+use crate::flow::InFlight;
+use crate::receive_budget::ReceiveCharge;
+use crate::receiver::Receiver;
+use crate::server::Served;
 
 /// A frame that is a request, with what it is charged for.
 pub(super) struct Request {

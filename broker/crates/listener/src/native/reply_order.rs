@@ -9,7 +9,7 @@
 
 use std::collections::VecDeque;
 
-use crate::log::TopicPartition;
+use corelog_types::TopicPartition;
 
 /// The partitions that a request touches.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -9,6 +9,7 @@ use corelog_protocol::native::messages::{
     MetadataRequest,
 };
 use corelog_protocol::native::{ApiKey, DecodeError, Message};
+use corelog_types::Refusal;
 use futures_util::FutureExt;
 use futures_util::future::{Either, LocalBoxFuture};
 
@@ -22,10 +23,9 @@ use super::{
     delete_topics, describe_configs, describe_replicas, describe_topics, fetch, groups,
     init_producer_id, list_offsets, metadata, moves, produce, subscribe, transactions,
 };
-use crate::listener::close::Close;
-use crate::listener::flow::InFlight;
-use crate::listener::server::Served;
-use crate::partition::Refusal;
+use crate::close::Close;
+use crate::flow::InFlight;
+use crate::server::Served;
 
 /// How a request ends.
 pub(super) enum Answer {

@@ -15,17 +15,17 @@ use bytes::BytesMut;
 use corelog_protocol::ErrorCode;
 use corelog_protocol::native::Encoder;
 use corelog_protocol::native::messages::ErrorResponse;
+use corelog_replica::partition::FetchedData;
+use corelog_runtime::WriteHalf;
 use futures_util::Stream;
 use futures_util::stream::FuturesUnordered;
 
 use super::connection::Connection;
 use super::outbox::{Outgoing, Reply};
 use super::request::Completion;
-use crate::listener::close::{Close, Ending};
-use crate::listener::server::Served;
-use crate::listener::vectored::{BATCH_BYTES, MAX_SLICES, send_slices};
-use crate::partition::FetchedData;
-use crate::runtime::WriteHalf;
+use crate::close::{Close, Ending};
+use crate::server::Served;
+use crate::vectored::{BATCH_BYTES, MAX_SLICES, send_slices};
 
 /// The tables' buffer is given back when a batch made it larger than this.
 const KEPT_TABLE_BYTES: usize = 64 * 1024;

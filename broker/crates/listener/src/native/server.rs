@@ -4,17 +4,17 @@ use std::cell::{OnceCell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 
+use corelog_config::BrokerConfig;
+use corelog_peer::Door;
 use corelog_protocol::native::Encoder;
+use corelog_runtime::Task;
+use corelog_shard::{ConnectionLimit, Listening, Router};
 
 use super::connection::Connection;
 use super::entrance::Entrance;
-use crate::config::BrokerConfig;
-use crate::listener::ReceiveBudget;
-use crate::listener::options::ListenerOptions;
-use crate::listener::server::{self, adopt, sweep};
-use crate::peer::Door;
-use crate::runtime::{self, Task};
-use crate::shard::{ConnectionLimit, Listening, Router};
+use crate::ReceiveBudget;
+use crate::options::ListenerOptions;
+use crate::server::{self, adopt, sweep};
 
 /// What the native connections of a core share.
 pub(super) type Server = server::Server<Connection>;
@@ -28,7 +28,7 @@ pub(super) struct Shared {
 
 /// The native dialect on one core. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct NativeListener {
+pub struct NativeListener {
     server: Rc<Server>,
     /// They end with the last clone.
     _tasks: Rc<[Task<()>; 2]>,
@@ -36,7 +36,7 @@ pub(crate) struct NativeListener {
 
 impl NativeListener {
     /// Starts to serve the connections that other cores hand to this one.
-    pub(crate) fn start(
+    pub fn start(
         router: Router,
         options: ListenerOptions,
         config: Arc<BrokerConfig>,
@@ -48,8 +48,8 @@ impl NativeListener {
         };
         let server = Rc::new(Server::new(router, options, config, receive_budget, shared));
         let tasks = [
-            runtime::spawn(sweep(Rc::clone(&server))),
-            runtime::spawn(adopt(Rc::clone(&server), Listening::Native)),
+            corelog_runtime::spawn(sweep(Rc::clone(&server))),
+            corelog_runtime::spawn(adopt(Rc::clone(&server), Listening::Native)),
         ];
         Self {
             server,
@@ -59,12 +59,12 @@ impl NativeListener {
 
     /// Serves the clients that wait at the entrance, and those that come until [`NativeListener::stop`]. On one
     /// core of the broker. `limit` counts the connections of all listeners.
-    pub(crate) fn admit(&self, entrance: &Entrance, limit: Rc<ConnectionLimit>) {
+    pub fn admit(&self, entrance: &Entrance, limit: Rc<ConnectionLimit>) {
         entrance.admit(Rc::clone(&self.server), limit);
     }
 
     /// Tells every connection, lets it finish what is under way, and returns when all are closed.
-    pub(crate) async fn stop(&self) {
+    pub async fn stop(&self) {
         self.server.stop().await;
     }
 }

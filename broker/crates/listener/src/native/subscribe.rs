@@ -16,12 +16,18 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
+use corelog_log::Room;
 use corelog_protocol::native::ApiKey;
 use corelog_protocol::native::messages::{
     FetchPartition, FetchResponse, SubscribeCreditRequest, SubscribeRequest, SubscribeResponse,
     UnsubscribeRequest, UnsubscribeResponse,
 };
 use corelog_protocol::{ErrorCode, IsolationLevel};
+use corelog_replica::partition::{FetchCommand, FetchOutcome, batch_end};
+use corelog_runtime::{Instant, Notify, Task};
+use corelog_shard::{Reader, Router};
+use corelog_telemetry::metrics::ShardMetrics;
+use corelog_types::Refusal;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 
@@ -30,12 +36,7 @@ use super::fetch::partition_response;
 use super::outbox::{Outgoing, Reply};
 use super::receiver::Request;
 use super::request::{Answer, decode};
-use crate::listener::partition_reads::topic_partition;
-use crate::log::Room;
-use crate::metrics::ShardMetrics;
-use crate::partition::{FetchCommand, FetchOutcome, Refusal, batch_end};
-use crate::runtime::{self, Instant, Notify, Task};
-use crate::shard::{Reader, Router};
+use crate::partition_reads::topic_partition;
 
 /// Partitions that all subscriptions of one connection may have. Each holds a waiting fetch.
 const MAX_PARTITIONS: usize = 16 * 1024;
@@ -161,7 +162,7 @@ pub(super) fn subscribe(connection: &Rc<Connection>, request: &Request) -> Resul
         isolation: subscribe.isolation,
     };
     // The task runs later, so the response stands before the first push.
-    let task = runtime::spawn(pusher.run(Rc::clone(connection), subscribe.partitions));
+    let task = corelog_runtime::spawn(pusher.run(Rc::clone(connection), subscribe.partitions));
     let metrics = Rc::clone(connection.server.router.metrics());
     metrics.subscriptions.increment();
     by_id.insert(
@@ -239,8 +240,8 @@ impl Pusher {
                 .await
                 .min(self.max_push_bytes)
                 .min(partition.max_bytes.max(1) as usize);
-            let deadline =
-                runtime::now() + self.reader.as_ref().map_or(FETCH_WAIT, |_| NEAR_FETCH_WAIT);
+            let deadline = corelog_runtime::now()
+                + self.reader.as_ref().map_or(FETCH_WAIT, |_| NEAR_FETCH_WAIT);
             let outcome = self.fetch(&partition, max_bytes, deadline).await;
             let is_empty = match &outcome.result {
                 Ok(fetched) => fetched.data.is_empty() && fetched.diverging_epoch.is_none(),
@@ -253,8 +254,8 @@ impl Pusher {
                     outcome,
                 };
             }
-            if runtime::now() < deadline {
-                runtime::sleep(CROWDED_PAUSE).await;
+            if corelog_runtime::now() < deadline {
+                corelog_runtime::sleep(CROWDED_PAUSE).await;
             }
         }
     }

@@ -7,9 +7,10 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
-use crate::log::partition::PartitionLog;
-use crate::log::segments::{LoadedIndexes, Segment};
-use crate::runtime::Storage;
+use corelog_runtime::Storage;
+
+use crate::partition::PartitionLog;
+use crate::segments::{LoadedIndexes, Segment};
 
 /// Writes the indexes of these segments, and the leader epochs of their log.
 pub(super) async fn write(

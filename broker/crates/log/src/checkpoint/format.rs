@@ -9,14 +9,14 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use corelog_protocol::{LeaderEpoch, Offset};
+use corelog_types::{FieldReader, TopicPartition};
 use crc32c::crc32c;
 
-use crate::field_reader::FieldReader;
-use crate::log::partition::{Manifest, PartitionStart};
-use crate::log::paths::JOURNAL_FOLDER;
-use crate::log::producers::is_coherent;
-use crate::log::transactions::Checkpointed;
-use crate::log::{Generation, TopicPartition};
+use crate::Generation;
+use crate::partition::{Manifest, PartitionStart};
+use crate::paths::JOURNAL_FOLDER;
+use crate::producers::is_coherent;
+use crate::transactions::Checkpointed;
 
 pub(crate) const MAGIC: [u8; 4] = *b"CLCP";
 pub(crate) const FORMAT_VERSION: u16 = 6;
@@ -252,8 +252,8 @@ mod tests {
     use corelog_protocol::{PartitionIndex, TopicId};
 
     use super::*;
-    use crate::log::producers::example_producers;
-    use crate::log::transactions::example_transactions;
+    use crate::producers::example_producers;
+    use crate::transactions::example_transactions;
 
     fn checkpoint() -> Checkpoint {
         let id = |partition| TopicPartition {

@@ -6,12 +6,12 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
+use corelog_runtime::sleep;
 use futures_util::future::select;
 
 use super::{CheckpointError, Checkpointer, Scope};
-use crate::log::LogFailure;
-use crate::log::canary::{Canary, is_planted};
-use crate::runtime::sleep;
+use crate::LogFailure;
+use crate::canary::{Canary, is_planted};
 
 /// How long a checkpoint waits for room on the disk before it tries again.
 const RETRY: Duration = Duration::from_secs(1);

@@ -5,6 +5,7 @@ use std::rc::Rc;
 
 use corelog_protocol::record::BatchView;
 use corelog_protocol::{Offset, Timestamp};
+use corelog_runtime::{Charge, unix_millis, yield_now};
 
 use super::Compaction;
 use super::cleaned::Output;
@@ -16,12 +17,11 @@ use super::scratch::Scratch;
 use super::source::Source;
 use super::stop::Stop;
 use super::swap::swap;
-use crate::log::canary::{Canary, is_planted};
-use crate::log::options::CompactionConfig;
-use crate::log::partition::{PartitionLog, first_dirty};
-use crate::log::producers::Run;
-use crate::log::segments::{FirstCrc, Segment};
-use crate::runtime::{Charge, unix_millis, yield_now};
+use crate::canary::{Canary, is_planted};
+use crate::options::CompactionConfig;
+use crate::partition::{PartitionLog, first_dirty};
+use crate::producers::Run;
+use crate::segments::{FirstCrc, Segment};
 
 /// Bytes of records gone over before the other tasks of the core run.
 const TURN_BYTES: usize = 64 << 10;

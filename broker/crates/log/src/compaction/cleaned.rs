@@ -7,14 +7,14 @@ use std::rc::Rc;
 
 use corelog_protocol::Offset;
 use corelog_protocol::record::BatchView;
+use corelog_runtime::{AlignedBuffer, BLOCK, File, OpenMode, Storage, Task, spawn};
 
 use super::Compaction;
 use super::source::Source;
 use super::stop::Stop;
-use crate::log::canary::{Canary, is_planted};
-use crate::log::partition::PartitionLog;
-use crate::log::segments::{Checksums, LARGEST_SEGMENT, Segment, SegmentIndex, base_offset_of};
-use crate::runtime::{AlignedBuffer, BLOCK, File, OpenMode, Storage, Task, spawn};
+use crate::canary::{Canary, is_planted};
+use crate::partition::PartitionLog;
+use crate::segments::{Checksums, LARGEST_SEGMENT, Segment, SegmentIndex, base_offset_of};
 
 /// Space is asked for in steps: a write that changes the size of a file costs three times as much.
 const ALLOCATION_STEP: u64 = 16 << 20;

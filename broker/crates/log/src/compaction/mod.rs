@@ -38,16 +38,17 @@ use std::rc::Rc;
 
 use corelog_protocol::Offset;
 use corelog_protocol::record::BATCH_HEADER_BYTES;
+use corelog_runtime::{BLOCK, Semaphore, now, random_u64, unix_millis};
+use corelog_types::TopicPartition;
 
+use super::LogError;
 use super::options::CompactionConfig;
 use super::partition::{OpenLogs, PartitionLog};
 use super::resources::Resources;
 use super::segments::{Segment, Segments};
-use super::{LogError, TopicPartition};
-use crate::runtime::{BLOCK, Semaphore, now, random_u64, unix_millis};
 use clean::Job;
 use key_hash::HashKey;
-pub(crate) use pace::Pace;
+pub use pace::Pace;
 use plan::{ClosedSegment, Dirtiness, is_too_young};
 use stop::Stop;
 pub(crate) use swap::finish_interrupted;

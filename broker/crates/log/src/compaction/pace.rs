@@ -4,8 +4,9 @@
 use std::cell::Cell;
 use std::time::Duration;
 
-use crate::log::resources::AppendRate;
-use crate::runtime::{Instant, now, sleep, sleep_until};
+use corelog_runtime::{Instant, now, sleep, sleep_until};
+
+use crate::resources::AppendRate;
 
 /// A debt smaller than this is not slept off at once: timers are coarser than that.
 const SHORTEST_SLEEP: Duration = Duration::from_millis(2);
@@ -29,7 +30,7 @@ const TIMES_APPENDED: f64 = 6.0;
 const APPEND_GAP: Duration = Duration::from_millis(50);
 
 /// Spends time for bytes.
-pub(crate) struct Pace {
+pub struct Pace {
     bytes_per_second: Option<u64>,
     /// When everything spent so far has been paid for.
     paid_at: Cell<Option<Instant>>,
@@ -47,7 +48,7 @@ struct Appends {
 }
 
 impl Pace {
-    pub(crate) fn new(bytes_per_second: Option<u64>) -> Pace {
+    pub fn new(bytes_per_second: Option<u64>) -> Pace {
         Pace {
             bytes_per_second,
             paid_at: Cell::new(None),
@@ -58,7 +59,7 @@ impl Pace {
     }
 
     /// Bytes of the next read or write, at most `largest`; `appended` is all that was so far.
-    pub(crate) fn step(&self, largest: usize, appended: u64) -> usize {
+    pub fn step(&self, largest: usize, appended: u64) -> usize {
         match self.gives_way(appended) {
             true => largest.min(SMALL_STEP),
             false => largest,
@@ -79,7 +80,7 @@ impl Pace {
 
     /// Waits until `bytes` more are within the bound, or `is_over`. Time in which nothing was spent is
     /// not saved.
-    pub(crate) async fn spend(&self, bytes: u64, appended: u64, is_over: impl Fn() -> bool) {
+    pub async fn spend(&self, bytes: u64, appended: u64, is_over: impl Fn() -> bool) {
         if self.gives_way(appended) {
             sleep(self.pause_behind(bytes, appended)).await;
         }
@@ -113,8 +114,9 @@ impl Pace {
 
 #[cfg(test)]
 mod tests {
+    use corelog_runtime::Simulator;
+
     use super::*;
-    use crate::runtime::Simulator;
 
     #[test]
     fn bytes_take_the_time_that_the_bound_says() {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use corelog_protocol::Offset;
 
-use crate::log::options::CompactionConfig;
+use crate::options::CompactionConfig;
 
 /// A closed segment, as far as plans are concerned.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -27,7 +27,7 @@ use corelog_protocol::{Offset, ProducerId, Timestamp};
 use super::key_map::KeyMap;
 use super::last_batches::LastBatches;
 use super::transactions::Transactions;
-use crate::log::canary::{Canary, is_planted};
+use crate::canary::{Canary, is_planted};
 
 /// What became of a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -4,11 +4,11 @@
 //! needs more; when the batches read together are done, what is above a little is given back.
 
 use corelog_protocol::record::{BatchView, CompressionError, FilterError, ReadBatchError};
+use corelog_runtime::Charge;
 
 use super::rewrite::Round;
 use super::stop::Stop;
-use crate::log::resources::Memory;
-use crate::runtime::Charge;
+use crate::resources::Memory;
 
 /// What one batch may hold once it is decompressed, and no more than an eighth of the memory; what is
 /// more makes its log uncleanable.

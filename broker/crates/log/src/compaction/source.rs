@@ -2,11 +2,11 @@
 //! on their way.
 
 use corelog_protocol::record::{BATCH_HEADER_BYTES, BATCH_PREFIX_BYTES};
+use corelog_runtime::{Charge, ReadBuffer, Task, is_media_error, spawn};
 
 use super::Compaction;
 use super::stop::Stop;
-use crate::log::segments::{FileInUse, Segment};
-use crate::runtime::{Charge, ReadBuffer, Task, is_media_error, spawn};
+use crate::segments::{FileInUse, Segment};
 
 /// Whole batches that lie behind each other.
 pub(super) struct Run {

@@ -3,8 +3,8 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::log::segments::Segment;
-use crate::log::{LogFailure, ReadError};
+use crate::segments::Segment;
+use crate::{LogFailure, ReadError};
 
 #[derive(Debug)]
 pub(super) enum Stop {

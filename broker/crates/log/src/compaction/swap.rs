@@ -23,17 +23,18 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use corelog_protocol::Offset;
+use corelog_runtime::{BLOCK, DirEntry, OpenMode, Storage};
+use corelog_types::TopicPartition;
 
 use super::Compaction;
 use super::cleaned::{self, Cleaned, base_of};
 use super::stop::Stop;
-use crate::log::canary::{Canary, is_planted};
-use crate::log::partition::PartitionLog;
-use crate::log::segments::{
+use crate::canary::{Canary, is_planted};
+use crate::partition::PartitionLog;
+use crate::segments::{
     COMPANIONS, FirstCrc, Segment, Source, WalkFrom, base_offset_of, log_file_name, walk,
 };
-use crate::log::{LogConfig, LogError, LogFailure, TopicPartition, transactions};
-use crate::runtime::{BLOCK, DirEntry, OpenMode, Storage};
+use crate::{LogConfig, LogError, LogFailure, transactions};
 
 /// Put behind a name that a crash may leave half done.
 const CLEANED: &str = ".cleaned";

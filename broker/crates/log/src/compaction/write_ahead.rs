@@ -4,13 +4,13 @@ use std::pin::pin;
 use std::time::Duration;
 
 use corelog_protocol::Offset;
+use corelog_runtime::timeout;
 
 use super::Compaction;
 use super::stop::Stop;
-use crate::log::canary::{Canary, is_planted};
-use crate::log::partition::PartitionLog;
-use crate::log::segments::{FirstCrc, Segment};
-use crate::runtime::timeout;
+use crate::canary::{Canary, is_planted};
+use crate::partition::PartitionLog;
+use crate::segments::{FirstCrc, Segment};
 
 /// How often the wait for the checkpoint looks whether it is to end.
 const LOOK_EVERY: Duration = Duration::from_millis(100);

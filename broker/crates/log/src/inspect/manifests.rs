@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use corelog_protocol::Offset;
+use corelog_types::TopicPartition;
 
-use crate::log::TopicPartition;
-use crate::log::checkpoint::format::Checkpoint;
+use crate::checkpoint::format::Checkpoint;
 
 /// The closed segments that a checkpoint lists for one partition.
 ///

@@ -11,12 +11,13 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use corelog_runtime::Storage;
+use corelog_types::{FieldReader, TopicPartition};
+
 use crc32c::crc32c;
 
-use crate::field_reader::FieldReader;
-use crate::log::paths::JOURNAL_FOLDER;
-use crate::log::{Generation, RecoveryError, TopicPartition};
-use crate::runtime::Storage;
+use crate::paths::JOURNAL_FOLDER;
+use crate::{Generation, RecoveryError};
 
 pub(crate) const MAGIC: [u8; 4] = *b"CLBB";
 const LARGEST_FILE: u64 = 1 << 30;

@@ -10,15 +10,15 @@ use std::ops::Range;
 use std::rc::Rc;
 
 use corelog_protocol::{Durability, LeaderEpoch, Offset};
+use corelog_runtime::BLOCK;
+use corelog_types::TopicPartition;
 
 use super::extent_checksum::extent_checksum;
 use super::format::{EntryHeader, EntryKind};
 use super::forming::{BypassingChunk, FormingGroup, GROUP_BYTES, Member};
-use crate::log::TopicPartition;
-use crate::log::canary::{Canary, is_planted};
-use crate::log::partition::{Chunk, LARGE_APPEND, LARGEST_CHUNK, LogState, Mark, PartitionLog};
-use crate::log::segments::Segment;
-use crate::runtime::BLOCK;
+use crate::canary::{Canary, is_planted};
+use crate::partition::{Chunk, LARGE_APPEND, LARGEST_CHUNK, LogState, Mark, PartitionLog};
+use crate::segments::Segment;
 
 /// Where many partitions wait, one must bring this much to be worth a write of its own.
 const BYPASS_IN_A_CROWD: u64 = 1 << 20;

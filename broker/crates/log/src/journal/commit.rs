@@ -12,6 +12,7 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
+use corelog_runtime::{AlignedBuffer, BLOCK, BufferSlice, Instant, now, sleep, timeout};
 use futures_util::future::{join_all, select};
 
 use super::early_copies::EarlyCopies;
@@ -20,11 +21,10 @@ use super::format::ENTRY_HEADER_BYTES;
 use super::forming::{BypassingChunk, FormingGroup, Member};
 use super::group::{GroupBuilder, GroupStamp};
 use super::unflushed::Unflushed;
-use crate::log::LogFailure;
-use crate::log::canary::{Canary, is_planted};
-use crate::log::partition::OpenLogs;
-use crate::log::resources::{Flush, Resources};
-use crate::runtime::{AlignedBuffer, BLOCK, BufferSlice, Instant, now, sleep, timeout};
+use crate::LogFailure;
+use crate::canary::{Canary, is_planted};
+use crate::partition::OpenLogs;
+use crate::resources::{Flush, Resources};
 
 /// Groups being written at a time, but for those that were copied early.
 const GROUPS_IN_FLIGHT: usize = 4;
@@ -60,7 +60,7 @@ enum Next {
     Later,
 }
 
-/// Serves the line of [`Commits`](crate::log::resources::Commits).
+/// Serves the line of [`Commits`](crate::resources::Commits).
 pub(crate) struct Commit {
     resources: Rc<Resources>,
     logs: Rc<OpenLogs>,

@@ -10,9 +10,9 @@ use std::io;
 use std::time::Duration;
 
 use corelog_protocol::ShardId;
+use corelog_runtime::{BLOCK, CachedFile, Instant, Storage, now};
 
-use crate::log::ShardFile;
-use crate::runtime::{BLOCK, CachedFile, Instant, Storage, now};
+use crate::ShardFile;
 
 /// Larger groups have less to win, and copying them takes longer.
 const LARGEST_GROUP: usize = 16 << 10;

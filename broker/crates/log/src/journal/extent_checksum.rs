@@ -10,7 +10,7 @@ use corelog_protocol::record::CRC_COVERS_FROM;
 use corelog_protocol::record::checksum::{first_piece, join, second_piece};
 use crc32c::crc32c_append;
 
-use crate::log::partition::Tail;
+use crate::partition::Tail;
 
 /// Of a batch that lies inside by less than this, the bytes are read.
 const WORTH_IT: u64 = 64 << 10;
@@ -66,12 +66,12 @@ mod tests {
 
     use corelog_protocol::record::BatchBuilder;
     use corelog_protocol::{Compression, Offset, Timestamp};
+    use corelog_runtime::{BLOCK, BufferPool};
     use crc32c::crc32c;
 
     use super::*;
-    use crate::log::partition::BatchPlace;
-    use crate::log::segments::{OpenFiles, Segment};
-    use crate::runtime::{BLOCK, BufferPool};
+    use crate::partition::BatchPlace;
+    use crate::segments::{OpenFiles, Segment};
 
     fn tail_of(batches: &[usize]) -> Tail {
         let (pool, open_files) = (BufferPool::new(32 << 20), OpenFiles::new(1));

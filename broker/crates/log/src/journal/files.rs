@@ -13,10 +13,10 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use corelog_protocol::ShardId;
+use corelog_runtime::{BLOCK, BufferPool, Device, File, Notify, OpenMode, Storage, sleep};
 
 use super::pace::Pace;
-use crate::log::{JournalOptions, LogError, LogFailure, ShardFile};
-use crate::runtime::{BLOCK, BufferPool, Device, File, Notify, OpenMode, Storage, sleep};
+use crate::{JournalOptions, LogError, LogFailure, ShardFile};
 
 /// One write while filling a new file with zeros.
 const FILL_BYTES: usize = 1 << 20;

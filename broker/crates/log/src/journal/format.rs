@@ -6,11 +6,10 @@
 //! the generation agree, and a body only when its checksum does.
 
 use corelog_protocol::{LeaderEpoch, Offset, PartitionIndex, TopicId};
+use corelog_types::TopicPartition;
 use crc32c::{crc32c, crc32c_append};
 use zerocopy::little_endian::{I32, I64, U16, U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
-
-use crate::log::TopicPartition;
 
 /// "CLJG" as little-endian bytes.
 pub(crate) const GROUP_MAGIC: u32 = u32::from_le_bytes(*b"CLJG");

@@ -2,13 +2,14 @@
 
 use std::rc::Rc;
 
+use corelog_runtime::BufferSlice;
+
 use super::bypass::take_from;
 use super::format::{EntryHeader, EntryKind};
 use super::group::GroupBuilder;
-use crate::log::partition::{Mark, OpenLogs, PartitionLog};
-use crate::log::resources::{Commits, Note};
-use crate::log::segments::Segment;
-use crate::runtime::BufferSlice;
+use crate::partition::{Mark, OpenLogs, PartitionLog};
+use crate::resources::{Commits, Note};
+use crate::segments::Segment;
 
 /// A group takes no further log beyond this, bypassing bytes included.
 pub(super) const GROUP_BYTES: usize = 4 << 20;

@@ -3,11 +3,12 @@
 
 use std::ops::Deref;
 
+use corelog_runtime::BLOCK;
+
 use crc32c::crc32c;
 
 use super::format::{ENTRY_HEADER_BYTES, EntryHeader, EntrySeal, GROUP_HEADER_BYTES, GroupHeader};
-use crate::log::Generation;
-use crate::runtime::BLOCK;
+use crate::Generation;
 
 /// What a group's header says beside its body.
 #[derive(Debug, Clone, Copy)]

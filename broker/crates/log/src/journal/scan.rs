@@ -10,12 +10,13 @@ use std::io;
 use std::path::PathBuf;
 
 use corelog_protocol::ShardId;
+use corelog_runtime::{BLOCK, File, OpenMode, Storage};
+use corelog_types::TopicPartition;
 use crc32c::crc32c;
 use futures_util::{StreamExt, stream};
 
 use super::format::{Entries, EntryKind, GROUP_HEADER_BYTES, GroupHeader};
-use crate::log::{Generation, TopicPartition};
-use crate::runtime::{BLOCK, File, OpenMode, Storage};
+use crate::Generation;
 
 const WINDOW_BYTES: usize = 1 << 20;
 /// Windows that are read at the same time while a file is scanned.

@@ -5,13 +5,13 @@
 
 use std::rc::Rc;
 
+use corelog_runtime::{Device, Storage};
 use futures_util::future::{join, join_all};
 
 use super::files::OpenJournal;
-use crate::log::LogFailure;
-use crate::log::canary::{Canary, is_planted};
-use crate::log::segments::Segment;
-use crate::runtime::{Device, Storage};
+use crate::LogFailure;
+use crate::canary::{Canary, is_planted};
+use crate::segments::Segment;
 
 /// Each file is here once.
 #[derive(Default)]

@@ -6,11 +6,11 @@ use std::path::Path;
 use std::rc::Rc;
 
 use corelog_protocol::Offset;
+use corelog_runtime::DirEntry;
 
-use crate::log::partition::{PartitionLog, PartitionStart, folder};
-use crate::log::segments::Segment;
-use crate::log::transactions::{AbortedList, EXTENSION, Summary, Transactions};
-use crate::runtime::DirEntry;
+use crate::partition::{PartitionLog, PartitionStart, folder};
+use crate::segments::Segment;
+use crate::transactions::{AbortedList, EXTENSION, Summary, Transactions};
 
 /// Lists to be looked at before the log is served, in order, each with whether its file may be right.
 pub(super) type Doubtful = Vec<(Rc<AbortedList>, bool)>;

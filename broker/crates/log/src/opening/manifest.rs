@@ -14,16 +14,16 @@ use std::path::Path;
 use std::rc::Rc;
 
 use corelog_protocol::Offset;
+use corelog_runtime::{DirEntry, File, OpenMode};
 
 use super::Opening;
-use crate::log::LogError;
-use crate::log::canary::{Canary, is_planted};
-use crate::log::partition::{Gaps, ListedSegment, Manifest, PartitionStart, first_dirty};
-use crate::log::paths::ASIDE_FOLDER;
-use crate::log::segments::{
+use crate::LogError;
+use crate::canary::{Canary, is_planted};
+use crate::partition::{Gaps, ListedSegment, Manifest, PartitionStart, first_dirty};
+use crate::paths::ASIDE_FOLDER;
+use crate::segments::{
     OFFSET_ENTRY_BYTES, Segment, Source, WalkFrom, Walked, checksums, log_file_name, walk,
 };
-use crate::runtime::{DirEntry, File, OpenMode};
 
 /// A shorter segment is read from its start, whatever its index says.
 const SHORT_SEGMENT: u64 = 64 << 10;

@@ -10,15 +10,15 @@ use std::io;
 use std::path::Path;
 use std::pin::pin;
 
+use corelog_config::OFFSETS_TOPIC;
 use corelog_protocol::{LeaderEpoch, Offset};
+use corelog_runtime::{DirEntry, is_short_of_files};
 use futures_util::future::{Either, select};
 
-use crate::config::OFFSETS_TOPIC;
-use crate::log::partition::{PartitionLog, PartitionStart};
-use crate::log::recovery::adoption::markers_for_open;
-use crate::log::transactions::{Aborted, AbortedList, EXTENSION, Scan, Summary, Transactions};
-use crate::log::{AppendError, LogError, ReadError, ShardLog};
-use crate::runtime::{DirEntry, is_short_of_files};
+use crate::partition::{PartitionLog, PartitionStart};
+use crate::recovery::adoption::markers_for_open;
+use crate::transactions::{Aborted, AbortedList, EXTENSION, Scan, Summary, Transactions};
+use crate::{AppendError, LogError, ReadError, ShardLog};
 
 /// Of the file in which Kafka keeps its producers, whenever it closes a segment or stops.
 const SNAPSHOT_EXTENSION: &str = "snapshot";

@@ -5,14 +5,14 @@ use std::rc::Rc;
 
 use corelog_protocol::record::{BatchView, patch_log_append_time};
 use corelog_protocol::{Durability, LeaderEpoch, Offset, Timestamp};
+use corelog_runtime::{AppendBuffer, BLOCK, Charge, now, unix_millis};
 
 use super::state::{Appended, Placing};
 use super::tail::Plan;
 use super::{Berth, PartitionLog};
-use crate::log::canary::{Canary, is_planted};
-use crate::log::segments::Segment;
-use crate::log::{AppendError, LogFailure};
-use crate::runtime::{AppendBuffer, BLOCK, Charge, now, unix_millis};
+use crate::canary::{Canary, is_planted};
+use crate::segments::Segment;
+use crate::{AppendError, LogFailure};
 
 /// Where an append landed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -75,7 +75,8 @@ impl PartitionLog {
     }
 
     /// As [`PartitionLog::append`] at the log end, without a copy if the berth fits there.
-    pub(crate) async fn append_berth(
+    #[doc(hidden)]
+    pub async fn append_berth(
         &self,
         berth: Berth,
         leader_epoch: LeaderEpoch,

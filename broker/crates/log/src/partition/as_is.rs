@@ -8,9 +8,9 @@ use corelog_protocol::{LeaderEpoch, Offset, Timestamp};
 
 use super::state::Placing;
 use super::{AppendInfo, Berth, PartitionLog};
-use crate::log::AppendError;
-use crate::log::canary::{Canary, is_planted};
-use crate::log::segments::LARGEST_SEGMENT;
+use crate::AppendError;
+use crate::canary::{Canary, is_planted};
+use crate::segments::LARGEST_SEGMENT;
 
 impl PartitionLog {
     /// Appends whole batches as they are. The first begins at the log end or behind it, each of the others
@@ -38,7 +38,8 @@ impl PartitionLog {
     }
 
     /// As [`PartitionLog::append_as_is`], without a copy if the berth fits at the log end.
-    pub(crate) async fn append_berth_as_is(&self, berth: Berth) -> Result<(), AppendError> {
+    #[doc(hidden)]
+    pub async fn append_berth_as_is(&self, berth: Berth) -> Result<(), AppendError> {
         let is_plain = BatchView::parse(&berth).is_ok_and(|(first, _)| {
             let state = self.state();
             !state.would_hide_dropped_tombstones() && !state.is_out_of_reach(&first)

@@ -8,14 +8,14 @@
 use std::ops::{Deref, RangeInclusive};
 
 use bytes::BufMut;
+use corelog_runtime::{AppendBuffer, BLOCK, Permit};
 
 use super::PartitionLog;
 use super::tail::{LARGE_APPEND, LARGEST_CHUNK};
-use crate::runtime::{AppendBuffer, BLOCK, Permit};
 
 /// Dereferences to the bytes that have arrived.
 #[derive(Debug)]
-pub(crate) struct Berth {
+pub struct Berth {
     buffer: AppendBuffer,
     /// Bytes before the batches.
     lead: usize,
@@ -26,10 +26,10 @@ pub(crate) struct Berth {
 
 impl Berth {
     /// The lengths that there are berths for. Copying less costs less than a read of its own.
-    pub(crate) const LENGTHS: RangeInclusive<usize> = LARGE_APPEND..=LARGEST_CHUNK;
+    pub const LENGTHS: RangeInclusive<usize> = LARGE_APPEND..=LARGEST_CHUNK;
 
     /// Takes the bytes that are missing.
-    pub(crate) fn room(&mut self) -> impl BufMut {
+    pub fn room(&mut self) -> impl BufMut {
         let missing = self.end - self.buffer.len();
         (&mut self.buffer).limit(missing)
     }
@@ -61,7 +61,8 @@ impl Deref for Berth {
 impl PartitionLog {
     /// A berth for `length` bytes that are to be appended after `ahead` others. Never waits: there is none for
     /// other [lengths](Berth::LENGTHS), and none while memory is short.
-    pub(crate) fn berth(&self, ahead: usize, length: usize) -> Option<Berth> {
+    #[doc(hidden)]
+    pub fn berth(&self, ahead: usize, length: usize) -> Option<Berth> {
         if !Berth::LENGTHS.contains(&length) {
             return None;
         }

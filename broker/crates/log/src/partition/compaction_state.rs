@@ -3,8 +3,7 @@
 use std::cell::Cell;
 
 use corelog_protocol::Offset;
-
-use crate::runtime::{Permit, Semaphore};
+use corelog_runtime::{Permit, Semaphore};
 
 pub(crate) struct CompactionState {
     /// Held while the log is compacted.

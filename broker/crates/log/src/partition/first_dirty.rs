@@ -14,8 +14,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use corelog_protocol::Offset;
-
-use crate::runtime::Storage;
+use corelog_runtime::Storage;
 
 pub(crate) const FILE_NAME: &str = "cleaner-offset-checkpoint";
 const LARGEST_FILE: u64 = 4096;
@@ -93,8 +92,9 @@ fn decode(text: &str) -> Option<(Offset, bool)> {
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+    use corelog_runtime::Simulator;
+
     use super::*;
-    use crate::runtime::Simulator;
 
     #[test]
     fn an_offset_comes_back_in_kafkas_format_and_what_makes_no_sense_does_not() {

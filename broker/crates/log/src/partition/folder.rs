@@ -9,14 +9,15 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use corelog_protocol::{LeaderEpoch, Offset, TopicId};
+use corelog_runtime::{PartRead, Storage};
+use corelog_types::TopicPartition;
 
 use super::PartitionLog;
-use crate::log::paths::DATA_FOLDER;
-use crate::log::segments::{COMPANIONS, base_offset_of};
-use crate::log::{LogError, TopicPartition};
-use crate::runtime::{PartRead, Storage};
+use crate::LogError;
+use crate::paths::DATA_FOLDER;
+use crate::segments::{COMPANIONS, base_offset_of};
 
-pub(crate) const PARTITION_METADATA: &str = "partition.metadata";
+pub const PARTITION_METADATA: &str = "partition.metadata";
 pub(crate) const EPOCH_CHECKPOINT: &str = "leader-epoch-checkpoint";
 pub(crate) const LARGEST_SMALL_FILE: usize = 1 << 20;
 
@@ -41,7 +42,7 @@ pub(crate) fn owner_in(folder: &Path, metadata: PartRead) -> Result<Option<Strin
 }
 
 /// The topic id in the text of a `partition.metadata`; empty when there is none.
-pub(crate) fn owner_named_in(metadata: &str) -> &str {
+pub fn owner_named_in(metadata: &str) -> &str {
     let mut lines = metadata.lines();
     let found = lines.find_map(|line| line.strip_prefix("topic_id: "));
     found.unwrap_or_default().trim()
@@ -110,7 +111,7 @@ pub(crate) async fn claim(
 /// Removes what is left of deleted topics: folders that a crash, or an error, kept from being
 /// removed. Before the topics' ids are forgotten: a folder that names an unknown topic stays for
 /// ever, and keeps its name from every later topic.
-pub(crate) async fn remove_deleted_topics(
+pub async fn remove_deleted_topics(
     storage: &Storage,
     deleted: &BTreeSet<TopicId>,
 ) -> Result<(), LogError> {

@@ -5,15 +5,16 @@ use std::path::{Path, PathBuf};
 use std::rc::{Rc, Weak};
 
 use corelog_protocol::{Durability, Offset};
+use corelog_runtime::{Notify, Semaphore};
+use corelog_types::TopicPartition;
 
 use super::OpenLogs;
 use super::compaction_state::CompactionState;
 use super::state::{LogState, Opened, Standing};
-use crate::log::producers::Producers;
-use crate::log::resources::Resources;
-use crate::log::segments::{ReadAheads, Segment, Segments};
-use crate::log::{LogConfig, LogFailure, TopicPartition};
-use crate::runtime::{Notify, Semaphore};
+use crate::producers::Producers;
+use crate::resources::Resources;
+use crate::segments::{ReadAheads, Segment, Segments};
+use crate::{LogConfig, LogFailure};
 
 /// The log of one partition.
 pub struct PartitionLog {
@@ -79,12 +80,14 @@ impl PartitionLog {
         self.id
     }
 
-    pub(crate) fn folder(&self) -> &Path {
+    #[doc(hidden)]
+    pub fn folder(&self) -> &Path {
         &self.folder
     }
 
     /// Never held across an `.await`.
-    pub(crate) fn state(&self) -> Ref<'_, LogState> {
+    #[doc(hidden)]
+    pub fn state(&self) -> Ref<'_, LogState> {
         self.state.borrow()
     }
 
@@ -134,7 +137,8 @@ impl PartitionLog {
     }
 
     /// Appends are refused for lack of room: this shard's were, or any shard's would be.
-    pub(crate) async fn is_disk_full(&self) -> bool {
+    #[doc(hidden)]
+    pub async fn is_disk_full(&self) -> bool {
         let room = &self.resources.disk_room;
         room.missing_for().is_some() || !room.has_some().await
     }
@@ -146,7 +150,8 @@ impl PartitionLog {
     }
 
     /// Looks at what the log holds of idempotent producers.
-    pub(crate) fn with_producers<T>(&self, look: impl FnOnce(&mut Producers) -> T) -> T {
+    #[doc(hidden)]
+    pub fn with_producers<T>(&self, look: impl FnOnce(&mut Producers) -> T) -> T {
         look(self.state_mut().producers_mut())
     }
 
@@ -161,7 +166,8 @@ impl PartitionLog {
     }
 
     /// Has what is appended by now flushed soon, whatever the topic's durability, and that announced.
-    pub(crate) fn ask_for_flush(&self) {
+    #[doc(hidden)]
+    pub fn ask_for_flush(&self) {
         self.flush_asked_until.set(self.log_end_offset());
         self.resources.commits.ask_for_flush();
     }

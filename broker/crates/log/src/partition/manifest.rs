@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use corelog_protocol::Offset;
+use corelog_types::FieldReader;
 
-use crate::field_reader::FieldReader;
-use crate::log::segments::{FirstCrc, Segment};
+use crate::segments::{FirstCrc, Segment};
 
 /// The segments of one log.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

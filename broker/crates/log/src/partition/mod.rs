@@ -25,7 +25,7 @@ mod transactions;
 mod write_out;
 
 pub use append::AppendInfo;
-pub(crate) use berth::Berth;
+pub use berth::Berth;
 pub use log::PartitionLog;
 pub(crate) use manifest::{Gaps, ListedSegment, Manifest};
 pub(crate) use open_logs::OpenLogs;

@@ -4,8 +4,9 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use corelog_types::TopicPartition;
+
 use super::{PartitionLog, PartitionStart};
-use crate::log::TopicPartition;
 
 #[derive(Default)]
 pub(crate) struct OpenLogs {

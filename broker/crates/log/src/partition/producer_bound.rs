@@ -3,9 +3,10 @@
 
 use std::time::Duration;
 
+use corelog_runtime::unix_millis;
+
 use super::{OpenLogs, PartitionLog};
-use crate::log::resources::Resources;
-use crate::runtime::unix_millis;
+use crate::resources::Resources;
 
 impl OpenLogs {
     /// Those producers go that were idle the longest, whatever their partition, until there are fewer than
@@ -63,7 +64,8 @@ impl PartitionLog {
     }
 
     /// Forgets the producers that were idle for longer than `producer.id.expiration.ms`.
-    pub(crate) fn expire_producers(&self) {
+    #[doc(hidden)]
+    pub fn expire_producers(&self) {
         let since = active_since(self.resources.options.producer_expiration);
         self.forget_idle_producers(since, 0);
     }

@@ -9,12 +9,12 @@
 use std::rc::Rc;
 
 use corelog_protocol::Offset;
+use corelog_runtime::unix_millis;
 
 use super::PartitionLog;
-use crate::log::RearrangeError;
-use crate::log::canary::{Canary, is_planted};
-use crate::log::segments::Segment;
-use crate::runtime::unix_millis;
+use crate::RearrangeError;
+use crate::canary::{Canary, is_planted};
+use crate::segments::Segment;
 
 /// One segment, as retention and compaction look at it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -7,7 +7,7 @@ use corelog_protocol::{LeaderEpoch, Offset};
 
 use super::PartitionLog;
 use super::folder::{EPOCH_CHECKPOINT, encode_epochs};
-use crate::log::canary::{Canary, is_planted};
+use crate::canary::{Canary, is_planted};
 
 impl PartitionLog {
     /// Looks at the leader epochs of the log, in order, each with the offset at which it begins. The last

@@ -9,10 +9,10 @@
 
 use std::time::Duration;
 
+use corelog_config::TopicConfig;
 use corelog_protocol::{Offset, Timestamp};
 
 use super::SegmentOverview;
-use crate::config::TopicConfig;
 
 /// What a topic's settings say about old segments.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -8,7 +8,7 @@ use std::rc::Rc;
 use corelog_protocol::Offset;
 
 use super::{LogState, PartitionLog};
-use crate::log::LogFailure;
+use crate::LogFailure;
 
 impl PartitionLog {
     /// Moves the log end to `offset`, durably, with whatever else `change` does to the log at that

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use corelog_protocol::{LeaderEpoch, Offset};
 
 use super::Manifest;
-use crate::log::transactions::Checkpointed;
+use crate::transactions::Checkpointed;
 
 /// Where a partition's log stands, as its segments hold it.
 #[derive(Debug, Clone, PartialEq, Eq)]

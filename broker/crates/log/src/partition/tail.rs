@@ -20,11 +20,11 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 
 use corelog_protocol::Offset;
+use corelog_runtime::{AppendBuffer, BLOCK, BufferSlice};
 
 use super::berth::Berth;
-use crate::log::canary::{Canary, is_planted};
-use crate::log::segments::Segment;
-use crate::runtime::{AppendBuffer, BLOCK, BufferSlice};
+use crate::canary::{Canary, is_planted};
+use crate::segments::Segment;
 
 /// An append leaves small chunks behind for those that follow it.
 const SMALL_CHUNK: usize = 16 << 10;

@@ -4,11 +4,11 @@ use std::io;
 use std::path::Path;
 
 use corelog_protocol::{Offset, ProducerId};
+use corelog_runtime::Permit;
 
 use super::PartitionLog;
-use crate::log::LogFailure;
-use crate::log::paths::DATA_FOLDER;
-use crate::runtime::Permit;
+use crate::LogFailure;
+use crate::paths::DATA_FOLDER;
 
 impl PartitionLog {
     /// The first offset of the earliest transaction that is open, or whose marker is not flushed. It may

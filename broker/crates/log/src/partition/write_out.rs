@@ -5,11 +5,12 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
+use corelog_runtime::{BLOCK, now, timeout};
+
 use super::state::{NextWrite, Reach, Standing, WHOLE_CHUNK_BYTES, Write};
 use super::{OpenLogs, PartitionLog};
-use crate::log::LogFailure;
-use crate::log::resources::{Note, Resources};
-use crate::runtime::{BLOCK, now, timeout};
+use crate::LogFailure;
+use crate::resources::{Note, Resources};
 
 /// Partitions written out at a time.
 const WRITERS: usize = 4;

@@ -1,10 +1,10 @@
 //! The bytes of a log's producers in a checkpoint. `broker/docs/journal.md` shows them.
 
 use corelog_protocol::{ProducerEpoch, ProducerId, Sequence, Timestamp};
+use corelog_types::FieldReader;
 
 use super::producer::NONE;
 use super::{Producer, REMEMBERED_RUNS, Run};
-use crate::field_reader::FieldReader;
 
 /// Producer id, last activity, epoch, count of runs.
 #[cfg(test)]

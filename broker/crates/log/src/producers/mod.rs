@@ -27,14 +27,14 @@ use bytes::Bytes;
 use corelog_protocol::record::{Attributes, BatchHeader, EndMarker};
 use corelog_protocol::{Offset, ProducerEpoch, ProducerId};
 
-use crate::log::canary::{Canary, is_planted};
-use crate::log::transactions::{Aborted, Ended, OpenTransactions, ending};
+use crate::canary::{Canary, is_planted};
+use crate::transactions::{Aborted, Ended, OpenTransactions, ending};
 pub(crate) use encoding::is_coherent;
 #[cfg(test)]
 pub(crate) use encoding::{PRODUCER_BYTES, RUN_BYTES};
-pub(crate) use producer::Producer;
+pub use producer::Producer;
 use producer::Pushed;
-pub(crate) use run::Run;
+pub use run::Run;
 #[cfg(test)]
 pub(crate) use tests::{example_producers, example_producers_in_transactions};
 
@@ -76,7 +76,7 @@ pub(crate) struct BeforeCut {
 
 /// The producers of one log. A log without any costs no allocation.
 #[derive(Debug, Default)]
-pub(crate) struct Producers {
+pub struct Producers {
     producers: Vec<Producer>,
     /// Where each stands in `producers`.
     places: HashMap<ProducerId, usize>,
@@ -93,7 +93,7 @@ impl Producers {
         self.producers.len()
     }
 
-    pub(crate) fn get(&mut self, id: ProducerId) -> Option<&Producer> {
+    pub fn get(&mut self, id: ProducerId) -> Option<&Producer> {
         self.place(id).map(|place| &self.producers[place])
     }
 
@@ -112,7 +112,7 @@ impl Producers {
 
     /// Notes a batch of records that the log took at `base_offset`, its sequence having been checked. True
     /// when its producer was not known before.
-    pub(crate) fn note(&mut self, header: &BatchHeader, base_offset: Offset, now_ms: i64) -> bool {
+    pub fn note(&mut self, header: &BatchHeader, base_offset: Offset, now_ms: i64) -> bool {
         let attributes = Attributes::from_bits(header.attributes.get());
         let id = ProducerId::from_sentinel(header.producer_id.get());
         let epoch = ProducerEpoch::from_sentinel(header.producer_epoch.get());
@@ -358,7 +358,7 @@ impl Producers {
         self.producers.into_iter()
     }
 
-    pub(crate) fn iter(&self) -> impl Iterator<Item = &Producer> {
+    pub fn iter(&self) -> impl Iterator<Item = &Producer> {
         self.producers.iter()
     }
 

@@ -10,7 +10,7 @@ pub(super) const NONE: i32 = -1;
 /// One producer, each of its runs with the sequence behind the one before. It has none behind a marker of
 /// a new epoch, and none if only a coordinator has written in its name.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Producer {
+pub struct Producer {
     pub(super) id: ProducerId,
     pub(super) epoch: ProducerEpoch,
     pub(super) count: u8,
@@ -45,40 +45,40 @@ impl Producer {
         }
     }
 
-    pub(crate) fn id(&self) -> ProducerId {
+    pub fn id(&self) -> ProducerId {
         self.id
     }
 
-    pub(crate) fn last_active_ms(&self) -> i64 {
+    pub fn last_active_ms(&self) -> i64 {
         self.last_active_ms
     }
 
-    pub(crate) fn epoch(&self) -> ProducerEpoch {
+    pub fn epoch(&self) -> ProducerEpoch {
         self.epoch
     }
 
     /// The first offset of its open transaction.
-    pub(crate) fn open_since(&self) -> Option<Offset> {
+    pub fn open_since(&self) -> Option<Offset> {
         Offset::from_sentinel(self.open_since)
     }
 
     /// The epoch of the last coordinator that ended a transaction of its here.
-    pub(crate) fn coordinator_epoch(&self) -> Option<i32> {
+    pub fn coordinator_epoch(&self) -> Option<i32> {
         (self.coordinator_epoch >= 0).then_some(self.coordinator_epoch)
     }
 
     /// The remembered runs of its epoch, the oldest first.
-    pub(crate) fn runs(&self) -> &[Run] {
+    pub fn runs(&self) -> &[Run] {
         &self.runs[..usize::from(self.count)]
     }
 
-    pub(crate) fn next_sequence(&self) -> Sequence {
+    pub fn next_sequence(&self) -> Sequence {
         let last = self.runs().last();
         last.map_or(Sequence::ZERO, Run::next_sequence)
     }
 
     /// The sequence of its last record in its epoch.
-    pub(crate) fn last_sequence(&self) -> Option<Sequence> {
+    pub fn last_sequence(&self) -> Option<Sequence> {
         let last = self.runs().last()?;
         Some(last.base_sequence.advance(last.last_offset_delta))
     }

@@ -10,8 +10,8 @@ const MOST_RECORDS: i32 = 1 << 28;
 /// Records that the log took from a producer, neither sequence nor offset left out between them: as
 /// far as a retry of some of them is recognised and answered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Run {
-    pub(crate) base_offset: Offset,
+pub struct Run {
+    pub base_offset: Offset,
     pub(crate) base_sequence: Sequence,
     /// Offset, and sequence, of the last record minus that of the first.
     pub(crate) last_offset_delta: i32,
@@ -42,7 +42,7 @@ impl Run {
         })
     }
 
-    pub(crate) fn last_offset(&self) -> Offset {
+    pub fn last_offset(&self) -> Offset {
         Offset::new(self.base_offset.get() + i64::from(self.last_offset_delta))
     }
 
@@ -54,12 +54,12 @@ impl Run {
     }
 
     /// The time that the leader stamped on them, if it did.
-    pub(crate) fn append_time(&self) -> Option<Timestamp> {
+    pub fn append_time(&self) -> Option<Timestamp> {
         (self.append_time != Timestamp::NONE).then_some(self.append_time)
     }
 
     /// The part with these sequences, if the run holds all of it.
-    pub(crate) fn part(&self, base_sequence: Sequence, last_offset_delta: i32) -> Option<Run> {
+    pub fn part(&self, base_sequence: Sequence, last_offset_delta: i32) -> Option<Run> {
         let before = base_sequence.distance_from(self.base_sequence);
         let is_within = last_offset_delta <= self.last_offset_delta - before;
         is_within.then(|| Run {

@@ -3,12 +3,13 @@
 use corelog_protocol::Offset;
 
 use super::{Bounds, ReadBatches, read_tail, tail_position};
-use crate::log::PartitionLog;
+use crate::PartitionLog;
 
 impl PartitionLog {
     /// The whole batches from `from` on that fit `max_bytes`, and at least one, if the tail holds them; none at the
     /// log end. They count among nobody's loans: the caller bounds how much it [holds](ReadBatches::held_bytes).
-    pub(crate) fn read_at_hand(&self, from: Offset, max_bytes: usize) -> Option<ReadBatches> {
+    #[doc(hidden)]
+    pub fn read_at_hand(&self, from: Offset, max_bytes: usize) -> Option<ReadBatches> {
         let state = self.state();
         let mut read = ReadBatches {
             next_offset: from,
@@ -33,7 +34,8 @@ impl PartitionLog {
 
     /// Bytes of the log from an offset on. Where the tail does not hold that, the records of its segment are taken to
     /// be of one size.
-    pub(crate) fn bytes_from(&self, from: Offset) -> u64 {
+    #[doc(hidden)]
+    pub fn bytes_from(&self, from: Offset) -> u64 {
         let state = self.state();
         if let Some(index) = tail_position(&state, from) {
             return state.tail().end() - state.tail().batches[index].start;

@@ -2,7 +2,7 @@
 //!
 //! A batch's CRC leaves out its base offset, length, leader epoch and magic. A wrong length breaks the CRC. The
 //! epoch is compared with the log's list of epochs, and the base offset with the neighbours and with the
-//! [gaps](crate::log::partition::Gaps) that the log may have. A segment's first batch must have the CRC that was
+//! [gaps](crate::partition::Gaps) that the log may have. A segment's first batch must have the CRC that was
 //! written there. Batches in the tail were checked when they were appended, and are not checked again.
 
 use std::fmt::Display;
@@ -11,9 +11,9 @@ use corelog_protocol::record::{BATCH_HEADER_BYTES, BATCH_PREFIX_BYTES, BatchHead
 use corelog_protocol::record::{BatchError, CRC_COVERS_FROM};
 use corelog_protocol::{LeaderEpoch, Offset};
 
-use crate::log::canary::{Canary, is_planted};
-use crate::log::partition::{LogState, PartitionLog};
-use crate::log::segments::Pieces;
+use crate::canary::{Canary, is_planted};
+use crate::partition::{LogState, PartitionLog};
+use crate::segments::Pieces;
 
 /// The first bytes of a batch: all that its CRC leaves out, and the last offset delta.
 pub(super) const HOP_BYTES: usize = 27;
@@ -130,18 +130,21 @@ impl LogState {
 impl PartitionLog {
     /// The log is known to leave no offset out from `from` on. Never before it keeps manifests: the answer
     /// goes to followers, in a form that those below the feature level do not read.
-    pub(crate) fn is_gapless_from(&self, from: Offset) -> bool {
+    #[doc(hidden)]
+    pub fn is_gapless_from(&self, from: Offset) -> bool {
         self.resources.checkpoints.keep_manifests.get() && from >= self.state().gaps().end
     }
 
     /// Keeps a finding for the replica, which is woken.
-    pub(crate) fn note_damage(&self, reason: String) {
+    #[doc(hidden)]
+    pub fn note_damage(&self, reason: String) {
         self.damage.set(Some(reason));
         self.announce_change();
     }
 
     /// The damage that was noted since the last call.
-    pub(crate) fn take_damage(&self) -> Option<String> {
+    #[doc(hidden)]
+    pub fn take_damage(&self) -> Option<String> {
         self.damage.take()
     }
 }

@@ -7,9 +7,9 @@ use corelog_protocol::Offset;
 use corelog_protocol::native::AbortedTransaction;
 
 use super::{Portion, ReadBatches};
-use crate::log::ReadError;
-use crate::log::partition::PartitionLog;
-use crate::log::transactions::{Aborted, AbortedList};
+use crate::ReadError;
+use crate::partition::PartitionLog;
+use crate::transactions::{Aborted, AbortedList};
 
 impl PartitionLog {
     /// As [`PartitionLog::read_portion`], with the aborted transactions that have something in what was

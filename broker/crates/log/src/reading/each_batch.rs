@@ -4,8 +4,8 @@ use corelog_protocol::Offset;
 use corelog_protocol::record::{BatchView, EndMarker, split_batches};
 
 use super::{Portion, Room};
-use crate::log::ReadError;
-use crate::log::partition::PartitionLog;
+use crate::ReadError;
+use crate::partition::PartitionLog;
 
 /// One read.
 const PORTION: Portion = Portion {

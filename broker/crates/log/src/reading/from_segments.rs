@@ -4,15 +4,15 @@ use std::rc::Rc;
 
 use corelog_protocol::Offset;
 use corelog_protocol::record::BATCH_HEADER_BYTES;
+use corelog_runtime::ReadBuffer;
 
 use super::checks::{HOP_BYTES, Hop};
 use super::search::{Place, SEARCH_BYTES};
 use super::span::Span;
 use super::{Bounds, check_in_range, tail_position};
-use crate::log::ReadError;
-use crate::log::partition::{LogState, PartitionLog};
-use crate::log::segments::{Pieces, ReadAhead, Segment};
-use crate::runtime::ReadBuffer;
+use crate::ReadError;
+use crate::partition::{LogState, PartitionLog};
+use crate::segments::{Pieces, ReadAhead, Segment};
 
 /// What a segment has for a reader.
 pub(super) enum Found {

@@ -5,9 +5,9 @@ use std::rc::Rc;
 
 use corelog_protocol::{Durability, Offset};
 
-use crate::log::ReadError;
-use crate::log::partition::{PartitionLog, file_lists};
-use crate::log::transactions::{Aborted, AbortedList, Scan, Summary};
+use crate::ReadError;
+use crate::partition::{PartitionLog, file_lists};
+use crate::transactions::{Aborted, AbortedList, Scan, Summary};
 
 /// How far the batches were read, so that the next list goes on from there.
 #[derive(Default)]

@@ -22,11 +22,11 @@ use std::ops::Deref;
 
 use bytes::Bytes;
 use corelog_protocol::Offset;
+use corelog_runtime::{BLOCK, BufferSlice, ReadBuffer, now};
 
 use super::ReadError;
 use super::partition::{LogState, PartitionLog};
 use super::resources::Loan;
-use crate::runtime::{BLOCK, BufferSlice, ReadBuffer, now};
 use from_segments::Found;
 
 /// A piece of the log: memory of the tail, or bytes read from a segment.
@@ -111,7 +111,8 @@ impl ReadBatches {
     }
 
     /// Bytes that holding them keeps in memory.
-    pub(crate) fn held_bytes(&self) -> usize {
+    #[doc(hidden)]
+    pub fn held_bytes(&self) -> usize {
         self.slices.iter().map(LogSlice::held_bytes).sum()
     }
 

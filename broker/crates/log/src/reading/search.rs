@@ -10,8 +10,8 @@ use futures_util::future::join;
 
 use super::checks::Hop;
 use super::span::Span;
-use crate::log::ReadError;
-use crate::log::partition::PartitionLog;
+use crate::ReadError;
+use crate::partition::PartitionLog;
 
 /// Bytes read at a time while a batch is looked for.
 pub(super) const SEARCH_BYTES: usize = 16 << 10;

@@ -4,12 +4,12 @@ use std::io;
 use std::rc::Rc;
 
 use corelog_protocol::Offset;
+use corelog_runtime::ReadBuffer;
 
 use super::checks::{HOP_BYTES, Hop};
-use crate::log::ReadError;
-use crate::log::resources::Resources;
-use crate::log::segments::{FileInUse, Segment, Source, WalkFrom, walk};
-use crate::runtime::ReadBuffer;
+use crate::ReadError;
+use crate::resources::Resources;
+use crate::segments::{FileInUse, Segment, Source, WalkFrom, walk};
 
 /// Where a read of a segment begins and how far it may go.
 pub(super) struct Span {

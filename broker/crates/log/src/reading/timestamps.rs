@@ -2,11 +2,11 @@
 
 use corelog_protocol::record::{BATCH_HEADER_BYTES, BatchHeader, BatchView, split_batches};
 use corelog_protocol::{Offset, Timestamp, TimestampType};
+use corelog_runtime::yield_now;
 use zerocopy::FromBytes;
 
-use crate::log::ReadError;
-use crate::log::partition::PartitionLog;
-use crate::runtime::yield_now;
+use crate::ReadError;
+use crate::partition::PartitionLog;
 
 /// Looking for a timestamp decompresses at most so many bytes of one batch, ...
 const LARGEST_DECOMPRESSED: usize = 32 << 20;

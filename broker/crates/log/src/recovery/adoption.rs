@@ -16,20 +16,21 @@ use std::path::{Path, PathBuf};
 
 use corelog_protocol::record::{BatchHeader, EndMarker};
 use corelog_protocol::{LeaderEpoch, Offset};
+use corelog_runtime::{BLOCK, File, OpenMode, Storage, unix_millis};
+use corelog_types::TopicPartition;
 use crc32c::crc32c;
 
 use super::log_start_checkpoint::{LOG_START_CHECKPOINT, read_log_starts};
-use crate::log::partition::folder::{EPOCH_CHECKPOINT, last_epoch_in};
-use crate::log::partition::{Gaps, ListedSegment, Manifest};
-use crate::log::producers::Producers;
-use crate::log::resources::Resources;
-use crate::log::segments::{
+use crate::partition::folder::{EPOCH_CHECKPOINT, last_epoch_in};
+use crate::partition::{Gaps, ListedSegment, Manifest};
+use crate::producers::Producers;
+use crate::resources::Resources;
+use crate::segments::{
     FirstCrc, LARGEST_SEGMENT, SegmentIndex, Source, WalkFrom, Walked, base_offset_of, checksums,
     find_batch, log_file_name, walk_with,
 };
-use crate::log::transactions::{Checkpointed, EXTENSION as LIST_EXTENSION, Scan, Summary};
-use crate::log::{LogConfig, LogError, PartitionStart, TopicPartition};
-use crate::runtime::{BLOCK, File, OpenMode, Storage, unix_millis};
+use crate::transactions::{Checkpointed, EXTENSION as LIST_EXTENSION, Scan, Summary};
+use crate::{LogConfig, LogError, PartitionStart};
 pub(crate) use transactions::markers_for_open;
 
 /// Put behind the name of a segment that was set aside.

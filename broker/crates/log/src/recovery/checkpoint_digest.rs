@@ -6,16 +6,17 @@
 use std::fmt;
 use std::path::Path;
 
+use corelog_runtime::Storage;
+
 use crc32c::crc32c_append;
 
-use crate::log::ShardFile;
-use crate::log::checkpoint::format::{HEADER_BYTES, header, start_checkpoint_path};
-use crate::log::paths::JOURNAL_FOLDER;
-use crate::runtime::Storage;
+use crate::ShardFile;
+use crate::checkpoint::format::{HEADER_BYTES, header, start_checkpoint_path};
+use crate::paths::JOURNAL_FOLDER;
 
 /// Of the headers of all checkpoints. A header holds the CRC of its file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct CheckpointDigest {
+pub struct CheckpointDigest {
     /// The newest that a header names; 0 if none does.
     generation: u64,
     crc: u32,
@@ -23,7 +24,7 @@ pub(crate) struct CheckpointDigest {
 
 impl CheckpointDigest {
     /// A checkpoint that cannot be read counts as missing.
-    pub(crate) async fn read(storage: &Storage) -> Self {
+    pub async fn read(storage: &Storage) -> Self {
         let folder = Path::new(JOURNAL_FOLDER);
         let entries = storage.list(folder).await.unwrap_or_default();
         let mut paths: Vec<_> = entries.iter().map(|it| folder.join(&it.name)).collect();
@@ -46,12 +47,12 @@ impl CheckpointDigest {
     }
 
     /// Whether the checkpoints have changed, and no later start is known to have done that.
-    pub(crate) fn contradicts(self, other: Self) -> bool {
+    pub fn contradicts(self, other: Self) -> bool {
         self != other && !(1..other.generation).contains(&self.generation)
     }
 
     /// The inverse of [`fmt::Display`].
-    pub(crate) fn parse(text: &str) -> Option<Self> {
+    pub fn parse(text: &str) -> Option<Self> {
         let (generation, crc) = text.split_once(':')?;
         Some(Self {
             generation: u64::from_str_radix(generation, 16).ok()?,

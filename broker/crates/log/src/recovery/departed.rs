@@ -8,16 +8,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use corelog_protocol::TopicId;
+use corelog_runtime::{DirEntry, Storage, unix_millis};
+use corelog_types::TopicPartition;
 
 use super::{KnownTopics, Recovered};
-use crate::log::partition::folder;
-use crate::log::paths::{ASIDE_FOLDER, DATA_FOLDER};
-use crate::log::{LogError, RecoveryError, TopicPartition};
-use crate::runtime::{DirEntry, Storage, unix_millis};
+use crate::partition::folder;
+use crate::paths::{ASIDE_FOLDER, DATA_FOLDER};
+use crate::{LogError, RecoveryError};
 
 /// What the metadata says of a partition that this broker does not hold.
 #[derive(Debug)]
-pub(crate) enum Absence {
+pub enum Absence {
     /// It does not belong here, and nothing proves that others have its records.
     Elsewhere { folder: String },
     /// The topic has fewer partitions. Either a recovery of the cluster has dropped it, or the metadata has gone
@@ -76,7 +77,8 @@ fn has_gone(id: TopicPartition, removed: Result<(), LogError>) -> bool {
 impl Recovered {
     /// Moves the folders that belong to none of `topics` to `quarantine`: they would keep their names from later topics.
     /// Only for metadata that is known to be the cluster's newest.
-    pub(crate) async fn set_aside_unplaced(
+    #[doc(hidden)]
+    pub async fn set_aside_unplaced(
         &self,
         storage: &Storage,
         topics: &KnownTopics,

@@ -9,9 +9,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::log::TopicPartition;
-use crate::log::canary::{Canary, is_planted};
-use crate::log::journal::{ScannedBody, ScannedGroup};
+use corelog_types::TopicPartition;
+
+use crate::canary::{Canary, is_planted};
+use crate::journal::{ScannedBody, ScannedGroup};
 
 /// Flushed groups in a row that are damaged or missing.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -156,7 +157,7 @@ mod tests {
     use corelog_protocol::{PartitionIndex, TopicId};
 
     use super::*;
-    use crate::log::journal::format::GroupHeader;
+    use crate::journal::format::GroupHeader;
 
     fn id(partition: i32) -> TopicPartition {
         TopicPartition {

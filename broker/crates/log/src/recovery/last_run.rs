@@ -8,18 +8,19 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use corelog_protocol::ShardId;
+use corelog_runtime::Storage;
+use corelog_types::TopicPartition;
 
 use super::RecoveryRules;
 use super::lost_checkpoints::{is_outdated, later_generation, unused_generation};
-use crate::log::canary::{Canary, is_planted};
-use crate::log::checkpoint::format::{
+use crate::canary::{Canary, is_planted};
+use crate::checkpoint::format::{
     Checkpoint, LARGEST_CHECKPOINT, has_high_watermarks, has_wrong_format_number, other_format,
     start_checkpoint_path,
 };
-use crate::log::journal::begun_blocks;
-use crate::log::paths::{DATA_FOLDER, JOURNAL_FOLDER};
-use crate::log::{Generation, PartitionStart, RecoveryError, ShardFile, TopicPartition};
-use crate::runtime::Storage;
+use crate::journal::begun_blocks;
+use crate::paths::{DATA_FOLDER, JOURNAL_FOLDER};
+use crate::{Generation, PartitionStart, RecoveryError, ShardFile};
 
 /// A file of saved blocks, or a checkpoint, is copied up to this size.
 const LARGEST_COPY: u64 = LARGEST_CHECKPOINT;

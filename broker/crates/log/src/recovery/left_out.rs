@@ -20,17 +20,18 @@ use std::io;
 use std::path::Path;
 
 use corelog_protocol::Offset;
+use corelog_runtime::{BLOCK, Storage};
+use corelog_types::TopicPartition;
 
 use super::KnownTopics;
 use super::last_run::LastRun;
 use super::replay::ShardJournal;
-use crate::log::ShardFile;
-use crate::log::canary::{Canary, is_planted};
-use crate::log::partition::folder::{EPOCH_CHECKPOINT, PARTITION_METADATA, owner_named_in};
-use crate::log::paths::DATA_FOLDER;
-use crate::log::segments::base_offset_of;
-use crate::log::{PartitionStart, RecoveryError, TopicPartition};
-use crate::runtime::{BLOCK, Storage};
+use crate::ShardFile;
+use crate::canary::{Canary, is_planted};
+use crate::partition::folder::{EPOCH_CHECKPOINT, PARTITION_METADATA, owner_named_in};
+use crate::paths::DATA_FOLDER;
+use crate::segments::base_offset_of;
+use crate::{PartitionStart, RecoveryError};
 
 /// Text files of Kafka's, beside the segments.
 const LARGEST_TEXT: u64 = 1 << 20;

@@ -11,17 +11,16 @@ use std::io;
 use std::path::Path;
 
 use corelog_protocol::Offset;
+use corelog_runtime::Storage;
 
-use crate::runtime::Storage;
-
-pub(crate) const LOG_START_CHECKPOINT: &str = "log-start-offset-checkpoint";
+pub const LOG_START_CHECKPOINT: &str = "log-start-offset-checkpoint";
 const LARGEST_FILE: u64 = 64 << 20;
 
 /// By the names of partitions' folders.
-pub(crate) type LogStarts = BTreeMap<String, Offset>;
+pub type LogStarts = BTreeMap<String, Offset>;
 
 /// Reads a file of Kafka's, or of one partition.
-pub(crate) async fn read_log_starts(storage: &Storage, path: &Path) -> io::Result<LogStarts> {
+pub async fn read_log_starts(storage: &Storage, path: &Path) -> io::Result<LogStarts> {
     let bytes = storage.read_file(path, LARGEST_FILE).await?;
     let starts = std::str::from_utf8(&bytes).ok().and_then(decode);
     starts.ok_or_else(|| {
@@ -34,7 +33,7 @@ pub(crate) async fn read_log_starts(storage: &Storage, path: &Path) -> io::Resul
 }
 
 /// The file of one partition.
-pub(crate) fn encode_log_start(folder: &str, log_start: Offset) -> String {
+pub fn encode_log_start(folder: &str, log_start: Offset) -> String {
     let (topic, partition) = folder.rsplit_once('-').unwrap_or((folder, "0"));
     format!("0\n1\n{topic} {partition} {log_start}\n")
 }

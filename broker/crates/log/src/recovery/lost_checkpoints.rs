@@ -6,14 +6,16 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use corelog_runtime::Storage;
+use corelog_types::TopicPartition;
+
 use super::last_run::{LastRun, SET_ASIDE_PREFIX};
 use super::replay::ShardJournal;
 use super::{KnownTopics, RecoveryRules};
-use crate::log::checkpoint::format::{Checkpoint, HEADER_BYTES, LARGEST_CHECKPOINT, header};
-use crate::log::journal::format::{GROUP_HEADER_BYTES, GroupHeader};
-use crate::log::paths::JOURNAL_FOLDER;
-use crate::log::{Generation, RecoveryError, ShardFile, TopicPartition};
-use crate::runtime::Storage;
+use crate::checkpoint::format::{Checkpoint, HEADER_BYTES, LARGEST_CHECKPOINT, header};
+use crate::journal::format::{GROUP_HEADER_BYTES, GroupHeader};
+use crate::paths::JOURNAL_FOLDER;
+use crate::{Generation, RecoveryError, ShardFile};
 
 /// Names the newest generation, outside the journal's folder: all of that may go back to an older copy.
 const NEWEST_GENERATION: &str = "generation";

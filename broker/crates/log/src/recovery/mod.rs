@@ -27,6 +27,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use corelog_protocol::TopicId;
+use corelog_runtime::{Progress, Storage};
+use corelog_types::TopicPartition;
 use futures_util::{StreamExt, TryStreamExt, stream};
 
 use super::canary::{Canary, is_planted};
@@ -34,20 +36,19 @@ use super::checkpoint::format::{Checkpoint, start_checkpoint_path};
 use super::journal::scan_shard_journals;
 use super::paths::{DATA_FOLDER, JOURNAL_FOLDER};
 use super::resources::failure_mark;
-use super::{Generation, PartitionStart, RecoveryError, TopicPartition};
-use crate::runtime::{Progress, Storage};
-pub(crate) use checkpoint_digest::CheckpointDigest;
-pub(crate) use departed::Absence;
+use super::{Generation, PartitionStart, RecoveryError};
+pub use checkpoint_digest::CheckpointDigest;
+pub use departed::Absence;
 use departed::finish_departures;
 use doubt::may_name;
 use last_run::{LastRun, LastShard, set_aside_folder};
 use left_out::find_left_out;
-pub(crate) use log_start_checkpoint::{
+pub use log_start_checkpoint::{
     LOG_START_CHECKPOINT, LogStarts, encode_log_start, read_log_starts,
 };
 use lost_checkpoints::{note_generation, without_checkpoint};
 use replay::{Replay, ShardJournal};
-pub(crate) use rules::RecoveryRules;
+pub use rules::RecoveryRules;
 use segment_rewrite::Disk;
 
 /// Shards whose journals are read at the same time.
@@ -87,7 +88,8 @@ pub struct Recovered {
 
 impl Recovered {
     /// A log has been here under this id, whatever became of it.
-    pub(crate) fn knows(&self, id: TopicPartition) -> bool {
+    #[doc(hidden)]
+    pub fn knows(&self, id: TopicPartition) -> bool {
         let is_suspect = |suspect: &Suspect| suspect.topic_partition == id;
         self.partitions.contains_key(&id) || self.suspects.iter().any(is_suspect)
     }
@@ -109,7 +111,7 @@ pub async fn recover_telling(
 
 /// As [`recover_telling`], and forgets the partitions that have left this broker. `absence` is asked about those
 /// that the last run speaks of and `topics` does not; it has no answer where their topic is unknown.
-pub(crate) async fn recover_with_rules(
+pub async fn recover_with_rules(
     storage: &Storage,
     topics: &KnownTopics,
     absence: &dyn Fn(TopicPartition) -> Option<Absence>,

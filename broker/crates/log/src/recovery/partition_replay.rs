@@ -10,21 +10,21 @@ use std::path::{Path, PathBuf};
 
 use corelog_protocol::Offset;
 use corelog_protocol::record::{Attributes, BatchHeader, EndMarker};
+use corelog_runtime::{BLOCK, Behind, DirEntry, File, unix_millis};
 use crc32c::crc32c;
 
 use super::segment_rewrite::{
     Disk, Rest, Unsynced, open_for_writing, read_back, remove_leftovers, settle_indexes, write_end,
     write_padded,
 };
-use crate::log::canary::{Canary, is_planted};
-use crate::log::journal::format::{EntryHeader, EntryKind};
-use crate::log::partition::ListedSegment;
-use crate::log::producers::Producers;
-use crate::log::segments::WalkFrom;
-use crate::log::segments::log_file_name;
-use crate::log::transactions::{self, Checkpointed};
-use crate::log::{PartitionStart, RecoveryError};
-use crate::runtime::{BLOCK, Behind, DirEntry, File, unix_millis};
+use crate::canary::{Canary, is_planted};
+use crate::journal::format::{EntryHeader, EntryKind};
+use crate::partition::ListedSegment;
+use crate::producers::Producers;
+use crate::segments::WalkFrom;
+use crate::segments::log_file_name;
+use crate::transactions::{self, Checkpointed};
+use crate::{PartitionStart, RecoveryError};
 
 /// Why a partition's replay ends before its end.
 #[derive(Debug)]
@@ -408,11 +408,11 @@ mod tests {
 
     use corelog_protocol::record::{BatchBuilder, patch_base_offset};
     use corelog_protocol::{Compression, LeaderEpoch, PartitionIndex, Timestamp, TopicId};
+    use corelog_runtime::sim::SimulatedDisk;
+    use corelog_runtime::{BufferPool, Simulator, Storage};
+    use corelog_types::TopicPartition;
 
     use super::*;
-    use crate::log::TopicPartition;
-    use crate::runtime::sim::SimulatedDisk;
-    use crate::runtime::{BufferPool, Simulator, Storage};
 
     const FOLDER: &str = "data/topic-0";
     const EPOCH: LeaderEpoch = LeaderEpoch::new(1);

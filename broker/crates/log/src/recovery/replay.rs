@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
 
+use corelog_runtime::{BLOCK, OpenMode, PartRead, Progress};
+use corelog_types::TopicPartition;
 use crc32c::crc32c;
 use futures_util::{StreamExt, stream};
 
@@ -12,14 +14,13 @@ use super::doubt::{Doubts, Hole, find_holes};
 use super::last_run::LastShard;
 use super::partition_replay::{PartitionReplay, Stopped};
 use super::segment_rewrite::{Disk, Unsynced, WRITE_BYTES};
-use crate::log::canary::{Canary, is_planted};
-use crate::log::journal::begun_blocks::{self, BegunBlocks};
-use crate::log::journal::format::{EntryHeader, EntryKind};
-use crate::log::journal::{ScannedGroup, ScannedJournal};
-use crate::log::paths::{DATA_FOLDER, JOURNAL_FOLDER};
-use crate::log::segments::log_file_name;
-use crate::log::{Generation, PartitionStart, RecoveryError, TopicPartition};
-use crate::runtime::{BLOCK, OpenMode, PartRead, Progress};
+use crate::canary::{Canary, is_planted};
+use crate::journal::begun_blocks::{self, BegunBlocks};
+use crate::journal::format::{EntryHeader, EntryKind};
+use crate::journal::{ScannedGroup, ScannedJournal};
+use crate::paths::{DATA_FOLDER, JOURNAL_FOLDER};
+use crate::segments::log_file_name;
+use crate::{Generation, PartitionStart, RecoveryError};
 
 /// Bytes of all partitions gathered before they are written.
 const GATHERED_BYTES: usize = 64 << 20;

@@ -1,12 +1,12 @@
 //! What the cluster around a broker changes about its start.
 
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct RecoveryRules {
+pub struct RecoveryRules {
     /// Checkpoints have format 6, which a broker below the feature level cannot read.
-    pub(crate) keeps_manifests: bool,
+    pub keeps_manifests: bool,
     /// Other brokers hold copies of partitions of this one, or it has none. A checkpoint that is lost then makes
     /// partitions suspect, so that they are copied anew; otherwise it refuses the start.
-    pub(crate) has_replicas: bool,
+    pub has_replicas: bool,
 }
 
 impl RecoveryRules {

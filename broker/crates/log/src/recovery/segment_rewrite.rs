@@ -8,16 +8,16 @@ use std::path::{Path, PathBuf};
 
 use corelog_protocol::Offset;
 use corelog_protocol::record::{BatchHeader, EndMarker};
-
-use crate::log::RecoveryError;
-use crate::log::paths::DATA_FOLDER;
-use crate::log::segments::SegmentIndex;
-use crate::log::segments::checksums;
-use crate::log::segments::{Source, WalkFrom, Walked, walk_with};
-use crate::log::segments::{base_offset_of, log_file_name};
-use crate::runtime::{
+use corelog_runtime::{
     BLOCK, Behind, BufferPool, DirEntry, File, FileEnd, OpenMode, SmallFile, Storage,
 };
+
+use crate::RecoveryError;
+use crate::paths::DATA_FOLDER;
+use crate::segments::SegmentIndex;
+use crate::segments::checksums;
+use crate::segments::{Source, WalkFrom, Walked, walk_with};
+use crate::segments::{base_offset_of, log_file_name};
 
 /// Bytes of one write.
 pub(super) const WRITE_BYTES: usize = 1 << 20;

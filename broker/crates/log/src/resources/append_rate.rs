@@ -3,7 +3,7 @@
 use std::cell::Cell;
 use std::time::Duration;
 
-use crate::runtime::{Instant, now};
+use corelog_runtime::{Instant, now};
 
 /// Measured over at least so long: what is appended comes in groups tens of milliseconds apart.
 const SPAN: Duration = Duration::from_millis(100);
@@ -42,8 +42,9 @@ impl AppendRate {
 
 #[cfg(test)]
 mod tests {
+    use corelog_runtime::{Simulator, sleep};
+
     use super::*;
-    use crate::runtime::{Simulator, sleep};
 
     #[test]
     fn groups_far_apart_are_a_rate_all_the_same() {

@@ -4,11 +4,11 @@ use std::cell::Cell;
 use std::pin::pin;
 use std::rc::Rc;
 
+use corelog_runtime::{Notify, Permit, Semaphore, WaitFor};
 use futures_util::future::select;
 
 use super::End;
-use crate::log::LogFailure;
-use crate::runtime::{Notify, Permit, Semaphore, WaitFor};
+use crate::LogFailure;
 
 pub(crate) struct Checkpoints {
     end: Rc<End>,

@@ -10,11 +10,12 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use corelog_protocol::{Durability, Offset};
+use corelog_runtime::{BufferSlice, Instant, Notify, WaitFor, now, sleep_until, spawn, timeout};
+use corelog_types::TopicPartition;
 use futures_util::future::select;
 
 use super::End;
-use crate::log::{LogFailure, TopicPartition};
-use crate::runtime::{BufferSlice, Instant, Notify, WaitFor, now, sleep_until, spawn, timeout};
+use crate::LogFailure;
 
 /// How often a deletion looks whether the journal waits for room on the disk.
 const LOOK_FOR_ROOM: Duration = Duration::from_secs(1);

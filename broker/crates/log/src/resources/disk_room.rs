@@ -16,17 +16,17 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use corelog_protocol::ShardId;
+use corelog_runtime::{BLOCK, FreeSpace, Notify, Storage, sleep};
 use futures_util::future::select;
 
 use super::{End, UnderWay};
-use crate::log::LogFailure;
-use crate::log::canary::{Canary, is_planted};
-use crate::runtime::{BLOCK, FreeSpace, Notify, Storage, sleep};
+use crate::LogFailure;
+use crate::canary::{Canary, is_planted};
 
 /// Held back for each file that a checkpoint consists of, in a shard with few partitions.
 const LEAST_RESERVE: u64 = 64 << 10;
 /// What a shard holds back at least: as much for each of the four files that it keeps for a full disk.
-pub(crate) const LEAST_HELD_BACK: u64 = 4 * LEAST_RESERVE;
+pub const LEAST_HELD_BACK: u64 = 4 * LEAST_RESERVE;
 /// What a partition may take of the two: a begun block and what names it, and its place.
 const RESERVE_PER_PARTITION: [u64; 2] = [BLOCK as u64 + 64, 160];
 /// The reserve grows in steps of so much.

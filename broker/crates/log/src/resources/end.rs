@@ -4,9 +4,9 @@ use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
 use corelog_protocol::ShardId;
+use corelog_runtime::{Event, Instant, now};
 
-use crate::log::LogFailure;
-use crate::runtime::{Event, Instant, now};
+use crate::LogFailure;
 
 /// How long a clean stop waits for room on a full disk.
 const PATIENCE_WITHOUT_ROOM: Duration = Duration::from_secs(3);

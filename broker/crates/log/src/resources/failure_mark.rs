@@ -5,12 +5,13 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
+use corelog_runtime::{Behind, Storage};
+
 use super::Resources;
-use crate::runtime::{Behind, Storage};
 
 const PATH: &str = "journal/disk.failed";
 
-pub(crate) async fn exists(storage: &Storage) -> io::Result<bool> {
+pub async fn exists(storage: &Storage) -> io::Result<bool> {
     storage.exists(Path::new(PATH)).await
 }
 

@@ -10,7 +10,7 @@
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use crate::runtime::Instant;
+use corelog_runtime::Instant;
 
 /// How long a flush may take that a burst ends in.
 const LONGEST_FLUSH: Duration = Duration::from_secs(4);
@@ -61,7 +61,8 @@ pub(crate) struct Flush<'a> {
 
 impl FlushPace {
     /// For a disk that flushes `rate` bytes a second, where no flush is to take more than `longest`.
-    pub(crate) fn within(longest: Duration, rate: f64) -> Self {
+    #[doc(hidden)]
+    pub fn within(longest: Duration, rate: f64) -> Self {
         Self(Mutex::new(State {
             rate: Some(rate),
             longest: Some((longest, (rate * longest.as_secs_f64()) as u64)),
@@ -178,8 +179,9 @@ impl State {
 
 #[cfg(test)]
 mod tests {
+    use corelog_runtime::now;
+
     use super::*;
-    use crate::runtime::now;
 
     const MIB: u64 = 1 << 20;
     const MOST: u64 = 4 << 30;

@@ -11,7 +11,7 @@
 
 use std::rc::Rc;
 
-use crate::runtime::{Permit, Semaphore};
+use corelog_runtime::{Permit, Semaphore};
 
 /// The bound on what the readers of one shard hold. A clone is the same.
 #[derive(Debug, Clone)]
@@ -57,7 +57,8 @@ impl Lending {
     }
 
     /// Lends `bytes`, or the whole bound if they are more; waits in line for them.
-    pub(crate) async fn lend(&self, bytes: usize) -> Loan {
+    #[doc(hidden)]
+    pub async fn lend(&self, bytes: usize) -> Loan {
         Loan(Some(self.free.acquire(bytes.min(self.limit)).await))
     }
 
@@ -69,7 +70,8 @@ impl Lending {
 
     /// Makes a loan as large as what was read with it. `None`: there is no room for that. Then the
     /// caller gives up what it read before it waits for more.
-    pub(crate) fn fit(&self, mut loan: Loan, bytes: usize) -> Option<Loan> {
+    #[doc(hidden)]
+    pub fn fit(&self, mut loan: Loan, bytes: usize) -> Option<Loan> {
         let bytes = bytes.min(self.limit);
         match &mut loan.0 {
             _ if bytes == 0 => Some(Loan::default()),

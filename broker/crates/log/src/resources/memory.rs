@@ -10,10 +10,10 @@ use std::collections::BTreeMap;
 use std::pin::pin;
 use std::rc::Rc;
 
+use corelog_runtime::{AppendBuffer, BLOCK, BufferPool, Charge, Permit, Semaphore};
 use futures_util::future::{Either, select};
 
 use super::{End, WriteOuts};
-use crate::runtime::{AppendBuffer, BLOCK, BufferPool, Charge, Permit, Semaphore};
 
 /// Memory for groups being built and written.
 const JOURNAL_BYTES: usize = 8 << 20;

@@ -10,7 +10,7 @@ mod checkpoints;
 mod commit_queue;
 mod disk_room;
 mod end;
-pub(crate) mod failure_mark;
+pub mod failure_mark;
 mod flush_pace;
 mod lending;
 mod memory;
@@ -24,15 +24,16 @@ use std::cell::Cell;
 use std::rc::Rc;
 
 use corelog_protocol::ShardId;
+use corelog_runtime::{BufferPool, Semaphore, Storage};
+use corelog_telemetry::metrics::Histogram;
 
 use super::{Generation, LogFailure, LogOptions};
-use crate::metrics::Histogram;
-use crate::runtime::{BufferPool, Semaphore, Storage};
 
 pub(crate) use append_rate::AppendRate;
 pub(crate) use checkpoints::Checkpoints;
 pub(crate) use commit_queue::{Commits, Note};
-pub(crate) use disk_room::{DiskRoom, LEAST_HELD_BACK};
+pub(crate) use disk_room::DiskRoom;
+pub use disk_room::LEAST_HELD_BACK;
 pub(crate) use end::End;
 pub(crate) use flush_pace::Flush;
 pub use flush_pace::FlushPace;

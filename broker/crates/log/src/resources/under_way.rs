@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::future::Future;
 use std::rc::Rc;
 
-use crate::runtime::{Notify, spawn};
+use corelog_runtime::{Notify, spawn};
 
 /// Counts tasks and calls. A clone counts the same ones.
 #[derive(Clone, Default)]

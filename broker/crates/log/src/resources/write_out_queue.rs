@@ -3,8 +3,8 @@
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeSet, VecDeque};
 
-use crate::log::TopicPartition;
-use crate::runtime::Notify;
+use corelog_runtime::Notify;
+use corelog_types::TopicPartition;
 
 #[derive(Default)]
 pub(crate) struct WriteOuts {

@@ -12,12 +12,12 @@ use corelog_protocol::record::{
     CRC_COVERS_FROM, EndMarker,
 };
 use corelog_protocol::{LeaderEpoch, Offset};
+use corelog_runtime::File;
 use crc32c::crc32c_append;
 use zerocopy::FromBytes;
 
 use super::first_crc::FirstCrc;
 use super::index::SegmentIndex;
-use crate::runtime::File;
 
 const WINDOW_BYTES: usize = 1 << 20;
 /// Where the bytes of batches need not be read, and these are at least so long, only headers are.

@@ -11,9 +11,8 @@
 
 use corelog_protocol::Offset;
 use corelog_protocol::record::CRC_COVERS_FROM;
+use corelog_types::FieldReader;
 use crc32c::{crc32c, crc32c_append};
-
-use crate::field_reader::FieldReader;
 
 /// The extension of the file.
 pub const EXTENSION: &str = "checksums";

@@ -1,8 +1,9 @@
 //! The CRC of a segment's first batch. A batch does not name its partition, so only this tells a segment from another
 //! partition's of the same offsets. The manifest keeps it.
 
-use crate::field_reader::FieldReader;
-use crate::log::canary::{Canary, is_planted};
+use corelog_types::FieldReader;
+
+use crate::canary::{Canary, is_planted};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct FirstCrc {

@@ -9,9 +9,10 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::{Rc, Weak};
 
+use corelog_runtime::Storage;
+
 use super::segment::Segment;
-use crate::log::transactions::AbortedList;
-use crate::runtime::Storage;
+use crate::transactions::AbortedList;
 
 pub(crate) struct LoadedIndexes {
     storage: Storage,

@@ -15,8 +15,9 @@ use std::ops::Deref;
 use std::path::Path;
 use std::rc::{Rc, Weak};
 
-use crate::log::options::OPENED_AT_ONCE;
-use crate::runtime::{File, Notify, OpenMode, Semaphore, Storage};
+use corelog_runtime::{File, Notify, OpenMode, Semaphore, Storage};
+
+use crate::options::OPENED_AT_ONCE;
 
 /// With fewer, a compaction would leave none to the others.
 const LEAST: usize = 4;
@@ -289,11 +290,12 @@ mod tests {
     use std::path::PathBuf;
     use std::pin::pin;
 
+    use corelog_runtime::testing::launch_small;
+    use corelog_runtime::{Simulator, yield_now};
     use futures_util::FutureExt;
     use futures_util::future::{join, join_all};
 
     use super::*;
-    use crate::runtime::{Simulator, launch_small, yield_now};
 
     const CREATE: OpenMode = OpenMode::CreateOrOpen;
 

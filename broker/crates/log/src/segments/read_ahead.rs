@@ -11,10 +11,10 @@ use std::ops::Range;
 use std::rc::{Rc, Weak};
 
 use corelog_protocol::Offset;
+use corelog_runtime::{BLOCK, ReadBuffer, Task, spawn};
 
 use super::segment::Segment;
-use crate::log::resources::Resources;
-use crate::runtime::{BLOCK, ReadBuffer, Task, spawn};
+use crate::resources::Resources;
 
 /// Readers of one partition whose place is remembered.
 const READERS: usize = 4;

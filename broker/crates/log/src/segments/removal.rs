@@ -17,13 +17,15 @@ use std::pin::pin;
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
+use corelog_runtime::{
+    File, Instant, Notify, OpenMode, Permit, Semaphore, now, sleep, sleep_until,
+};
 use futures_util::future::select;
 
 use super::segment::{COMPANIONS, Segment};
-use crate::log::LogFailure;
-use crate::log::options::EMPTIED_SHARE;
-use crate::log::resources::{AppendRate, Resources};
-use crate::runtime::{File, Instant, Notify, OpenMode, Permit, Semaphore, now, sleep, sleep_until};
+use crate::LogFailure;
+use crate::options::EMPTIED_SHARE;
+use crate::resources::{AppendRate, Resources};
 
 /// What Kafka calls a file that is about to be removed.
 pub(crate) const DELETED_SUFFIX: &str = "deleted";

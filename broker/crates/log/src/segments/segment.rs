@@ -12,6 +12,9 @@ use std::time::Duration;
 
 use corelog_protocol::Offset;
 use corelog_protocol::record::{BatchHeader, EndMarker};
+use corelog_runtime::{
+    BLOCK, Device, File, MAX_IO, OpenMode, Permit, Semaphore, Storage, random_u64,
+};
 use zerocopy::FromBytes;
 
 use super::batch_scan::{Source, WalkFrom, walk, walk_with};
@@ -19,10 +22,7 @@ use super::checksums::{self, Checksums};
 use super::first_crc::FirstCrc;
 use super::index::SegmentIndex;
 use super::open_files::{FileInUse, OpenFiles, SegmentFile};
-use crate::log::transactions;
-use crate::runtime::{
-    BLOCK, Device, File, MAX_IO, OpenMode, Permit, Semaphore, Storage, random_u64,
-};
+use crate::transactions;
 
 const SMALLEST_STEP: u64 = 64 << 10;
 const LARGEST_STEP: u64 = 16 << 20;

@@ -7,12 +7,12 @@ use corelog_protocol::record::split_batches;
 use corelog_protocol::{Durability, Offset};
 
 use super::rig::EPOCH;
-use crate::log::PartitionLog;
+use crate::PartitionLog;
 
 /// What a log did that it must not do. The canaries demand the first, so that no other failure
 /// passes for it.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(super) enum Fault {
+pub enum Fault {
     /// Acknowledged records are not there, cannot be read, or have other bytes, and the log serves
     /// the partition as if nothing had happened.
     #[error("acknowledged records are lost: {0}")]
@@ -31,29 +31,29 @@ pub(super) enum Fault {
 /// A partition's records as they were sent, by offset, and how many of them must be there whatever
 /// happens.
 #[derive(Clone, Default)]
-pub(super) struct Model {
-    pub(super) sent: Vec<Rc<Vec<u8>>>,
+pub struct Model {
+    pub sent: Vec<Rc<Vec<u8>>>,
     /// The key of each record, where the partition is compacted: a record may be gone when a later one
     /// has its key.
-    pub(super) keys: Option<Vec<u8>>,
-    pub(super) acknowledged: usize,
+    pub(crate) keys: Option<Vec<u8>>,
+    pub(crate) acknowledged: usize,
     /// The log start that was acknowledged, and the highest that was asked for.
-    pub(super) log_start: usize,
-    pub(super) log_start_asked: usize,
+    pub(crate) log_start: usize,
+    pub(crate) log_start_asked: usize,
     /// Where a cut that is under way would end the log.
-    pub(super) cutting_to: Option<usize>,
+    pub(crate) cutting_to: Option<usize>,
     /// How often the log was cut.
-    pub(super) cuts: usize,
+    pub(crate) cuts: usize,
 }
 
 impl Model {
-    pub(super) fn send(&mut self, values: impl IntoIterator<Item = Vec<u8>>) {
+    pub(crate) fn send(&mut self, values: impl IntoIterator<Item = Vec<u8>>) {
         self.sent.extend(values.into_iter().map(Rc::new));
     }
 
     /// The log must hold every acknowledged record, in order, with its bytes, and nothing that was
     /// not sent. Whatever else it holds is taken as sent from now on.
-    pub(super) async fn check(&mut self, log: &PartitionLog, context: &str) -> Result<(), Fault> {
+    pub(crate) async fn check(&mut self, log: &PartitionLog, context: &str) -> Result<(), Fault> {
         let end = usize::try_from(log.log_end_offset().get()).unwrap();
         if self.cutting_to.take() == Some(end) {
             self.cut(end);
@@ -100,14 +100,14 @@ impl Model {
     }
 
     /// The log was cut to end here.
-    pub(super) fn cut(&mut self, end: usize) {
+    pub(crate) fn cut(&mut self, end: usize) {
         self.truncate(end);
         self.acknowledged = self.acknowledged.min(end);
         self.cutting_to = None;
         self.cuts += 1;
     }
 
-    pub(super) fn truncate(&mut self, end: usize) {
+    pub(crate) fn truncate(&mut self, end: usize) {
         self.sent.truncate(end);
         if let Some(keys) = &mut self.keys {
             keys.truncate(end);
@@ -127,7 +127,7 @@ impl Model {
 
     /// Compares what a read from the record `at` on gave, and returns the record behind it. The first
     /// batch comes whole, with what is in it before that record.
-    pub(super) fn compare(&self, at: usize, bytes: &[u8]) -> Result<usize, (usize, String)> {
+    pub(crate) fn compare(&self, at: usize, bytes: &[u8]) -> Result<usize, (usize, String)> {
         let mut next = at;
         for (number, batch) in split_batches(bytes).enumerate() {
             let batch = batch.map_err(|error| (next, error.to_string()))?;

@@ -8,19 +8,20 @@ use corelog_protocol::record::BatchBuilder;
 use corelog_protocol::{
     Compression, Durability, LeaderEpoch, PartitionIndex, ShardId, Timestamp, TopicId,
 };
+use corelog_runtime::{BufferPool, Simulator, Storage};
+use corelog_types::TopicPartition;
 
-use crate::log::{
+use crate::{
     JournalOptions, KnownTopics, LogConfig, LogError, LogOptions, PartitionLog, Recovered,
-    RecoveryError, ShardLog, TopicPartition, recover,
+    RecoveryError, ShardLog, recover,
 };
-use crate::runtime::{BufferPool, Simulator, Storage};
 
-pub(super) const EPOCH: LeaderEpoch = LeaderEpoch::new(1);
+pub const EPOCH: LeaderEpoch = LeaderEpoch::new(1);
 
 /// For tails, caches and reads, where a test does not say otherwise.
-pub(super) const MEMORY: usize = 32 << 20;
+pub(crate) const MEMORY: usize = 32 << 20;
 
-pub(super) fn partition(index: i32) -> TopicPartition {
+pub(crate) fn partition(index: i32) -> TopicPartition {
     TopicPartition {
         topic_id: TopicId::from_bytes([7; 16]),
         partition: PartitionIndex::new(index),
@@ -28,7 +29,7 @@ pub(super) fn partition(index: i32) -> TopicPartition {
 }
 
 /// Options small enough that a few hundred appends roll segments and recycle the journal.
-pub(super) fn small_options() -> LogOptions {
+pub fn small_options() -> LogOptions {
     LogOptions {
         journal: JournalOptions {
             file_bytes: 1 << 20,
@@ -44,29 +45,29 @@ pub(super) fn small_options() -> LogOptions {
         index_bytes: 64,
         open_files: 8,
         removal_step_bytes: 4 << 10,
-        compaction: crate::log::CompactionOptions::default(),
+        compaction: crate::CompactionOptions::default(),
         ..LogOptions::default()
     }
 }
 
 /// Waits until everything appended is synced.
-pub(super) async fn synced(log: &PartitionLog) {
+pub async fn synced(log: &PartitionLog) {
     while log.end_offset_at(Durability::Sync) < log.log_end_offset() {
         log.changed().await;
     }
 }
 
 /// A started shard.
-pub(super) struct Rig {
-    pub(super) shard: ShardLog,
+pub struct Rig {
+    pub shard: ShardLog,
     /// The logs that could be opened, by the number of their partition.
-    pub(super) logs: BTreeMap<usize, Rc<PartitionLog>>,
+    pub logs: BTreeMap<usize, Rc<PartitionLog>>,
     /// The others, with the reason.
-    pub(super) suspects: BTreeMap<usize, String>,
-    pub(super) recovered: Recovered,
+    pub(crate) suspects: BTreeMap<usize, String>,
+    pub recovered: Recovered,
 }
 
-pub(super) fn known(partitions: i32) -> KnownTopics {
+pub(crate) fn known(partitions: i32) -> KnownTopics {
     KnownTopics {
         partitions: (0..partitions)
             .map(|n| (partition(n), format!("topic-{n}")))
@@ -77,12 +78,12 @@ pub(super) fn known(partitions: i32) -> KnownTopics {
 
 /// Recovers what the simulator's disk holds, where nothing may be suspect, and opens
 /// `configs.len()` partitions.
-pub(super) async fn start(simulated: Storage, options: LogOptions, configs: &[LogConfig]) -> Rig {
+pub async fn start(simulated: Storage, options: LogOptions, configs: &[LogConfig]) -> Rig {
     start_with_pool(simulated, options, configs, BufferPool::new(MEMORY)).await
 }
 
 /// As [`start`], with the memory for tails, caches and reads.
-pub(super) async fn start_with_pool(
+pub(crate) async fn start_with_pool(
     simulated: Storage,
     options: LogOptions,
     configs: &[LogConfig],
@@ -95,11 +96,7 @@ pub(super) async fn start_with_pool(
 
 /// Recovers what the simulator's disk holds and opens those of `configs.len()` partitions that are
 /// not suspect.
-pub(super) async fn start_any(
-    simulated: Storage,
-    options: LogOptions,
-    configs: &[LogConfig],
-) -> Rig {
+pub async fn start_any(simulated: Storage, options: LogOptions, configs: &[LogConfig]) -> Rig {
     start_any_with_pool(simulated, options, configs, BufferPool::new(MEMORY)).await
 }
 
@@ -114,7 +111,7 @@ async fn start_any_with_pool(
 }
 
 /// As [`start_any`], where recovery may be refused.
-pub(super) async fn start_if_recovered(
+pub(crate) async fn start_if_recovered(
     simulated: Storage,
     options: LogOptions,
     configs: &[LogConfig],
@@ -164,17 +161,17 @@ pub(super) async fn start_if_recovered(
     })
 }
 
-pub(super) fn storage(simulator: &Simulator) -> Storage {
+pub fn storage(simulator: &Simulator) -> Storage {
     Storage::simulated(simulator.disk())
 }
 
 /// A batch with these record values, stamped with the given time.
-pub(super) fn batch(values: &[Vec<u8>], timestamp: i64) -> Bytes {
+pub fn batch(values: &[Vec<u8>], timestamp: i64) -> Bytes {
     keyed_batch(values, None, timestamp)
 }
 
 /// As [`batch`], with a key of one byte for each record.
-pub(super) fn keyed_batch(values: &[Vec<u8>], keys: Option<&[u8]>, timestamp: i64) -> Bytes {
+pub(crate) fn keyed_batch(values: &[Vec<u8>], keys: Option<&[u8]>, timestamp: i64) -> Bytes {
     let bytes: usize = values.iter().map(Vec::len).sum();
     let mut builder = BatchBuilder::new(Compression::None, bytes + 1024);
     for (index, value) in values.iter().enumerate() {

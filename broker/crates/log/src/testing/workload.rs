@@ -9,23 +9,20 @@ use std::time::Duration;
 use bytes::BufMut;
 use corelog_protocol::record::{BatchView, split_batches};
 use corelog_protocol::{Durability, Offset};
+use corelog_runtime::{BufferPool, SimulatedDisk, Storage, is_full, sleep, spawn};
 use futures_util::future::select_all;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use super::model::{Fault, Model};
 use super::rig::{EPOCH, MEMORY, Rig, keyed_batch, small_options, start_if_recovered, synced};
-use crate::log::segments::base_offset_of;
-use crate::log::segments::checksums::{Checksums, EXTENSION};
-use crate::log::{
-    AppendError, CompactionConfig, LogConfig, LogOptions, PartitionLog, RecoveryError,
-};
-pub(super) use crate::runtime::sim::seeds;
-use crate::runtime::{BufferPool, SimulatedDisk, Storage, is_full, sleep, spawn};
+use crate::segments::base_offset_of;
+use crate::segments::checksums::{Checksums, EXTENSION};
+use crate::{AppendError, CompactionConfig, LogConfig, LogOptions, PartitionLog, RecoveryError};
 
 /// How the machine stops at the end of a round.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Stop {
+pub enum Stop {
     PowerCut,
     Kill,
 }
@@ -41,21 +38,21 @@ impl Stop {
 }
 
 /// What a seed decides before anything runs.
-pub(super) struct Plan {
+pub struct Plan {
     stop: Stop,
-    pub(super) configs: Vec<LogConfig>,
-    pub(super) options: LogOptions,
-    pub(super) rounds: usize,
+    pub configs: Vec<LogConfig>,
+    pub options: LogOptions,
+    pub rounds: usize,
     /// Chance, in percent, that an append is large enough to bypass the journal.
-    pub(super) large_percent: u32,
+    pub large_percent: u32,
     /// Chance, in percent, that a segment is closed, the log start moved or the end cut back instead
     /// of an append.
-    pub(super) rearranging_percent: u32,
+    pub(crate) rearranging_percent: u32,
     /// The disk, where it is full now and then, and may be when the machine stops.
-    pub(super) filled: Option<SimulatedDisk>,
+    pub(crate) filled: Option<SimulatedDisk>,
 }
 
-pub(super) fn new_models(plan: &Plan) -> Vec<Rc<RefCell<Model>>> {
+pub fn new_models(plan: &Plan) -> Vec<Rc<RefCell<Model>>> {
     let model = |config: &LogConfig| Model {
         keys: config.compaction.as_ref().map(|_| Vec::new()),
         ..Model::default()
@@ -64,7 +61,7 @@ pub(super) fn new_models(plan: &Plan) -> Vec<Rc<RefCell<Model>>> {
     models.map(|model| Rc::new(RefCell::new(model))).collect()
 }
 
-pub(super) fn plan(random: &mut StdRng, stop: Stop) -> Plan {
+pub fn plan(random: &mut StdRng, stop: Stop) -> Plan {
     let partitions = random.random_range(1..6);
     let configs = (0..partitions).map(|_| log_config(random)).collect();
     let mut options = small_options();
@@ -108,7 +105,7 @@ fn pick<'a, T>(random: &mut StdRng, choices: &'a [T]) -> &'a T {
 }
 
 /// Starts what the disk holds, where nothing may be missing or suspect.
-pub(super) async fn start_checked(
+pub(crate) async fn start_checked(
     disk: &Storage,
     plan: &Plan,
     models: &[Rc<RefCell<Model>>],
@@ -139,7 +136,7 @@ async fn start_planned(disk: &Storage, plan: &Plan) -> Rig {
 }
 
 /// Nothing is suspect, and every log holds what its model says.
-pub(super) async fn check_all(
+pub async fn check_all(
     rig: &Rig,
     models: &[Rc<RefCell<Model>>],
     context: &str,
@@ -156,7 +153,7 @@ pub(super) async fn check_all(
 
 thread_local! {
     /// Files of checksums that [`check_all`] compared with their segments, on this thread.
-    pub(super) static CHECKSUMS_CHECKED: Cell<u64> = const { Cell::new(0) };
+    pub static CHECKSUMS_CHECKED: Cell<u64> = const { Cell::new(0) };
 }
 
 /// Closed segments hold what their checksums say.
@@ -200,7 +197,7 @@ async fn check_checksums(rig: &Rig, context: &str) -> Result<(), Fault> {
 }
 
 /// Every log that is open holds what its model says.
-pub(super) async fn check_served(
+pub(crate) async fn check_served(
     rig: &Rig,
     models: &[Rc<RefCell<Model>>],
     context: &str,
@@ -216,7 +213,7 @@ pub(super) async fn check_served(
     Ok(())
 }
 
-pub(super) async fn round_of_appends(
+pub async fn round_of_appends(
     disk: &Storage,
     plan: &Plan,
     models: &[Rc<RefCell<Model>>],
@@ -395,7 +392,7 @@ async fn append_one(
 }
 
 /// Appends a batch of the load. An error leaves the log, and the model, as they were.
-pub(super) async fn try_append_one(
+pub(crate) async fn try_append_one(
     log: &PartitionLog,
     model: &RefCell<Model>,
     random: &mut StdRng,
@@ -446,7 +443,7 @@ pub(super) async fn try_append_one(
 }
 
 /// Appends to every log that is open, and waits until all of it is durable.
-pub(super) async fn append_durably(
+pub async fn append_durably(
     rig: &Rig,
     models: &[Rc<RefCell<Model>>],
     random: &mut StdRng,
@@ -463,7 +460,7 @@ pub(super) async fn append_durably(
     }
 }
 
-pub(super) async fn acknowledge(
+pub(crate) async fn acknowledge(
     log: Rc<PartitionLog>,
     model: Rc<RefCell<Model>>,
     level: Durability,

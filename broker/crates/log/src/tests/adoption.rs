@@ -4,11 +4,13 @@ use std::path::{Path, PathBuf};
 
 use corelog_protocol::record::{BatchBuilder, patch_base_offset, split_batches};
 use corelog_protocol::{Compression, LeaderEpoch, Offset, Timestamp};
+use corelog_runtime::Simulator;
+use corelog_runtime::sim::SimulatedDisk;
 
-use super::rig::{EPOCH, Rig, batch, known, partition, small_options, start_any, storage, synced};
-use crate::log::{KnownTopics, LogConfig, LogError, recover};
-use crate::runtime::Simulator;
-use crate::runtime::sim::SimulatedDisk;
+use crate::testing::rig::{
+    EPOCH, Rig, batch, known, partition, small_options, start_any, storage, synced,
+};
+use crate::{KnownTopics, LogConfig, LogError, recover};
 
 const FOLDER: &str = "data/topic-0";
 
@@ -75,7 +77,7 @@ fn one() -> [LogConfig; 1] {
     [LogConfig::default()]
 }
 
-async fn opened(simulated: crate::runtime::Storage) -> Rig {
+async fn opened(simulated: corelog_runtime::Storage) -> Rig {
     start_any(simulated, small_options(), &one()).await
 }
 

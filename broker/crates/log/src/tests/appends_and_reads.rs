@@ -1,9 +1,9 @@
 use corelog_protocol::{Durability, Offset, Timestamp};
+use corelog_runtime::Simulator;
 
-use super::model::Model;
-use super::rig::{EPOCH, batch, small_options, start, storage};
-use crate::log::{AppendError, LogConfig, ReadError};
-use crate::runtime::Simulator;
+use crate::testing::model::Model;
+use crate::testing::rig::{EPOCH, batch, small_options, start, storage};
+use crate::{AppendError, LogConfig, ReadError};
 
 fn config(durability: Durability) -> LogConfig {
     LogConfig {
@@ -204,7 +204,7 @@ fn a_timestamp_finds_the_first_record_that_is_not_older() {
 
 #[test]
 fn a_failed_sync_stops_the_log_directory_for_good() {
-    use crate::runtime::sim::{Fault, Operation};
+    use corelog_runtime::sim::{Fault, Operation};
     let mut simulator = Simulator::new(6);
     let storage_ = storage(&simulator);
     let disk = simulator.disk();

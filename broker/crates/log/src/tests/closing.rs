@@ -3,9 +3,10 @@
 use std::future::pending;
 use std::time::Duration;
 
-use super::rig::{small_options, start, storage};
-use crate::log::{JournalOptions, LogConfig, LogOptions};
-use crate::runtime::Simulator;
+use corelog_runtime::Simulator;
+
+use crate::testing::rig::{small_options, start, storage};
+use crate::{JournalOptions, LogConfig, LogOptions};
 
 #[test]
 fn nothing_is_written_after_a_clean_stop() {

@@ -11,18 +11,19 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use corelog_protocol::{Durability, Offset};
+use corelog_runtime::sim::{Fault as DiskFault, Operation, SimulatedDisk};
+use corelog_runtime::testing::seeds;
+use corelog_runtime::{BLOCK, Simulator, Task, sleep, spawn};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use super::model::{Fault, Model};
-use super::rig::{EPOCH, Rig, batch, small_options, start, start_any, storage, synced};
-use super::workload::{
-    Plan, Stop, acknowledge, check_all, new_models, plan, seeds, start_checked, try_append_one,
+use crate::canary::{Canary, is_planted, plant};
+use crate::testing::model::{Fault, Model};
+use crate::testing::rig::{EPOCH, Rig, batch, small_options, start, start_any, storage, synced};
+use crate::testing::workload::{
+    Plan, Stop, acknowledge, check_all, new_models, plan, start_checked, try_append_one,
 };
-use crate::log::canary::{Canary, is_planted, plant};
-use crate::log::{AppendError, LogConfig, PartitionLog, ShardLog};
-use crate::runtime::sim::{Fault as DiskFault, Operation, SimulatedDisk};
-use crate::runtime::{BLOCK, Simulator, Task, sleep, spawn};
+use crate::{AppendError, LogConfig, PartitionLog, ShardLog};
 
 const SEEDS: u64 = 30;
 /// What an operator, or a container's runtime, waits for at most.

@@ -14,15 +14,16 @@ use std::time::Duration;
 
 use corelog_protocol::record::{BatchBuilder, Header, split_batches};
 use corelog_protocol::{Compression, Durability, Offset, Timestamp};
+use corelog_runtime::testing::seeds;
+use corelog_runtime::{Simulator, Storage, sleep, spawn};
 use futures_util::future::select;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use super::rig::{EPOCH, Rig, small_options, start_any, storage, synced};
-use super::workload::{Stop, seeds};
-use crate::log::canary::{Canary, plant};
-use crate::log::{CompactionConfig, CompactionOptions, LogConfig, LogOptions, PartitionLog};
-use crate::runtime::{Simulator, Storage, sleep, spawn};
+use crate::canary::{Canary, plant};
+use crate::testing::rig::{EPOCH, Rig, small_options, start_any, storage, synced};
+use crate::testing::workload::Stop;
+use crate::{CompactionConfig, CompactionOptions, LogConfig, LogOptions, PartitionLog};
 
 const SEEDS: u64 = 60;
 /// Milliseconds between the timestamps of a record and the next.

@@ -6,14 +6,16 @@ use std::cell::Cell;
 use std::rc::Rc;
 
 use corelog_protocol::{Durability, PartitionIndex, TopicId};
+use corelog_runtime::sim::{Fault, Operation};
+use corelog_runtime::testing::seeds;
+use corelog_runtime::{Simulator, spawn};
+use corelog_types::TopicPartition;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use super::model::Model;
-use super::rig::{EPOCH, batch, small_options, start, storage, synced};
-use crate::log::{AppendError, LogConfig, LogOptions, PartitionLog, TopicPartition};
-use crate::runtime::sim::{Fault, Operation, seeds};
-use crate::runtime::{Simulator, spawn};
+use crate::testing::model::Model;
+use crate::testing::rig::{EPOCH, batch, small_options, start, storage, synced};
+use crate::{AppendError, LogConfig, LogOptions, PartitionLog};
 
 const APPENDS: usize = 120;
 

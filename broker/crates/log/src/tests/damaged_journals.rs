@@ -14,20 +14,21 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use corelog_runtime::sim::SimulatedDisk;
+use corelog_runtime::testing::seeds;
+use corelog_runtime::{BLOCK, Simulator, Storage};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use super::model::Fault;
-use super::rig::{Rig, start_any, storage};
-use super::workload::{
-    Stop, append_durably, check_all, check_served, new_models, plan, round_of_appends, seeds,
+use crate::ShardFile;
+use crate::canary::{Canary, plant};
+use crate::checkpoint::format::{Checkpoint, start_checkpoint_path};
+use crate::journal::format::{GROUP_HEADER_BYTES, GroupHeader};
+use crate::testing::model::Fault;
+use crate::testing::rig::{Rig, start_any, storage};
+use crate::testing::workload::{
+    Stop, append_durably, check_all, check_served, new_models, plan, round_of_appends,
 };
-use crate::log::ShardFile;
-use crate::log::canary::{Canary, plant};
-use crate::log::checkpoint::format::{Checkpoint, start_checkpoint_path};
-use crate::log::journal::format::{GROUP_HEADER_BYTES, GroupHeader};
-use crate::runtime::sim::SimulatedDisk;
-use crate::runtime::{BLOCK, Simulator, Storage};
 use corelog_protocol::ShardId;
 
 const SEEDS: u64 = 400;

@@ -3,12 +3,12 @@
 use std::path::Path;
 
 use corelog_protocol::{Offset, Timestamp};
+use corelog_runtime::sim::SimulatedDisk;
+use corelog_runtime::{BufferPool, Simulator};
 
-use super::rig::{EPOCH, batch, small_options, start, start_with_pool, storage, synced};
-use crate::log::canary::{Canary, plant};
-use crate::log::{LogConfig, PartitionLog, ReadError};
-use crate::runtime::sim::SimulatedDisk;
-use crate::runtime::{BufferPool, Simulator};
+use crate::canary::{Canary, plant};
+use crate::testing::rig::{EPOCH, batch, small_options, start, start_with_pool, storage, synced};
+use crate::{LogConfig, PartitionLog, ReadError};
 
 const SEGMENT: &str = "data/topic-0/00000000000000000000.log";
 const BATCHES: i64 = 24;

@@ -8,14 +8,16 @@ use std::path::Path;
 use std::rc::Rc;
 
 use corelog_protocol::record::split_batches;
+use corelog_runtime::{Progress, Simulator, Storage};
 
-use super::model::Model;
-use super::rig::{EPOCH, Rig, batch, known, partition, small_options, start, storage, synced};
-use crate::log::{
+use crate::testing::model::Model;
+use crate::testing::rig::{
+    EPOCH, Rig, batch, known, partition, small_options, start, storage, synced,
+};
+use crate::{
     Absence, Aside, DamagedCopy, LogConfig, PartitionLog, Recovered, RecoveryRules, recover,
     recover_with_rules,
 };
-use crate::runtime::{Progress, Simulator, Storage};
 
 const FOLDER: &str = "topic-1";
 
@@ -211,7 +213,11 @@ fn no_power_cut_loses_a_replica_that_is_being_set_aside() {
         let is_done = simulator.run_steps(steps, set_aside).is_some();
         simulator.crash();
         let configs = [LogConfig::default(), LogConfig::default()];
-        let rig = simulator.run(super::rig::start_any(disk, small_options(), &configs));
+        let rig = simulator.run(crate::testing::rig::start_any(
+            disk,
+            small_options(),
+            &configs,
+        ));
         let files = simulator.disk().files();
         let holders: Vec<_> = files
             .iter()

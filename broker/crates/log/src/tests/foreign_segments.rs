@@ -4,11 +4,11 @@ use std::path::{Path, PathBuf};
 
 use corelog_protocol::record::BatchBuilder;
 use corelog_protocol::{Compression, Offset, Timestamp};
+use corelog_runtime::{SimulatedDisk, Simulator, unix_millis};
 
-use super::rig::{EPOCH, Rig, keyed_batch, small_options, start, storage, synced};
-use crate::log::segments::log_file_name;
-use crate::log::{CompactionConfig, LogConfig, PartitionLog, ReadError};
-use crate::runtime::{SimulatedDisk, Simulator, unix_millis};
+use crate::segments::log_file_name;
+use crate::testing::rig::{EPOCH, Rig, keyed_batch, small_options, start, storage, synced};
+use crate::{CompactionConfig, LogConfig, PartitionLog, ReadError};
 
 /// Five batches of [`append`] fill a segment.
 fn config(is_compacted: bool) -> LogConfig {

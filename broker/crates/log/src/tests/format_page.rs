@@ -7,28 +7,30 @@ use std::mem::offset_of;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use corelog_metadata::properties;
 use corelog_protocol::record::{BATCH_HEADER_BYTES, BATCH_MAGIC, BatchHeader, CRC_COVERS_FROM};
 use corelog_protocol::{LeaderEpoch, Offset, PartitionIndex, TopicId};
+use corelog_runtime::BLOCK;
+use corelog_types::TopicPartition;
 
-use crate::data_dir;
-use crate::log::checkpoint::format::{self as checkpoint, Checkpoint};
-use crate::log::journal::begun_blocks;
-use crate::log::journal::format::{self, Entries, EntryHeader, EntryKind, GroupHeader};
-use crate::log::partition::{Gaps, ListedSegment, Manifest, folder};
-use crate::log::producers::{
+use crate::checkpoint::format as checkpoint;
+use crate::checkpoint::format::Checkpoint;
+use crate::journal::begun_blocks;
+use crate::journal::format::{self, Entries, EntryHeader, EntryKind, GroupHeader};
+use crate::partition::{Gaps, ListedSegment, Manifest, folder};
+use crate::producers::{
     PRODUCER_BYTES, REMEMBERED_RUNS, RUN_BYTES, example_producers,
     example_producers_in_transactions,
 };
-use crate::log::segments::FirstCrc;
-use crate::log::segments::checksums::{self, Checksums};
-use crate::log::segments::{
+use crate::segments::FirstCrc;
+use crate::segments::checksums::{self, Checksums};
+use crate::segments::{
     LARGEST_SEGMENT, OFFSET_ENTRY_BYTES, SegmentIndex, TIME_ENTRY_BYTES, log_file_name,
 };
-use crate::log::transactions::{self, Checkpointed, example_transactions};
-use crate::log::{Generation, PartitionStart, TopicPartition};
-use crate::runtime::BLOCK;
+use crate::transactions::{self, Checkpointed, example_transactions};
+use crate::{Generation, PartitionStart};
 
-const PAGE: &str = include_str!("../../../docs/on_disk_format.md");
+const PAGE: &str = include_str!("../../../../docs/on_disk_format.md");
 
 fn constants() -> Vec<(String, String)> {
     let mut constants: Vec<(String, String)> = Vec::new();
@@ -36,7 +38,7 @@ fn constants() -> Vec<(String, String)> {
     let text = |magic: &[u8]| String::from_utf8(magic.to_vec()).unwrap();
     add(
         "data folder: format version",
-        data_dir::FORMAT_VERSION.to_string(),
+        properties::FORMAT_VERSION.to_string(),
     );
     add("block: bytes", BLOCK.to_string());
     add("segment: name of offset 42", log_file_name(Offset::new(42)));
@@ -167,7 +169,7 @@ fn the_page_names_every_constant_of_the_formats() {
 }
 
 fn fixture_path(name: &str) -> PathBuf {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/log/tests/fixtures");
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/tests/fixtures");
     folder.join(name)
 }
 

@@ -7,21 +7,20 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use corelog_protocol::{Offset, ShardId};
+use corelog_runtime::sim::Fault::NoSpace;
+use corelog_runtime::sim::Operation;
+use corelog_runtime::testing::seeds;
+use corelog_runtime::{BufferPool, Simulator, Storage, now, sleep};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use super::model::{Fault, Model};
-use super::rig::{
+use crate::canary::{Canary, plant};
+use crate::testing::model::{Fault, Model};
+use crate::testing::rig::{
     EPOCH, MEMORY, Rig, batch, small_options, start, start_if_recovered, storage, synced,
 };
-use super::workload::{Stop, new_models, plan, round_of_appends, seeds, start_checked};
-use crate::log::canary::{Canary, plant};
-use crate::log::{
-    AppendError, JournalOptions, LogConfig, LogError, PartitionLog, ShardLog, recover,
-};
-use crate::runtime::sim::Fault::NoSpace;
-use crate::runtime::sim::Operation;
-use crate::runtime::{BufferPool, Simulator, Storage, now, sleep};
+use crate::testing::workload::{Stop, new_models, plan, round_of_appends, start_checked};
+use crate::{AppendError, JournalOptions, LogConfig, LogError, PartitionLog, ShardLog, recover};
 
 /// A seed of the workload takes as long as a dozen of the others.
 const WORKLOAD_SEEDS: u64 = 15;

@@ -4,17 +4,18 @@ use std::future::pending;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use corelog_runtime::Simulator;
+use corelog_runtime::sim::SimulatedDisk;
+use corelog_runtime::testing::seeds;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use super::closing_on_full_disks::Load;
-use super::model::Fault;
-use super::rig::{start_any, storage};
-use super::workload::{Stop, check_served, new_models, plan, seeds, start_checked};
-use crate::log::canary::{Canary, plant};
-use crate::log::checkpoint::format::Checkpoint;
-use crate::runtime::Simulator;
-use crate::runtime::sim::SimulatedDisk;
+use crate::canary::{Canary, plant};
+use crate::checkpoint::format::Checkpoint;
+use crate::testing::model::Fault;
+use crate::testing::rig::{start_any, storage};
+use crate::testing::workload::{Stop, check_served, new_models, plan, start_checked};
 
 const SEEDS: u64 = 20;
 const CHECKPOINT: &str = "journal/shard-0.checkpoint";

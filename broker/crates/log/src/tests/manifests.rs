@@ -3,19 +3,19 @@
 use std::path::{Path, PathBuf};
 
 use corelog_protocol::Offset;
+use corelog_runtime::{Progress, Simulator};
 
-use super::rig::{
+use crate::canary::{Canary, plant};
+use crate::checkpoint::format::{Checkpoint, start_checkpoint_path};
+use crate::inspect::SegmentManifest;
+use crate::segments::log_file_name;
+use crate::testing::rig::{
     EPOCH, Rig, batch, keyed_batch, known, partition, small_options, start, start_any, storage,
     synced,
 };
-use crate::log::canary::{Canary, plant};
-use crate::log::checkpoint::format::{Checkpoint, start_checkpoint_path};
-use crate::log::inspect::SegmentManifest;
-use crate::log::segments::log_file_name;
-use crate::log::{
+use crate::{
     CompactionConfig, LogConfig, PartitionLog, Recovered, RecoveryRules, recover_with_rules,
 };
-use crate::runtime::{Progress, Simulator};
 
 const FOLDER: &str = "data/topic-0";
 const SHARD_CHECKPOINT: &str = "journal/shard-0.checkpoint";

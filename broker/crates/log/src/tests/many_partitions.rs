@@ -3,14 +3,14 @@
 
 use std::time::Duration;
 
+use corelog_runtime::sim::{Fault, Operation};
+use corelog_runtime::{SimulatedDisk, Simulator, Storage};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use super::model::Model;
-use super::rig::{EPOCH, Rig, batch, partition, small_options, start, storage, synced};
-use crate::log::{LogConfig, LogError, NewPartition, ShardLog};
-use crate::runtime::sim::{Fault, Operation};
-use crate::runtime::{SimulatedDisk, Simulator, Storage};
+use crate::testing::model::Model;
+use crate::testing::rig::{EPOCH, Rig, batch, partition, small_options, start, storage, synced};
+use crate::{LogConfig, LogError, NewPartition, ShardLog};
 
 const PARTITIONS: usize = 40;
 

@@ -5,13 +5,13 @@ use std::future::Future;
 use std::time::Duration;
 
 use corelog_protocol::{Durability, Offset, Timestamp};
+use corelog_runtime::sim::{Fault, Operation};
+use corelog_runtime::{AppendBuffer, BLOCK, BufferPool, Charge, Simulator, spawn, timeout};
 use futures_util::future::join_all;
 
-use super::rig::{EPOCH, batch, small_options, start_with_pool, storage, synced};
-use crate::log::resources::Note;
-use crate::log::{AppendError, LogConfig, LogOptions, PartitionLog, Portion, Room};
-use crate::runtime::sim::{Fault, Operation};
-use crate::runtime::{AppendBuffer, BLOCK, BufferPool, Charge, Simulator, spawn, timeout};
+use crate::resources::Note;
+use crate::testing::rig::{EPOCH, batch, small_options, start_with_pool, storage, synced};
+use crate::{AppendError, LogConfig, LogOptions, PartitionLog, Portion, Room};
 
 const MEMORY: usize = 4 << 20;
 const VALUE_BYTES: usize = 60 << 10;

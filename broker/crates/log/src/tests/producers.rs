@@ -16,15 +16,15 @@ use corelog_protocol::record::{BatchBuilder, ProducerStamp};
 use corelog_protocol::{
     Compression, Durability, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp,
 };
+use corelog_runtime::testing::seeds;
+use corelog_runtime::{Simulator, Storage, sleep};
 use futures_util::future::join_all;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use super::rig::{EPOCH, Rig, partition, small_options, start, storage};
-use super::workload::seeds;
-use crate::log::canary::{Canary, plant};
-use crate::log::{LogConfig, LogOptions, PartitionLog, ShardLog};
-use crate::runtime::{Simulator, Storage, sleep};
+use crate::canary::{Canary, plant};
+use crate::testing::rig::{EPOCH, Rig, partition, small_options, start, storage};
+use crate::{LogConfig, LogOptions, PartitionLog, ShardLog};
 
 const SEEDS: u64 = 150;
 const PRODUCERS: i64 = 4;
@@ -482,10 +482,10 @@ fn batches_that_only_their_segment_holds_are_remembered() {
     let mut bytes = one(7, 3, 0).encode(b"v").to_vec();
     corelog_protocol::record::patch_base_offset(&mut bytes, Offset::ZERO, EPOCH);
     let folder = std::path::Path::new("data/topic-1");
-    let claimed = crate::log::partition::folder::partition_metadata(id.topic_id);
+    let claimed = crate::partition::folder::partition_metadata(id.topic_id);
     disk.put(&folder.join("partition.metadata"), claimed.as_bytes())
         .unwrap();
-    let segment = crate::log::segments::log_file_name(Offset::ZERO);
+    let segment = crate::segments::log_file_name(Offset::ZERO);
     disk.put(&folder.join(&segment), &bytes).unwrap();
     simulator.run(async {
         let configs = vec![LogConfig::default(); 2];

@@ -2,10 +2,10 @@
 
 use corelog_protocol::record::split_batches;
 use corelog_protocol::{Durability, Offset};
+use corelog_runtime::{BufferPool, Simulator, sleep};
 
-use super::rig::{EPOCH, batch, small_options, start, start_with_pool, storage, synced};
-use crate::log::{LogConfig, PartitionLog, Portion, ReadError, Room};
-use crate::runtime::{BufferPool, Simulator, sleep};
+use crate::testing::rig::{EPOCH, batch, small_options, start, start_with_pool, storage, synced};
+use crate::{LogConfig, PartitionLog, Portion, ReadError, Room};
 
 /// One record a batch, so that offsets count batches.
 const VALUE_BYTES: usize = 3000;

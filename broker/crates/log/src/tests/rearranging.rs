@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use corelog_protocol::record::{patch_base_offset, split_batches};
 use corelog_protocol::{Durability, Offset};
+use corelog_runtime::{BLOCK, BufferPool, OpenMode, Simulator, Storage, sleep, spawn};
 use futures_util::future::join;
 
-use super::rig::{EPOCH, Rig, batch, small_options, start, storage, synced};
-use crate::log::partition::Reach;
-use crate::log::{LogConfig, PartitionLog, ReadError, RearrangeError};
-use crate::runtime::{BLOCK, BufferPool, OpenMode, Simulator, Storage, sleep, spawn};
+use crate::partition::Reach;
+use crate::testing::rig::{EPOCH, Rig, batch, small_options, start, storage, synced};
+use crate::{LogConfig, PartitionLog, ReadError, RearrangeError};
 
 /// Segments of about five of the batches that [`append`] makes.
 fn config() -> LogConfig {

@@ -11,16 +11,15 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use corelog_protocol::{PartitionIndex, ShardId, TopicId};
+use corelog_runtime::testing::seeds;
+use corelog_runtime::{BufferPool, Simulator, Storage, sleep, spawn};
+use corelog_types::TopicPartition;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use super::model::{Fault, Model};
-use super::rig::{EPOCH, batch, partition, small_options, storage, synced};
-use super::workload::seeds;
-use crate::log::{
-    KnownTopics, LogConfig, PartitionLog, ShardLog, TopicPartition, recover, remove_deleted_topics,
-};
-use crate::runtime::{BufferPool, Simulator, Storage, sleep, spawn};
+use crate::testing::model::{Fault, Model};
+use crate::testing::rig::{EPOCH, batch, partition, small_options, storage, synced};
+use crate::{KnownTopics, LogConfig, PartitionLog, ShardLog, recover, remove_deleted_topics};
 
 const SEEDS: u64 = 100;
 const FOLDER: &str = "topic-0";

@@ -1,10 +1,9 @@
-//! The log's modules are layers: no file uses one above its own, or anything of the broker that is above
-//! the log.
+//! The log's modules are layers: no file uses one above its own.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-/// From the highest to the lowest, as `log/mod.rs` shows them. What is not named here is below all.
+/// From the highest to the lowest, as `lib.rs` shows them. What is not named here is below all.
 const ROOMS: [&str; 15] = [
     "parts",
     "inspect",
@@ -21,16 +20,6 @@ const ROOMS: [&str; 15] = [
     "partition",
     "producers",
     "segments",
-];
-
-/// What the log may use beside itself. `canary` and `witness` act only in tests.
-const BELOW_THE_LOG: [&str; 6] = [
-    "canary",
-    "config",
-    "field_reader",
-    "metrics",
-    "runtime",
-    "witness",
 ];
 
 /// `shard_log` and `opening` are one: both say what a `ShardLog` does.
@@ -111,20 +100,17 @@ fn used_paths(text: &str, module: &[String]) -> Vec<Vec<String>> {
     found.into_iter().map(from_root).collect()
 }
 
-/// The module that a file below `log` is.
+/// The module that a file below `src` is.
 fn module_of(inside: &Path) -> Vec<String> {
     let names = inside.with_extension("");
     let names = names
         .iter()
         .map(|name| name.to_str().unwrap())
         .filter(|name| *name != "mod");
-    std::iter::once("log")
-        .chain(names)
-        .map(str::to_owned)
-        .collect()
+    names.map(str::to_owned).collect()
 }
 
-/// What `log/mod.rs` gives on, with the room that it comes from.
+/// What `lib.rs` gives on, with the room that it comes from.
 fn exported(top: &str) -> BTreeMap<String, String> {
     let mut found = Vec::new();
     for (at, _) in top.match_indices("\npub") {
@@ -142,14 +128,10 @@ fn forbidden(inside: &Path, text: &str, exported: &BTreeMap<String, String>) -> 
     let module = module_of(inside);
     let mut found = Vec::new();
     for path in used_paths(text, &module) {
-        let is_allowed = match &path[..] {
-            [log, name, ..] if log == "log" => {
-                let room = exported.get(name).unwrap_or(name);
-                *room == module[1] || height(room) <= height(&module[1])
-            }
-            [other, ..] => other == "log" || BELOW_THE_LOG.contains(&&**other),
-            [] => true,
-        };
+        let is_allowed = path.first().is_none_or(|name| {
+            let room = exported.get(name).unwrap_or(name);
+            height(room) <= height(&module[0])
+        });
         if !is_allowed {
             found.push(format!("{}: {}", inside.display(), path.join("::")));
         }
@@ -159,8 +141,8 @@ fn forbidden(inside: &Path, text: &str, exported: &BTreeMap<String, String>) -> 
 
 #[test]
 fn no_file_uses_a_room_above_its_own() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/log");
-    let exported = exported(&std::fs::read_to_string(root.join("mod.rs")).unwrap());
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
+    let exported = exported(&std::fs::read_to_string(root.join("lib.rs")).unwrap());
     assert_eq!(exported["recover"], "recovery");
     let mut all = Vec::new();
     files(&root, &mut all);
@@ -169,8 +151,8 @@ fn no_file_uses_a_room_above_its_own() {
         let inside = path.strip_prefix(&root).unwrap();
         let is_test = inside
             .iter()
-            .any(|name| name == "tests" || name == "tests.rs");
-        if is_test || inside == Path::new("mod.rs") {
+            .any(|name| name == "testing" || name == "tests" || name == "tests.rs");
+        if is_test || inside == Path::new("lib.rs") {
             continue;
         }
         let text = std::fs::read_to_string(&path).unwrap();
@@ -184,18 +166,17 @@ fn no_file_uses_a_room_above_its_own() {
 fn every_way_to_use_a_room_above_is_seen() {
     let exported = BTreeMap::from([("recover".to_owned(), "recovery".to_owned())]);
     for text in [
-        "use crate::log::{partition::{Tail, Chunk}, recovery::replay};",
-        "use crate::{log::{checkpoint::{self}, Offset}, runtime::now};",
+        "use crate::{partition::{Tail, Chunk}, recovery::replay};",
+        "use crate::{{checkpoint::{self}, Offset}, paths::ShardFile};",
         "use super::super::recovery::replay;",
         "fn f() { super::super::journal::commit(); }",
-        "use crate::log::recover;",
-        "use crate::shard::Router;",
+        "use crate::recover;",
     ] {
         let inside = Path::new("partition/append.rs");
         assert_eq!(forbidden(inside, text, &exported).len(), 1, "{text}");
     }
-    let allowed = "use super::state::Mark;\nuse crate::log::{segments::Segment, LogError};\n\
-                   // crate::log::recovery\nuse crate::runtime::{BLOCK, now};";
+    let allowed = "use super::state::Mark;\nuse crate::{segments::Segment, LogError};\n\
+                   // crate::recovery\nuse corelog_runtime::{BLOCK, now};";
     let inside = Path::new("partition/append.rs");
     assert_eq!(forbidden(inside, allowed, &exported), [""; 0]);
 }

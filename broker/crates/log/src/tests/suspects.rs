@@ -5,14 +5,17 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use corelog_protocol::{Durability, Offset};
+use corelog_runtime::sim::{Fault, Operation, SimulatedDisk};
+use corelog_runtime::{BLOCK, Simulator, sleep};
+use corelog_types::TopicPartition;
 
-use super::rig::{EPOCH, Rig, batch, known, partition, small_options, start_any, storage, synced};
-use crate::log::checkpoint::format::{Checkpoint, start_checkpoint_path};
-use crate::log::journal::format::{GROUP_HEADER_BYTES, GroupHeader};
-use crate::log::resources::failure_mark;
-use crate::log::{KnownTopics, LogConfig, Recovered, TopicPartition, recover};
-use crate::runtime::sim::{Fault, Operation, SimulatedDisk};
-use crate::runtime::{BLOCK, Simulator, sleep};
+use crate::checkpoint::format::{Checkpoint, start_checkpoint_path};
+use crate::journal::format::{GROUP_HEADER_BYTES, GroupHeader};
+use crate::resources::failure_mark;
+use crate::testing::rig::{
+    EPOCH, Rig, batch, known, partition, small_options, start_any, storage, synced,
+};
+use crate::{KnownTopics, LogConfig, Recovered, recover};
 
 const JOURNAL: &str = "journal/shard-0-0.journal";
 

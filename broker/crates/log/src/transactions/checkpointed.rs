@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use corelog_protocol::Offset;
+use corelog_types::FieldReader;
 
 use super::Summary;
-use crate::field_reader::FieldReader;
 
 /// The open ones stand with their producers.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

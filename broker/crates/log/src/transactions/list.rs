@@ -13,9 +13,9 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use corelog_protocol::Offset;
+use corelog_runtime::{Permit, Semaphore};
 
 use super::{Aborted, EXTENSION, Summary};
-use crate::runtime::{Permit, Semaphore};
 
 /// The list of one segment.
 pub(crate) struct AbortedList {

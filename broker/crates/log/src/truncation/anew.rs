@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use corelog_protocol::Offset;
 
-use crate::log::partition::{LogState, PartitionLog};
-use crate::log::{LogFailure, RearrangeError};
+use crate::partition::{LogState, PartitionLog};
+use crate::{LogFailure, RearrangeError};
 
 impl PartitionLog {
     /// Deletes all records and forgets their producers, epochs and dropped tombstones; the log's start, its

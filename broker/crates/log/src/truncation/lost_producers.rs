@@ -8,11 +8,11 @@
 use std::collections::BTreeSet;
 
 use corelog_protocol::{Offset, ProducerId};
+use corelog_runtime::unix_millis;
 
-use crate::log::ReadError;
-use crate::log::partition::PartitionLog;
-use crate::log::producers::{BeforeCut, Producer, Producers};
-use crate::runtime::unix_millis;
+use crate::ReadError;
+use crate::partition::PartitionLog;
+use crate::producers::{BeforeCut, Producer, Producers};
 
 type Ids = BTreeSet<ProducerId>;
 

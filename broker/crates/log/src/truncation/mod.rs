@@ -10,12 +10,12 @@ use std::io;
 use std::rc::Rc;
 
 use corelog_protocol::Offset;
+use corelog_runtime::{AppendBuffer, BLOCK, now};
 
 use super::partition::{Cut, CutPlace, LogState, PartitionLog, first_dirty};
 use super::segments::{COMPANIONS, Segment};
 use super::transactions::Aborted;
 use super::{LogFailure, ReadError, RearrangeError};
-use crate::runtime::{AppendBuffer, BLOCK, now};
 
 impl PartitionLog {
     /// Cuts the log back, so that it ends at `to`, or before the batch that holds `to`. A transaction whose

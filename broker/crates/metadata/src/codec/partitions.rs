@@ -4,8 +4,8 @@
 use corelog_protocol::{BrokerId, LeaderEpoch, Offset, PartitionIndex};
 
 use super::RecordError;
-use crate::metadata::fields::{Reader, Writer};
-use crate::metadata::{LogReport, LogSummary, PartitionChange, PartitionImage};
+use crate::fields::{Reader, Writer};
+use crate::{LogReport, LogSummary, PartitionChange, PartitionImage};
 
 /// Bits that say which fields a change holds.
 const LEADER: u16 = 1;

@@ -1,8 +1,8 @@
 //! The bytes of a broker's registration. Each version goes on where the one before ends.
 
 use super::RecordError;
-use crate::metadata::fields::{Reader, Writer};
-use crate::metadata::{BrokerRegistration, DirectoryId, FeatureLevels, Incarnation, KafkaPorts};
+use crate::fields::{Reader, Writer};
+use crate::{BrokerRegistration, DirectoryId, FeatureLevels, Incarnation, KafkaPorts};
 
 /// The oldest version that holds all of it: what was read as version 1 is written as that.
 pub(super) fn version(broker: &BrokerRegistration) -> u8 {

@@ -3,12 +3,12 @@
 use corelog_protocol::{BrokerId, LeaderEpoch, PartitionIndex, TopicId};
 use serde::{Deserialize, Serialize};
 
-use crate::metadata::{Incarnation, LogSummary};
+use crate::{Incarnation, LogSummary};
 
 /// A partition as its leader saw it. What is asked with it is void once the partition has changed, so it may be
 /// sent again, and may come late.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct SeenPartition {
+pub struct SeenPartition {
     pub topic_id: TopicId,
     pub partition: PartitionIndex,
     pub leader_epoch: LeaderEpoch,
@@ -17,7 +17,7 @@ pub(crate) struct SeenPartition {
 
 /// What a leader proposes for its in-sync set.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct InSyncProposal {
+pub struct InSyncProposal {
     pub seen: SeenPartition,
     /// Each with the broker epoch under which it caught up (KIP-903).
     pub joining: Vec<(BrokerId, i64)>,
@@ -26,7 +26,7 @@ pub(crate) struct InSyncProposal {
 
 /// A replica's log in a leader epoch that has no leader, or whose leader is this replica and cannot open its log.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct LogOfReplica {
+pub struct LogOfReplica {
     pub topic_id: TopicId,
     pub partition: PartitionIndex,
     pub leader_epoch: LeaderEpoch,
@@ -36,20 +36,20 @@ pub(crate) struct LogOfReplica {
 
 /// A partition as an operator names it.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
-pub(crate) struct NamedPartition {
+pub struct NamedPartition {
     pub topic: String,
     pub partition: PartitionIndex,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct Election {
+pub struct Election {
     pub partition: NamedPartition,
     /// In an unclean election, the replica that is to lead. `None`: the controller chooses.
     pub leader: Option<BrokerId>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct Elected {
+pub struct Elected {
     /// After an unclean election it leads. A preferred leader is the partition's `successor`, and leads when the
     /// present one has handed over.
     pub leader: BrokerId,
@@ -58,14 +58,14 @@ pub(crate) struct Elected {
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct Reassignment {
+pub struct Reassignment {
     pub partition: NamedPartition,
     /// The first is the preferred leader. `None`: the reassignment that is under way is cancelled.
     pub replicas: Option<Vec<BrokerId>>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct Reassigned {
+pub struct Reassigned {
     /// Those that have to copy the log.
     pub adding: Vec<BrokerId>,
     /// Those that delete theirs, now or in the end.
@@ -76,7 +76,7 @@ pub(crate) struct Reassigned {
 
 /// How far a broker is relieved.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) enum Drain {
+pub enum Drain {
     /// It leads and gets partitions again. Replicas that are moving go on.
     Undo,
     /// It hands over what it leads, and gets no new partitions. That outlasts its restarts.
@@ -89,7 +89,7 @@ pub(crate) enum Drain {
 }
 
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct Drained {
+pub struct Drained {
     /// How many of the partitions that it leads have a successor.
     pub leaders: usize,
     /// How many of its replicas move to other brokers.

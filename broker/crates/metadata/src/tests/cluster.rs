@@ -92,7 +92,7 @@ fn one_of_each_kind() -> Vec<(&'static str, MetadataRecord)> {
 
 #[test]
 fn records_have_the_bytes_of_the_fixture() {
-    let fixture = include_str!("../../../fixtures/metadata_records_v2.hex");
+    let fixture = include_str!("../../../../fixtures/metadata_records_v2.hex");
     assert_as_in_fixture(fixture, one_of_each_kind());
 }
 

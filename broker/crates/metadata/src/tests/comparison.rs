@@ -52,7 +52,7 @@ fn records_have_the_bytes_of_the_fixture() {
         partitions: vec![with_every_field(), plain()],
     };
     assert_as_in_fixture(
-        include_str!("../../../fixtures/metadata_records_level_3.hex"),
+        include_str!("../../../../fixtures/metadata_records_level_3.hex"),
         vec![("partitions_changed", changed), ("topic_created", created)],
     );
 }

@@ -3,16 +3,16 @@
 use std::slice;
 
 use bytes::BytesMut;
+use corelog_config::Secret;
 use corelog_protocol::ErrorCode;
 use corelog_protocol::native::peers::{PeerCall, PeerChallenge, PeerHello, PeerMessage, PeerProof};
 use corelog_protocol::native::{Frame, FrameHeader, FrameKind, HelloRequest, encode_frame};
+use corelog_runtime::{Connection, WriteHalf};
 
 use super::super::greeting::GREETING_TIMEOUT;
 use super::super::serve::{SMALL_BODY_BYTES, UNGREETED};
 use super::super::wire::{self, CALL_READ_TIMEOUT, CALLS, MAX_BODY_BYTES, Reader};
 use super::*;
-use crate::config::Secret;
-use crate::runtime::{Connection, WriteHalf};
 
 fn with_secret(id: i32, secret: Option<&str>) -> BrokerConfig {
     BrokerConfig {

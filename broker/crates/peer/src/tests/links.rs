@@ -1,11 +1,12 @@
 //! Calls, and what becomes of them when the other node or the network fails.
 
+use corelog_runtime::sim::Weather;
+use corelog_runtime::testing::seeds;
+use corelog_runtime::{now, random_u64, timeout};
 use futures_util::future::{join, join_all};
 
 use super::super::wire::{CALLS_PER_CONNECTION, MAX_BODY_BYTES};
 use super::*;
-use crate::runtime::sim::{Weather, seeds};
-use crate::runtime::{now, random_u64, timeout};
 
 #[test]
 fn a_seat_has_one_connection_and_a_slow_call_holds_no_other_up() {

@@ -11,13 +11,13 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use corelog_config::{BrokerConfig, ListenAddress};
 use corelog_protocol::{BrokerId, ShardId};
+use corelog_runtime::sim::{Machine, World};
+use corelog_runtime::{Listener, sleep, spawn};
 use serde::{Deserialize, Serialize};
 
 use super::*;
-use crate::config::{BrokerConfig, ListenAddress};
-use crate::runtime::sim::{Machine, World};
-use crate::runtime::{Listener, sleep, spawn};
 
 const SECOND: Duration = Duration::from_secs(1);
 const ONE: BrokerId = BrokerId::new(1);

@@ -7,8 +7,8 @@
 
 use corelog_protocol::record::{BatchError, BatchView, RecordError, split_batches};
 use corelog_protocol::{Compression, ErrorCode, Timestamp, TimestampType};
+use corelog_types::{RecordRefusal, Refusal};
 
-use super::request::{RecordRefusal, Refusal};
 use super::rewriting::{Codec, Rewriting};
 
 /// The most records of a batch that are named when they are refused.

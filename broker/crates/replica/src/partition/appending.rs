@@ -5,7 +5,10 @@ use std::pin::pin;
 use std::rc::Rc;
 
 use bytes::Bytes;
+use corelog_log::{AppendError, Producers};
 use corelog_protocol::{Acks, ErrorCode, LeaderEpoch, Offset, Timestamp};
+use corelog_runtime::{Elapsed, Instant, Permit, beside, now, timeout, unix_millis};
+use corelog_types::{Marker, Refusal};
 use futures_util::FutureExt;
 
 use super::append_rules::Writer;
@@ -15,12 +18,9 @@ use super::mailbox::{Origin, QueuedProduce};
 use super::producers::{Held, judge};
 use super::replica::{Appended, Retry, Tenure};
 use super::reply::ProduceReply;
-use super::request::{ProduceCommand, Produced, Refusal};
+use super::request::{ProduceCommand, Produced};
 use super::rewriting::{Rewriting, rewritten};
-use super::transaction_request::Marker;
 use super::{PartitionAnswers, Shared, refuse_failed, send};
-use crate::log::{AppendError, Producers};
-use crate::runtime::{Elapsed, Instant, Permit, beside, now, timeout, unix_millis};
 
 pub(super) async fn append(shared: &Rc<Shared>, produce: QueuedProduce) {
     let command = &produce.command;

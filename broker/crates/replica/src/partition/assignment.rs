@@ -1,8 +1,7 @@
 //! What the cluster's metadata says of a partition, as one of its replicas has to know it.
 
 use corelog_protocol::{BrokerId, ErrorCode, LeaderEpoch, RouteHint};
-
-use super::request::Refusal;
+use corelog_types::Refusal;
 
 /// The replicas of a partition, and which of them leads.
 ///
@@ -65,7 +64,7 @@ impl Leader {
 }
 
 /// For a client that has come to a broker which does not lead the partition.
-pub(crate) fn not_leader(leader: Option<RouteHint>) -> Refusal {
+pub fn not_leader(leader: Option<RouteHint>) -> Refusal {
     let code = ErrorCode::NotLeaderOrFollower;
     match leader {
         Some(RouteHint { broker, .. }) => {

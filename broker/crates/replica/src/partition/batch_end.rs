@@ -11,20 +11,20 @@ const LAST_OFFSET_DELTA_POSITION: usize = 23;
 
 /// Where whole batches end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct BatchEnd {
+pub struct BatchEnd {
     /// The offset after the last record.
-    pub(crate) next_offset: Offset,
+    pub next_offset: Offset,
     /// The epoch of the last batch.
-    pub(crate) leader_epoch: Option<LeaderEpoch>,
+    pub leader_epoch: Option<LeaderEpoch>,
 }
 
 /// The end of the last batch; `None` if there is none, or if the log gave bytes that are none.
-pub(crate) fn batch_end(data: &FetchedData) -> Option<BatchEnd> {
+pub fn batch_end(data: &FetchedData) -> Option<BatchEnd> {
     batch_end_of(data.slices())
 }
 
 /// Where a reader of this goes on; `None` if there are no batches.
-pub(crate) fn next_offset(data: &FetchedData) -> Option<Offset> {
+pub fn next_offset(data: &FetchedData) -> Option<Offset> {
     match data {
         FetchedData::Empty => None,
         FetchedData::Local(read) => (!read.is_empty()).then_some(read.next_offset),

@@ -3,12 +3,11 @@
 use std::ops::Deref;
 
 use bytes::Bytes;
-
-use crate::log::Berth;
+use corelog_log::Berth;
 
 /// Whole record batches, as they arrived.
 #[derive(Debug)]
-pub(crate) enum Batches {
+pub enum Batches {
     /// In the buffer of their frame.
     Received(Bytes),
     /// In memory that their partition's log gave for them.
@@ -17,7 +16,7 @@ pub(crate) enum Batches {
 
 impl Batches {
     /// For another thread, to which no berth can go.
-    pub(crate) fn into_bytes(self) -> Bytes {
+    pub fn into_bytes(self) -> Bytes {
         match self {
             Self::Received(bytes) => bytes,
             Self::Berthed(berth) => Bytes::copy_from_slice(&berth),

@@ -1,6 +1,6 @@
 //! Bugs that the tests of retries, gaps, transactions and following must catch.
 
-use crate::canary::canaries;
+use corelog_runtime::canaries;
 
 canaries! {
     /// Records that are missing before a batch are not missed.

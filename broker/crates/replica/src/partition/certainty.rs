@@ -21,18 +21,17 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use corelog_protocol::{BrokerId, ErrorCode, OffsetQuery};
+use corelog_runtime::{Instant, now, sleep, sleep_until, spawn, timeout};
+use corelog_types::{Freshness, LEASE, Refusal};
 
 use super::canary::{Canary, is_planted};
 use super::echo::Echo;
-use super::freshness::Freshness;
 use super::in_sync::InSync;
 use super::replica::Tenure;
 use super::reply::ProduceReply;
-use super::request::{ListOffsetsCommand, ListOffsetsOutcome, OffsetQuestion, Refusal};
+use super::request::{ListOffsetsCommand, ListOffsetsOutcome, OffsetQuestion};
 use super::{Partition, PartitionAnswers, Shared, send};
-use crate::runtime::{Instant, now, sleep, sleep_until, spawn, timeout};
 
-pub(crate) const LEASE: Duration = Duration::from_secs(1);
 /// Outlasts a lease where one clock runs 5 % slow and the other 5 % fast.
 const QUIET: Duration = Duration::from_millis(1110);
 const _: () = assert!(QUIET.as_millis() * 95 >= LEASE.as_millis() * 105);
@@ -43,18 +42,18 @@ const GRACE: Duration = Duration::from_millis(500);
 const LOOK_AGAIN: Duration = Duration::from_millis(20);
 
 /// What the metadata says of the leadership of a partition that has several replicas.
-pub(crate) struct Terms<'a> {
+pub struct Terms<'a> {
     /// The shard's.
-    pub(crate) freshness: &'a Rc<RefCell<Freshness>>,
-    pub(crate) partition_epoch: i32,
+    pub freshness: &'a Rc<RefCell<Freshness>>,
+    pub partition_epoch: i32,
     /// The other replicas that could be elected.
-    pub(crate) rivals: Vec<BrokerId>,
-    pub(crate) beginning: Beginning,
+    pub rivals: Vec<BrokerId>,
+    pub beginning: Beginning,
 }
 
 /// How the replica has come to its role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Beginning {
+pub enum Beginning {
     /// It has led without a break.
     Earlier,
     /// Just now, and no leader before it can be certain: it was handed the lead, or there was none.
@@ -117,7 +116,8 @@ impl Certainty {
 impl Partition {
     /// To be called with every [assignment](Partition::assign), before anything else runs. `None`: it has no other
     /// replica, and so no doubts.
-    pub(crate) fn take_terms(&self, terms: Option<Terms<'_>>) {
+    #[doc(hidden)]
+    pub fn take_terms(&self, terms: Option<Terms<'_>>) {
         let mut certainty = self.shared.certainty.borrow_mut();
         let before = certainty.take();
         *certainty = terms.map(|terms| {
@@ -139,18 +139,21 @@ impl Partition {
     }
 
     /// Refuses if another broker may lead by now.
-    pub(crate) fn check_certain(&self) -> Result<(), Refusal> {
+    #[doc(hidden)]
+    pub fn check_certain(&self) -> Result<(), Refusal> {
         self.shared.check_certain()
     }
 
     /// As [`Partition::check_certain`], but it waits for a young doubt to pass.
-    pub(crate) async fn certain(&self) -> Result<(), Refusal> {
+    #[doc(hidden)]
+    pub async fn certain(&self) -> Result<(), Refusal> {
         self.shared.certain().await
     }
 
-    /// As [`Partition::list_offsets`], for a request that came at `asked`. An answer that depends on where the log ends
+    /// As `Partition::list_offsets`, for a request that came at `asked`. An answer that depends on where the log ends
     /// is given only if no later leader had begun by then: it is never below what was acknowledged before the request.
-    pub(crate) async fn list_confirmed_offsets(
+    #[doc(hidden)]
+    pub async fn list_confirmed_offsets(
         &self,
         command: ListOffsetsCommand,
         asked: Instant,
@@ -181,7 +184,8 @@ impl Partition {
     }
 
     /// Returns when no earlier leader is certain any more.
-    pub(crate) async fn quiet_is_over(&self) {
+    #[doc(hidden)]
+    pub async fn quiet_is_over(&self) {
         if let Some(until) = self.shared.quiet_until() {
             sleep_until(until).await;
         }

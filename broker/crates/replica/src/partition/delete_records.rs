@@ -3,20 +3,19 @@
 use std::pin::pin;
 use std::rc::Rc;
 
+use corelog_log::RearrangeError;
 use corelog_protocol::{ErrorCode, Offset};
+use corelog_runtime::{Elapsed, now, oneshot, spawn, timeout};
+use corelog_types::Refusal;
 use futures_util::future::{Either, select};
 
-use super::request::{DeleteRecordsCommand, DeleteRecordsOutcome, Outcome, Refusal};
+use super::request::{DeleteRecordsCommand, DeleteRecordsOutcome, Outcome};
 use super::{Partition, Shared, stopping};
-use crate::log::RearrangeError;
-use crate::runtime::{Elapsed, now, oneshot, spawn, timeout};
 
 impl Partition {
     /// Deletes what lies before an offset. Answers when the new start is durable on every replica in sync.
-    pub(crate) async fn delete_records(
-        &self,
-        command: DeleteRecordsCommand,
-    ) -> DeleteRecordsOutcome {
+    #[doc(hidden)]
+    pub async fn delete_records(&self, command: DeleteRecordsCommand) -> DeleteRecordsOutcome {
         let (checked, marks, is_alone) = {
             let replica = self.shared.replica.borrow();
             let checked = replica.check_deletion(command.leader_epoch, command.until);

@@ -3,8 +3,9 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
+use corelog_runtime::{Instant, Notified, Notify};
+
 use super::news::Changed;
-use crate::runtime::{Instant, Notified, Notify};
 
 /// All partitions of a stream share it.
 pub(crate) type Echo = Rc<StreamEcho>;

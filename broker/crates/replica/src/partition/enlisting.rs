@@ -8,17 +8,17 @@
 use std::cell::RefCell;
 use std::rc::{Rc, Weak};
 
+use corelog_log::Producer;
 use corelog_protocol::record::{BatchView, split_batches};
 use corelog_protocol::{Acks, ErrorCode, Offset, Sequence};
+use corelog_runtime::{Notify, oneshot};
+use corelog_types::{Identity, Marker, Protocol, Refusal, Sender, TopicPartition};
 
 use super::canary::{Canary, is_planted};
 use super::mailbox::{Origin, QueuedProduce};
 use super::producers::{Held, judge};
-use super::request::{Outcome, Refusal};
-use super::transaction_request::{Identity, Marker, Protocol, Sender};
+use super::request::Outcome;
 use super::{Partition, Shared, stopping};
-use crate::log::{Producer, TopicPartition};
-use crate::runtime::{Notify, oneshot};
 
 /// Who waits for an enlisting without having batches in the mailbox.
 pub(super) type Caller = oneshot::Sender<Result<(), Refusal>>;
@@ -26,14 +26,14 @@ pub(super) type Caller = oneshot::Sender<Result<(), Refusal>>;
 /// What the partitions of one shard want to know. There is at most one question for each produce
 /// or commit that waits, and those have their bounds.
 #[derive(Default)]
-pub(crate) struct Questions {
+pub struct Questions {
     waiting: RefCell<Vec<Question>>,
     asked: Notify,
 }
 
 impl Questions {
     /// All that are there, as soon as there is one.
-    pub(crate) async fn take(&self) -> Vec<Question> {
+    pub async fn take(&self) -> Vec<Question> {
         while self.waiting.borrow().is_empty() {
             self.asked.notified().await;
         }
@@ -42,23 +42,23 @@ impl Questions {
 }
 
 /// May this producer write to this partition in its transaction?
-pub(crate) struct Question {
-    pub(crate) topic_partition: TopicPartition,
-    pub(crate) producer: Identity,
-    pub(crate) sender: Sender,
+pub struct Question {
+    pub topic_partition: TopicPartition,
+    pub producer: Identity,
+    pub sender: Sender,
     number: u64,
     partition: Weak<Shared>,
 }
 
 /// Who sent a transaction's batches, and where to ask about them.
-pub(crate) struct Claim {
-    pub(crate) sender: Sender,
-    pub(crate) questions: Rc<Questions>,
+pub struct Claim {
+    pub sender: Sender,
+    pub questions: Rc<Questions>,
 }
 
 impl Question {
     /// Tells the partition what the coordinator said.
-    pub(crate) fn answer(self, answer: &Result<(), Refusal>) {
+    pub fn answer(self, answer: &Result<(), Refusal>) {
         let Some(shared) = self.partition.upgrade() else {
             return;
         };
@@ -86,13 +86,15 @@ impl Question {
 
 impl Partition {
     /// The producer's transaction is open here, or may be opened.
-    pub(crate) fn is_enlisted(&self, producer: Identity) -> bool {
+    #[doc(hidden)]
+    pub fn is_enlisted(&self, producer: Identity) -> bool {
         self.shared.is_enlisted(producer) && self.shared.check_opening(producer).is_ok()
     }
 
     /// The open transactions whose producers have not written since then, each with its first offset.
     /// Only a leader has any to end.
-    pub(crate) fn transactions_idle_since(&self, before_ms: i64) -> Vec<(Identity, Offset)> {
+    #[doc(hidden)]
+    pub fn transactions_idle_since(&self, before_ms: i64) -> Vec<(Identity, Offset)> {
         let log = &self.shared.log;
         if log.first_unstable_offset().is_none() || self.leads_in().is_none() {
             return Vec::new();
@@ -107,7 +109,8 @@ impl Partition {
 
     /// Returns once the partition is a part of the producer's transaction, or with the
     /// coordinator's refusal.
-    pub(crate) async fn enlist(&self, producer: Identity, claim: &Claim) -> Result<(), Refusal> {
+    #[doc(hidden)]
+    pub async fn enlist(&self, producer: Identity, claim: &Claim) -> Result<(), Refusal> {
         let shared = &self.shared;
         let tenure = shared.replica.borrow().tenure();
         shared.replica.borrow().check_leads()?;

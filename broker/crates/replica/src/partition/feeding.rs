@@ -5,19 +5,19 @@
 
 use std::time::Duration;
 
+use corelog_log::ReadBatches;
 use corelog_protocol::record::split_batches;
 use corelog_protocol::{BrokerId, ErrorCode, LeaderEpoch, Offset};
+use corelog_runtime::{Instant, now};
+use corelog_telemetry::metrics::{Lag, Lags};
+use corelog_types::Refusal;
 
 use super::canary::{Canary, is_planted};
 use super::follower::compare;
 use super::in_sync::{Agreed, Echo, InSync, LeaderMarks};
 use super::reading::refuse_read;
 use super::replication::{Finding, InSyncChange, Position, Reached, Share, Verdict};
-use super::request::Refusal;
 use super::{Partition, Shared};
-use crate::log::ReadBatches;
-use crate::metrics::{Lag, Lags};
-use crate::runtime::{Instant, now};
 
 impl Partition {
     /// Compares the log of a follower, whose broker has that epoch, with this one. What it had said before counts
@@ -142,11 +142,13 @@ impl Partition {
     }
 
     /// A read has met a corrupt batch since the log was opened.
-    pub(crate) fn has_read_corruption(&self) -> bool {
+    #[doc(hidden)]
+    pub fn has_read_corruption(&self) -> bool {
         self.shared.has_read_corruption.get()
     }
 
-    pub(crate) fn log_end_offset(&self) -> Offset {
+    #[doc(hidden)]
+    pub fn log_end_offset(&self) -> Offset {
         self.shared.log.log_end_offset()
     }
 

@@ -14,12 +14,12 @@ use std::ops::Deref;
 
 use corelog_protocol::record::split_batches;
 use corelog_protocol::{ErrorCode, LeaderEpoch, Offset, RouteHint};
+use corelog_types::Refusal;
 
 use super::assignment::Assignment;
 use super::canary::{Canary, is_planted};
 use super::leader_epochs::LeaderEpochs;
 use super::replication::{Finding, Position, Share, Verdict};
-use super::request::Refusal;
 
 /// A replica that does not lead, in one epoch.
 #[derive(Debug)]

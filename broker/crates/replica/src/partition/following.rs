@@ -1,7 +1,10 @@
 //! The follower's end: its steps go through the mailbox to the partition's task, which carries out what
 //! [`follower`](super::follower) decides.
 
+use corelog_log::{AppendError, Berth, RearrangeError};
 use corelog_protocol::{Durability, ErrorCode, Offset};
+use corelog_runtime::{Permit, oneshot};
+use corelog_types::Refusal;
 
 use super::appending::refuse_append;
 use super::batches::Batches;
@@ -12,10 +15,7 @@ use super::leader_epochs::LeaderEpochs;
 use super::mailbox::QueuedStep;
 use super::replica::Tenure;
 use super::replication::{Position, Reached, Share, Step, Verdict};
-use super::request::Refusal;
 use super::{Partition, Shared, log_marks, stopping};
-use crate::log::{AppendError, Berth, RearrangeError};
-use crate::runtime::{Permit, oneshot};
 
 /// The memory that a share is charged until it is appended: of its leader's part, and of the whole.
 pub(crate) type ShareCharge = [Permit; 2];

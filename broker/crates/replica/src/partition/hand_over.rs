@@ -8,18 +8,18 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use corelog_protocol::{BrokerId, LeaderEpoch};
+use corelog_runtime::{Instant, now, timeout};
+use corelog_types::LEASE;
 
 use super::canary::{Canary, is_planted};
-use super::certainty::LEASE;
 use super::replica::Tenure;
 use super::{Partition, Shared};
-use crate::runtime::{Instant, now, timeout};
 
 /// So long produces wait for the successor to catch up.
 const CATCH_UP: Duration = Duration::from_millis(500);
 
 /// While it lasts, nothing is appended.
-pub(crate) struct Hold {
+pub struct Hold {
     shared: Rc<Shared>,
     tenure: Tenure,
     successor: BrokerId,
@@ -28,15 +28,16 @@ pub(crate) struct Hold {
 
 /// The controller takes it only at these epochs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Offer {
-    pub(crate) leader_epoch: LeaderEpoch,
-    pub(crate) partition_epoch: i32,
+pub struct Offer {
+    pub leader_epoch: LeaderEpoch,
+    pub partition_epoch: i32,
 }
 
 impl Partition {
     /// Lets produces wait, and returns when the successor has all that is in the log and everybody is answered, or
     /// when that has taken too long. `None`: it is not worth trying now, and nobody has waited.
-    pub(crate) async fn hold_for(&self, successor: BrokerId) -> Option<Hold> {
+    #[doc(hidden)]
+    pub async fn hold_for(&self, successor: BrokerId) -> Option<Hold> {
         let shared = &self.shared;
         // The successor relies on this leader to have outlasted the lease of the one before.
         shared.check_not_quiet().ok()?;
@@ -62,7 +63,8 @@ impl Partition {
     }
 
     /// The controller has not taken this offer, and no copy of it is on its way.
-    pub(crate) fn offer_refused(&self, offer: Offer) {
+    #[doc(hidden)]
+    pub fn offer_refused(&self, offer: Offer) {
         if let Some(certainty) = &mut *self.shared.certainty.borrow_mut()
             && certainty.partition_epoch == offer.partition_epoch
         {
@@ -72,13 +74,13 @@ impl Partition {
 }
 
 impl Hold {
-    pub(crate) fn since(&self) -> Instant {
+    pub fn since(&self) -> Instant {
         self.since
     }
 
     /// Gives the lead up for as long as the controller may take the offer. `None`: the successor lacks something,
     /// or is not the one that is `wished` by now. An offer names none: the controller takes that of the partition epoch.
-    pub(crate) fn offer(&self, wished: BrokerId) -> Option<Offer> {
+    pub fn offer(&self, wished: BrokerId) -> Option<Offer> {
         (wished == self.successor).then_some(())?;
         let replica = self.shared.replica.borrow();
         replica.check_tenure(self.tenure).ok()?;

@@ -16,12 +16,12 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use corelog_protocol::{BrokerId, Durability, LeaderEpoch, Offset};
+use corelog_runtime::Instant;
 
 use super::assignment::Assignment;
 use super::canary::{Canary, is_planted};
 pub(super) use super::echo::Echo;
 use super::replication::{InSyncChange, Reached};
-use crate::runtime::Instant;
 
 /// Many times what lies between two echoes of a stream that works.
 const LONG_SILENCE: Duration = Duration::from_secs(3);

@@ -1,19 +1,19 @@
 //! How far a replica's log reaches, for an election that compares logs.
 
 use corelog_protocol::{LeaderEpoch, Offset};
+use corelog_types::Refusal;
 
 use super::Partition;
-use super::request::Refusal;
 
 /// A log between two writes.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct LogSummary {
+pub struct LogSummary {
     /// That of the replica's assignment. The log takes no write of an earlier epoch any more.
-    pub(crate) leader_epoch: LeaderEpoch,
-    pub(crate) log_end_offset: Offset,
+    pub leader_epoch: LeaderEpoch,
+    pub log_end_offset: Offset,
     /// In order, each with the offset at which it begins. The last one has no record if it begins at the log end:
     /// this replica has led in it. A restart may forget such an epoch.
-    pub(crate) epochs: Vec<(LeaderEpoch, Offset)>,
+    pub epochs: Vec<(LeaderEpoch, Offset)>,
 }
 
 impl Partition {
@@ -22,7 +22,8 @@ impl Partition {
     ///
     /// # Errors
     /// The role has changed meanwhile, the partition is closed, or its log has failed during the wait.
-    pub(crate) async fn log_summary(&self) -> Result<LogSummary, Refusal> {
+    #[doc(hidden)]
+    pub async fn log_summary(&self) -> Result<LogSummary, Refusal> {
         let shared = &self.shared;
         let tenure = shared.replica.borrow().tenure();
         shared

@@ -15,13 +15,14 @@
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 
+use corelog_runtime::{Instant, Notify, oneshot};
+use corelog_types::{Identity, Marker, Refusal};
+
 use super::batches::Batches;
 use super::enlisting::Claim;
 use super::replication::{Position, Step};
 use super::reply::ProduceReply;
-use super::request::{ProduceCommand, Refusal};
-use super::transaction_request::{Identity, Marker};
-use crate::runtime::{Instant, Notify, oneshot};
+use super::request::ProduceCommand;
 
 /// Bytes of batches a mailbox takes before it says that it is full: a few large requests are as
 /// much work as many small ones.
@@ -43,7 +44,7 @@ pub(crate) struct QueuedStep {
 }
 
 /// Who brought batches.
-pub(crate) enum Origin {
+pub enum Origin {
     /// A client that named no transactional id.
     Client,
     Transaction(Box<Claim>),

@@ -24,7 +24,7 @@ mod appending;
 mod assignment;
 mod batch_end;
 mod batches;
-pub(crate) mod canary;
+pub mod canary;
 mod certainty;
 mod delete_records;
 mod echo;
@@ -32,7 +32,6 @@ mod enlisting;
 mod feeding;
 mod follower;
 mod following;
-mod freshness;
 mod hand_over;
 mod in_sync;
 mod leader_epochs;
@@ -53,52 +52,50 @@ mod submitted;
 mod task;
 #[cfg(test)]
 mod tests;
-mod transaction_request;
 mod transactions;
 mod unproven_cuts;
 mod waiting_fetch;
 
-pub(crate) use assignment::not_leader;
+pub use assignment::not_leader;
 #[doc(hidden)]
 pub use assignment::{Assignment, Leader};
-pub(crate) use batch_end::{batch_end, batch_end_of, next_offset};
-pub(crate) use batches::Batches;
-pub(crate) use certainty::{Beginning, LEASE, Terms};
+pub(crate) use batch_end::batch_end_of;
+pub use batch_end::{batch_end, next_offset};
+pub use batches::Batches;
+pub use certainty::{Beginning, Terms};
 pub(crate) use echo::{Echo, StreamEcho};
-pub(crate) use enlisting::{Claim, Question, Questions};
+pub use enlisting::{Claim, Question, Questions};
 pub(crate) use following::{ShareCharge, StepAnswer};
-pub(crate) use freshness::Freshness;
-pub(crate) use hand_over::{Hold, Offer};
-pub(crate) use mailbox::Origin;
+pub use hand_over::{Hold, Offer};
+pub use mailbox::Origin;
 pub(crate) use news::{Changed, Watch};
-pub(crate) use reading::{Source, has_more};
+pub use reading::{Source, has_more};
 pub(crate) use replication::UrgentMarks;
 #[doc(hidden)]
 pub use replication::{Finding, InSyncChange, Position, Reached, Share, Step, Verdict};
-pub(crate) use reply::ProduceReply;
+pub use reply::ProduceReply;
 pub use request::{
     CopiedData, DeleteRecordsCommand, DeleteRecordsOutcome, DescribeOutcome,
     DescribeProducersOutcome, FetchCommand, FetchOutcome, Fetched, FetchedData, ListOffsetsCommand,
     ListOffsetsOutcome, ListedOffset, Marks, OffsetQuestion, Outcome, PartitionSize,
-    ProduceCommand, ProduceOutcome, Produced, ProducerDescription, RecordRefusal, Refusal,
+    ProduceCommand, ProduceOutcome, Produced, ProducerDescription,
 };
-pub(crate) use submitted::CrowdedPartition;
-pub use submitted::SubmittedProduce;
-pub(crate) use transaction_request::{Identity, Marker, Protocol, Sender, TransactionalId};
+pub use submitted::{CrowdedPartition, SubmittedProduce};
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
+use corelog_config::TopicConfig;
+use corelog_log::{Berth, LogFailure, PartitionLog, Producer, Producers, RetentionRules, ShardLog};
 use corelog_protocol::record::EndMarker;
 use corelog_protocol::{
     Acks, Durability, ErrorCode, LeaderEpoch, PartitionIndex, RouteHint, Timestamp,
 };
+use corelog_runtime::{Event, Instant, Task, now, oneshot, spawn, unix_millis};
+use corelog_telemetry::metrics::{Counter, PartitionFigures, Sent, ShardMetrics};
+use corelog_types::{Marker, Refusal};
 
-use crate::config::TopicConfig;
-use crate::log::{Berth, LogFailure, PartitionLog, Producer, Producers, RetentionRules, ShardLog};
-use crate::metrics::{Counter, PartitionFigures, Sent, ShardMetrics};
-use crate::runtime::{Event, Instant, Task, now, oneshot, spawn, unix_millis};
 use certainty::Certainty;
 use leader_epochs::LeaderEpochs;
 use mailbox::{Mailbox, QueuedProduce};
@@ -106,6 +103,8 @@ use news::News;
 use replica::{Answers, LogMarks, Replica, ReplicaConfig};
 use task::TaskWaker;
 use transactions::Enlistings;
+
+use crate::witness::{self, Sight};
 
 type PartitionReplica = Replica<ProduceReply, oneshot::Sender<()>>;
 type PartitionAnswers = Answers<ProduceReply, oneshot::Sender<()>>;
@@ -234,13 +233,15 @@ impl Partition {
     }
 
     /// As [`Partition::produce`], also with batches in the name of producers that are enlisted.
-    pub(crate) fn produce_as_coordinator(&self, command: ProduceCommand) -> SubmittedProduce {
+    #[doc(hidden)]
+    pub fn produce_as_coordinator(&self, command: ProduceCommand) -> SubmittedProduce {
         self.produce_batches(command.map(Batches::Received), Origin::Coordinator)
     }
 
     /// Puts a marker in line. It is appended if its transaction is open here; the answer comes when no
     /// crash can open that transaction again.
-    pub(crate) fn end_transaction(&self, marker: Marker) -> SubmittedProduce {
+    #[doc(hidden)]
+    pub fn end_transaction(&self, marker: Marker) -> SubmittedProduce {
         let record = EndMarker {
             producer_id: marker.producer.id,
             producer_epoch: marker.epoch_after,
@@ -259,7 +260,8 @@ impl Partition {
     }
 
     /// Memory in which to receive `length` bytes for the produce that is put in line next.
-    pub(crate) fn berth(&self, length: usize) -> Option<Berth> {
+    #[doc(hidden)]
+    pub fn berth(&self, length: usize) -> Option<Berth> {
         let shared = &self.shared;
         if !shared.replica.borrow().leads() {
             return None;
@@ -269,7 +271,8 @@ impl Partition {
     }
 
     /// As [`Partition::produce`], wherever the batches lie.
-    pub(crate) fn produce_batches(
+    #[doc(hidden)]
+    pub fn produce_batches(
         &self,
         command: ProduceCommand<Batches>,
         origin: Origin,
@@ -283,7 +286,8 @@ impl Partition {
     }
 
     /// Puts a produce in line, the answer going wherever `reply` leads.
-    pub(crate) fn submit(
+    #[doc(hidden)]
+    pub fn submit(
         &self,
         command: ProduceCommand<impl Into<Batches>>,
         origin: Origin,
@@ -302,7 +306,8 @@ impl Partition {
         self.shared.waker.wake();
     }
 
-    pub(crate) fn describe(&self) -> DescribeOutcome {
+    #[doc(hidden)]
+    pub fn describe(&self) -> DescribeOutcome {
         if let Some(refusal) = self.shared.replica.borrow().not_leading() {
             return self.shared.refused(refusal);
         }
@@ -314,7 +319,8 @@ impl Partition {
     }
 
     /// Counts what a reader was sent.
-    pub(crate) fn count_sent(&self, Sent { bytes, records }: Sent) {
+    #[doc(hidden)]
+    pub fn count_sent(&self, Sent { bytes, records }: Sent) {
         let Shared {
             metrics, traffic, ..
         } = &*self.shared;
@@ -324,13 +330,15 @@ impl Partition {
         traffic.fetch_records.add(records);
     }
 
-    pub(crate) fn epoch_of_the_last_record(&self) -> Option<LeaderEpoch> {
+    #[doc(hidden)]
+    pub fn epoch_of_the_last_record(&self) -> Option<LeaderEpoch> {
         self.shared
             .with_leader_epochs(|epochs| epochs.of_the_last_record())
     }
 
     /// What operators look at.
-    pub(crate) fn figures(&self, partition: PartitionIndex) -> PartitionFigures {
+    #[doc(hidden)]
+    pub fn figures(&self, partition: PartitionIndex) -> PartitionFigures {
         let Shared { log, traffic, .. } = &*self.shared;
         PartitionFigures {
             partition,
@@ -345,7 +353,8 @@ impl Partition {
         }
     }
 
-    pub(crate) fn describe_producers(&self, source: Source) -> DescribeProducersOutcome {
+    #[doc(hidden)]
+    pub fn describe_producers(&self, source: Source) -> DescribeProducersOutcome {
         let not_leading = self.shared.replica.borrow().not_leading();
         if let Some(refusal) = not_leading.filter(|_| matches!(source, Source::Leader)) {
             return self.shared.refused(refusal);
@@ -363,7 +372,8 @@ impl Partition {
     }
 
     /// Takes nothing new, and returns when everything taken before is answered.
-    pub(crate) async fn close(&self) {
+    #[doc(hidden)]
+    pub async fn close(&self) {
         self.shared.closing.set(true);
         self.stop_waiting_for_others();
         self.shared.waker.wake();
@@ -372,14 +382,16 @@ impl Partition {
     }
 
     /// The broker stops, and the other replicas may never answer: if there are any, it serves nothing more.
-    pub(crate) fn stop_waiting_for_others(&self) {
+    #[doc(hidden)]
+    pub fn stop_waiting_for_others(&self) {
         if !self.shared.replica.borrow().is_alone() {
             self.shared.refuse_everything(stopping());
         }
     }
 
     /// Refuses what waits and what comes: the topic was deleted.
-    pub(crate) fn forget_deleted(&self) {
+    #[doc(hidden)]
+    pub fn forget_deleted(&self) {
         self.shared.closing.set(true);
         self.shared.refuse_everything(Refusal::new(
             ErrorCode::UnknownTopicOrPartition,
@@ -389,15 +401,23 @@ impl Partition {
     }
 
     /// Refuses what waits and what comes: this broker is no replica any more.
-    pub(crate) fn forget_moved(&self, leader: Option<RouteHint>) {
+    #[doc(hidden)]
+    pub fn forget_moved(&self, leader: Option<RouteHint>) {
         self.shared.closing.set(true);
         self.shared.replica.borrow_mut().step_down(leader);
         self.shared.refuse_everything(not_leader(leader));
         self.shared.waker.wake();
     }
 
-    pub(crate) fn marks(&self) -> Marks {
+    #[doc(hidden)]
+    pub fn marks(&self) -> Marks {
         self.shared.replica.borrow().marks()
+    }
+
+    /// Whether the partition's task is appending or truncating. A failed simulation prints it.
+    #[doc(hidden)]
+    pub fn is_writing(&self) -> bool {
+        self.shared.is_writing.get()
     }
 }
 
@@ -445,8 +465,7 @@ impl Shared {
         }
         replica.advance(marks, answers);
         self.log.set_high_watermark(replica.marks().high_watermark);
-        #[cfg(test)]
-        crate::witness::show(crate::witness::Sight::Marks {
+        witness::show(|| Sight::Marks {
             log: Rc::clone(&self.log),
             marks: replica.marks(),
             told_start: replica.settled_start(),

@@ -9,8 +9,9 @@ use std::future::poll_fn;
 use std::rc::Rc;
 use std::task::{Poll, Waker};
 
+use corelog_runtime::{Alarm, Instant, Notified, Notify};
+
 use super::{Partition, Shared};
-use crate::runtime::{Alarm, Instant, Notified, Notify};
 
 #[derive(Default)]
 pub(super) struct News {

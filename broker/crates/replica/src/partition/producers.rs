@@ -9,13 +9,14 @@
 //! Only decides; the log itself notes what it takes. A produce is judged as a whole before anything
 //! of it is appended, each batch against the log and the batches before it.
 
+use corelog_log::{Producer, Producers, Run};
 use corelog_protocol::record::BatchView;
 use corelog_protocol::{ErrorCode, ProducerEpoch, ProducerId, Sequence};
+use corelog_types::Refusal;
 
 use super::append_rules::refuse_batch;
 use super::canary::{Canary, is_planted};
-use super::request::{Produced, Refusal};
-use crate::log::{Producer, Producers, Run};
+use super::request::Produced;
 
 /// What the log holds of a produce.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -3,25 +3,26 @@
 
 use std::time::Duration;
 
+use corelog_log::{Portion, ReadBatches, ReadError};
 use corelog_protocol::native::AbortedTransaction;
 use corelog_protocol::{ErrorCode, IsolationLevel, Offset, OffsetQuery, Timestamp};
+use corelog_runtime::now;
+use corelog_types::Refusal;
 
 use super::certainty::Confidence;
 use super::replica::{ReadDecision, ReadRequest};
 use super::request::{
     FetchCommand, FetchOutcome, Fetched, FetchedData, ListOffsetsCommand, ListOffsetsOutcome,
-    ListedOffset, OffsetQuestion, Outcome, Refusal,
+    ListedOffset, OffsetQuestion, Outcome,
 };
 use super::{Partition, Shared, next_offset, waiting_fetch};
-use crate::log::{Portion, ReadBatches, ReadError};
-use crate::runtime::now;
 
 /// A partition's failed reads are logged once in this time: consumers retry without a pause.
 const READ_ERROR_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Who may answer a reader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Source {
+pub enum Source {
     Leader,
     AnyReplica,
 }
@@ -32,7 +33,8 @@ impl Partition {
         self.fetch_from(Source::Leader, command).await
     }
 
-    pub(crate) async fn fetch_from(&self, source: Source, command: FetchCommand) -> FetchOutcome {
+    #[doc(hidden)]
+    pub async fn fetch_from(&self, source: Source, command: FetchCommand) -> FetchOutcome {
         let shared = &self.shared;
         shared.metrics.fetch_requests.add(1);
         let mut waited = false;
@@ -244,7 +246,7 @@ impl Shared {
 
 /// Whole batches ended before what a reader may have does: the next one did not fit. Waiting would bring
 /// nothing that is not there already.
-pub(crate) fn has_more(data: &FetchedData, until: Offset) -> bool {
+pub fn has_more(data: &FetchedData, until: Offset) -> bool {
     next_offset(data).is_some_and(|next| next < until)
 }
 

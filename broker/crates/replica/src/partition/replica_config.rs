@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use corelog_config::{CompressionType, TopicConfig};
 use corelog_protocol::Compression;
 
 use super::append_rules::AppendRules;
 use super::replica::ReplicaConfig;
 use super::rewriting::Codec;
-use crate::config::{CompressionType, TopicConfig};
 
 /// Whatever a topic allows: a small batch can name any size, and takes its memory before anybody knows
 /// better.

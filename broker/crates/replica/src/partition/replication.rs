@@ -113,7 +113,8 @@ impl<B> Share<B> {
     }
 
     /// A change of these is worth a share at once.
-    pub(crate) fn urgent_marks(&self) -> UrgentMarks {
+    #[doc(hidden)]
+    pub fn urgent_marks(&self) -> UrgentMarks {
         (
             self.log_start_offset,
             self.settled_start_offset,

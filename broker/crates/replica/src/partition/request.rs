@@ -4,18 +4,16 @@
 //! mesh when a request reached the wrong shard, so everything in a request is `Send` and owns or
 //! shares its bytes.
 
-use std::borrow::Cow;
-
 use bytes::Bytes;
+use corelog_log::{Loan, ReadBatches, Room};
 use corelog_protocol::native::AbortedTransaction;
 use corelog_protocol::{
     Acks, Durability, ErrorCode, IsolationLevel, LeaderEpoch, Offset, ProducerEpoch, ProducerId,
     Sequence, Timestamp,
 };
 use corelog_protocol::{DeleteUntil, OffsetQuery, RouteHint};
-
-use crate::log::{Loan, ReadBatches, Room, TopicPartition};
-use crate::runtime::{Charge, Instant};
+use corelog_runtime::{Charge, Instant};
+use corelog_types::{Refusal, TopicPartition};
 
 /// Record batches for one partition.
 #[derive(Clone, Debug)]
@@ -32,7 +30,8 @@ pub struct ProduceCommand<B = Bytes> {
 
 impl<B> ProduceCommand<B> {
     /// The same command with its batches in another form.
-    pub(crate) fn map<C>(self, change: impl FnOnce(B) -> C) -> ProduceCommand<C> {
+    #[doc(hidden)]
+    pub fn map<C>(self, change: impl FnOnce(B) -> C) -> ProduceCommand<C> {
         ProduceCommand {
             topic_partition: self.topic_partition,
             leader_epoch: self.leader_epoch,
@@ -104,46 +103,6 @@ pub struct Marks {
     pub durability: Durability,
 }
 
-/// Why a request got no data: a code for programs, a sentence for people.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Refusal {
-    pub code: ErrorCode,
-    pub message: Cow<'static, str>,
-    /// The records of a batch that are to blame, where it is not all of them.
-    pub records: Option<Box<[RecordRefusal]>>,
-}
-
-/// Why one record of a batch, and so the whole batch, was refused.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RecordRefusal {
-    /// Which record, counted from 0.
-    pub index: i32,
-    /// What is wrong with it.
-    pub reason: String,
-}
-
-impl Refusal {
-    pub fn new(code: ErrorCode, message: impl Into<Cow<'static, str>>) -> Self {
-        Self {
-            code,
-            message: message.into(),
-            records: None,
-        }
-    }
-
-    /// Blames at least one record.
-    pub(crate) fn of_records(code: ErrorCode, records: Vec<RecordRefusal>) -> Self {
-        let message = match records.first() {
-            Some(first) => format!("record {}: {}", first.index, first.reason),
-            None => String::new(),
-        };
-        Self {
-            records: Some(records.into()),
-            ..Self::new(code, message)
-        }
-    }
-}
-
 /// An answer about one partition.
 #[derive(Clone, Debug)]
 pub struct Outcome<T> {
@@ -163,7 +122,8 @@ impl<T> Outcome<T> {
         }
     }
 
-    pub(crate) fn refused(refusal: Refusal, marks: Option<Marks>) -> Self {
+    #[doc(hidden)]
+    pub fn refused(refusal: Refusal, marks: Option<Marks>) -> Self {
         Self {
             result: Err(refusal),
             marks,
@@ -179,7 +139,8 @@ impl<T> Outcome<T> {
         }
     }
 
-    pub(crate) fn map<U>(self, change: impl FnOnce(T) -> U) -> Outcome<U> {
+    #[doc(hidden)]
+    pub fn map<U>(self, change: impl FnOnce(T) -> U) -> Outcome<U> {
         Outcome {
             result: self.result.map(change),
             marks: self.marks,
@@ -212,7 +173,8 @@ pub struct Fetched<D = FetchedData> {
 
 impl<D> Fetched<D> {
     /// The same with its bytes in another form.
-    pub(crate) fn map<E>(self, change: impl FnOnce(D) -> E) -> Fetched<E> {
+    #[doc(hidden)]
+    pub fn map<E>(self, change: impl FnOnce(D) -> E) -> Fetched<E> {
         Fetched {
             data: change(self.data),
             diverging_epoch: self.diverging_epoch,
@@ -244,7 +206,8 @@ pub struct CopiedData {
 }
 
 impl CopiedData {
-    pub(crate) fn new(bytes: Bytes, loan: Loan, charge: Option<Charge>) -> Self {
+    #[doc(hidden)]
+    pub fn new(bytes: Bytes, loan: Loan, charge: Option<Charge>) -> Self {
         Self {
             bytes,
             _loan: loan,

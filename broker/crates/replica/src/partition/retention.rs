@@ -1,14 +1,16 @@
 //! What a partition does about its old segments when the shard's housekeeping comes by.
 
+use corelog_log::{LogExtent, Retained};
 use corelog_protocol::Timestamp;
+use corelog_runtime::unix_millis;
+use corelog_types::Refusal;
 
-use super::{Partition, Refusal};
-use crate::log::{LogExtent, Retained};
-use crate::runtime::unix_millis;
+use super::Partition;
 
 impl Partition {
     /// Forgets the idempotent producers that were idle for longer than `producer.id.expiration.ms`.
-    pub(crate) fn forget_idle_producers(&self) {
+    #[doc(hidden)]
+    pub fn forget_idle_producers(&self) {
         self.shared.log.expire_producers();
     }
 
@@ -17,7 +19,8 @@ impl Partition {
     /// wait for a checkpoint to let them go.
     ///
     /// On a full disk a replica waits for no other: it may take room to elect a leader, or to get a follower back.
-    pub(crate) async fn enforce_retention(&self) -> Result<bool, Refusal> {
+    #[doc(hidden)]
+    pub async fn enforce_retention(&self) -> Result<bool, Refusal> {
         let shared = &self.shared;
         let log = &shared.log;
         log.roll_if_due().await;

@@ -3,9 +3,9 @@
 
 use corelog_protocol::record::{BatchView, patch_max_timestamp, recompress, split_batches};
 use corelog_protocol::{Compression, ErrorCode, Timestamp, TimestampType};
+use corelog_types::Refusal;
 
 use super::append_rules::{AppendRules, refuse_batch};
-use super::request::Refusal;
 
 /// What a topic's batches are compressed with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

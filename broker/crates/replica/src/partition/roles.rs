@@ -4,13 +4,13 @@
 //! and so only when the task is between two writes: an append of the epoch before, or a follower's cut, may be
 //! under way.
 
+use corelog_config::TopicConfig;
+use corelog_log::{LogConfig, RetentionRules};
 use corelog_protocol::{Durability, LeaderEpoch};
+use corelog_types::Refusal;
 
 use super::replica::{Change, ReplicaConfig, Tenure};
-use super::request::Refusal;
 use super::{Assignment, Partition, PartitionAnswers, Shared, log_marks, refuse_failed, send};
-use crate::config::TopicConfig;
-use crate::log::{LogConfig, RetentionRules};
 
 impl Partition {
     /// Takes what the metadata says of the partition now. It counts at once: a change of role refuses all
@@ -47,18 +47,21 @@ impl Partition {
     }
 
     /// A coordinator writes to it, which belongs to one epoch.
-    pub(crate) fn become_ledger(&self) {
+    #[doc(hidden)]
+    pub fn become_ledger(&self) {
         self.shared.replica.borrow_mut().become_ledger();
     }
 
     /// The epoch in which this replica leads, if it does.
-    pub(crate) fn leads_in(&self) -> Option<LeaderEpoch> {
+    #[doc(hidden)]
+    pub fn leads_in(&self) -> Option<LeaderEpoch> {
         let replica = self.shared.replica.borrow();
         replica.leads().then(|| replica.leader_epoch())
     }
 
     /// The highest epoch that the log knows.
-    pub(crate) fn latest_epoch_in_log(&self) -> Option<LeaderEpoch> {
+    #[doc(hidden)]
+    pub fn latest_epoch_in_log(&self) -> Option<LeaderEpoch> {
         let latest = |epochs: &[(LeaderEpoch, _)]| epochs.last().map(|(epoch, _)| *epoch);
         self.shared.log.with_epochs(latest)
     }
@@ -66,7 +69,8 @@ impl Partition {
     /// Returns when all that the leader's log holds by now is committed: whoever reads it from its start then
     /// misses nothing that was acknowledged, and sees nothing that may be taken back. If the log of the only
     /// replica has failed, what is committed is all there will be.
-    pub(crate) async fn all_committed(&self) -> Result<(), Refusal> {
+    #[doc(hidden)]
+    pub async fn all_committed(&self) -> Result<(), Refusal> {
         let shared = &self.shared;
         let replica = || shared.replica.borrow();
         replica().check_leads()?;

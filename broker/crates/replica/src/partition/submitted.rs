@@ -6,10 +6,11 @@ use std::rc::Rc;
 use std::task::{Context, Poll};
 
 use corelog_protocol::ErrorCode;
+use corelog_runtime::oneshot;
+use corelog_types::Refusal;
 
 use super::Shared;
-use super::request::{Outcome, ProduceOutcome, Refusal};
-use crate::runtime::oneshot;
+use super::request::{Outcome, ProduceOutcome};
 
 /// Resolves to the answer. Dropping it takes nothing back: the records are appended all the same.
 pub struct SubmittedProduce {
@@ -18,19 +19,20 @@ pub struct SubmittedProduce {
 }
 
 impl SubmittedProduce {
-    /// Set while the mailbox holds as much as it should: see [`super::mailbox`].
-    pub(crate) fn crowded(&self) -> Option<CrowdedPartition> {
+    /// Set while the mailbox holds as much as it should: see `mailbox`.
+    #[doc(hidden)]
+    pub fn crowded(&self) -> Option<CrowdedPartition> {
         let is_full = self.shared.mailbox.is_full();
         is_full.then(|| CrowdedPartition(Rc::clone(&self.shared)))
     }
 }
 
 /// A partition whose mailbox was full.
-pub(crate) struct CrowdedPartition(Rc<Shared>);
+pub struct CrowdedPartition(Rc<Shared>);
 
 impl CrowdedPartition {
     /// Resolves when the partition takes further produces.
-    pub(crate) async fn room(&self) {
+    pub async fn room(&self) {
         self.0.mailbox.room().await;
     }
 }

@@ -9,15 +9,16 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 
+use corelog_runtime::{Alarm, Instant, now, pend_once, yield_now};
+use corelog_types::Refusal;
 use futures_util::future::join;
 
 use super::appending::{append, append_marker, not_appended_in_time};
 use super::following::take_step;
 use super::mailbox::{Origin, QueuedProduce, QueuedStep};
 use super::reply::ProduceReply;
-use super::request::{Outcome, Refusal};
+use super::request::Outcome;
 use super::{PartitionAnswers, Shared, send, wake_readers};
-use crate::runtime::{Alarm, Instant, now, pend_once, yield_now};
 
 /// Bytes appended before the task lets the others of its core run.
 const BYTES_PER_TURN: usize = 1 << 20;

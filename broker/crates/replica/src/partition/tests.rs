@@ -7,25 +7,23 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use corelog_config::TopicConfig;
+use corelog_log::{JournalOptions, KnownTopics, LogConfig, LogOptions, Room, ShardLog, recover};
 use corelog_protocol::record::BatchBuilder;
 use corelog_protocol::{
     Acks, Compression, Durability, ErrorCode, IsolationLevel, LeaderEpoch, Offset, PartitionIndex,
     ShardId, Timestamp, TopicId,
 };
+use corelog_runtime::sim::{Fault, Operation};
+use corelog_runtime::{
+    BufferPool, SimulatedDisk, Simulator, Storage, now, sleep, spawn, timeout, yield_now,
+};
+use corelog_telemetry::metrics::ShardMetrics;
+use corelog_types::TopicPartition;
 
 use super::mailbox::MAILBOX_BYTES;
 use super::{Assignment, FetchCommand, FetchOutcome, Partition, ProduceCommand};
-use crate::config::TopicConfig;
-use crate::log::{
-    JournalOptions, KnownTopics, LogConfig, LogOptions, Room, ShardLog, TopicPartition, recover,
-};
-use crate::metrics::ShardMetrics;
-use crate::runtime::sim::{Fault, Operation};
-use crate::runtime::{
-    BufferPool, SimulatedDisk, Simulator, Storage, now, sleep, spawn, timeout, yield_now,
-};
 
-mod following;
 mod leading;
 mod retries;
 mod roles;
@@ -93,7 +91,7 @@ impl Rig {
         &self,
         offset: i64,
         wait: Duration,
-    ) -> crate::runtime::Task<FetchOutcome> {
+    ) -> corelog_runtime::Task<FetchOutcome> {
         let partition = Rc::clone(&self.partition);
         let task = spawn(async move { partition.fetch(fetch(offset, wait)).await });
         yield_now().await;
@@ -116,7 +114,7 @@ fn config(durability: &str) -> TopicConfig {
 fn batch(records: usize, value_bytes: usize) -> Bytes {
     let mut builder = BatchBuilder::new(Compression::None, 1024);
     let value = vec![b'x'; value_bytes];
-    let timestamp = Timestamp::new(crate::runtime::unix_millis());
+    let timestamp = Timestamp::new(corelog_runtime::unix_millis());
     for _ in 0..records {
         builder.append(timestamp, None, Some(&value), &[]).unwrap();
     }
@@ -315,7 +313,7 @@ fn few_large_requests_fill_a_mailbox_too() {
     simulate("written", |rig| async move {
         let large = batch(1, 1 << 20);
         let mut config = config("written");
-        config.max_message_bytes = crate::config::ByteSize::mib(16);
+        config.max_message_bytes = corelog_config::ByteSize::mib(16);
         rig.partition.update(LeaderEpoch::new(3), &config);
         let first = rig.partition.produce(produce_bytes(large.clone()));
         assert!(first.crowded().is_none());

@@ -11,8 +11,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use corelog_protocol::{ProducerEpoch, Sequence};
-
-use super::transaction_request::Identity;
+use corelog_types::Identity;
 
 /// Producers whose lowest sequence is remembered. Nothing tells that one has gone whose batches were all refused.
 const MOST_NEWCOMERS: usize = 256;

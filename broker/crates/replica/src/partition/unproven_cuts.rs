@@ -5,10 +5,10 @@
 //! Before a follower cuts such records, it copies them to the quarantine.
 
 use corelog_protocol::{LeaderEpoch, Offset};
+use corelog_types::Refusal;
 
 use super::follower::Mending;
 use super::leader_epochs::LeaderEpochs;
-use super::request::Refusal;
 use super::{Partition, Shared};
 
 /// More is not copied: the replica's whole folder is moved instead, which needs no room and no time.
@@ -17,7 +17,8 @@ const COPIED_BYTES_MAX: u64 = 64 << 20;
 impl Partition {
     /// The leader may lack committed records of the epochs before this one. To be called with every
     /// [assignment](Partition::assign), before anything else runs.
-    pub(crate) fn set_unproven_before(&self, epoch: Option<LeaderEpoch>) {
+    #[doc(hidden)]
+    pub fn set_unproven_before(&self, epoch: Option<LeaderEpoch>) {
         self.shared.unproven_before.set(epoch);
     }
 }

@@ -1,8 +1,9 @@
 //! The wait of one fetch for more to read.
 
+use corelog_runtime::{Instant, oneshot};
+
 use super::Shared;
 use super::replica::{More, WaitTicket};
-use crate::runtime::{Instant, oneshot};
 
 /// Returns when `more` has come, at the deadline, when the partition goes away, or
 /// at once when as many fetches wait as may. Dropped, it leaves nothing behind.

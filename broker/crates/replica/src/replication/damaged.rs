@@ -3,18 +3,18 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
-use crate::log::TopicPartition;
-use crate::runtime::{Notified, Notify};
+use corelog_runtime::{Notified, Notify};
+use corelog_types::TopicPartition;
 
 #[derive(Default)]
-pub(crate) struct Damaged {
+pub struct Damaged {
     replicas: RefCell<BTreeMap<TopicPartition, Harm>>,
     found: Notify,
 }
 
 /// What is wrong with a replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Harm {
+pub enum Harm {
     /// Its files are damaged, or lack what they must hold.
     Damaged,
     /// It may hold the last copy of records, such as committed ones that its leader lacks.
@@ -23,7 +23,7 @@ pub(crate) enum Harm {
 
 impl Damaged {
     /// True if that is news.
-    pub(crate) fn note(&self, id: TopicPartition, harm: Harm) -> bool {
+    pub fn note(&self, id: TopicPartition, harm: Harm) -> bool {
         let is_news = !self.contains(id);
         if is_news {
             self.replicas.borrow_mut().insert(id, harm);
@@ -32,20 +32,20 @@ impl Damaged {
         is_news
     }
 
-    pub(crate) fn contains(&self, id: TopicPartition) -> bool {
+    pub fn contains(&self, id: TopicPartition) -> bool {
         self.replicas.borrow().contains_key(&id)
     }
 
-    pub(crate) fn ids(&self) -> Vec<TopicPartition> {
+    pub fn ids(&self) -> Vec<TopicPartition> {
         self.replicas.borrow().keys().copied().collect()
     }
 
-    pub(crate) fn take(&self, id: TopicPartition) -> Option<Harm> {
+    pub fn take(&self, id: TopicPartition) -> Option<Harm> {
         self.replicas.borrow_mut().remove(&id)
     }
 
     /// Resolves when another one is noted.
-    pub(crate) fn found(&self) -> Notified<'_> {
+    pub fn found(&self) -> Notified<'_> {
         self.found.notified()
     }
 }

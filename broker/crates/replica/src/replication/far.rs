@@ -5,14 +5,15 @@
 
 use std::rc::Rc;
 
+use corelog_log::{Pace, ReadBatches};
 use corelog_protocol::{BrokerId, ErrorCode, Offset};
+use corelog_runtime::{Semaphore, sleep};
+use corelog_types::Refusal;
 
 use super::leading::{Leading, Led};
 use super::messages::Lane;
 use super::throttle::Side;
-use crate::log::{Pace, ReadBatches};
-use crate::partition::{Refusal, Share};
-use crate::runtime::{Semaphore, sleep};
+use crate::partition::Share;
 
 /// The batches of one share, unless a single one is larger.
 pub(super) const SHARE_BYTES: usize = 1 << 20;

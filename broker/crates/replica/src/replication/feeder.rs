@@ -7,14 +7,15 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
 
+use corelog_peer::{Broken, Stream, StreamReader, StreamWriter};
+use corelog_runtime::{Alarm, Instant, Notify, now, yield_now};
+use corelog_types::FieldReader;
+
 use super::feeds::{Feeds, Frame};
 use super::first_of;
 use super::leading::Leading;
 use super::messages::{Ended, ITEMS_PER_FRAME, Opening, Report, ReportHead};
-use crate::field_reader::FieldReader;
 use crate::partition::{Changed, Echo, StreamEcho};
-use crate::peer::{Broken, Stream, StreamReader, StreamWriter};
-use crate::runtime::{Alarm, Instant, Notify, now, yield_now};
 
 /// An idle connection carries a stamp so often.
 const STAMP_EVERY: Duration = Duration::from_millis(250);

@@ -11,14 +11,14 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
 
 use corelog_protocol::BrokerId;
+use corelog_runtime::{Instant, spawn};
+use corelog_types::TopicPartition;
 
 pub(super) use frame::Frame;
 
 use super::leading::{Attempt, Leading, Led};
 use super::messages::{Cause, Lane, Opening, Push, Report};
-use crate::log::TopicPartition;
 use crate::partition::{Changed, Echo, Finding, Position, Reached, Watch};
-use crate::runtime::{Instant, spawn};
 use sending::{Read, Sending};
 
 /// Attempts of one connection. No shard holds as many partitions; further ones are told to try again.

@@ -8,19 +8,20 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
 use std::time::Duration;
 
+use corelog_log::Berth;
+use corelog_metadata::COMPARISON_LEVEL;
 use corelog_protocol::{ErrorCode, LeaderEpoch, Offset};
+use corelog_runtime::{Instant, now};
+use corelog_types::{Refusal, TopicPartition};
 
 use super::Harm;
 use super::following::Following;
 use super::messages::{Cause, ITEMS_PER_FRAME, Lane, Report, cost};
 use super::throttle::Side;
-use crate::log::{Berth, TopicPartition};
-use crate::metadata::COMPARISON_LEVEL;
 use crate::partition::{
-    Batches, Changed, Finding, Partition, Position, Reached, Refusal, Share, ShareCharge, Step,
-    StepAnswer, Verdict, Watch,
+    Batches, Changed, Finding, Partition, Position, Reached, Share, ShareCharge, Step, StepAnswer,
+    Verdict, Watch,
 };
-use crate::runtime::{Instant, now};
 
 /// Before the attempt after one that failed; twice as long each time that no batch was taken in between.
 const PAUSE: Duration = Duration::from_millis(10);

@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use corelog_protocol::{BrokerId, LeaderEpoch, RouteHint, ShardId};
+use corelog_runtime::{Task, spawn};
+use corelog_types::TopicPartition;
 
 use super::Home;
 use super::link::Link;
 use super::messages::Lane;
 use super::share_budget::ShareBudget;
-use crate::log::TopicPartition;
 use crate::partition::Partition;
-use crate::runtime::{Task, spawn};
 
 /// Where a link leads.
 pub(super) type Route = (BrokerId, ShardId, Lane);

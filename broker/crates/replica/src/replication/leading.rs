@@ -8,14 +8,14 @@ use std::rc::{Rc, Weak};
 use std::time::Duration;
 
 use corelog_protocol::{BrokerId, LeaderEpoch};
+use corelog_runtime::{Alarm, Instant, Notify, Task, now, spawn, yield_now};
+use corelog_telemetry::metrics::Lags;
+use corelog_types::TopicPartition;
 
 use super::Home;
 use super::far::FarReads;
 use super::messages::Lane;
-use crate::log::TopicPartition;
-use crate::metrics::Lags;
 use crate::partition::{Changed, InSyncChange, Partition, Watch};
-use crate::runtime::{Alarm, Instant, Notify, Task, now, spawn, yield_now};
 
 /// Between two reviews, unless `replica.lag.time.max.ms` asks for less.
 const REVIEW_EVERY: Duration = Duration::from_millis(250);

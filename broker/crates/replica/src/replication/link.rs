@@ -7,18 +7,17 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use corelog_peer::{Stream, StreamReader, StreamWriter};
 use corelog_protocol::LeaderEpoch;
+use corelog_runtime::{Alarm, Instant, Notify, now, sleep, timeout, yield_now};
+use corelog_types::{FieldReader, TopicPartition};
 
 use super::first_of;
 use super::followed::Followed;
 use super::following::{Following, Route};
 use super::messages::{Cause, Ended, Lane, Opening, Push, ReportHead, cost};
 use super::throttle::Side;
-use crate::field_reader::FieldReader;
-use crate::log::TopicPartition;
 use crate::partition::{Batches, Changed, Partition, Share};
-use crate::peer::{Stream, StreamReader, StreamWriter};
-use crate::runtime::{Alarm, Instant, Notify, now, sleep, timeout, yield_now};
 
 /// Before the first dial after a failure; twice as long before each that follows, and this at most.
 const PAUSE: Duration = Duration::from_millis(10);

@@ -4,11 +4,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use corelog_protocol::BrokerId;
-
-use crate::runtime::Instant;
+use corelog_runtime::Instant;
 
 /// A killed leader is replaced well within this, also where it was the controller.
-pub(crate) const SUCCESSION: Duration = Duration::from_millis(250);
+pub const SUCCESSION: Duration = Duration::from_millis(250);
 
 #[derive(Default)]
 pub(super) struct LostLeaders(BTreeMap<BrokerId, Instant>);
@@ -32,8 +31,9 @@ impl LostLeaders {
 
 #[cfg(test)]
 mod tests {
+    use corelog_runtime::{Simulator, now};
+
     use super::*;
-    use crate::runtime::{Simulator, now};
 
     #[test]
     fn a_leader_is_lost_for_a_moment_from_its_first_broken_stream_or_until_it_answers() {

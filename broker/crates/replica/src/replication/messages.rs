@@ -4,12 +4,11 @@
 //! number of an *attempt*: the follower draws a new and higher one whenever it begins again, and that number stands
 //! for one leader epoch. So whatever was on its way from before means nothing to either side.
 
+use corelog_peer::Broken;
 use corelog_protocol::{LeaderEpoch, Offset};
+use corelog_types::{FieldReader, TopicPartition};
 
-use crate::field_reader::FieldReader;
-use crate::log::TopicPartition;
 use crate::partition::{Finding, Position, Reached, Share, Verdict};
-use crate::peer::Broken;
 
 /// The only version of these messages there is.
 const VERSION: u16 = 1;

@@ -43,27 +43,28 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use corelog_config::BrokerConfig;
+use corelog_log::ShardLog;
+use corelog_metadata::MetadataImage;
+use corelog_peer::{Peers, Stream};
 use corelog_protocol::{BrokerId, LeaderEpoch, RouteHint};
+use corelog_runtime::{Instant, ShutdownSignal, now};
+use corelog_telemetry::log_limit::LogLimit;
+use corelog_telemetry::metrics::{Lags, ShardMetrics};
+use corelog_types::TopicPartition;
 
-pub(crate) use damaged::{Damaged, Harm};
-pub(crate) use lost_leaders::SUCCESSION;
-pub(crate) use throttle::Throttles;
+pub use damaged::{Damaged, Harm};
+pub use lost_leaders::SUCCESSION;
+pub use throttle::Throttles;
 
-use crate::config::BrokerConfig;
-use crate::log::{ShardLog, TopicPartition};
-use crate::log_limit::LogLimit;
-use crate::metadata::MetadataImage;
-use crate::metrics::{Lags, ShardMetrics};
 use crate::partition::{InSyncChange, Partition};
-use crate::peer::{Peers, Stream};
-use crate::runtime::{Instant, ShutdownSignal, now};
 use following::Following;
 use leading::Leading;
 use lost_leaders::LostLeaders;
 
 /// One shard's part in replication. It does nothing before it is started.
 #[derive(Default)]
-pub(crate) struct Replication(OnceCell<Started>);
+pub struct Replication(OnceCell<Started>);
 
 struct Started {
     home: Rc<Home>,
@@ -72,21 +73,21 @@ struct Started {
 }
 
 /// What replication needs of its shard.
-pub(crate) struct ReplicationParts {
-    pub(crate) broker: BrokerId,
-    pub(crate) peers: Rc<Peers>,
-    pub(crate) log: ShardLog,
-    pub(crate) metrics: Rc<ShardMetrics>,
-    pub(crate) damaged: Rc<Damaged>,
-    pub(crate) throttles: Arc<Throttles>,
+pub struct ReplicationParts {
+    pub broker: BrokerId,
+    pub peers: Rc<Peers>,
+    pub log: ShardLog,
+    pub metrics: Rc<ShardMetrics>,
+    pub damaged: Rc<Damaged>,
+    pub throttles: Arc<Throttles>,
     /// `replica.lag.time.max.ms`
-    pub(crate) lag_max: Duration,
+    pub lag_max: Duration,
     /// See [`share_budget_of`].
-    pub(crate) share_budget: usize,
+    pub share_budget: usize,
 }
 
 /// The part of `shard.memory.bytes` for what a follower has received and not appended yet.
-pub(crate) fn share_budget_of(config: &BrokerConfig) -> usize {
+pub fn share_budget_of(config: &BrokerConfig) -> usize {
     config.shard_memory_bytes.as_usize() / 8
 }
 
@@ -101,7 +102,7 @@ struct Home {
 
 /// What a replica has to do with others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Duty {
+pub enum Duty {
     /// It leads others in this epoch.
     Feed(LeaderEpoch),
     Follow(RouteHint, LeaderEpoch),
@@ -109,7 +110,7 @@ pub(crate) enum Duty {
 
 impl Replication {
     /// Once, before any partition has a duty.
-    pub(crate) fn start(&self, parts: ReplicationParts, image: Arc<MetadataImage>) {
+    pub fn start(&self, parts: ReplicationParts, image: Arc<MetadataImage>) {
         let home = Rc::new(Home {
             parts,
             image: RefCell::new(image),
@@ -125,7 +126,7 @@ impl Replication {
     }
 
     /// Takes the image by which duties are given from now on.
-    pub(crate) fn set_image(&self, image: &Arc<MetadataImage>) {
+    pub fn set_image(&self, image: &Arc<MetadataImage>) {
         let Some(started) = self.running() else {
             return;
         };
@@ -139,7 +140,7 @@ impl Replication {
 
     /// To be called in the very turn in which a partition takes its role: a stream that confirmed an epoch after
     /// that would leave its leader certain of what is over.
-    pub(crate) fn assign(&self, id: TopicPartition, partition: &Rc<Partition>, duty: Option<Duty>) {
+    pub fn assign(&self, id: TopicPartition, partition: &Rc<Partition>, duty: Option<Duty>) {
         let Some(started) = self.running() else {
             return;
         };
@@ -159,7 +160,7 @@ impl Replication {
     }
 
     /// The partition has no duty any more, or leaves the shard.
-    pub(crate) fn remove(&self, id: TopicPartition) {
+    pub fn remove(&self, id: TopicPartition) {
         if let Some(started) = self.running() {
             started.leading.remove(id);
             started.following.remove(id);
@@ -167,7 +168,7 @@ impl Replication {
     }
 
     /// A read has found a follower's log damaged. It follows no more, and is set aside.
-    pub(crate) fn give_up(&self, id: TopicPartition, reason: &str) {
+    pub fn give_up(&self, id: TopicPartition, reason: &str) {
         if let Some(started) = self.running() {
             started.following.remove(id);
             started.home.note_damaged(id, reason);
@@ -175,7 +176,7 @@ impl Replication {
     }
 
     /// Serves a follower's stream until it ends.
-    pub(crate) async fn feed(&self, stream: Stream) {
+    pub async fn feed(&self, stream: Stream) {
         if let Some(started) = self.running() {
             let fed = feeder::feed(Rc::clone(&started.leading), stream);
             started.home.until_closing(fed).await;
@@ -184,34 +185,31 @@ impl Replication {
 
     /// Waits for changes of in-sync sets, and takes up to `most` of them. One that no image has ended comes again.
     /// `None` once the shard closes.
-    pub(crate) async fn proposals(
-        &self,
-        most: usize,
-    ) -> Option<Vec<(TopicPartition, InSyncChange)>> {
+    pub async fn proposals(&self, most: usize) -> Option<Vec<(TopicPartition, InSyncChange)>> {
         let started = self.running()?;
         let proposals = started.leading.proposals(most);
         started.home.until_closing(proposals).await
     }
 
     /// Of each broker that follows something here: the bytes that it lacks, and the longest time that it is behind.
-    pub(crate) fn lags(&self) -> Lags {
+    pub fn lags(&self) -> Lags {
         let lags = self.running().map(|started| started.leading.lags());
         lags.unwrap_or_default()
     }
 
     /// Whether `matters` holds for a leader whose stream has broken less than [`SUCCESSION`] ago, and is not back.
-    pub(crate) fn has_just_lost(&self, matters: impl FnMut(BrokerId) -> bool) -> bool {
+    pub fn has_just_lost(&self, matters: impl FnMut(BrokerId) -> bool) -> bool {
         self.running()
             .is_some_and(|it| it.home.lost_leaders.borrow().at(now()).any(matters))
     }
 
     /// When the latest stamp was sent that any follower has echoed.
-    pub(crate) fn last_echo(&self) -> Option<Instant> {
+    pub fn last_echo(&self) -> Option<Instant> {
         self.running()?.leading.last_echo.get()
     }
 
     /// Ends all streams, for good.
-    pub(crate) fn close(&self) {
+    pub fn close(&self) {
         if let Some(started) = self.running() {
             started.home.closing.trigger();
             started.following.close();

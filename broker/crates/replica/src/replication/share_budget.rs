@@ -9,10 +9,10 @@ use std::pin::pin;
 use std::time::Duration;
 
 use corelog_protocol::BrokerId;
+use corelog_runtime::{Semaphore, timeout};
 use futures_util::FutureExt;
 
 use crate::partition::ShareCharge;
-use crate::runtime::{Semaphore, timeout};
 
 /// A share that is not read keeps its leader's memory, and that broker may be waiting for this one in the same way.
 /// So it is dropped, and sent again, if nothing was given back for so long.
@@ -69,10 +69,10 @@ impl ShareBudget {
 
 #[cfg(test)]
 mod tests {
+    use corelog_runtime::{Simulator, sleep};
     use futures_util::future::join_all;
 
     use super::*;
-    use crate::runtime::{Simulator, sleep};
 
     #[test]
     fn a_leader_that_stalls_holds_up_no_other_and_no_wait_is_endless() {

@@ -7,12 +7,11 @@
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use corelog_config::{FOLLOWER_THROTTLE, LEADER_THROTTLE};
+use corelog_metadata::{MetadataImage, SettingsOwner};
 use corelog_protocol::BrokerId;
-
-use crate::config::{FOLLOWER_THROTTLE, LEADER_THROTTLE};
-use crate::log::TopicPartition;
-use crate::metadata::{MetadataImage, SettingsOwner};
-use crate::runtime::{Instant, now};
+use corelog_runtime::{Instant, now};
+use corelog_types::TopicPartition;
 
 /// Nobody sleeps longer: the rate may have been raised.
 const LONGEST_WAIT: Duration = Duration::from_millis(250);
@@ -21,7 +20,7 @@ const SAVED: Duration = Duration::from_millis(50);
 
 /// What all shards of a broker have spent.
 #[derive(Debug, Default)]
-pub(crate) struct Throttles {
+pub struct Throttles {
     pub(super) leader: Throttle,
     pub(super) follower: Throttle,
 }
@@ -100,8 +99,9 @@ impl Throttle {
 
 #[cfg(test)]
 mod tests {
+    use corelog_runtime::{Simulator, sleep};
+
     use super::*;
-    use crate::runtime::{Simulator, sleep};
 
     #[test]
     fn bytes_take_the_time_that_the_rate_says() {

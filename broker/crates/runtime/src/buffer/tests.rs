@@ -1,7 +1,7 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use super::*;
-use crate::runtime::{Simulator, sleep, spawn};
+use crate::{Simulator, sleep, spawn};
 
 #[test]
 fn buffers_count_against_the_budget_until_they_are_dropped() {

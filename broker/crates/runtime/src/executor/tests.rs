@@ -3,7 +3,7 @@
 use super::*;
 use std::path::Path;
 
-use crate::runtime::{Instant, Storage, now, sleep, spawn, unix_millis, yield_now};
+use crate::{Instant, Storage, now, sleep, spawn, unix_millis, yield_now};
 
 fn options(name: &str) -> ExecutorOptions {
     ExecutorOptions {

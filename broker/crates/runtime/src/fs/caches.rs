@@ -4,7 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use super::{OpenMode, Root, Storage, temporary};
-use crate::runtime::sim::SimulatedDisk;
+use crate::sim::SimulatedDisk;
 
 impl Storage {
     /// Replaces small files, in this order, and syncs nothing. Who reads one finds the old or the new

@@ -11,8 +11,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use super::{File, MAX_IO, OpenMode, Storage, is_full, too_late};
-use crate::runtime::buffer::{BLOCK, BufferPool};
-use crate::runtime::sync::Semaphore;
+use crate::buffer::{BLOCK, BufferPool};
+use crate::sync::Semaphore;
 
 const PREFIX: &str = ".reserve-";
 
@@ -23,12 +23,12 @@ const FILES: usize = 4;
 const OTHERS_BYTES: u64 = 64 << 10;
 
 /// The name of the first file that this holder holds back in the root.
-pub(crate) fn first_reserve(holder: &str) -> String {
+pub fn first_reserve(holder: &str) -> String {
     format!("{PREFIX}{holder}.0")
 }
 
 /// Who holds back a file of this name in the root: `3` of `.reserve-3.0`.
-pub(crate) fn holder_of_reserve(name: &str) -> Option<&str> {
+pub fn holder_of_reserve(name: &str) -> Option<&str> {
     let (holder, _) = name.strip_prefix(PREFIX)?.split_once('.')?;
     Some(holder)
 }

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use futures_util::future::join_all;
 
 use super::{BLOCK, DirEntry, OpenMode, Root, Storage, at, is_full, temporary};
-use crate::runtime::sim::SimulatedDisk;
+use crate::sim::SimulatedDisk;
 
 /// A small file, and what it is to begin with.
 pub type SmallFile = (PathBuf, Vec<u8>);

@@ -10,7 +10,8 @@ use std::rc::Rc;
 use futures_util::future::join;
 
 use super::*;
-use crate::runtime::{BufferPool, Simulator, launch_small, spawn};
+use crate::testing::launch_small;
+use crate::{BufferPool, Simulator, spawn};
 
 /// Runs a test on the simulated disk, and on a real one in a directory of its own.
 fn on_both<Fut: Future<Output = ()> + 'static>(test: fn(Storage) -> Fut) {

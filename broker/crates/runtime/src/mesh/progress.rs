@@ -32,11 +32,13 @@ impl Progress {
     }
 
     /// Until its next step the work waits for others, which may never come. The words say for whom.
-    pub(crate) fn wait(&self, words: String) {
+    #[doc(hidden)]
+    pub fn wait(&self, words: String) {
         self.state().waiting = Some(words);
     }
 
-    pub(crate) fn is_waiting(&self) -> bool {
+    #[doc(hidden)]
+    pub fn is_waiting(&self) -> bool {
         self.state().waiting.is_some()
     }
 

@@ -5,7 +5,8 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use super::*;
-use crate::runtime::{Simulator, launch_small, sleep, spawn};
+use crate::testing::launch_small;
+use crate::{Simulator, sleep, spawn};
 
 fn two<M: Send>(capacity: usize) -> (MeshPort<M>, MeshPort<M>) {
     let mut ports = Mesh::new(2, capacity).into_iter();
@@ -122,10 +123,10 @@ fn a_port_that_goes_drops_what_it_was_sent() {
         let (reply, before) = remote::channel();
         here.try_send(1, reply).unwrap();
         drop(there);
-        assert_eq!(before.await, Err(crate::runtime::Closed));
+        assert_eq!(before.await, Err(crate::Closed));
         let (reply, after) = remote::channel();
         here.try_send(1, reply).unwrap();
-        assert_eq!(after.await, Err(crate::runtime::Closed));
+        assert_eq!(after.await, Err(crate::Closed));
     });
 }
 

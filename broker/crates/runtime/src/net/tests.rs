@@ -7,7 +7,8 @@ use std::time::Duration;
 use bytes::BytesMut;
 
 use super::*;
-use crate::runtime::{Mesh, launch_small, spawn, timeout, yield_now};
+use crate::testing::launch_small;
+use crate::{Mesh, spawn, timeout, yield_now};
 
 fn any_port() -> SocketAddr {
     (Ipv4Addr::LOCALHOST, 0).into()

@@ -18,7 +18,7 @@ thread_local! {
 }
 
 /// Runs a call that blocks. Dropped, the call is made all the same.
-pub(in crate::runtime) async fn blocking<T: Send + 'static>(
+pub(crate) async fn blocking<T: Send + 'static>(
     call: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
     counted(gated(glommio::executor().spawn_blocking(call))).await
@@ -41,7 +41,7 @@ pub(super) async fn counted<F: Future>(operation: F) -> F::Output {
 ///
 /// There is one such thread and it keeps the order: a call that has returned has seen all before it
 /// return. Another task may have made one meanwhile; the count tells.
-pub(in crate::runtime) async fn settle() {
+pub(crate) async fn settle() {
     for _ in 0..LAST_CALLS {
         gated(glommio::executor().spawn_blocking(|| ())).await;
         if UNDER_WAY.get() == 0 {

@@ -23,15 +23,15 @@ use super::gate::gated;
 const PROBE_TEXT: &[u8] =
     b"corelog-broker reads this block at every start, before any other file.\n";
 
-pub(in crate::runtime) struct File(DmaFile);
+pub(crate) struct File(DmaFile);
 
 impl File {
-    pub(in crate::runtime) async fn open(path: &Path, mode: OpenMode) -> io::Result<Self> {
+    pub(crate) async fn open(path: &Path, mode: OpenMode) -> io::Result<Self> {
         open_direct(path, mode).await.map(Self)
     }
 
     /// glommio writes whole buffers only: a part of one is copied.
-    pub(in crate::runtime) async fn write(
+    pub(crate) async fn write(
         &self,
         buffer: Rc<Buffer>,
         part: Range<usize>,
@@ -56,35 +56,27 @@ impl File {
             .map_err(plain)
     }
 
-    pub(in crate::runtime) async fn read(
-        &self,
-        position: u64,
-        len: usize,
-    ) -> io::Result<ReadResult> {
+    pub(crate) async fn read(&self, position: u64, len: usize) -> io::Result<ReadResult> {
         gated(self.0.read_at_aligned(position, len))
             .await
             .map_err(plain)
     }
 
-    pub(in crate::runtime) async fn sync_data(&self) -> io::Result<()> {
+    pub(crate) async fn sync_data(&self) -> io::Result<()> {
         gated(self.0.fdatasync()).await.map_err(plain)
     }
 
-    pub(in crate::runtime) async fn allocate(
-        &self,
-        end: u64,
-        keeps_length: bool,
-    ) -> io::Result<()> {
+    pub(crate) async fn allocate(&self, end: u64, keeps_length: bool) -> io::Result<()> {
         gated(self.0.pre_allocate(end, keeps_length))
             .await
             .map_err(plain)
     }
 
-    pub(in crate::runtime) async fn truncate(&self, len: u64) -> io::Result<()> {
+    pub(crate) async fn truncate(&self, len: u64) -> io::Result<()> {
         counted(gated(self.0.truncate(len))).await.map_err(plain)
     }
 
-    pub(in crate::runtime) async fn close(self) -> io::Result<()> {
+    pub(crate) async fn close(self) -> io::Result<()> {
         gated(self.0.close()).await.map_err(plain)
     }
 }
@@ -98,13 +90,13 @@ impl AsFd for File {
 
 /// Aligned memory, which the kernel may have registered.
 #[derive(Debug)]
-pub(in crate::runtime) struct Buffer {
+pub(crate) struct Buffer {
     memory: Rc<DmaBuffer>,
     start: NonNull<u8>,
 }
 
 impl Buffer {
-    pub(in crate::runtime) fn new(len: usize) -> Self {
+    pub(crate) fn new(len: usize) -> Self {
         let mut memory = glommio::allocate_dma_buffer(len);
         Self {
             start: NonNull::new(memory.as_mut_ptr()).expect("glommio's buffers exist"),
@@ -112,12 +104,12 @@ impl Buffer {
         }
     }
 
-    pub(in crate::runtime) fn start(&self) -> NonNull<u8> {
+    pub(crate) fn start(&self) -> NonNull<u8> {
         self.start
     }
 
     /// No write uses it.
-    pub(in crate::runtime) fn is_unshared(&self) -> bool {
+    pub(crate) fn is_unshared(&self) -> bool {
         Rc::strong_count(&self.memory) == 1
     }
 }
@@ -125,7 +117,7 @@ impl Buffer {
 /// Opens a file that holds data before any other on this device. glommio reads from the first file
 /// it opens to find out whether the device can be polled. On an empty file that read succeeds
 /// without reaching the device, and every later read fails with EOPNOTSUPP.
-pub(in crate::runtime) async fn settle_polling(path: PathBuf) -> io::Result<()> {
+pub(crate) async fn settle_polling(path: PathBuf) -> io::Result<()> {
     let probe = path.clone();
     blocking(move || {
         let block: Vec<u8> = PROBE_TEXT.iter().copied().cycle().take(BLOCK).collect();

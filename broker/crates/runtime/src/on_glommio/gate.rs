@@ -28,7 +28,7 @@ impl Wake for Gate {
 /// Polls `io` only after it was woken. A pending operation of glommio keeps one more waker of its task at
 /// every poll, and the task panics at 32,768 of them: a task that waits for a slow flush and for
 /// messages at once would get there while the disk stalls.
-pub(in crate::runtime) async fn gated<F: Future>(io: F) -> F::Output {
+pub(crate) async fn gated<F: Future>(io: F) -> F::Output {
     let mut io = pin!(io);
     let gate = Arc::new(Gate {
         woken: AtomicBool::new(true),

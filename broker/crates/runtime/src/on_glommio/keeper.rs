@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 use glommio::timer::Timer;
 
 /// How long a round of tasks runs before the rings are looked at.
-pub(in crate::runtime) const ROUND: Duration = Duration::from_millis(2);
+pub(crate) const ROUND: Duration = Duration::from_millis(2);
 
 const BUSY_PERIOD: Duration = Duration::from_micros(1_500);
 const IDLE_PERIOD: Duration = Duration::from_millis(100);
@@ -58,7 +58,7 @@ impl Rung {
 }
 
 /// Runs for as long as the executor.
-pub(in crate::runtime) async fn keep_awake() {
+pub(crate) async fn keep_awake() {
     let mut rungs: Vec<Rung> = Vec::new();
     poll_fn(|context| {
         let tasks = glommio::executor().executor_stats().tasks_executed();

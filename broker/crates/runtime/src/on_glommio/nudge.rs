@@ -22,10 +22,7 @@ const SIGNAL: libc::c_int = libc::SIGURG;
 extern "C" fn nothing(_signal: libc::c_int) {}
 
 /// Waits for the first word of an executor's thread; `None` if it ends without one.
-pub(in crate::runtime) fn nudge_until<W, T>(
-    word: &Receiver<W>,
-    thread: &JoinHandle<T>,
-) -> Option<W> {
+pub(crate) fn nudge_until<W, T>(word: &Receiver<W>, thread: &JoinHandle<T>) -> Option<W> {
     loop {
         match word.recv_timeout(FIRST_ROUND) {
             Err(RecvTimeoutError::Timeout) => nudge(thread),

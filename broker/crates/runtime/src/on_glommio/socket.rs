@@ -22,24 +22,21 @@ use super::super::real::send_now;
 use super::gate::gated;
 
 /// A connection of this executor. Borrowed during a poll only.
-pub(in crate::runtime) struct Socket(RefCell<glommio::net::TcpStream>);
+pub(crate) struct Socket(RefCell<glommio::net::TcpStream>);
 
 impl Socket {
-    pub(in crate::runtime) fn new(socket: std::net::TcpStream) -> Self {
+    pub(crate) fn new(socket: std::net::TcpStream) -> Self {
         // SAFETY: the descriptor is ours and is given away with its ownership.
         let stream = unsafe { glommio::net::TcpStream::from_raw_fd(socket.into_raw_fd()) };
         Self(RefCell::new(stream))
     }
 
-    pub(in crate::runtime) async fn connect(address: SocketAddr) -> io::Result<Self> {
+    pub(crate) async fn connect(address: SocketAddr) -> io::Result<Self> {
         let stream = gated(glommio::net::TcpStream::connect(address)).await?;
         Ok(Self(RefCell::new(stream)))
     }
 
-    pub(in crate::runtime) async fn receive(
-        &self,
-        room: &mut [MaybeUninit<u8>],
-    ) -> io::Result<usize> {
+    pub(crate) async fn receive(&self, room: &mut [MaybeUninit<u8>]) -> io::Result<usize> {
         // SAFETY: the same memory, borrowed as long. It may be uninitialised: glommio's unbuffered
         // stream only passes it to recv(2), which writes.
         let room = unsafe { &mut *(std::ptr::from_mut(room) as *mut [u8]) };
@@ -48,7 +45,7 @@ impl Socket {
         poll_fn(|context| Pin::new(&mut *self.0.borrow_mut()).poll_read(context, room)).await
     }
 
-    pub(in crate::runtime) async fn send(&self, parts: &[IoSlice<'_>]) -> io::Result<usize> {
+    pub(crate) async fn send(&self, parts: &[IoSlice<'_>]) -> io::Result<usize> {
         use io::ErrorKind::{Interrupted, WouldBlock};
         match send_now(&SockRef::from(self), parts) {
             Err(error) if matches!(error.kind(), WouldBlock | Interrupted) => {}
@@ -71,7 +68,7 @@ impl AsFd for Socket {
 type Accepting = Pin<Box<dyn Future<Output = io::Result<std::net::TcpStream>>>>;
 
 /// Accepts connections on this executor.
-pub(in crate::runtime) struct Acceptor {
+pub(crate) struct Acceptor {
     socket: Rc<glommio::net::TcpListener>,
     /// Survives an accept that is dropped: cancelling it in the kernel could lose a connection that
     /// was accepted at that moment.
@@ -79,7 +76,7 @@ pub(in crate::runtime) struct Acceptor {
 }
 
 impl Acceptor {
-    pub(in crate::runtime) fn new(socket: TcpListener) -> io::Result<Self> {
+    pub(crate) fn new(socket: TcpListener) -> io::Result<Self> {
         // SAFETY: the descriptor is ours and is given away with its ownership.
         let socket = unsafe { glommio::net::TcpListener::from_raw_fd(socket.into_raw_fd()) };
         Ok(Self {
@@ -88,7 +85,7 @@ impl Acceptor {
         })
     }
 
-    pub(in crate::runtime) fn poll_accept(
+    pub(crate) fn poll_accept(
         &self,
         context: &mut Context<'_>,
     ) -> Poll<io::Result<std::net::TcpStream>> {

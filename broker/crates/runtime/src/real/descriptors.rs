@@ -23,7 +23,7 @@ type Unused = Rc<dyn Fn() -> Vec<File>>;
 
 /// How one executor's storage waits for descriptors.
 #[derive(Default)]
-pub(in crate::runtime) struct Descriptors {
+pub(crate) struct Descriptors {
     /// Files that are open and could be closed. Without it nobody waits: at a start nothing would ever
     /// be given back.
     unused: RefCell<Option<Unused>>,
@@ -31,15 +31,12 @@ pub(in crate::runtime) struct Descriptors {
 }
 
 impl Descriptors {
-    pub(in crate::runtime) fn wait_from_now_on(&self, unused: Unused) {
+    pub(crate) fn wait_from_now_on(&self, unused: Unused) {
         *self.unused.borrow_mut() = Some(unused);
     }
 
     /// Repeats what failed only because there was no descriptor left.
-    pub(in crate::runtime) async fn patiently<T, F>(
-        &self,
-        mut attempt: impl FnMut() -> F,
-    ) -> io::Result<T>
+    pub(crate) async fn patiently<T, F>(&self, mut attempt: impl FnMut() -> F) -> io::Result<T>
     where
         F: Future<Output = io::Result<T>>,
     {

@@ -39,14 +39,14 @@ const UNWRITTEN_PER_FILE: u64 = 128 << 10;
 /// Fewer files are synced one by one, side by side.
 const WORTH_SYNCING_TOGETHER: usize = 32;
 
-pub(in crate::runtime) struct Directory {
+pub(crate) struct Directory {
     root: PathBuf,
     syncs: FolderSyncs,
-    pub(in crate::runtime) descriptors: Descriptors,
+    pub(crate) descriptors: Descriptors,
 }
 
 impl Directory {
-    pub(in crate::runtime) async fn open(root: PathBuf) -> io::Result<Self> {
+    pub(crate) async fn open(root: PathBuf) -> io::Result<Self> {
         let opened = async {
             let folder = root.clone();
             blocking(|| fs::create_dir_all(folder)).await?;
@@ -68,23 +68,19 @@ impl Directory {
         self.root.join(path)
     }
 
-    pub(in crate::runtime) async fn open_file(
-        &self,
-        path: &Path,
-        mode: OpenMode,
-    ) -> io::Result<DirectFile> {
+    pub(crate) async fn open_file(&self, path: &Path, mode: OpenMode) -> io::Result<DirectFile> {
         let full = self.path(path);
         let file = retry_transient(|| engine::File::open(&full, mode)).await;
         let file = file.map_err(|error| at("open", &full, &error))?;
         Ok(DirectFile::new(file, full))
     }
 
-    pub(in crate::runtime) async fn create_dir_all(&self, path: &Path) -> io::Result<()> {
+    pub(crate) async fn create_dir_all(&self, path: &Path) -> io::Result<()> {
         let path = self.path(path);
         blocking(move || fs::create_dir_all(path)).await
     }
 
-    pub(in crate::runtime) async fn sync_dir(&self, path: &Path) -> io::Result<()> {
+    pub(crate) async fn sync_dir(&self, path: &Path) -> io::Result<()> {
         let path = self.path(path);
         let sync = || {
             let path = path.clone();
@@ -93,16 +89,13 @@ impl Directory {
         self.syncs.sync(&path, sync).await
     }
 
-    pub(in crate::runtime) async fn sync_together(&self, files: &[&Path]) -> io::Result<bool> {
+    pub(crate) async fn sync_together(&self, files: &[&Path]) -> io::Result<bool> {
         let paths: Vec<_> = files.iter().map(|path| self.path(path)).collect();
         blocking(move || sync_file_system(&paths)).await
     }
 
     /// Makes files, and the names in folders, durable. Unlike [`Directory::sync_together`] it always does.
-    pub(in crate::runtime) async fn sync_all(
-        &self,
-        paths: impl IntoIterator<Item = &Path>,
-    ) -> io::Result<()> {
+    pub(crate) async fn sync_all(&self, paths: impl IntoIterator<Item = &Path>) -> io::Result<()> {
         let paths: Vec<_> = paths.into_iter().map(|path| self.path(path)).collect();
         blocking(move || {
             if paths.len() >= WORTH_SYNCING_TOGETHER && sync_file_system(&paths)? {
@@ -120,7 +113,7 @@ impl Directory {
         .await
     }
 
-    pub(in crate::runtime) async fn write_files(
+    pub(crate) async fn write_files(
         &self,
         files: Vec<SmallFile>,
         behind: Behind,
@@ -137,7 +130,7 @@ impl Directory {
         .await
     }
 
-    pub(in crate::runtime) async fn write_ends(&self, ends: Vec<FileEnd>) -> io::Result<()> {
+    pub(crate) async fn write_ends(&self, ends: Vec<FileEnd>) -> io::Result<()> {
         let root = self.root.clone();
         blocking(move || {
             for (path, position, bytes) in ends {
@@ -150,32 +143,32 @@ impl Directory {
         .await
     }
 
-    pub(in crate::runtime) async fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+    pub(crate) async fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         let (from, to) = (self.path(from), self.path(to));
         blocking(move || fs::rename(from, to)).await
     }
 
-    pub(in crate::runtime) async fn exchange(&self, one: &Path, other: &Path) -> io::Result<()> {
+    pub(crate) async fn exchange(&self, one: &Path, other: &Path) -> io::Result<()> {
         let (one, other) = (self.path(one), self.path(other));
         blocking(move || Ok(renameat_with(CWD, one, CWD, other, RenameFlags::EXCHANGE)?)).await
     }
 
-    pub(in crate::runtime) async fn remove_file(&self, path: &Path) -> io::Result<()> {
+    pub(crate) async fn remove_file(&self, path: &Path) -> io::Result<()> {
         let path = self.path(path);
         blocking(move || fs::remove_file(path)).await
     }
 
-    pub(in crate::runtime) async fn remove_dir(&self, path: &Path) -> io::Result<()> {
+    pub(crate) async fn remove_dir(&self, path: &Path) -> io::Result<()> {
         let path = self.path(path);
         blocking(move || fs::remove_dir(path)).await
     }
 
-    pub(in crate::runtime) async fn list(&self, path: &Path) -> io::Result<Vec<DirEntry>> {
+    pub(crate) async fn list(&self, path: &Path) -> io::Result<Vec<DirEntry>> {
         let path = self.path(path);
         blocking(move || list_folder(&path)).await
     }
 
-    pub(in crate::runtime) async fn list_folders(
+    pub(crate) async fn list_folders(
         &self,
         folders: Vec<PathBuf>,
     ) -> Vec<io::Result<Vec<DirEntry>>> {
@@ -186,7 +179,7 @@ impl Directory {
         .await
     }
 
-    pub(in crate::runtime) async fn check_movable(
+    pub(crate) async fn check_movable(
         &self,
         folders: Vec<PathBuf>,
         to: &Path,
@@ -199,7 +192,7 @@ impl Directory {
         .await
     }
 
-    pub(in crate::runtime) async fn read_parts(&self, parts: Vec<Part>) -> Vec<PartRead> {
+    pub(crate) async fn read_parts(&self, parts: Vec<Part>) -> Vec<PartRead> {
         self.look_at(parts, |root, (path, position, len)| {
             let path = root.join(path);
             read_part(&path, *position, *len).map_err(|error| at("read", &path, &error))
@@ -218,10 +211,7 @@ impl Directory {
         looked.await.expect("what went wrong is in the results")
     }
 
-    pub(in crate::runtime) async fn create_folders(
-        &self,
-        folders: Vec<PathBuf>,
-    ) -> io::Result<Vec<bool>> {
+    pub(crate) async fn create_folders(&self, folders: Vec<PathBuf>) -> io::Result<Vec<bool>> {
         let root = self.root.clone();
         blocking(move || {
             let create = |folder| {
@@ -237,10 +227,7 @@ impl Directory {
         .await
     }
 
-    pub(in crate::runtime) async fn rename_files(
-        &self,
-        names: Vec<(PathBuf, PathBuf)>,
-    ) -> io::Result<()> {
+    pub(crate) async fn rename_files(&self, names: Vec<(PathBuf, PathBuf)>) -> io::Result<()> {
         let root = self.root.clone();
         blocking(move || {
             names.into_iter().try_for_each(|(from, to)| {
@@ -253,11 +240,7 @@ impl Directory {
 
     /// A file of so many bytes that goes through the page cache. Its blocks are there, so no write to it
     /// needs room.
-    pub(in crate::runtime) async fn open_cached(
-        &self,
-        path: &Path,
-        len: usize,
-    ) -> io::Result<fs::File> {
+    pub(crate) async fn open_cached(&self, path: &Path, len: usize) -> io::Result<fs::File> {
         let path = self.path(path);
         blocking(move || {
             let mut options = fs::OpenOptions::new();
@@ -278,16 +261,12 @@ impl Directory {
         .await
     }
 
-    pub(in crate::runtime) async fn exists(&self, path: &Path) -> io::Result<bool> {
+    pub(crate) async fn exists(&self, path: &Path) -> io::Result<bool> {
         let path = self.path(path);
         blocking(move || path.try_exists()).await
     }
 
-    pub(in crate::runtime) async fn read_file(
-        &self,
-        path: &Path,
-        max_len: u64,
-    ) -> io::Result<Vec<u8>> {
+    pub(crate) async fn read_file(&self, path: &Path, max_len: u64) -> io::Result<Vec<u8>> {
         let path = self.path(path);
         blocking(move || {
             let file = fs::File::open(path)?;
@@ -302,11 +281,7 @@ impl Directory {
         .await
     }
 
-    pub(in crate::runtime) async fn replace_file(
-        &self,
-        path: &Path,
-        bytes: &[u8],
-    ) -> io::Result<()> {
+    pub(crate) async fn replace_file(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {
         let path = self.path(path);
         let bytes = bytes.to_vec();
         blocking(move || {
@@ -321,11 +296,11 @@ impl Directory {
         .await
     }
 
-    pub(in crate::runtime) fn boot(&self) -> Option<u32> {
+    pub(crate) fn boot(&self) -> Option<u32> {
         since(&self.root)
     }
 
-    pub(in crate::runtime) fn free_space(&self) -> io::Result<FreeSpace> {
+    pub(crate) fn free_space(&self) -> io::Result<FreeSpace> {
         let found = rustix::fs::statvfs(&self.root)
             .map_err(|error| at("stat file system of", &self.root, &error.into()))?;
         // Some count neither blocks nor files.

@@ -17,7 +17,7 @@ use super::super::read_buffer::ReadBuffer;
 use super::retry::retry_transient;
 use super::shared_flush;
 
-pub(in crate::runtime) struct DirectFile {
+pub(crate) struct DirectFile {
     file: engine::File,
     path: PathBuf,
     flushes: OnceCell<Option<Device>>,
@@ -33,12 +33,12 @@ impl DirectFile {
         }
     }
 
-    pub(in crate::runtime) fn path(&self) -> &Path {
+    pub(crate) fn path(&self) -> &Path {
         &self.path
     }
 
     /// Writes a part of a block of memory.
-    pub(in crate::runtime) async fn write_memory(
+    pub(crate) async fn write_memory(
         &self,
         memory: &Memory,
         part: Range<usize>,
@@ -57,11 +57,7 @@ impl DirectFile {
         Ok(())
     }
 
-    pub(in crate::runtime) async fn read_at(
-        &self,
-        position: u64,
-        len: usize,
-    ) -> io::Result<ReadBuffer> {
+    pub(crate) async fn read_at(&self, position: u64, len: usize) -> io::Result<ReadBuffer> {
         let lead = (position % BLOCK as u64) as usize;
         let wanted = lead.checked_add(len).ok_or(io::ErrorKind::InvalidInput)?;
         if wanted <= MAX_READ {
@@ -104,47 +100,47 @@ impl DirectFile {
     }
 
     /// Never repeated: the kernel reports a lost write only once.
-    pub(in crate::runtime) async fn sync_data(&self) -> io::Result<()> {
+    pub(crate) async fn sync_data(&self) -> io::Result<()> {
         self.file.sync_data().await
     }
 
-    pub(in crate::runtime) async fn allocate(&self, position: u64, len: u64) -> io::Result<()> {
+    pub(crate) async fn allocate(&self, position: u64, len: u64) -> io::Result<()> {
         let end = position
             .checked_add(len)
             .ok_or(io::ErrorKind::FileTooLarge)?;
         retry_transient(|| self.file.allocate(end, false)).await
     }
 
-    pub(in crate::runtime) async fn hold_space(&self, end: u64) -> io::Result<()> {
+    pub(crate) async fn hold_space(&self, end: u64) -> io::Result<()> {
         retry_transient(|| self.file.allocate(end, true)).await
     }
 
-    pub(in crate::runtime) async fn truncate(&self, len: u64) -> io::Result<()> {
+    pub(crate) async fn truncate(&self, len: u64) -> io::Result<()> {
         retry_transient(|| self.file.truncate(len)).await
     }
 
-    pub(in crate::runtime) fn len(&self) -> io::Result<u64> {
+    pub(crate) fn len(&self) -> io::Result<u64> {
         Ok(self.metadata()?.stx_size)
     }
 
-    pub(in crate::runtime) fn links(&self) -> io::Result<u64> {
+    pub(crate) fn links(&self) -> io::Result<u64> {
         Ok(self.metadata()?.stx_nlink.into())
     }
 
-    pub(in crate::runtime) fn has_holes(&self) -> io::Result<bool> {
+    pub(crate) fn has_holes(&self) -> io::Result<bool> {
         /// What `st_blocks` counts in, whatever the file system's own blocks (stat(2)).
         const COUNTED_BYTES: u64 = 512;
         let found = self.metadata()?;
         Ok(found.stx_blocks * COUNTED_BYTES < found.stx_size)
     }
 
-    pub(in crate::runtime) fn flushes(&self) -> Option<Device> {
+    pub(crate) fn flushes(&self) -> Option<Device> {
         *self
             .flushes
             .get_or_init(|| shared_flush::device_flushed_by(self.file.as_fd()))
     }
 
-    pub(in crate::runtime) fn is_saved_by(&self, device: Device) -> bool {
+    pub(crate) fn is_saved_by(&self, device: Device) -> bool {
         shared_flush::has_no_fast_commits(device)
             && self
                 .len()
@@ -156,7 +152,7 @@ impl DirectFile {
         Ok(statx(&self.file, "", AtFlags::EMPTY_PATH, wanted)?)
     }
 
-    pub(in crate::runtime) async fn close(self) -> io::Result<()> {
+    pub(crate) async fn close(self) -> io::Result<()> {
         let closed = self.file.close().await;
         closed.map_err(|error| at("close", &self.path, &error))
     }

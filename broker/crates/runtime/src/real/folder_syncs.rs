@@ -10,7 +10,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
-use crate::runtime::sync::Semaphore;
+use crate::sync::Semaphore;
 
 /// The folders that somebody is syncing, and those that could not be synced.
 #[derive(Default)]
@@ -101,7 +101,7 @@ mod tests {
         let (syncs, count) = (FolderSyncs::default(), Cell::new(0));
         let path = Path::new("data");
         let asked = (0..100).map(|_| syncs.sync(path, || counted(&count)));
-        let results = crate::runtime::Simulator::new(1).run(join_all(asked));
+        let results = crate::Simulator::new(1).run(join_all(asked));
         assert!(results.iter().all(Result::is_ok));
         assert_eq!(count.get(), 2, "the first began before the others asked");
         assert!(syncs.0.borrow().is_empty());

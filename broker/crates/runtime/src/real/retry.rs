@@ -39,7 +39,7 @@ fn is_transient(error: &io::Error) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::runtime::{Simulator, now};
+    use crate::{Simulator, now};
 
     /// Of an operation that fails with these codes and then succeeds: its error, its attempts and their time.
     fn run(codes: &[i32]) -> (Option<i32>, usize, Duration) {

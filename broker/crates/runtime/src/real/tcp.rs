@@ -14,24 +14,24 @@ use super::super::engine::Socket;
 const MAX_PARTS: usize = 1024;
 
 /// A stream of this executor.
-pub(in crate::runtime) struct TcpStream(Socket);
+pub(crate) struct TcpStream(Socket);
 
 impl TcpStream {
-    pub(in crate::runtime) async fn connect(address: SocketAddr) -> io::Result<Self> {
+    pub(crate) async fn connect(address: SocketAddr) -> io::Result<Self> {
         Socket::connect(address).await.map(Self)
     }
 
-    pub(in crate::runtime) fn from_socket(socket: std::net::TcpStream) -> Self {
+    pub(crate) fn from_socket(socket: std::net::TcpStream) -> Self {
         Self(Socket::new(socket))
     }
 
     /// Another descriptor of the same socket, on no executor.
-    pub(in crate::runtime) fn duplicate(&self) -> io::Result<std::net::TcpStream> {
+    pub(crate) fn duplicate(&self) -> io::Result<std::net::TcpStream> {
         Ok(self.0.as_fd().try_clone_to_owned()?.into())
     }
 
     #[expect(unsafe_code, reason = "reads into memory that nobody has cleared")]
-    pub(in crate::runtime) async fn read_buf(&self, buffer: &mut impl BufMut) -> io::Result<usize> {
+    pub(crate) async fn read_buf(&self, buffer: &mut impl BufMut) -> io::Result<usize> {
         // SAFETY: only recv(2) gets it, which neither reads it nor leaves any of it undefined.
         let room = unsafe { buffer.chunk_mut().as_uninit_slice_mut() };
         let received = self.0.receive(room).await?;
@@ -40,21 +40,18 @@ impl TcpStream {
         Ok(received)
     }
 
-    pub(in crate::runtime) async fn write_vectored(
-        &self,
-        parts: &[IoSlice<'_>],
-    ) -> io::Result<usize> {
+    pub(crate) async fn write_vectored(&self, parts: &[IoSlice<'_>]) -> io::Result<usize> {
         match self.0.send(parts).await? {
             0 => Err(io::ErrorKind::WriteZero.into()),
             sent => Ok(sent),
         }
     }
 
-    pub(in crate::runtime) fn with_socket<T>(&self, call: impl FnOnce(SockRef<'_>) -> T) -> T {
+    pub(crate) fn with_socket<T>(&self, call: impl FnOnce(SockRef<'_>) -> T) -> T {
         call(SockRef::from(&self.0))
     }
 
-    pub(in crate::runtime) fn shutdown(&self) -> io::Result<()> {
+    pub(crate) fn shutdown(&self) -> io::Result<()> {
         match self.with_socket(|socket| socket.shutdown(Shutdown::Both)) {
             // The peer was faster.
             Err(error) if error.kind() == io::ErrorKind::NotConnected => Ok(()),
@@ -70,10 +67,7 @@ impl fmt::Debug for TcpStream {
 }
 
 /// Sends what the socket takes without waiting.
-pub(in crate::runtime) fn send_now(
-    socket: &SockRef<'_>,
-    parts: &[IoSlice<'_>],
-) -> io::Result<usize> {
+pub(crate) fn send_now(socket: &SockRef<'_>, parts: &[IoSlice<'_>]) -> io::Result<usize> {
     let parts = &parts[..parts.len().min(MAX_PARTS)];
     socket.send_vectored_with_flags(parts, libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL)
 }

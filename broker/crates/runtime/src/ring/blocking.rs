@@ -31,7 +31,7 @@ impl BlockingThread {
 }
 
 /// Runs a call that blocks. Dropped, the call is made all the same.
-pub(in crate::runtime) async fn blocking<T: Send + 'static>(
+pub(crate) async fn blocking<T: Send + 'static>(
     call: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
     let (answer, result) = remote::channel();

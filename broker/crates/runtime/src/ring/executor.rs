@@ -55,7 +55,7 @@ struct Inbox {
 }
 
 /// Runs a future, and the tasks that it spawns, on this thread until it ends.
-pub(in crate::runtime) fn run<T: 'static>(
+pub(crate) fn run<T: 'static>(
     options: &ExecutorOptions,
     root: impl Future<Output = T> + 'static,
 ) -> io::Result<T> {
@@ -97,7 +97,7 @@ pub(super) fn current() -> Rc<Executor> {
     current.expect("called outside an executor: use launch_shard")
 }
 
-pub(in crate::runtime) fn spawn<T: 'static>(future: impl Future<Output = T> + 'static) -> Task<T> {
+pub(crate) fn spawn<T: 'static>(future: impl Future<Output = T> + 'static) -> Task<T> {
     let executor = current();
     let alive = Alive {
         key: executor.alive.borrow().vacant_key(),
@@ -111,7 +111,7 @@ pub(in crate::runtime) fn spawn<T: 'static>(future: impl Future<Output = T> + 's
     task
 }
 
-pub(in crate::runtime) async fn yield_now() {
+pub(crate) async fn yield_now() {
     let mut has_yielded = false;
     poll_fn(|context| match mem::replace(&mut has_yielded, true) {
         true => Poll::Ready(()),

@@ -20,10 +20,10 @@ use super::super::fs::OpenMode;
 use super::operations::{Holds, Operation};
 use super::{Buffer, blocking};
 
-pub(in crate::runtime) struct File(Arc<OwnedFd>);
+pub(crate) struct File(Arc<OwnedFd>);
 
 impl File {
-    pub(in crate::runtime) async fn open(path: &Path, mode: OpenMode) -> io::Result<Self> {
+    pub(crate) async fn open(path: &Path, mode: OpenMode) -> io::Result<Self> {
         let flags = match mode {
             OpenMode::Read => libc::O_RDONLY,
             OpenMode::ReadWrite => libc::O_RDWR,
@@ -45,7 +45,7 @@ impl File {
     }
 
     /// Writes a part of a buffer, which stays as it is meanwhile, and says how much was written.
-    pub(in crate::runtime) async fn write(
+    pub(crate) async fn write(
         &self,
         buffer: Rc<Buffer>,
         part: Range<usize>,
@@ -60,11 +60,7 @@ impl File {
     }
 
     /// Reads whole blocks, at least one.
-    pub(in crate::runtime) async fn read(
-        &self,
-        position: u64,
-        len: usize,
-    ) -> io::Result<ReadBytes> {
+    pub(crate) async fn read(&self, position: u64, len: usize) -> io::Result<ReadBytes> {
         let buffer = Rc::new(Buffer::new(len));
         let read = opcode::Read::new(self.fd(), buffer.start().as_ptr(), length(len));
         let holds = Holds::FileAndMemory(Arc::clone(&self.0), buffer.clone());
@@ -73,18 +69,14 @@ impl File {
         Ok(ReadBytes { buffer, len })
     }
 
-    pub(in crate::runtime) async fn sync_data(&self) -> io::Result<()> {
+    pub(crate) async fn sync_data(&self) -> io::Result<()> {
         let sync = opcode::Fsync::new(self.fd()).flags(FsyncFlags::DATASYNC);
         // SAFETY: it names only the file.
         unsafe { self.change(sync.build()) }.await
     }
 
     /// Reserves space from the file's start up to `end`.
-    pub(in crate::runtime) async fn allocate(
-        &self,
-        end: u64,
-        keeps_length: bool,
-    ) -> io::Result<()> {
+    pub(crate) async fn allocate(&self, end: u64, keeps_length: bool) -> io::Result<()> {
         let mode = if keeps_length {
             libc::FALLOC_FL_KEEP_SIZE
         } else {
@@ -96,12 +88,12 @@ impl File {
     }
 
     /// The ring can do this only since Linux 6.9.
-    pub(in crate::runtime) async fn truncate(&self, len: u64) -> io::Result<()> {
+    pub(crate) async fn truncate(&self, len: u64) -> io::Result<()> {
         let file = Arc::clone(&self.0);
         blocking(move || Ok(rustix::fs::ftruncate(file, len)?)).await
     }
 
-    pub(in crate::runtime) async fn close(self) -> io::Result<()> {
+    pub(crate) async fn close(self) -> io::Result<()> {
         let Some(file) = Arc::into_inner(self.0) else {
             return Ok(()); // it is closed when the last abandoned operation ends
         };
@@ -138,7 +130,7 @@ fn length(bytes: usize) -> u32 {
 
 /// What one read brought.
 #[derive(Clone)]
-pub(in crate::runtime) struct ReadBytes {
+pub(crate) struct ReadBytes {
     buffer: Rc<Buffer>,
     len: usize,
 }

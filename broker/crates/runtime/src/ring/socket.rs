@@ -28,13 +28,13 @@ use super::sleep;
 const LOOK_AGAIN: Duration = Duration::from_millis(2);
 
 /// A connection of this executor. One task at a time receives, and one sends.
-pub(in crate::runtime) struct Socket {
+pub(crate) struct Socket {
     incoming: Direction,
     outgoing: Direction,
 }
 
 impl Socket {
-    pub(in crate::runtime) fn new(socket: TcpStream) -> Self {
+    pub(crate) fn new(socket: TcpStream) -> Self {
         let socket = Rc::new(OwnedFd::from(socket));
         Self {
             incoming: Direction::new(Rc::clone(&socket), libc::POLLIN),
@@ -42,7 +42,7 @@ impl Socket {
         }
     }
 
-    pub(in crate::runtime) async fn connect(address: SocketAddr) -> io::Result<Self> {
+    pub(crate) async fn connect(address: SocketAddr) -> io::Result<Self> {
         let socket = socket2::Socket::new(
             Domain::for_address(address),
             Type::STREAM.nonblocking(),
@@ -59,10 +59,7 @@ impl Socket {
         failure.map_or(Ok(socket), Err)
     }
 
-    pub(in crate::runtime) async fn receive(
-        &self,
-        room: &mut [MaybeUninit<u8>],
-    ) -> io::Result<usize> {
+    pub(crate) async fn receive(&self, room: &mut [MaybeUninit<u8>]) -> io::Result<usize> {
         let mut receive = |socket: SockRef<'_>| socket.recv_with_flags(room, libc::MSG_DONTWAIT);
         let count = poll_fn(|context| self.incoming.poll(context, &mut receive)).await?;
         // It had no more, and asking again would only delay the work on these.
@@ -70,7 +67,7 @@ impl Socket {
         Ok(count)
     }
 
-    pub(in crate::runtime) async fn send(&self, parts: &[IoSlice<'_>]) -> io::Result<usize> {
+    pub(crate) async fn send(&self, parts: &[IoSlice<'_>]) -> io::Result<usize> {
         loop {
             let send = |socket: SockRef<'_>| match send_now(&socket, parts) {
                 Err(error)
@@ -96,18 +93,15 @@ impl AsFd for Socket {
 }
 
 /// Accepts connections on this executor.
-pub(in crate::runtime) struct Acceptor(Direction);
+pub(crate) struct Acceptor(Direction);
 
 impl Acceptor {
-    pub(in crate::runtime) fn new(socket: TcpListener) -> io::Result<Self> {
+    pub(crate) fn new(socket: TcpListener) -> io::Result<Self> {
         socket.set_nonblocking(true)?;
         Ok(Self(Direction::new(Rc::new(socket.into()), libc::POLLIN)))
     }
 
-    pub(in crate::runtime) fn poll_accept(
-        &self,
-        context: &mut Context<'_>,
-    ) -> Poll<io::Result<TcpStream>> {
+    pub(crate) fn poll_accept(&self, context: &mut Context<'_>) -> Poll<io::Result<TcpStream>> {
         self.0.poll(context, |socket| Ok(socket.accept()?.0.into()))
     }
 }

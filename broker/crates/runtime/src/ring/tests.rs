@@ -13,9 +13,10 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 
-use crate::runtime::{
-    BLOCK, BufferPool, Connection, ExecutorOptions, OpenMode, Storage, launch_shard, launch_small,
-    now, pend_once, remote, sleep, spawn, timeout, yield_now,
+use crate::testing::launch_small;
+use crate::{
+    BLOCK, BufferPool, Connection, ExecutorOptions, OpenMode, Storage, launch_shard, now,
+    pend_once, remote, sleep, spawn, timeout, yield_now,
 };
 
 /// A connection of this executor, and its peer.

@@ -32,7 +32,7 @@ impl Timers {
     }
 }
 
-pub(in crate::runtime) async fn sleep(duration: Duration) {
+pub(crate) async fn sleep(duration: Duration) {
     let Some(due) = Instant::now().checked_add(duration) else {
         return pending().await;
     };

@@ -47,7 +47,7 @@ mod lies;
 mod operations;
 
 pub use lies::FolderCopy;
-pub(in crate::runtime) use operations::{SimulatedCachedFile, SimulatedFile};
+pub(crate) use operations::{SimulatedCachedFile, SimulatedFile};
 
 /// What a new directory takes.
 const DIRECTORY: u64 = 4096;
@@ -380,7 +380,7 @@ impl SimulatedDisk {
         state.life += 1;
     }
 
-    pub(in crate::runtime) fn boot(&self) -> u32 {
+    pub(crate) fn boot(&self) -> u32 {
         self.0.borrow().boot
     }
 

@@ -22,7 +22,7 @@ use super::ready::Ready;
 mod tasks;
 
 use tasks::Spawned;
-pub(in crate::runtime) use tasks::Task;
+pub(crate) use tasks::Task;
 
 /// Virtual time that one poll of a task takes, so that a task that spins still meets its deadlines.
 const STEP: Duration = Duration::from_micros(1);
@@ -51,7 +51,7 @@ enum Event {
 }
 
 /// The state that tasks reach through the thread's back end.
-pub(in crate::runtime) struct Core {
+pub(crate) struct Core {
     seed: u64,
     random: RefCell<StdRng>,
     now: Cell<u64>,
@@ -139,15 +139,15 @@ impl Core {
     }
 
     /// The time on the clock of the machine whose task runs.
-    pub(in crate::runtime) fn shown_now(&self) -> Instant {
+    pub(crate) fn shown_now(&self) -> Instant {
         self.host.borrow().shown_at(self.now())
     }
 
-    pub(in crate::runtime) fn unix_millis(&self) -> i64 {
+    pub(crate) fn unix_millis(&self) -> i64 {
         self.host.borrow().unix_millis_at(self.now())
     }
 
-    pub(in crate::runtime) fn random_u64(&self) -> u64 {
+    pub(crate) fn random_u64(&self) -> u64 {
         self.random.borrow_mut().next_u64()
     }
 
@@ -172,7 +172,7 @@ impl Core {
     }
 
     /// Sleeps by the clock of the machine whose task runs.
-    pub(in crate::runtime) async fn sleep(self: &Rc<Self>, duration: Duration) {
+    pub(crate) async fn sleep(self: &Rc<Self>, duration: Duration) {
         let deadline = self.host().time_of(self.shown_now() + duration);
         self.sleep_until(deadline).await;
     }

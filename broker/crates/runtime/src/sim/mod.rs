@@ -19,8 +19,6 @@ mod namespace;
 mod network;
 mod ports;
 mod ready;
-#[cfg(test)]
-mod seeds;
 mod simulator;
 mod world;
 
@@ -30,8 +28,6 @@ pub(super) use executor::{Core, Task};
 pub use network::{SimulatedNetwork, Weather};
 pub(super) use network::{SimulatedSocket, SimulatedStream};
 pub(super) use ports::{SimulatedListener, SimulatedPort};
-#[cfg(test)]
-pub(crate) use seeds::{seeds, seeds_for_steps};
 pub use simulator::Simulator;
 pub use world::{Machine, World};
 

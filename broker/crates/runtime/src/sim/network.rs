@@ -108,10 +108,10 @@ impl Network {
 /// A connection that no executor owns: it may be passed between threads, though the machine has one.
 /// Dropped, it is closed.
 #[derive(Debug)]
-pub(in crate::runtime) struct SimulatedSocket(u64);
+pub(crate) struct SimulatedSocket(u64);
 
 impl SimulatedSocket {
-    pub(in crate::runtime) fn into_stream(self) -> io::Result<SimulatedStream> {
+    pub(crate) fn into_stream(self) -> io::Result<SimulatedStream> {
         self.take().ok_or(io::ErrorKind::NotConnected.into())
     }
 
@@ -130,7 +130,7 @@ impl Drop for SimulatedSocket {
 }
 
 /// One end of a connection.
-pub(in crate::runtime) struct SimulatedStream {
+pub(crate) struct SimulatedStream {
     core: Rc<Core>,
     link: Rc<Link>,
     /// 0: who connected; 1: who accepted.
@@ -146,10 +146,7 @@ impl std::fmt::Debug for SimulatedStream {
 }
 
 impl SimulatedStream {
-    pub(in crate::runtime) async fn connect(
-        core: &Rc<Core>,
-        address: SocketAddr,
-    ) -> io::Result<Self> {
+    pub(crate) async fn connect(core: &Rc<Core>, address: SocketAddr) -> io::Result<Self> {
         let network = core.network();
         let weather = network.weather.get();
         let delay = core.random_below(weather.delay.as_micros() as u64 + 1);
@@ -180,7 +177,7 @@ impl SimulatedStream {
     }
 
     /// Takes the connection off its executor.
-    pub(in crate::runtime) fn into_socket(self) -> SimulatedSocket {
+    pub(crate) fn into_socket(self) -> SimulatedSocket {
         let core = Rc::clone(&self.core);
         let network = core.network();
         let id = network.next_id.get();
@@ -205,7 +202,7 @@ impl SimulatedStream {
         }
     }
 
-    pub(in crate::runtime) fn poll_read(
+    pub(crate) fn poll_read(
         &self,
         context: &mut Context<'_>,
         buffer: &mut impl BufMut,
@@ -233,7 +230,7 @@ impl SimulatedStream {
         Poll::Ready(Ok(count))
     }
 
-    pub(in crate::runtime) fn poll_write(
+    pub(crate) fn poll_write(
         &self,
         context: &mut Context<'_>,
         parts: &[IoSlice<'_>],
@@ -267,7 +264,7 @@ impl SimulatedStream {
         Poll::Ready(Ok(count))
     }
 
-    pub(in crate::runtime) fn shutdown_write(&self) {
+    pub(crate) fn shutdown_write(&self) {
         let had_ended = std::mem::replace(&mut self.outgoing().borrow_mut().ended, true);
         if !had_ended {
             self.link.send(self.end, Piece::End);
@@ -275,23 +272,23 @@ impl SimulatedStream {
     }
 
     /// Ends both directions: nothing more is read here.
-    pub(in crate::runtime) fn shutdown(&self) {
+    pub(crate) fn shutdown(&self) {
         self.shutdown_write();
         self.incoming().borrow_mut().end_arrived = true;
         Pipe::wake(self.incoming());
     }
 
     /// Looks for a peer that is silent: the connection is cut when it has been for four times `idle`.
-    pub(in crate::runtime) fn set_keepalive(&self, idle: Duration) {
+    pub(crate) fn set_keepalive(&self, idle: Duration) {
         self.link.probe(self.end, idle, 0);
     }
 
-    pub(in crate::runtime) fn peer_addr(&self) -> SocketAddr {
+    pub(crate) fn peer_addr(&self) -> SocketAddr {
         self.peer_addr
     }
 
     /// `None` on a machine that has every address.
-    pub(in crate::runtime) fn local_addr(&self) -> Option<SocketAddr> {
+    pub(crate) fn local_addr(&self) -> Option<SocketAddr> {
         self.host().address.map(|_| self.local_addr)
     }
 }

@@ -85,13 +85,13 @@ impl Backlog {
 
 /// A listening socket that no executor owns: it may be passed between threads, though the machine has one.
 #[derive(Debug)]
-pub(in crate::runtime) struct SimulatedPort {
+pub(crate) struct SimulatedPort {
     id: u64,
     address: SocketAddr,
 }
 
 impl SimulatedPort {
-    pub(in crate::runtime) fn bind(core: &Core, mut address: SocketAddr) -> io::Result<Self> {
+    pub(crate) fn bind(core: &Core, mut address: SocketAddr) -> io::Result<Self> {
         let (ports, host) = (&core.network().ports, core.host());
         let ip = address.ip();
         if !ip.is_unspecified() && !ip.is_loopback() && host.address.is_some_and(|own| own != ip) {
@@ -115,16 +115,16 @@ impl SimulatedPort {
         Ok(Self { id, address })
     }
 
-    pub(in crate::runtime) fn local_addr(&self) -> SocketAddr {
+    pub(crate) fn local_addr(&self) -> SocketAddr {
         self.address
     }
 
-    pub(in crate::runtime) fn try_clone(&self) -> io::Result<Self> {
+    pub(crate) fn try_clone(&self) -> io::Result<Self> {
         current_core()?.network().ports.hold(self.id)?;
         Ok(Self { ..*self })
     }
 
-    pub(in crate::runtime) fn into_listener(self) -> io::Result<SimulatedListener> {
+    pub(crate) fn into_listener(self) -> io::Result<SimulatedListener> {
         let (core, id) = (current_core()?, self.id);
         let backlog = core.network().ports.hold(id)?;
         Ok(SimulatedListener { core, id, backlog })
@@ -147,18 +147,18 @@ fn current_core() -> io::Result<Rc<Core>> {
 }
 
 /// Listens on the simulated network until it is dropped.
-pub(in crate::runtime) struct SimulatedListener {
+pub(crate) struct SimulatedListener {
     core: Rc<Core>,
     id: u64,
     backlog: Rc<Backlog>,
 }
 
 impl SimulatedListener {
-    pub(in crate::runtime) fn local_addr(&self) -> SocketAddr {
+    pub(crate) fn local_addr(&self) -> SocketAddr {
         self.backlog.address
     }
 
-    pub(in crate::runtime) fn poll_accept(
+    pub(crate) fn poll_accept(
         &self,
         context: &mut Context<'_>,
     ) -> Poll<(SimulatedSocket, SocketAddr)> {

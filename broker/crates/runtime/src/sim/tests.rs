@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use super::*;
-use crate::runtime::{
+use crate::{
     AlignedBuffer, BLOCK, BufferPool, File, OpenMode, Storage, now, random_u64, sleep, spawn,
     yield_now,
 };
@@ -81,13 +81,13 @@ fn the_clock_jumps_over_sleep() {
 #[test]
 #[should_panic(expected = "simulation with seed 11 is stuck")]
 fn a_program_that_waits_for_itself_is_reported_with_its_seed() {
-    Simulator::new(11).run(crate::runtime::Notify::new().notified());
+    Simulator::new(11).run(crate::Notify::new().notified());
 }
 
 #[test]
 fn a_run_stops_at_its_deadline_and_goes_on_later() {
     let mut simulator = Simulator::new(3);
-    let (sender, receiver) = crate::runtime::oneshot::channel();
+    let (sender, receiver) = crate::oneshot::channel();
     let stopped = simulator.run_until(Duration::from_millis(5), async {
         spawn(async move {
             sleep(Duration::from_millis(8)).await;
@@ -341,7 +341,7 @@ fn an_abandoned_write_still_happens() {
         let pool = BufferPool::new(1 << 20);
         let file = new_file(&storage, "file").await;
         let write = write_block(&file, &pool, 0, 9);
-        let given_up = crate::runtime::timeout(Duration::from_micros(2), write).await;
+        let given_up = crate::timeout(Duration::from_micros(2), write).await;
         assert!(given_up.is_err());
         sleep(Duration::from_secs(1)).await;
     });

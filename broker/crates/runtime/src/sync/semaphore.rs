@@ -204,7 +204,8 @@ impl Permit {
     }
 
     /// Grows to so many permits if they are there and nobody waits.
-    pub(crate) fn try_grow_to(&mut self, permits: usize) -> bool {
+    #[doc(hidden)]
+    pub fn try_grow_to(&mut self, permits: usize) -> bool {
         let more = permits.saturating_sub(self.permits);
         let taken = Semaphore(Rc::clone(&self.state)).try_acquire(more);
         self.permits += taken.as_ref().map_or(0, Permit::permits);

@@ -10,7 +10,8 @@ use std::time::Duration;
 use futures_util::future::poll_immediate;
 
 use super::*;
-use crate::runtime::{Simulator, Task, launch_small, sleep, spawn, timeout, yield_now};
+use crate::testing::launch_small;
+use crate::{Simulator, Task, sleep, spawn, timeout, yield_now};
 
 fn on_both<Fut: Future<Output = ()> + 'static>(test: fn() -> Fut) {
     for seed in 0..20 {
@@ -321,7 +322,7 @@ fn a_dropped_task_is_cancelled_and_a_detached_one_runs_on() {
 fn a_timeout_drops_what_is_late_and_passes_on_what_is_not() {
     on_both(|| async {
         let late = timeout(Duration::from_millis(1), std::future::pending::<()>()).await;
-        assert_eq!(late, Err(crate::runtime::Elapsed));
+        assert_eq!(late, Err(crate::Elapsed));
         let early = timeout(Duration::from_secs(60), async { 7 }).await;
         assert_eq!(early, Ok(7));
     });

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 /// `usual` seeds from 0 on, unless `CORELOG_TEST_SEEDS` and `CORELOG_TEST_FIRST_SEED` say otherwise.
 /// When the loop over them panics, the seed it was at is named.
-pub(crate) fn seeds(usual: u64) -> Seeds {
+pub fn seeds(usual: u64) -> Seeds {
     let first = variable("CORELOG_TEST_FIRST_SEED").unwrap_or(0);
     let count = variable("CORELOG_TEST_SEEDS").unwrap_or(usual);
     Seeds {
@@ -14,7 +14,7 @@ pub(crate) fn seeds(usual: u64) -> Seeds {
 }
 
 /// As many seeds of `of_seed` steps as make `usual` random steps, or `CORELOG_TEST_STEPS`.
-pub(crate) fn seeds_for_steps(usual: u64, of_seed: u64) -> Seeds {
+pub fn seeds_for_steps(usual: u64, of_seed: u64) -> Seeds {
     let steps = variable("CORELOG_TEST_STEPS").unwrap_or(usual);
     seeds(steps.div_ceil(of_seed))
 }
@@ -25,14 +25,14 @@ fn variable(name: &str) -> Option<u64> {
     Some(number.unwrap_or_else(|_| panic!("{name} is not a number: {text}")))
 }
 
-pub(crate) struct Seeds {
+pub struct Seeds {
     left: Range<u64>,
     at: Option<u64>,
 }
 
 impl Seeds {
     /// Goes on for one seed more.
-    pub(crate) fn add_one(&mut self) {
+    pub fn add_one(&mut self) {
         self.left.end += 1;
     }
 }

@@ -3,15 +3,14 @@
 use std::cell::Cell;
 
 use corelog_protocol::kafka::GroupRecord;
-
-use crate::metrics::ShardMetrics;
+use corelog_telemetry::metrics::ShardMetrics;
 
 /// What there is now.
 #[derive(Debug, Default)]
-pub(in crate::shard) struct Present {
-    pub(in crate::shard) groups: Cell<usize>,
+pub(crate) struct Present {
+    pub(crate) groups: Cell<usize>,
     /// Heartbeats that wait for something to be told.
-    pub(in crate::shard) waiting_heartbeats: Cell<usize>,
+    pub(crate) waiting_heartbeats: Cell<usize>,
 }
 
 /// Who asked for the records of a decision.

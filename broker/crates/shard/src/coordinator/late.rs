@@ -12,9 +12,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use corelog_protocol::ErrorCode;
-
-use crate::partition::{Identity, Refusal};
-use crate::runtime::Instant;
+use corelog_runtime::Instant;
+use corelog_types::{Identity, Refusal};
 
 /// Producers that one coordinator remembers. Beyond that, the one that was silent for longest is forgotten.
 const PRODUCERS_MAX: usize = 20_000;
@@ -93,9 +92,9 @@ impl NewestConnections {
 #[cfg(test)]
 mod tests {
     use corelog_protocol::{ProducerEpoch, ProducerId};
+    use corelog_runtime::now;
 
     use super::*;
-    use crate::runtime::now;
 
     const IDLE: Duration = Duration::from_secs(600);
     const SECOND: Duration = Duration::from_secs(1);

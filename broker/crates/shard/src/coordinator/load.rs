@@ -1,11 +1,11 @@
 //! Builds the machine out of the records of its partition.
 
+use corelog_coordinator::group::coordinator::Coordinator;
 use corelog_protocol::kafka::{DecodedGroupRecord, GroupRecord, GroupRecordError};
+use corelog_runtime::now;
 
 use super::Environment;
-use crate::group::coordinator::Coordinator;
-use crate::runtime::now;
-use crate::shard::ledger::{Entry, LoadError, read_back};
+use crate::ledger::{Entry, LoadError, read_back};
 
 pub(super) async fn load(environment: &Environment) -> Result<Coordinator, LoadError> {
     let started = now();

@@ -1,7 +1,7 @@
 //! The coordinator of one partition of `__consumer_offsets`, on the core that leads the partition, for one epoch.
 //!
 //! One task decides about the groups of the partition, command by command, with the pure machine of
-//! [`crate::group::coordinator`]. The partition is its [ledger](super::ledger), which says when answers leave
+//! [`corelog_coordinator::group::coordinator`]. The partition is its [ledger](super::ledger), which says when answers leave
 //! and what happens when a batch is refused.
 //!
 //! | file | holds |
@@ -28,17 +28,18 @@ use std::cell::RefCell;
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
+use corelog_coordinator::group::coordinator::{
+    AllCommitted, Answer, Command, CoordinatorConfig, ListedGroup,
+};
 use corelog_protocol::LeaderEpoch;
+use corelog_replica::partition::Partition;
+use corelog_telemetry::metrics::ShardMetrics;
+use corelog_types::{GroupId, Marker, Refusal, TopicPartition};
 
 pub(super) use counts::Present;
 
 use super::ledger::{Line, not_certain};
 use super::state::ShardState;
-use crate::group::GroupId;
-use crate::group::coordinator::{AllCommitted, Answer, Command, CoordinatorConfig, ListedGroup};
-use crate::log::TopicPartition;
-use crate::metrics::ShardMetrics;
-use crate::partition::{Marker, Partition, Refusal};
 use late::NewestConnections;
 use request::Request;
 

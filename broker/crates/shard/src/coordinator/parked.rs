@@ -3,11 +3,10 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use crate::group::consumer::{Heartbeat, HeartbeatReply};
-use crate::group::coordinator::Answer;
-use crate::group::{GroupId, MemberId};
-use crate::partition::Refusal;
-use crate::runtime::{Instant, oneshot};
+use corelog_coordinator::group::consumer::{Heartbeat, HeartbeatReply};
+use corelog_coordinator::group::coordinator::Answer;
+use corelog_runtime::{Instant, oneshot};
+use corelog_types::{GroupId, MemberId, Refusal};
 
 /// At most one heartbeat of each member.
 #[derive(Default)]

@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
+use corelog_coordinator::group::coordinator::{
+    AllCommitted, Answer, Command, CoordinatorError, ListedGroup,
+};
+use corelog_runtime::oneshot;
+use corelog_types::{GroupId, Marker, Refusal};
+
 use super::parked::ParkedHeartbeat;
-use crate::group::GroupId;
-use crate::group::coordinator::{AllCommitted, Answer, Command, CoordinatorError, ListedGroup};
-use crate::partition::{Marker, Refusal};
-use crate::runtime::oneshot;
-use crate::shard::ledger::{HeldAnswer, Refusable};
+use crate::ledger::{HeldAnswer, Refusable};
 
 pub(super) type Reply<T> = oneshot::Sender<Result<T, Refusal>>;
 

@@ -6,7 +6,14 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::task::Poll;
 
+use corelog_coordinator::group::classic::Token;
+use corelog_coordinator::group::consumer::{Heartbeat, HeartbeatEpoch, HeartbeatReply, Topics};
+use corelog_coordinator::group::coordinator::{
+    Answer, Command, Coordinator, Decision, Moment, group_of,
+};
 use corelog_protocol::kafka::GroupRecord;
+use corelog_runtime::{Alarm, Instant, now, unix_millis};
+use corelog_types::{GroupId, Refusal};
 
 use super::Environment;
 use super::counts::{Cause, count};
@@ -14,13 +21,7 @@ use super::load::load;
 use super::parked::{Parked, ParkedHeartbeat};
 use super::request::{Held, Reply, Request};
 use super::transactions::Transactions;
-use crate::group::GroupId;
-use crate::group::classic::Token;
-use crate::group::consumer::{Heartbeat, HeartbeatEpoch, HeartbeatReply, Topics};
-use crate::group::coordinator::{Answer, Command, Coordinator, Decision, Moment, group_of};
-use crate::partition::Refusal;
-use crate::runtime::{Alarm, Instant, now, unix_millis};
-use crate::shard::ledger::{End, Ledger, Refusable, Requests, unavailable, unwritable};
+use crate::ledger::{End, Ledger, Refusable, Requests, unavailable, unwritable};
 
 #[allow(
     clippy::large_enum_variant,

@@ -13,22 +13,22 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use corelog_config::BrokerConfig;
+use corelog_coordinator::group::coordinator::{Answer, Claim, Command, Commit, CoordinatorConfig};
+use corelog_log::{JournalOptions, LogOptions, ShardLog, recover};
+use corelog_metadata::{BrokerDefaults, OFFSETS_TOPIC};
 use corelog_protocol::{ErrorCode, PartitionIndex, ShardId, TopicId};
+use corelog_runtime::sim::{Fault, Operation};
+use corelog_runtime::testing::seeds;
+use corelog_runtime::{BufferPool, Mesh, Progress, Simulator, Storage, now, sleep};
+use corelog_telemetry::metrics::ShardMetrics;
+use corelog_types::{GroupId, Refusal};
 use futures_util::future::join_all;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use crate::config::BrokerConfig;
-use crate::group::GroupId;
-use crate::group::coordinator::{Answer, Claim, Command, Commit, CoordinatorConfig};
-use crate::log::{JournalOptions, LogOptions, ShardLog, recover};
-use crate::metadata::{BrokerDefaults, OFFSETS_TOPIC};
-use crate::metrics::ShardMetrics;
-use crate::partition::Refusal;
-use crate::runtime::sim::{Fault, Operation, seeds};
-use crate::runtime::{BufferPool, Mesh, Progress, Simulator, Storage, now, sleep};
-use crate::shard::one_topic::{BROKER, INCARNATION, OneTopic};
-use crate::shard::{OffsetsTopicOptions, Router, Shard, ShardParts};
+use crate::testing::one_topic::{BROKER, INCARNATION, OneTopic};
+use crate::{OffsetsTopicOptions, Router, Shard, ShardParts};
 
 const OFFSETS: TopicId = TopicId::from_bytes([7; 16]);
 const PARTITIONS: i32 = 2;

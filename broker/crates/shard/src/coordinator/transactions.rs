@@ -9,16 +9,17 @@ use std::collections::BTreeSet;
 use std::future::Future;
 
 use bytes::Bytes;
+use corelog_coordinator::group::coordinator::{Answer, Coordinator};
 use corelog_protocol::kafka::GroupRecord;
 use corelog_protocol::record::coordinator_batch;
 use corelog_protocol::{ErrorCode, ProducerId, TransactionOutcome};
+use corelog_replica::partition::SubmittedProduce;
+use corelog_runtime::now;
+use corelog_types::{Identity, Marker, Protocol, Refusal, Sender};
 
 use super::Environment;
 use super::request::Reply;
-use crate::group::coordinator::{Answer, Coordinator};
-use crate::partition::{Identity, Marker, Protocol, Refusal, Sender, SubmittedProduce};
-use crate::runtime::now;
-use crate::shard::ledger::{Batch, append_of, not_recorded, unwritable};
+use crate::ledger::{Batch, append_of, not_recorded, unwritable};
 
 /// The offsets and markers of the present turn, in order.
 pub(super) struct Transactions {

@@ -7,12 +7,11 @@ use std::task::Poll;
 use std::time::Duration;
 
 use corelog_protocol::ErrorCode;
+use corelog_runtime::{Event, Task, oneshot, queue, spawn, timeout};
+use corelog_types::{Refusal, TopicPartition};
 use futures_util::future::{Either, select};
 
 use super::{LoadError, Refusable, unavailable};
-use crate::log::TopicPartition;
-use crate::partition::Refusal;
-use crate::runtime::{Event, Task, oneshot, queue, spawn, timeout};
 
 /// Requests that wait for the task; who brings one more waits until there is room.
 const WAITING_REQUESTS: usize = 1024;
@@ -22,7 +21,7 @@ const LOAD_BACKOFF: Duration = Duration::from_secs(1);
 const RELOAD_BACKOFF: Duration = Duration::from_millis(200);
 
 /// A coordinator's task, for those who ask it.
-pub(in crate::shard) struct Line<R> {
+pub(crate) struct Line<R> {
     requests: queue::Sender<R>,
     closing: Rc<Event>,
     finished: Rc<Event>,
@@ -31,13 +30,13 @@ pub(in crate::shard) struct Line<R> {
 }
 
 /// The task's end of the line.
-pub(in crate::shard) struct Requests<R> {
+pub(crate) struct Requests<R> {
     received: queue::Receiver<R>,
     closing: Rc<Event>,
 }
 
 /// How a machine's service ends.
-pub(in crate::shard) enum End {
+pub(crate) enum End {
     Closed,
     /// The machine knows more than the log.
     Broken,
@@ -45,7 +44,7 @@ pub(in crate::shard) enum End {
 
 impl<R: 'static> Line<R> {
     /// Starts the task, which is mostly [`Requests::serve`].
-    pub(in crate::shard) fn start<F>(task: impl FnOnce(Requests<R>) -> F) -> Self
+    pub(crate) fn start<F>(task: impl FnOnce(Requests<R>) -> F) -> Self
     where
         F: Future<Output = ()> + 'static,
     {
@@ -67,7 +66,7 @@ impl<R: 'static> Line<R> {
     }
 
     /// Puts a request in line and waits for its answer. Requests wait while the coordinator is loaded.
-    pub(in crate::shard) async fn ask<T>(
+    pub(crate) async fn ask<T>(
         &self,
         request: impl FnOnce(oneshot::Sender<Result<T, Refusal>>) -> R,
     ) -> Result<T, Refusal> {
@@ -79,7 +78,7 @@ impl<R: 'static> Line<R> {
     }
 
     /// Takes nothing new, and returns when all that was decided is answered.
-    pub(in crate::shard) async fn close(&self) {
+    pub(crate) async fn close(&self) {
         self.closing.set();
         self.finished.wait().await;
     }
@@ -88,7 +87,7 @@ impl<R: 'static> Line<R> {
 impl<R: Refusable> Requests<R> {
     /// Loads a machine and serves with it, and again whenever it is broken, until the line is closed. `what`
     /// it keeps, such as "groups", is for messages.
-    pub(in crate::shard) async fn serve<M>(
+    pub(crate) async fn serve<M>(
         mut self,
         id: TopicPartition,
         what: &str,
@@ -124,7 +123,7 @@ impl<R: Refusable> Requests<R> {
     }
 
     /// The next request; `None` once the line is closed. Dropping the future loses none.
-    pub(in crate::shard) async fn next(&mut self) -> Option<R> {
+    pub(crate) async fn next(&mut self) -> Option<R> {
         let mut closes = pin!(self.closing.wait());
         let mut request = pin!(self.received.recv());
         poll_fn(|context| match closes.as_mut().poll(context) {
@@ -135,12 +134,12 @@ impl<R: Refusable> Requests<R> {
     }
 
     /// A request that is there already.
-    pub(in crate::shard) fn try_next(&mut self) -> Option<R> {
+    pub(crate) fn try_next(&mut self) -> Option<R> {
         self.received.try_recv()
     }
 
     /// True once no further turn is to begin.
-    pub(in crate::shard) fn is_closed(&self) -> bool {
+    pub(crate) fn is_closed(&self) -> bool {
         self.closing.is_set()
     }
 }

@@ -31,16 +31,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use corelog_protocol::{Acks, ErrorCode, LeaderEpoch};
+use corelog_replica::partition::{Partition, ProduceCommand};
+use corelog_runtime::now;
+use corelog_types::{Refusal, TopicPartition};
 
 pub(super) use batch::Batch;
 pub(super) use line::{End, Line, Requests};
 pub(crate) use place::CoordinatorPlace;
 pub(super) use place::{Spread, compacted_topic};
 pub(super) use read::{Entry, LoadError, read_back};
-
-use crate::log::TopicPartition;
-use crate::partition::{Partition, ProduceCommand, Refusal};
-use crate::runtime::now;
 
 /// Somebody who waits for an answer, and can be sent away.
 pub(super) trait Refusable {

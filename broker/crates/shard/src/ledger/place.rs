@@ -1,21 +1,20 @@
 //! Which partition of an internal topic a key has, and so where its coordinator is.
 
+use corelog_metadata::command::{self, NewTopic};
 use corelog_protocol::{BrokerId, ErrorCode, PartitionIndex, RouteHint, ShardId};
+use corelog_types::{Refusal, TopicPartition};
 
 use super::unavailable;
-use crate::controller::{self, NewTopic};
-use crate::log::TopicPartition;
-use crate::partition::Refusal;
-use crate::shard::Router;
-use crate::shard::partitions::Slot;
-use crate::shard::state::ShardState;
+use crate::Router;
+use crate::partitions::Slot;
+use crate::state::ShardState;
 
 /// The largest batch of a ledger: what a change of one large group may take.
 const MAX_DECISION_BYTES: usize = 16 << 20;
 
 /// Where a group or a transactional id is coordinated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct CoordinatorPlace {
+pub struct CoordinatorPlace {
     pub broker: BrokerId,
     pub shard: ShardId,
     /// The coordinator's ledger.
@@ -23,7 +22,7 @@ pub(crate) struct CoordinatorPlace {
 }
 
 impl CoordinatorPlace {
-    pub(in crate::shard) fn route(self) -> RouteHint {
+    pub(crate) fn route(self) -> RouteHint {
         RouteHint {
             broker: self.broker,
             shard: self.shard,
@@ -31,7 +30,7 @@ impl CoordinatorPlace {
     }
 
     /// For a client that has asked another broker.
-    pub(in crate::shard) fn not_here(self) -> Refusal {
+    pub(crate) fn not_here(self) -> Refusal {
         let words = format!("the coordinator is on broker {}: ask there", self.broker);
         Refusal::new(ErrorCode::NotCoordinator, words)
     }
@@ -39,7 +38,7 @@ impl CoordinatorPlace {
 
 /// How Java's hash of a key is rid of its sign.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::shard) enum Spread {
+pub(crate) enum Spread {
     /// By its absolute value.
     AsInKafka,
     /// By clearing the bit: see `MetadataImage::groups_lie_as_in_kafka`.
@@ -47,11 +46,7 @@ pub(in crate::shard) enum Spread {
 }
 
 /// How a topic of ledgers is made.
-pub(in crate::shard) fn compacted_topic(
-    name: &str,
-    partitions: u32,
-    segment_bytes: u64,
-) -> NewTopic {
+pub(crate) fn compacted_topic(name: &str, partitions: u32, segment_bytes: u64) -> NewTopic {
     let config = |name: &str, value: String| (name.to_owned(), value);
     NewTopic {
         name: name.to_owned(),
@@ -69,7 +64,7 @@ pub(in crate::shard) fn compacted_topic(
 
 impl ShardState {
     /// Where the coordinator of a key is, by the topic of that name as it is now.
-    pub(in crate::shard) fn ledger_of(
+    pub(crate) fn ledger_of(
         &self,
         name: &str,
         key: &str,
@@ -95,7 +90,7 @@ impl ShardState {
     }
 
     /// Why a ledger that was taken to be here has no coordinator.
-    pub(in crate::shard) fn no_coordinator(&self, ledger: TopicPartition) -> Refusal {
+    pub(crate) fn no_coordinator(&self, ledger: TopicPartition) -> Refusal {
         match self.partitions.get(ledger) {
             Some(Slot::Unusable(refusal)) => Refusal::new(
                 ErrorCode::CoordinatorNotAvailable,
@@ -114,7 +109,7 @@ impl ShardState {
 
 impl Router {
     /// Has the topic of that name made, unless it is there.
-    pub(in crate::shard) async fn make_ledgers(
+    pub(crate) async fn make_ledgers(
         &self,
         name: &str,
         topic: impl FnOnce() -> NewTopic,
@@ -122,7 +117,7 @@ impl Router {
         if self.image().topic(name).is_some() {
             return Ok(());
         }
-        let command = controller::Command::CreateTopics {
+        let command = command::Command::CreateTopics {
             topics: vec![topic()],
             validate_only: false,
         };
@@ -133,7 +128,7 @@ impl Router {
             )
         };
         match self.control(command).await {
-            Ok(controller::Outcome::CreateTopics(created)) => match created.into_iter().next() {
+            Ok(command::Outcome::CreateTopics(created)) => match created.into_iter().next() {
                 // Another shard or broker was faster.
                 Some(Err(error)) if error.code == ErrorCode::TopicAlreadyExists => Ok(()),
                 Some(Err(error)) => Err(refuse(error.message)),

@@ -6,15 +6,16 @@
 use std::fmt::Display;
 use std::time::Duration;
 
+use corelog_log::Room;
 use corelog_protocol::record::{
     BatchError, BatchView, EndMarker, ReadBatchError, RecordError, split_batches,
 };
 use corelog_protocol::{IsolationLevel, Offset};
+use corelog_replica::partition::{FetchCommand, FetchedData, Partition};
+use corelog_runtime::{Elapsed, now, timeout, yield_now};
+use corelog_types::{Identity, Refusal, TopicPartition};
 
-use crate::log::{Room, TopicPartition};
-use crate::partition::{FetchCommand, FetchedData, Identity, Partition, Refusal};
-use crate::runtime::{Elapsed, now, timeout, yield_now};
-use crate::shard::canary::{Canary, is_planted};
+use crate::canary::{Canary, is_planted};
 
 /// Bytes read at a time.
 const READ_BYTES: usize = 1 << 20;
@@ -24,7 +25,7 @@ const MAX_DECOMPRESSED_BYTES: usize = 64 << 20;
 const COMMIT_PATIENCE: Duration = Duration::from_secs(5);
 
 /// What a ledger holds, in the order of its offsets.
-pub(in crate::shard) enum Entry<'a> {
+pub(crate) enum Entry<'a> {
     Record {
         key: &'a [u8],
         value: Option<&'a [u8]>,
@@ -36,7 +37,7 @@ pub(in crate::shard) enum Entry<'a> {
 
 /// Why a coordinator's state cannot be known.
 #[derive(Debug, thiserror::Error)]
-pub(in crate::shard) enum LoadError {
+pub(crate) enum LoadError {
     #[error("{}", .0.message)]
     Read(Refusal),
     #[error("the end of the log is not committed yet: its disk is slow, or replicas are missing")]
@@ -56,7 +57,7 @@ pub(in crate::shard) enum LoadError {
 
 /// Gives `apply` every entry, also those behind a transaction that is open. How many there were comes out, when the
 /// coordinator before this one answers nobody any more.
-pub(in crate::shard) async fn read_back<E: Display>(
+pub(crate) async fn read_back<E: Display>(
     id: TopicPartition,
     partition: &Partition,
     mut apply: impl FnMut(Entry<'_>) -> Result<(), E>,

@@ -4,26 +4,26 @@
 
 use std::collections::BTreeMap;
 
-use corelog_protocol::{BrokerId, LeaderEpoch, PartitionIndex, TopicId};
-
-use crate::log::{KnownTopics, TopicPartition};
-use crate::metadata::{
+use corelog_log::KnownTopics;
+use corelog_metadata::{
     BrokerDefaults, BrokerRegistration, Incarnation, MetadataImage, MetadataRecord, PartitionImage,
     is_internal,
 };
+use corelog_protocol::{BrokerId, LeaderEpoch, PartitionIndex, TopicId};
+use corelog_types::TopicPartition;
 
-pub(crate) const BROKER: BrokerId = BrokerId::new(1);
-pub(crate) const INCARNATION: Incarnation = Incarnation::new(7);
+pub const BROKER: BrokerId = BrokerId::new(1);
+pub const INCARNATION: Incarnation = Incarnation::new(7);
 
-pub(crate) struct OneTopic {
-    pub(crate) id: TopicId,
-    pub(crate) name: &'static str,
-    pub(crate) partitions: i32,
-    pub(crate) configs: &'static [(&'static str, &'static str)],
+pub struct OneTopic {
+    pub id: TopicId,
+    pub name: &'static str,
+    pub partitions: i32,
+    pub configs: &'static [(&'static str, &'static str)],
 }
 
 impl OneTopic {
-    pub(crate) fn known(&self) -> KnownTopics {
+    pub fn known(&self) -> KnownTopics {
         let partition = |index| TopicPartition {
             topic_id: self.id,
             partition: PartitionIndex::new(index),
@@ -36,7 +36,7 @@ impl OneTopic {
         }
     }
 
-    pub(crate) fn image(&self) -> MetadataImage {
+    pub fn image(&self) -> MetadataImage {
         let partition = PartitionImage {
             leader: Some(BROKER),
             leader_epoch: LeaderEpoch::ZERO,

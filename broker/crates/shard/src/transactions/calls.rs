@@ -12,19 +12,18 @@
 use std::pin::pin;
 use std::time::Duration;
 
+use corelog_coordinator::transaction::{Command, Description, Scope};
+use corelog_metadata::MetadataImage;
+use corelog_peer::{Call, LinkError, Reply, Request};
 use corelog_protocol::{ErrorCode, RouteHint};
+use corelog_runtime::now;
+use corelog_types::{Identity, Marker, Protocol, Refusal, TopicPartition, TransactionalId};
 use futures_util::future::{Either, select};
 use serde::{Deserialize, Serialize};
 
 use super::rounds::{Round, state_of};
-use crate::log::TopicPartition;
-use crate::metadata::MetadataImage;
-use crate::partition::{Identity, Marker, Protocol, Refusal, TransactionalId};
-use crate::peer::{Call, LinkError, Reply, Request};
-use crate::runtime::now;
-use crate::shard::Router;
-use crate::shard::ledger::unavailable;
-use crate::transaction::{Command, Description, Scope};
+use crate::Router;
+use crate::ledger::unavailable;
 
 /// Enough for a flush on a busy disk, and well within the time that a client gives a produce.
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -185,7 +184,7 @@ fn unreached(to: RouteHint, error: &LinkError) -> Refusal {
 }
 
 /// Carries out the call of another broker's shard.
-pub(in crate::shard) async fn answer_call(router: Router, request: Request) -> Reply {
+pub(crate) async fn answer_call(router: Router, request: Request) -> Reply {
     let shard = &router.shard;
     match request.kind {
         AskCoordinator::KIND => {

@@ -2,18 +2,17 @@
 
 use std::fmt;
 
+use corelog_peer::LinkError;
 use corelog_protocol::{ErrorCode, LeaderEpoch, RouteHint, ShardId};
+use corelog_types::{Marker, Refusal, TopicPartition};
 use futures_util::future::join_all;
 
 use super::calls::WriteMarkers;
 use super::rounds::Round;
-use crate::log::TopicPartition;
-use crate::partition::{Marker, Refusal};
-use crate::peer::LinkError;
-use crate::shard::message::ShardMessage;
-use crate::shard::router::Router;
-use crate::shard::serve::local;
-use crate::shard::state::ShardState;
+use crate::message::ShardMessage;
+use crate::router::Router;
+use crate::serve::local;
+use crate::state::ShardState;
 
 impl Router {
     /// Has one shard of this broker write markers, with one message. The answers come in their order: `Ok` when no crash
@@ -85,7 +84,7 @@ impl Router {
 }
 
 impl ShardState {
-    pub(in crate::shard) async fn write_markers_in(
+    pub(crate) async fn write_markers_in(
         &self,
         round: Option<(TopicPartition, Round)>,
         markers: Vec<(TopicPartition, Marker)>,

@@ -3,19 +3,18 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use corelog_replica::partition::{Claim, Origin, Question};
+use corelog_runtime::spawn;
+use corelog_types::{Identity, Protocol, Refusal, Sender, TopicPartition, TransactionalId};
+
 use super::calls::Wish;
-use crate::log::TopicPartition;
-use crate::partition::{
-    Claim, Identity, Origin, Protocol, Question, Refusal, Sender, TransactionalId,
-};
-use crate::runtime::spawn;
-use crate::shard::router::Router;
-use crate::shard::serve::local;
-use crate::shard::state::ShardState;
+use crate::router::Router;
+use crate::serve::local;
+use crate::state::ShardState;
 
 /// Runs for ever. The partitions that one request brings into a transaction are enlisted together,
 /// with one record.
-pub(in crate::shard) async fn answer_questions(router: Router) {
+pub(crate) async fn answer_questions(router: Router) {
     loop {
         let mut together: BTreeMap<(TransactionalId, Identity), Vec<Question>> = BTreeMap::new();
         for question in router.shard.questions.take().await {
@@ -52,14 +51,14 @@ async fn enlist(router: Router, id: TransactionalId, producer: Identity, questio
 
 impl ShardState {
     /// Who brought a produce, as its partition has to know.
-    pub(in crate::shard) fn origin(&self, sender: Option<Sender>) -> Origin {
+    pub(crate) fn origin(&self, sender: Option<Sender>) -> Origin {
         sender.map_or(Origin::Client, |sender| {
             Origin::Transaction(Box::new(self.claim(sender)))
         })
     }
 
     /// Returns once a partition of this shard is a part of the producer's transaction.
-    pub(in crate::shard) async fn enlist(
+    pub(crate) async fn enlist(
         &self,
         partition: TopicPartition,
         producer: Identity,

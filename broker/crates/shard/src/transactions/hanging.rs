@@ -5,16 +5,16 @@
 
 use std::time::Duration;
 
+use corelog_coordinator::transaction::Description;
+use corelog_metadata::shard_of;
 use corelog_protocol::{ErrorCode, Offset, TransactionOutcome, TransactionState};
+use corelog_replica::partition::Partition;
+use corelog_runtime::unix_millis;
+use corelog_types::{Identity, Marker, Refusal, TopicPartition};
 
 use super::Listing;
 use super::calls::Wish;
-use crate::log::TopicPartition;
-use crate::metadata::shard_of;
-use crate::partition::{Identity, Marker, Partition, Refusal};
-use crate::runtime::unix_millis;
-use crate::shard::router::Router;
-use crate::transaction::Description;
+use crate::router::Router;
 
 /// How long beyond the longest time-out a transaction is left alone, as Kafka's late transactions are.
 const PATIENCE: Duration = Duration::from_secs(5 * 60);
@@ -22,7 +22,7 @@ const PATIENCE: Duration = Duration::from_secs(5 * 60);
 impl Router {
     /// An operator aborts the transaction that a producer has open in a partition. Where its coordinator
     /// knows it, all of it is aborted, so that nothing is torn.
-    pub(crate) async fn abort_transaction(
+    pub async fn abort_transaction(
         &self,
         partition: TopicPartition,
         producer: Identity,
@@ -48,7 +48,7 @@ impl Router {
 
     /// Aborts those transactions of a partition that are older than any time-out, and that no
     /// coordinator knows.
-    pub(in crate::shard) async fn abort_hanging_transactions(
+    pub(crate) async fn abort_hanging_transactions(
         &self,
         id: TopicPartition,
         partition: &Partition,

@@ -6,7 +6,7 @@
 use std::cell::Cell;
 use std::time::Duration;
 
-use crate::runtime::{Instant, now};
+use corelog_runtime::{Instant, now};
 
 const INTERVAL: Duration = Duration::from_secs(60);
 

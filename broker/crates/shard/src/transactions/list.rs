@@ -2,28 +2,27 @@
 
 use std::collections::BTreeSet;
 
+use corelog_coordinator::transaction::{Description, Scope};
+use corelog_metadata::TRANSACTIONS_TOPIC;
 use corelog_protocol::{RouteHint, ShardId};
+use corelog_runtime::yield_now;
+use corelog_types::{Refusal, TopicPartition};
 use futures_util::future::join_all;
 
 use super::calls::OpenIn;
 use super::serve::Request;
 use super::stopping;
-use crate::log::TopicPartition;
-use crate::metadata::TRANSACTIONS_TOPIC;
-use crate::partition::Refusal;
-use crate::runtime::yield_now;
-use crate::shard::ledger::{not_certain, unavailable};
-use crate::shard::message::ShardMessage;
-use crate::shard::router::Router;
-use crate::shard::state::ShardState;
-use crate::transaction::{Description, Scope};
+use crate::ledger::{not_certain, unavailable};
+use crate::message::ShardMessage;
+use crate::router::Router;
+use crate::state::ShardState;
 
 /// So many ids are looked at before others have their turn: a stranger's pattern may be slow.
 const IDS_PER_TURN: u64 = 256;
 
 /// What the coordinators have said.
 #[derive(Debug, Default)]
-pub(crate) struct Listing {
+pub struct Listing {
     pub(super) ids: Vec<Description>,
     /// Those whose coordinators have answered.
     pub(super) ledgers: Vec<TopicPartition>,
@@ -33,7 +32,7 @@ pub(crate) struct Listing {
 
 impl ShardState {
     /// The transactional ids that are coordinated on this shard.
-    pub(in crate::shard) async fn list_transactions(&self, scope: Scope) -> Listing {
+    pub(crate) async fn list_transactions(&self, scope: Scope) -> Listing {
         let mut listing = Listing::default();
         for ledger in self.transaction_ledgers(&self.image()) {
             let request = |reply| Request::List(scope, reply);
@@ -56,7 +55,7 @@ impl ShardState {
 
 impl Router {
     /// The transactional ids of this broker that pass, in order of their names. All of them, or an error.
-    pub(crate) async fn list_transactions(
+    pub async fn list_transactions(
         &self,
         passes: impl Fn(&Description) -> bool,
     ) -> Result<Vec<Description>, Refusal> {

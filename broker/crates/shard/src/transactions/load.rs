@@ -2,15 +2,15 @@
 
 use std::collections::BTreeMap;
 
+use corelog_coordinator::transaction::Load;
 use corelog_protocol::ErrorCode;
 use corelog_protocol::kafka::{TransactionRecord, TransactionValue};
+use corelog_runtime::now;
+use corelog_types::{Refusal, TransactionalId};
 
 use super::serve::Machine;
 use super::{Environment, moment};
-use crate::partition::{Refusal, TransactionalId};
-use crate::runtime::now;
-use crate::shard::ledger::{Entry, LoadError, read_back};
-use crate::transaction::Load;
+use crate::ledger::{Entry, LoadError, read_back};
 
 /// `has_served` where another machine has served in this leader epoch, until a batch was refused.
 pub(super) async fn load(

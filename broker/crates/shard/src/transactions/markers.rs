@@ -9,18 +9,17 @@ use std::collections::{BTreeMap, VecDeque};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use corelog_coordinator::transaction::Ending;
+use corelog_metadata::{MetadataImage, shard_of};
 use corelog_protocol::{BrokerId, ErrorCode, LeaderEpoch, RouteHint, ShardId};
+use corelog_runtime::{Instant, Task, now, spawn};
+use corelog_types::{Marker, Refusal, TopicPartition, TransactionalId};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 
 use super::rounds::state_of;
-use crate::log::TopicPartition;
-use crate::metadata::{MetadataImage, shard_of};
-use crate::partition::{Marker, Refusal, TransactionalId};
-use crate::runtime::{Instant, Task, now, spawn};
-use crate::shard::Router;
-use crate::shard::state::ShardState;
-use crate::transaction::Ending;
+use crate::Router;
+use crate::state::ShardState;
 
 /// The pause after a first refusal. It doubles with each further one.
 const FIRST_PAUSE: Duration = Duration::from_millis(100);

@@ -1,7 +1,7 @@
 //! The coordinators of transactions on a shard, and the way from a transactional id to its own.
 //!
 //! Each partition of `__transaction_state` has one, on the core that owns the partition: a task that decides
-//! with the pure machine of [`crate::transaction`], and keeps what it decides in a [ledger](super::ledger).
+//! with the pure machine of [`corelog_coordinator::transaction`], and keeps what it decides in a [ledger](super::ledger).
 //! Neither an answer nor a marker leaves before the record that it rests on is durable.
 //!
 //! | file | holds |
@@ -34,7 +34,13 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::{Rc, Weak};
 
+use corelog_coordinator::transaction::{Answer, Command, Moment, TransactionConfig};
+use corelog_metadata::command::NewTopic;
+use corelog_metadata::{MetadataImage, TRANSACTIONS_TOPIC};
 use corelog_protocol::{LeaderEpoch, RouteHint, TopicId};
+use corelog_replica::partition::Partition;
+use corelog_runtime::{Instant, Semaphore, now, unix_millis};
+use corelog_types::{Refusal, TopicPartition, TransactionalId};
 
 pub(super) use calls::answer_call;
 pub(super) use enlist::answer_questions;
@@ -45,12 +51,6 @@ use super::ledger::{CoordinatorPlace, Line, Spread, compacted_topic, not_certain
 use super::message::ShardMessage;
 use super::router::Router;
 use super::state::ShardState;
-use crate::controller::NewTopic;
-use crate::log::TopicPartition;
-use crate::metadata::{MetadataImage, TRANSACTIONS_TOPIC};
-use crate::partition::{Partition, Refusal, TransactionalId};
-use crate::runtime::{Instant, Semaphore, now, unix_millis};
-use crate::transaction::{Answer, Command, Moment, TransactionConfig};
 use id_limit_log::IdLimitLog;
 use rounds::Rounds;
 use serve::Request;
@@ -71,7 +71,7 @@ pub(super) struct Transactions {
 
 /// The answer about one transactional id.
 #[derive(Debug)]
-pub(crate) struct TransactionReply {
+pub struct TransactionReply {
     pub result: Result<Answer, Refusal>,
     /// Where to send the next command for this id: set when this one reached the wrong shard or broker.
     pub hint: Option<RouteHint>,
@@ -239,11 +239,7 @@ impl ShardState {
 
 impl Router {
     /// Has a client's command carried out, if its coordinator is on this broker. Answers when the outcome is durable.
-    pub(crate) async fn transaction(
-        &self,
-        id: TransactionalId,
-        command: Command,
-    ) -> TransactionReply {
+    pub async fn transaction(&self, id: TransactionalId, command: Command) -> TransactionReply {
         let (refusal, hint) = match self.transaction_coordinator(&id).await {
             Ok(place) if place.broker == self.broker_id() => {
                 return self.transaction_at(place, id, command).await;
@@ -282,7 +278,7 @@ impl Router {
     }
 
     /// Finds the coordinator of a transactional id. The first who asks has its topic made.
-    pub(crate) async fn transaction_coordinator(
+    pub async fn transaction_coordinator(
         &self,
         id: &TransactionalId,
     ) -> Result<CoordinatorPlace, Refusal> {

@@ -15,17 +15,15 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use corelog_coordinator::transaction::canary::{Canary, is_planted};
+use corelog_metadata::{MetadataImage, PartitionImage};
 use corelog_protocol::{ErrorCode, LeaderEpoch};
+use corelog_types::{Refusal, TopicPartition};
 use serde::{Deserialize, Serialize};
-
-use crate::log::TopicPartition;
-use crate::metadata::{MetadataImage, PartitionImage};
-use crate::partition::Refusal;
-use crate::transaction::canary::{Canary, is_planted};
 
 /// Ordered by its epoch first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct Round {
+pub struct Round {
     /// Of the coordinator's ledger.
     epoch: LeaderEpoch,
     number: u64,

@@ -6,22 +6,22 @@ use std::rc::Rc;
 use std::task::Poll;
 use std::time::Duration;
 
+use corelog_coordinator::transaction::canary::{Canary, is_planted};
+use corelog_coordinator::transaction::{
+    Answer, Command, Coordinator, Description, Moment, Scope, Tally, TransactionError,
+};
 use corelog_protocol::ProducerId;
 use corelog_protocol::kafka::TransactionRecord;
+use corelog_runtime::{Alarm, Task, now, oneshot, sleep, spawn};
+use corelog_types::{Refusal, TransactionalId};
 use futures_util::future::{Either, select};
 
 use super::load::load;
 use super::markers::Markers;
 use super::{Environment, Present, moment};
-use crate::partition::{Refusal, TransactionalId};
-use crate::runtime::{Alarm, Task, now, oneshot, sleep, spawn};
-use crate::shard::Router;
-use crate::shard::ledger::{End, HeldAnswer, Ledger, Refusable, Requests, unwritable};
-use crate::shard::state::ShardState;
-use crate::transaction::canary::{Canary, is_planted};
-use crate::transaction::{
-    Answer, Command, Coordinator, Description, Moment, Scope, Tally, TransactionError,
-};
+use crate::Router;
+use crate::ledger::{End, HeldAnswer, Ledger, Refusable, Requests, unwritable};
+use crate::state::ShardState;
 
 /// After the controller had no producer ids to give, and before it is asked again.
 const PRODUCER_ID_BACKOFF: Duration = Duration::from_secs(1);

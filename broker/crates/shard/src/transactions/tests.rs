@@ -15,31 +15,32 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use corelog_config::BrokerConfig;
+use corelog_coordinator::transaction::canary::{Canary, plant};
+use corelog_coordinator::transaction::{Answer, Command, Description, TransactionConfig};
+use corelog_log::{JournalOptions, KnownTopics, LogOptions, ShardLog, recover};
+use corelog_metadata::command::ProducerIdBlock;
+use corelog_metadata::{BrokerDefaults, MetadataImage, MetadataRecord, TRANSACTIONS_TOPIC};
 use corelog_protocol::TransactionOutcome::{self, Abort, Commit};
 use corelog_protocol::record::{BatchBuilder, ProducerStamp};
 use corelog_protocol::{
     BrokerId, Compression, ErrorCode, PartitionIndex, ProducerId, Sequence, ShardId, Timestamp,
     TopicId, TransactionState,
 };
+use corelog_runtime::sim::{Fault, Operation};
+use corelog_runtime::testing::seeds;
+use corelog_runtime::{
+    BufferPool, Mesh, Progress, SimulatedDisk, Simulator, Storage, now, sleep, unix_millis,
+};
+use corelog_types::{Identity, Protocol, Refusal, Sender, TopicPartition, TransactionalId};
 use futures_util::future::join_all;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use crate::config::BrokerConfig;
-use crate::controller::ProducerIdBlock;
-use crate::log::{JournalOptions, KnownTopics, LogOptions, ShardLog, TopicPartition, recover};
-use crate::metadata::{BrokerDefaults, MetadataImage, MetadataRecord, TRANSACTIONS_TOPIC};
-use crate::partition::{Identity, Protocol, Refusal, Sender, TransactionalId};
-use crate::runtime::sim::{Fault, Operation, seeds};
-use crate::runtime::{
-    BufferPool, Mesh, Progress, SimulatedDisk, Simulator, Storage, now, sleep, unix_millis,
-};
-use crate::shard::ledger::{Entry, append_of, read_back};
-use crate::shard::one_topic::{BROKER, INCARNATION, OneTopic};
-use crate::shard::serve::local;
-use crate::shard::{OffsetsTopicOptions, Router, Shard, ShardParts};
-use crate::transaction::canary::{Canary, plant};
-use crate::transaction::{Answer, Command, Description, TransactionConfig};
+use crate::ledger::{Entry, append_of, read_back};
+use crate::serve::local;
+use crate::testing::one_topic::{BROKER, INCARNATION, OneTopic};
+use crate::{OffsetsTopicOptions, Router, Shard, ShardParts};
 
 const STATE: OneTopic = OneTopic {
     id: TopicId::from_bytes([7; 16]),

@@ -8,7 +8,9 @@ use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
 
+use corelog_metadata::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use corelog_protocol::PartitionIndex;
+use corelog_runtime::{spawn, timeout};
 use futures_util::future::join_all;
 
 use super::chance::{any, draw, once_in, pause, pick, shuffled};
@@ -20,8 +22,6 @@ use super::lies::{BadDisk, Reach};
 use super::model::Ending;
 use super::plan::Node;
 use super::story::PATIENCE;
-use crate::metadata::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
-use crate::runtime::{spawn, timeout};
 
 /// A service manager kills a broker that takes longer to stop.
 const STOP_TIMEOUT: Duration = Duration::from_secs(1);

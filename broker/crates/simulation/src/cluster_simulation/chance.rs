@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use crate::runtime::{random_u64, sleep};
+use corelog_runtime::{random_u64, sleep};
 
 pub(super) fn draw(range: Range<u64>) -> u64 {
     range.start + random_u64() % (range.end - range.start)

@@ -5,15 +5,16 @@ use std::fmt::Display;
 use std::net::{IpAddr, SocketAddr};
 use std::rc::{Rc, Weak};
 
+use corelog_metadata::{DirectoryId, Incarnation, PartitionImage};
+use corelog_runtime::sim::{Machine, World};
+use corelog_runtime::{Event, Notify, spawn};
+
 use super::chance::{once_in, pause, pick};
 use super::clients::client::Wires;
 use super::diary::Diary;
 use super::model::{Ending, Model, Place};
 use super::plan::{Node, PORT, Plan, id_of};
 use super::process::Process;
-use crate::metadata::{DirectoryId, Incarnation, PartitionImage};
-use crate::runtime::sim::{Machine, World};
-use crate::runtime::{Event, Notify, spawn};
 use crate::witness::Sight;
 
 const FAILED_STARTS_MAX: u32 = 5;

@@ -5,6 +5,8 @@ use std::fmt::{Debug, Display, Write};
 use std::net::IpAddr;
 use std::sync::{Arc, LazyLock, Mutex};
 
+use corelog_runtime::sim::World;
+use corelog_telemetry::loggers::{filter_from_env, with_targets};
 use tracing::field::Field;
 use tracing::level_filters::LevelFilter;
 use tracing::subscriber::DefaultGuard;
@@ -12,9 +14,7 @@ use tracing::{Dispatch, Event, Level, Subscriber};
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::layer::{Context, SubscriberExt};
-use tracing_subscriber::{EnvFilter, Layer, registry};
-
-use crate::runtime::sim::World;
+use tracing_subscriber::{Layer, registry};
 
 /// So often the same warning of one machine is written down.
 const REPEATS_MAX: u32 = 3;
@@ -67,13 +67,13 @@ impl Diary {
             Some((age, address)) => write!(line, "{:9.6} {address}", age.as_secs_f64()),
             None => Ok(()),
         };
-        let asked_for = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new("off"));
+        let asked_for = filter_from_env("off");
         let output = tracing_subscriber::fmt::layer()
             .with_timer(when_and_where)
             .with_ansi(false)
             .with_test_writer()
             .with_filter(asked_for);
-        let warnings = Targets::new().with_target("corelog_broker", Level::WARN);
+        let warnings: Targets = with_targets("corelog_broker=warn").parse().unwrap();
         let diary = self.clone().with_filter(warnings);
         tracing::subscriber::set_default(registry().with(output).with(diary))
     }

@@ -3,14 +3,15 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use corelog_metadata::DirectoryId;
+use corelog_runtime::sim::{Fault, Operation, Weather};
+use corelog_runtime::{Task, sleep, spawn, timeout};
+
 use super::chance::{any, draw, once_in, pause, pick};
 use super::clients::operator;
 use super::cluster::Cluster;
 use super::model::Ending;
 use super::plan::{Node, id_of, node_of};
-use crate::metadata::DirectoryId;
-use crate::runtime::sim::{Fault, Operation, Weather};
-use crate::runtime::{Task, sleep, spawn, timeout};
 
 /// Does harm for as long as the plan says.
 pub(super) async fn do_harm(cluster: &Rc<Cluster>) {

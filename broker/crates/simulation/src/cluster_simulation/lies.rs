@@ -1,6 +1,6 @@
 //! Disks that lie: they report no error, and return other bytes than they were given.
 //!
-//! **Fault model.** Beside all that a [sound disk](crate::runtime::sim::SimulatedDisk) may do, a *bad* one may
+//! **Fault model.** Beside all that a [sound disk](corelog_runtime::sim::SimulatedDisk) may do, a *bad* one may
 //!
 //! | at any time | |
 //! |---|---|
@@ -33,14 +33,14 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::Duration;
 
+use corelog_metadata::DirectoryId;
 use corelog_protocol::record::split_batches;
+use corelog_runtime::sim::{FolderCopy, SimulatedDisk};
+use corelog_runtime::{BLOCK, Event};
 
 use super::chance::{any, draw, once_in, pick};
 use super::cluster::Cluster;
 use super::plan::Node;
-use crate::metadata::DirectoryId;
-use crate::runtime::sim::{FolderCopy, SimulatedDisk};
-use crate::runtime::{BLOCK, Event};
 
 /// Base offset, length, leader epoch and magic: what the checksum of a batch leaves out.
 const UNCHECKED_BYTES: u64 = 17;

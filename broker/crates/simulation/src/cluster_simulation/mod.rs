@@ -27,8 +27,9 @@ mod story;
 
 use std::fmt::Debug;
 
-use crate::runtime::sim::seeds;
-use crate::{partition, shard};
+use corelog_replica::partition;
+use corelog_runtime::testing::seeds;
+
 use model::Counts;
 use plan::Plan;
 use story::Told;
@@ -220,7 +221,7 @@ macro_rules! caught {
 }
 
 caught! {
-    a_partition_that_is_deleted_with_its_leadership_is_caught: shard::DeletedWhenNotLed;
-    a_leader_before_its_registration_is_caught: shard::LeadsBeforeRegistration;
+    a_partition_that_is_deleted_with_its_leadership_is_caught: corelog_shard::DeletedWhenNotLed;
+    a_leader_before_its_registration_is_caught: corelog_shard::LeadsBeforeRegistration;
     a_follower_that_counts_before_its_flush_is_caught: partition::CountBeforeDurable;
 }

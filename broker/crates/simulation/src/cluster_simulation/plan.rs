@@ -4,10 +4,10 @@ use std::net::IpAddr;
 use std::ops::Range;
 use std::time::Duration;
 
+use corelog_config::{BrokerConfig, ByteSize, ConfigLayers};
 use corelog_protocol::BrokerId;
 
 use super::chance::{draw, once_in, pick};
-use crate::config::{BrokerConfig, ByteSize, ConfigLayers};
 
 pub(super) const PORT: u16 = 9190;
 

@@ -5,16 +5,16 @@ use std::path::PathBuf;
 use std::pin::pin;
 use std::sync::Arc;
 
+use corelog_broker::broker::node::Parts;
+use corelog_broker::broker::resources::Files;
+use corelog_broker::broker::{metadata_thread, shard_thread};
+use corelog_config::BrokerConfig;
+use corelog_metadata::{DirectoryId, Incarnation};
+use corelog_runtime::sim::Machine;
+use corelog_runtime::{Event, ListeningSocket, Progress, Storage};
 use futures_util::future::{Either, select};
 
-use super::super::node::Parts;
-use super::super::resources::Files;
-use super::super::{metadata_thread, shard_thread};
 use super::plan::PORT;
-use crate::config::BrokerConfig;
-use crate::metadata::{DirectoryId, Incarnation};
-use crate::runtime::sim::Machine;
-use crate::runtime::{Event, ListeningSocket, Progress, Storage};
 
 pub(super) struct Process {
     pub(super) machine: Machine,

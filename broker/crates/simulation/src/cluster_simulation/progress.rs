@@ -10,6 +10,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use corelog_protocol::{Acks, PartitionIndex, TopicId};
+use corelog_runtime::{BLOCK, timeout};
 use futures_util::future::join_all;
 
 use super::chance::{any, draw, once_in, pause, pick};
@@ -19,7 +20,6 @@ use super::clients::{admin, inspector};
 use super::cluster::Cluster;
 use super::plan::{Node, id_of};
 use super::scenes::within;
-use crate::runtime::{BLOCK, timeout};
 
 const TOPIC: &str = "lasting-sync";
 /// More than a batch has beside the value of its one record.

@@ -6,6 +6,8 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
+use corelog_runtime::sim::World;
+use corelog_runtime::timeout;
 use futures_util::future::select;
 
 use super::chance::{once_in, pause};
@@ -15,8 +17,6 @@ use super::diary::Diary;
 use super::model::Counts;
 use super::plan::{Plan, id_of};
 use super::{bad_disks, faults, progress};
-use crate::runtime::sim::World;
-use crate::runtime::timeout;
 use crate::witness;
 
 /// In virtual time: so long a sound cluster has to form, and a healed one to be whole again.

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use corelog_coordinator::group::coordinator::Commit;
 use corelog_protocol::{IsolationLevel, PartitionIndex};
+use corelog_types::Refusal;
 
 use super::member::{Member, group};
 use super::model::Number;
@@ -11,8 +13,6 @@ use super::producer::Producer;
 use super::readers::{Read, offset_of_the_group, read};
 use super::wire::Wire;
 use super::world::{Topic, World};
-use crate::group::coordinator::Commit;
-use crate::partition::Refusal;
 
 pub(super) const JOBS: u32 = 3;
 /// What it reads for one transaction.

@@ -5,23 +5,24 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use corelog_broker::broker::metadata_thread::answer_shards;
+use corelog_broker::broker::shard_thread::known_topics;
+use corelog_config::BrokerConfig;
+use corelog_controller::testing::alone;
+use corelog_coordinator::group::classic::ClassicConfig;
+use corelog_coordinator::group::consumer::ConsumerGroupConfig;
+use corelog_coordinator::group::coordinator::CoordinatorConfig;
+use corelog_coordinator::transaction::TransactionConfig;
+use corelog_log::{CompactionOptions, JournalOptions, LogOptions, ShardLog, recover};
+use corelog_metadata::command::{Command, NewTopic};
+use corelog_metadata::{BrokerDefaults, OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use corelog_protocol::{BrokerId, ProducerEpoch, ShardId};
+use corelog_runtime::{BufferPool, Mesh, Progress, Storage, latest, spawn};
+use corelog_shard::{OffsetsTopicOptions, Router, Shard, ShardParts, metadata_seat};
 use futures_util::future::join_all;
 
 use super::member::SESSION;
 use super::world::{PARTITIONS, Topic, World};
-use crate::broker::metadata_thread::answer_shards;
-use crate::broker::shard_thread::known_topics;
-use crate::config::BrokerConfig;
-use crate::controller::{Command, NewTopic, alone};
-use crate::group::classic::ClassicConfig;
-use crate::group::consumer::ConsumerGroupConfig;
-use crate::group::coordinator::CoordinatorConfig;
-use crate::log::{CompactionOptions, JournalOptions, LogOptions, ShardLog, recover};
-use crate::metadata::{BrokerDefaults, OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
-use crate::runtime::{BufferPool, Mesh, Progress, Storage, latest, spawn};
-use crate::shard::{OffsetsTopicOptions, Router, Shard, ShardParts, metadata_seat};
-use crate::transaction::TransactionConfig;
 
 const BROKER: BrokerId = BrokerId::new(1);
 const SHARDS: u16 = 2;

@@ -5,16 +5,17 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use corelog_coordinator::group::classic::{
+    self, Assignment, HeartbeatRequest, JoinRequest, SyncRequest,
+};
+use corelog_coordinator::group::consumer::{Heartbeat, HeartbeatEpoch, Partitions, TopicPartition};
+use corelog_coordinator::group::coordinator::{Answer, Claim, Command};
 use corelog_protocol::{ErrorCode, PartitionIndex};
+use corelog_types::{GroupId, MemberId, Refusal};
 use uuid::Uuid;
 
 use super::wire::Wire;
 use super::world::{PARTITIONS, Topic, World};
-use crate::group::classic::{self, Assignment, HeartbeatRequest, JoinRequest, SyncRequest};
-use crate::group::consumer::{Heartbeat, HeartbeatEpoch, Partitions, TopicPartition};
-use crate::group::coordinator::{Answer, Claim, Command};
-use crate::group::{GroupId, MemberId};
-use crate::partition::Refusal;
 
 /// Shorter than some pauses of a job.
 pub(super) const SESSION: Duration = Duration::from_millis(20);

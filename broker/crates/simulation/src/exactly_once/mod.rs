@@ -25,12 +25,14 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
+use corelog_coordinator::{group, transaction};
+use corelog_replica::partition;
+use corelog_runtime::sim::{Fault, Operation};
+use corelog_runtime::testing::seeds;
+use corelog_runtime::{SimulatedDisk, Simulator, Storage, sleep, spawn};
 use futures_util::FutureExt;
 use futures_util::future::{join_all, select};
 
-use crate::runtime::sim::{Fault, Operation, seeds};
-use crate::runtime::{SimulatedDisk, Simulator, Storage, sleep, spawn};
-use crate::{group, log, partition, transaction};
 use machine::Broker;
 use world::World;
 
@@ -92,14 +94,14 @@ macro_rules! caught {
 caught! {
     markers_before_the_decision_is_durable_are_caught: transaction, MarkersBeforePrepareIsDurable;
     a_batch_that_is_not_enlisted_is_caught: partition, EnlistingSkipped;
-    a_stable_offset_past_an_unflushed_marker_is_caught: log, StablePastUnflushedMarker;
-    an_aborted_list_lost_at_a_checkpoint_is_caught: log, AbortedListLostAtCheckpoint;
-    an_open_transaction_lost_at_a_replay_is_caught: log, OpenTransactionLostAtReplay;
+    a_stable_offset_past_an_unflushed_marker_is_caught: corelog_log, StablePastUnflushedMarker;
+    an_aborted_list_lost_at_a_checkpoint_is_caught: corelog_log, AbortedListLostAtCheckpoint;
+    an_open_transaction_lost_at_a_replay_is_caught: corelog_log, OpenTransactionLostAtReplay;
     pending_offsets_that_are_shown_are_caught: group::coordinator, PendingOffsetsShown;
     a_late_end_that_is_taken_is_caught: transaction, LateEndTaken;
     an_epoch_that_is_not_raised_is_caught: transaction, EpochNotRaised;
-    a_marker_compacted_before_its_records_is_caught: log, MarkerCompactedBeforeItsRecords;
-    an_old_list_with_a_new_segment_is_caught: log, OldListWithNewSegment;
+    a_marker_compacted_before_its_records_is_caught: corelog_log, MarkerCompactedBeforeItsRecords;
+    an_old_list_with_a_new_segment_is_caught: corelog_log, OldListWithNewSegment;
 }
 
 fn run_seed(seed: u64, first_epoch: i16) -> Result<model::Counts, String> {

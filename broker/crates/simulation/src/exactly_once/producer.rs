@@ -6,19 +6,20 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use corelog_coordinator::group::coordinator::{self, Claim, Commit};
+use corelog_coordinator::transaction::{Answer, Command};
 use corelog_protocol::record::{BatchBuilder, ProducerStamp};
 use corelog_protocol::{Acks, Compression, ErrorCode, Sequence, Timestamp, TransactionOutcome};
+use corelog_replica::partition::ProduceCommand;
+use corelog_runtime::{Instant, now, unix_millis};
+use corelog_types::{
+    GroupId, Identity, Protocol, Refusal, Sender, TopicPartition, TransactionalId,
+};
 use futures_util::future::join_all;
 
 use super::model::{Input, Number, Value};
 use super::wire::{GAVE_UP, Wire};
 use super::world::{Place, Topic, World};
-use crate::group::GroupId;
-use crate::group::coordinator::{self, Claim, Commit};
-use crate::log::TopicPartition;
-use crate::partition::{Identity, ProduceCommand, Protocol, Refusal, Sender, TransactionalId};
-use crate::runtime::{Instant, now, unix_millis};
-use crate::transaction::{Answer, Command};
 
 /// All that may be said to a producer that keeps the rules.
 const EXPECTED: &[ErrorCode] = &[

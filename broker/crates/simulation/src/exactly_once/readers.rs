@@ -4,20 +4,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
+use corelog_coordinator::group::coordinator::{Answer, Claim, Command};
+use corelog_log::Room;
 use corelog_protocol::record::{EndMarker, split_batches};
 use corelog_protocol::{
     ErrorCode, IsolationLevel, Offset, PartitionIndex, ProducerId, TransactionOutcome,
 };
+use corelog_replica::partition::{FetchCommand, Marks};
+use corelog_runtime::now;
+use corelog_types::Refusal;
 use futures_util::future::{join, join_all, join4};
 
 use super::member::ask_group;
 use super::model::{Everything, Value};
 use super::wire::Wire;
 use super::world::{PARTITIONS, Place, Topic, World, all_places};
-use crate::group::coordinator::{Answer, Claim, Command};
-use crate::log::Room;
-use crate::partition::{FetchCommand, Marks, Refusal};
-use crate::runtime::now;
 
 use IsolationLevel::{ReadCommitted, ReadUncommitted};
 

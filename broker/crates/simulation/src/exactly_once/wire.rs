@@ -5,11 +5,11 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use corelog_protocol::ErrorCode;
+use corelog_runtime::{Instant, now, oneshot, sleep, spawn};
+use corelog_shard::Router;
+use corelog_types::Refusal;
 
 use super::world::World;
-use crate::partition::Refusal;
-use crate::runtime::{Instant, now, oneshot, sleep, spawn};
-use crate::shard::Router;
 
 /// What a request ends with whose client has stopped asking.
 pub(super) const GAVE_UP: ErrorCode = ErrorCode::NetworkException;

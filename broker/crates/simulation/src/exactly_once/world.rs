@@ -6,13 +6,13 @@ use std::rc::{Rc, Weak};
 use std::time::Duration;
 
 use corelog_protocol::{PartitionIndex, TopicId};
+use corelog_runtime::{Notify, oneshot, sleep, spawn};
+use corelog_shard::Router;
+use corelog_types::TopicPartition;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use super::model::Model;
-use crate::log::TopicPartition;
-use crate::runtime::{Notify, oneshot, sleep, spawn};
-use crate::shard::Router;
 
 /// Of every topic: one for each shard.
 pub(super) const PARTITIONS: i32 = 2;

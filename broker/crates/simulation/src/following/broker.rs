@@ -4,19 +4,19 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
+use corelog_log::{
+    CompactionOptions, JournalOptions, KnownTopics, LogConfig, LogOptions, PartitionLog, ShardLog,
+    recover,
+};
 use corelog_protocol::{BrokerId, ShardId};
+use corelog_replica::partition::{Partition, Questions};
+use corelog_runtime::{BufferPool, Storage, queue, sleep, spawn};
 use futures_util::future::join4;
 
 use super::controller::Metadata;
 use super::stream::{self, Wire};
 use super::{Cluster, draw, one_in, pick, wait_up_to};
-use crate::log::{
-    CompactionOptions, JournalOptions, KnownTopics, LogConfig, LogOptions, PartitionLog, ShardLog,
-    recover,
-};
-use crate::partition::tests::ID;
-use crate::partition::{Partition, Questions};
-use crate::runtime::{BufferPool, Storage, queue, sleep, spawn};
+use crate::following::ID;
 
 const FOLDER: &str = "topic-0";
 /// So long a follower may take to meet the log end.

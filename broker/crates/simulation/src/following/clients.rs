@@ -9,16 +9,16 @@ use corelog_protocol::{
     Acks, Compression, DeleteUntil, ErrorCode, Offset, ProducerEpoch, ProducerId, Sequence,
     Timestamp, TransactionOutcome,
 };
+use corelog_replica::partition::{
+    Batches, Claim, DeleteRecordsCommand, Origin, ProduceCommand, ProduceOutcome,
+};
+use corelog_runtime::{now, unix_millis};
+use corelog_types::{Identity, Marker, Protocol, Sender};
 
 use super::broker::Life;
 use super::model::{Record, Seen};
 use super::{Cluster, draw, one_in, pick, wait_up_to};
-use crate::partition::tests::ID;
-use crate::partition::{
-    Batches, Claim, DeleteRecordsCommand, Identity, Marker, Origin, ProduceCommand, ProduceOutcome,
-    Protocol, Sender,
-};
-use crate::runtime::{now, unix_millis};
+use crate::following::ID;
 
 /// Sends once and never again, at any acks.
 pub(super) async fn produce_plainly(cluster: &Cluster) {

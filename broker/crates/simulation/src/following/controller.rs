@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use corelog_protocol::{BrokerId, LeaderEpoch, RouteHint, ShardId};
+use corelog_replica::partition::{Assignment, InSyncChange, Leader};
 
 use super::pick;
-use crate::partition::{Assignment, InSyncChange, Leader};
 
 #[derive(Clone, Debug)]
 pub(super) struct Metadata {

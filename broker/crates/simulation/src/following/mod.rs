@@ -17,15 +17,22 @@ use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
-use corelog_protocol::{BrokerId, Durability};
+use corelog_config::TopicConfig;
+use corelog_protocol::{BrokerId, Durability, PartitionIndex, TopicId};
+use corelog_replica::partition::canary::{Canary, plant};
+use corelog_runtime::sim::{Machine, World};
+use corelog_runtime::testing::seeds;
+use corelog_runtime::{Notify, random_u64, sleep};
+use corelog_types::TopicPartition;
 
-use crate::config::TopicConfig;
-use crate::partition::canary::{Canary, plant};
-use crate::runtime::sim::{Machine, World, seeds};
-use crate::runtime::{Notify, random_u64, sleep};
 use broker::Life;
 use controller::Metadata;
 use model::{Model, Seen};
+
+const ID: TopicPartition = TopicPartition {
+    topic_id: TopicId::from_bytes([7; 16]),
+    partition: PartitionIndex::new(0),
+};
 
 /// Everything of one run. Each task touches only the partition of its own machine; the model looks at all.
 struct Cluster {

@@ -13,14 +13,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use corelog_log::PartitionLog;
 use corelog_protocol::record::split_batches;
 use corelog_protocol::{BrokerId, Offset};
+use corelog_replica::partition::ProduceOutcome;
 use futures_util::future::join;
 
 use super::Cluster;
 use super::broker::Life;
-use crate::log::PartitionLog;
-use crate::partition::ProduceOutcome;
 
 #[derive(Default)]
 pub(super) struct Model {

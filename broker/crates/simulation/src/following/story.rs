@@ -5,12 +5,12 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use corelog_protocol::{BrokerId, Offset};
+use corelog_runtime::{sleep, spawn, timeout};
 use futures_util::future::{join_all, join5, select};
 
 use super::broker::live;
 use super::model::read;
 use super::{Cluster, clients, draw, one_in, pick, wait_up_to};
-use crate::runtime::{sleep, spawn, timeout};
 
 const HARMS: u64 = 14;
 /// After the last harm has healed.
@@ -250,10 +250,7 @@ fn describe(cluster: &Cluster) -> String {
     let lives = cluster.brokers.iter().filter_map(|it| cluster.life(it.id));
     let replicas = lives.map(|life| {
         let (marks, end) = (life.partition.marks(), life.log.log_end_offset());
-        let (reached, is_writing) = (
-            life.partition.reached(),
-            life.partition.shared.is_writing.get(),
-        );
+        let (reached, is_writing) = (life.partition.reached(), life.partition.is_writing());
         let epochs = life.log.with_epochs(<[_]>::to_vec);
         format!(
             "\nbroker {}: {marks:?}, log end {end}, writing: {is_writing}, {reached:?}, {epochs:?}",

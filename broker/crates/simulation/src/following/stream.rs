@@ -6,13 +6,14 @@ use std::rc::Rc;
 use bytes::Bytes;
 use corelog_protocol::record::split_batches;
 use corelog_protocol::{BrokerId, ErrorCode, LeaderEpoch, Offset};
+use corelog_replica::partition::{Finding, Position, Reached, Share, Step};
+use corelog_runtime::queue;
+use corelog_types::Refusal;
 use futures_util::future::select;
 
 use super::broker::Life;
 use super::model::Seen;
 use super::{Cluster, one_in, pick, wait_up_to};
-use crate::partition::{Finding, Position, Reached, Refusal, Share, Step};
-use crate::runtime::queue;
 
 /// Messages on their way, in each direction.
 const CREDIT: usize = 4;

@@ -8,7 +8,7 @@ use prometheus_client::metrics::MetricType;
 
 /// The cluster as this node sees it at one moment.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct ClusterSnapshot {
+pub struct ClusterSnapshot {
     /// What is wrong with this node itself, and stays so while it runs.
     pub failures: Vec<String>,
     /// What a restart of this node would not mend.
@@ -27,7 +27,7 @@ pub(crate) struct ClusterSnapshot {
 
 /// How many partitions are in each state that an operator watches. One may be in several.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct PartitionStates {
+pub struct PartitionStates {
     pub offline: u64,
     pub under_min_in_sync: u64,
     pub under_replicated: u64,
@@ -37,7 +37,7 @@ pub(crate) struct PartitionStates {
 
 /// What a node has decided as the controller, since it started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Decided {
+pub struct Decided {
     pub hand_overs: u64,
     pub clean_elections: u64,
     pub unclean_elections: u64,

@@ -11,18 +11,18 @@ use prometheus_client::metrics::MetricType;
 
 /// How far a follower is behind its leader.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Lag {
-    pub(crate) bytes: u64,
+pub struct Lag {
+    pub bytes: u64,
     /// For so long it has lacked what was the log end then.
-    pub(crate) time: Duration,
+    pub time: Duration,
 }
 
 /// By the followers' brokers: the bytes of all their partitions, and the longest time.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Lags(pub(crate) BTreeMap<BrokerId, Lag>);
+pub struct Lags(pub BTreeMap<BrokerId, Lag>);
 
 impl Lags {
-    pub(crate) fn add(&mut self, follower: BrokerId, lag: Lag) {
+    pub fn add(&mut self, follower: BrokerId, lag: Lag) {
         let all = self.0.entry(follower).or_default();
         all.bytes += lag.bytes;
         all.time = all.time.max(lag.time);

@@ -13,10 +13,9 @@ mod requests;
 mod shard_metrics;
 
 pub use cell::{Counter, Gauge, Histogram, HistogramSnapshot, LabeledCounter};
-pub(crate) use cluster::{ClusterSnapshot, Decided, PartitionStates};
+pub use cluster::{ClusterSnapshot, Decided, PartitionStates};
 pub use figures::{CommittedOffset, PartitionFigures, Sent, SentOfPartition, ShardFigures};
-pub(crate) use lags::{Lag, Lags};
-pub(crate) use prometheus::encode_with_cluster;
-pub use prometheus::{Page, Times, encode};
+pub use lags::{Lag, Lags};
+pub use prometheus::{Page, Times, encode_with_cluster};
 pub use requests::{RequestKind, RequestTimes};
 pub use shard_metrics::{LabeledSnapshot, ShardMetrics, ShardSnapshot};

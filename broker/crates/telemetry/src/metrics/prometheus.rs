@@ -18,8 +18,6 @@ use super::{ClusterSnapshot, HistogramSnapshot, Lags, RequestKind, ShardFigures,
 /// What every metric's name begins with.
 const PREFIX: &str = "corelog";
 const VERSION: &str = env!("CARGO_PKG_VERSION");
-/// The version, and what it was built from in parentheses.
-const BUILT_VERSION: &str = env!("BUILT_VERSION");
 
 /// How long requests of a shard took.
 pub type Times = Vec<(RequestKind, HistogramSnapshot)>;
@@ -42,14 +40,11 @@ pub struct Page {
 
 /// The text that `/metrics` serves. Most metrics have the label `shard`; of the shards that are silent it
 /// only says so.
-pub fn encode(page: Page) -> String {
-    encode_with_cluster(page, None, Lags::default())
-}
-
-pub(crate) fn encode_with_cluster(
+pub fn encode_with_cluster(
     page: Page,
     cluster: Option<ClusterSnapshot>,
     lags: Lags,
+    revision: &'static str,
 ) -> String {
     let mut registry = Registry::with_prefix(PREFIX);
     if let Some(cluster) = cluster {
@@ -58,6 +53,7 @@ pub(crate) fn encode_with_cluster(
     registry.register_collector(Box::new(lags));
     registry.register_collector(Box::new(Process {
         uptime: page.uptime,
+        revision,
     }));
     registry.register_collector(Box::new(Shards {
         answered: page.shards,
@@ -70,15 +66,10 @@ pub(crate) fn encode_with_cluster(
     text
 }
 
-/// The commit and its day; empty where nothing was known of it.
-fn revision() -> &'static str {
-    let behind = BUILT_VERSION.strip_prefix(VERSION).unwrap_or_default();
-    behind.trim_matches([' ', '(', ')'])
-}
-
 #[derive(Debug)]
 struct Process {
     uptime: Duration,
+    revision: &'static str,
 }
 
 impl Collector for Process {
@@ -90,7 +81,7 @@ impl Collector for Process {
                 None,
                 MetricType::Gauge,
             )?
-            .encode_family(&[("version", VERSION), ("revision", revision())])?
+            .encode_family(&[("version", VERSION), ("revision", self.revision)])?
             .encode_gauge(&1u64)?;
         encoder
             .encode_descriptor(
@@ -298,13 +289,14 @@ mod tests {
         one.short_of_room = true;
         one.cpu_time = Duration::from_millis(1500);
         let times = [&first, &second].map(|shard| Arc::new(shard.request_times.snapshot()));
-        let text = encode(Page {
+        let page = Page {
             uptime: Duration::from_secs(90),
             request_times: times.into(),
             shards: vec![first.snapshot(ShardId::new(0)), one],
             silent: vec![ShardId::new(2)],
             ..Page::default()
-        });
+        };
+        let text = encode_with_cluster(page, None, Lags::default(), "debug build");
 
         for line in [
             "corelog_uptime_seconds 90.0",

@@ -1,8 +1,9 @@
-use super::*;
-use crate::controller::decide::brokers::{self, RegistrationError, fence, register_alone, unfence};
-use crate::metadata::{
+use corelog_metadata::{
     DirectoryId, FeatureLevels, Incarnation, KafkaPorts, encode_record, topic_defaults_of,
 };
+
+use super::*;
+use crate::decide::brokers::{self, RegistrationError, fence, register_alone, unfence};
 
 /// What the `start`th start of a broker says of itself.
 pub(super) fn started(id: i32, start: u64) -> BrokerRegistration {

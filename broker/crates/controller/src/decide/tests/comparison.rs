@@ -1,10 +1,10 @@
 //! Elections at feature level 3, after crashes on disks that may have lost acknowledged records.
 
+use corelog_metadata::{LogSummary, RunEnd};
 use corelog_protocol::Offset;
 
 use super::rig::{Rig, id, ids, log};
 use super::*;
-use crate::metadata::{LogSummary, RunEnd};
 
 const MINIMUM_1: &[(&str, &str)] = &[("min.insync.replicas", "1")];
 

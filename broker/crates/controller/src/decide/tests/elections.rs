@@ -1,9 +1,10 @@
 //! In-sync sets, eligible replicas, and who leads after a failure.
 
+use corelog_metadata::{Incarnation, LastRun, RunEnd};
+
 use super::rig::{Rig, id};
 use super::*;
-use crate::controller::decide::brokers::{RegistrationError, register, register_alone};
-use crate::metadata::{Incarnation, LastRun, RunEnd};
+use crate::decide::brokers::{RegistrationError, register, register_alone};
 
 const WRITTEN: &[(&str, &str)] = &[("durability", "written")];
 
@@ -310,10 +311,10 @@ fn a_failover_of_thousands_of_leaders_is_one_record_of_few_bytes() {
         partitions: round.iter().cycle().take(9_999).cloned().collect(),
     }]);
     let began = std::time::Instant::now();
-    let records = crate::controller::decide::brokers::fence(&rig.image, id(1));
+    let records = crate::decide::brokers::fence(&rig.image, id(1));
     let mut bytes = Vec::new();
     for record in &records {
-        crate::metadata::encode_record(record, &mut bytes);
+        corelog_metadata::encode_record(record, &mut bytes);
     }
     rig.apply(&records);
     println!("decided, encoded and applied in {:?}", began.elapsed());

@@ -1,9 +1,10 @@
+use corelog_metadata::command::Reassignment;
+use corelog_metadata::encode_record;
+
 use super::brokers::{cluster_of, fenced, started};
 use super::rig::{Rig, id, ids, t0};
 use super::*;
-use crate::controller::command::Reassignment;
-use crate::controller::decide::brokers::{RegistrationError, fence, register, unfence};
-use crate::metadata::encode_record;
+use crate::decide::brokers::{RegistrationError, fence, register, unfence};
 
 const FINALIZE: Command = Command::Finalize {
     level: None,

@@ -1,10 +1,11 @@
 //! Hand-overs, reassignments, drains and removals.
 
+use corelog_metadata::command::{NamedPartition, Reassignment};
+use corelog_metadata::{Incarnation, RunEnd};
+
 use super::brokers::started;
 use super::rig::{Rig, id, ids, t0};
 use super::*;
-use crate::controller::command::{NamedPartition, Reassignment};
-use crate::metadata::{Incarnation, RunEnd};
 
 /// 2 leads, and 1 is back in sync.
 fn after_a_failover() -> Rig {

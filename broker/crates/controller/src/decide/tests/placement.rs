@@ -1,10 +1,11 @@
 use std::collections::BTreeSet;
 
+use corelog_config::ConfigLayers;
+use corelog_metadata::{shard_of, topic_defaults_of};
+
 use super::brokers::{cluster_of, fenced, started};
 use super::rig::Rig;
 use super::*;
-use crate::config::ConfigLayers;
-use crate::metadata::{shard_of, topic_defaults_of};
 
 fn of(name: &str, partitions: i32) -> NewTopic {
     NewTopic {

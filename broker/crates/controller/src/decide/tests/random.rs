@@ -3,6 +3,8 @@
 //! A replica's log is one number here, how much of the committed it has. The leader commits whenever it may.
 //! Every other seed runs at feature level 3, where live replicas report that number.
 
+use corelog_metadata::{RunEnd, decode_record, encode_record};
+use corelog_runtime::testing::seeds;
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{Rng, SeedableRng};
@@ -10,8 +12,6 @@ use rand::{Rng, SeedableRng};
 use super::brokers::started;
 use super::rig::{Rig, id, log};
 use super::*;
-use crate::metadata::{RunEnd, decode_record, encode_record};
-use crate::runtime::sim::seeds;
 
 const BROKERS: [i32; 4] = [1, 2, 3, 4];
 

@@ -1,17 +1,17 @@
 //! A cluster at feature level 2 or 3 as the controller sees it, with a topic `t`, and the verbs that its stories need.
 
+use corelog_metadata::command::{
+    Drained, Elected, Election, InSyncProposal, LogOfReplica, NamedPartition, Reassigned,
+    Reassignment, SeenPartition,
+};
+use corelog_metadata::{
+    COMPARISON_LEVEL, DirectoryId, Incarnation, LastRun, LogSummary, REPLICATION_LEVEL, RunEnd,
+};
 use corelog_protocol::{Offset, PartitionIndex};
 
 use super::brokers::started;
 use super::*;
-use crate::controller::command::{
-    Drained, Elected, Election, InSyncProposal, LogOfReplica, NamedPartition, Reassigned,
-    Reassignment, SeenPartition,
-};
-use crate::controller::decide::brokers::{RegistrationError, fence, register, unfence};
-use crate::metadata::{
-    COMPARISON_LEVEL, DirectoryId, Incarnation, LastRun, LogSummary, REPLICATION_LEVEL, RunEnd,
-};
+use crate::decide::brokers::{RegistrationError, fence, register, unfence};
 
 #[derive(Clone)]
 pub(super) struct Rig {

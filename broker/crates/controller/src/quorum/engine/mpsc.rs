@@ -5,10 +5,10 @@ use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::rc::{Rc, Weak};
 
+use corelog_runtime::Notify;
 use openraft::rt::{self, SendError, TryRecvError};
 
 use super::Engine;
-use crate::runtime::Notify;
 
 struct Queue<T> {
     items: RefCell<VecDeque<T>>,
@@ -22,9 +22,9 @@ struct Queue<T> {
 /// What all senders share. It closes the queue when the last of them goes.
 struct Inlet<T>(Rc<Queue<T>>);
 
-pub(in crate::controller::quorum) struct Sender<T>(Rc<Inlet<T>>);
-pub(in crate::controller::quorum) struct WeakSender<T>(Weak<Inlet<T>>);
-pub(in crate::controller::quorum) struct Receiver<T>(Rc<Queue<T>>);
+pub(in crate::quorum) struct Sender<T>(Rc<Inlet<T>>);
+pub(in crate::quorum) struct WeakSender<T>(Weak<Inlet<T>>);
+pub(in crate::quorum) struct Receiver<T>(Rc<Queue<T>>);
 
 impl rt::Mpsc for Engine {
     type Sender<T> = Sender<T>;

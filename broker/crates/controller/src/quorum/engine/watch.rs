@@ -3,10 +3,10 @@
 use std::cell::{Cell, Ref, RefCell};
 use std::rc::Rc;
 
+use corelog_runtime::Notify;
 use openraft::rt::watch::{self, RecvError, SendError};
 
 use super::Engine;
-use crate::runtime::Notify;
 
 struct Watched<T> {
     value: RefCell<T>,
@@ -15,9 +15,9 @@ struct Watched<T> {
     changed: Notify,
 }
 
-pub(in crate::controller::quorum) struct Sender<T>(Rc<Watched<T>>);
+pub(in crate::quorum) struct Sender<T>(Rc<Watched<T>>);
 
-pub(in crate::controller::quorum) struct Receiver<T> {
+pub(in crate::quorum) struct Receiver<T> {
     watched: Rc<Watched<T>>,
     seen: u64,
 }

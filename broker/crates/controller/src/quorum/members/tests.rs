@@ -1,7 +1,8 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+use corelog_metadata::DirectoryId;
+
 use super::*;
-use crate::metadata::DirectoryId;
 
 fn nodes(numbers: &[u64]) -> Nodes {
     numbers.iter().copied().map(NodeNumber).collect()

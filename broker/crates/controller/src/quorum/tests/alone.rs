@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use corelog_runtime::sim::{Fault, Operation, World};
+use corelog_runtime::{sleep, timeout};
+
 use super::super::{ProposeError, Role};
 use super::cluster::{Cluster, topic};
-use crate::controller::store::MetadataError;
-use crate::runtime::sim::{Fault, Operation, World};
-use crate::runtime::{sleep, timeout};
+use crate::store::MetadataError;
 
 async fn alone(world: &World) -> (Cluster, u64) {
     let cluster = Cluster::new(world, 1);

@@ -6,17 +6,17 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
+use corelog_config::{BrokerConfig, ByteSize, ClusterNodes, ListenAddress};
+use corelog_metadata::{BrokerDefaults, DirectoryId, MetadataRecord, PartitionImage};
+use corelog_peer::{Call, Peers, Request, Seat};
 use corelog_protocol::{BrokerId, TopicId};
+use corelog_runtime::sim::{Machine, World};
+use corelog_runtime::{Listener, Storage};
 use serde::{Deserialize, Serialize};
 
 use super::super::{ProposeError, Quorum, QuorumOptions, Role};
 use super::model::Model;
-use crate::config::{BrokerConfig, ByteSize, ClusterNodes, ListenAddress};
-use crate::controller::store::{EmptyStore, Member, MetadataStore, NodeNumber, Opened};
-use crate::metadata::{BrokerDefaults, DirectoryId, MetadataRecord, PartitionImage};
-use crate::peer::{self, Call, Peers, Request, Seat};
-use crate::runtime::sim::{Machine, World};
-use crate::runtime::{self, Listener, Storage};
+use crate::store::{EmptyStore, Member, MetadataStore, NodeNumber, Opened};
 
 pub(super) const CLUSTER_ID: &str = "test-cluster";
 const PORT: u16 = 9190;
@@ -258,7 +258,7 @@ impl Cluster {
             if let Some(found) = look().await {
                 return found;
             }
-            runtime::sleep(Duration::from_millis(10)).await;
+            corelog_runtime::sleep(Duration::from_millis(10)).await;
         }
         for quorum in self.brokers().filter_map(|broker| self.quorum(broker)) {
             println!("{}", *quorum.node.report());
@@ -322,7 +322,7 @@ impl Running {
             .unwrap();
         host.quorum.replace(Some(quorum.clone()));
         let listener = Listener::bind(SocketAddr::new(host.machine.address(), PORT)).unwrap();
-        runtime::spawn(serve(listener, peers, quorum.clone())).detach();
+        corelog_runtime::spawn(serve(listener, peers, quorum.clone())).detach();
         let observe = || {
             model.borrow_mut().observe(&quorum);
             None
@@ -345,22 +345,22 @@ impl Running {
                     return empty.join(CLUSTER_ID, number).await.unwrap();
                 }
             }
-            runtime::sleep(Duration::from_millis(100)).await;
+            corelog_runtime::sleep(Duration::from_millis(100)).await;
         }
     }
 }
 
 async fn serve(listener: Listener, peers: Rc<Peers>, quorum: Quorum) {
-    let (door, mut seats) = peer::door(0);
-    runtime::spawn(peer::accept(listener, door)).detach();
+    let (door, mut seats) = corelog_peer::door(0);
+    corelog_runtime::spawn(corelog_peer::accept(listener, door)).detach();
     while let Some(incoming) = seats.metadata.next().await {
         let quorum = quorum.clone();
         let handler = move |request| answer(quorum.clone(), request);
-        runtime::spawn(peer::serve(Rc::clone(&peers), incoming, handler)).detach();
+        corelog_runtime::spawn(corelog_peer::serve(Rc::clone(&peers), incoming, handler)).detach();
     }
 }
 
-async fn answer(quorum: Quorum, request: Request) -> peer::Reply {
+async fn answer(quorum: Quorum, request: Request) -> corelog_peer::Reply {
     if Quorum::answers(request.kind) {
         return quorum.answer(request).await;
     }

@@ -3,12 +3,13 @@
 use std::time::Duration;
 
 use corelog_protocol::BrokerId;
+use corelog_runtime::sim::World;
+use corelog_runtime::testing::seeds;
+use corelog_runtime::{sleep, timeout};
 
 use super::super::calls::PIECE_BYTES;
 use super::super::{ProposeError, Role};
 use super::cluster::Cluster;
-use crate::runtime::sim::{World, seeds};
-use crate::runtime::{sleep, timeout};
 
 fn others(broker: i32) -> impl Iterator<Item = i32> + Clone {
     (1..=3).filter(move |other| *other != broker)

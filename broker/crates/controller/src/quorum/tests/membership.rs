@@ -2,15 +2,16 @@
 
 use std::time::Duration;
 
+use corelog_peer::{Peers, Seat};
 use corelog_protocol::BrokerId;
+use corelog_runtime::sim::World;
+use corelog_runtime::sleep;
+use corelog_runtime::testing::seeds;
 
 use super::super::calls::{Append, AskVote, Envelope, Refusal};
 use super::cluster::{CLUSTER_ID, Cluster};
 use super::expel;
-use crate::controller::store::{Entry, EntryId, EntryKind, NodeNumber, Vote};
-use crate::peer::{Peers, Seat};
-use crate::runtime::sim::{World, seeds};
-use crate::runtime::sleep;
+use crate::store::{Entry, EntryId, EntryKind, NodeNumber, Vote};
 
 async fn set_wants_vote(cluster: &Cluster, broker: i32, wants_vote: bool) {
     let (leader, _) = cluster.leader().await;

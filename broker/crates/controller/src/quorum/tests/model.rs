@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use corelog_metadata::DirectoryId;
+
 use super::super::{Quorum, Role};
-use crate::controller::store::{EntryId, Members, MetadataStore, NodeNumber, Vote};
-use crate::metadata::DirectoryId;
+use crate::store::{EntryId, Members, MetadataStore, NodeNumber, Vote};
 
 #[derive(Default)]
 pub(super) struct Model {

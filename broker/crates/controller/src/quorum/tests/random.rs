@@ -4,14 +4,15 @@
 use std::time::Duration;
 
 use corelog_protocol::BrokerId;
+use corelog_runtime::random_u64;
+use corelog_runtime::sim::World;
+use corelog_runtime::testing::seeds;
 
 use super::super::members;
 use super::cluster::Cluster;
 use super::expel;
-use crate::controller::canary::{self, Canary};
-use crate::controller::store::{NodeNumber, Vote};
-use crate::runtime::sim::{World, seeds};
-use crate::runtime::{self, random_u64};
+use crate::canary::{self, Canary};
+use crate::store::{NodeNumber, Vote};
 
 const STEPS: usize = 150;
 
@@ -45,7 +46,7 @@ fn run(seed: u64) -> Outcome {
             story.step();
             // Short pauses meet writes and changes of members half done, long ones let time-outs fire.
             let longest = [2_000, 30_000, 1_000_000][below(3) as usize];
-            runtime::sleep(Duration::from_micros(below(longest))).await;
+            corelog_runtime::sleep(Duration::from_micros(below(longest))).await;
         }
         story.end().await;
         let model = story.cluster.model.borrow();
@@ -79,7 +80,8 @@ impl Story {
             9 => {
                 let machine = machine.clone();
                 let closing = cluster.on(broker, async |quorum| quorum.close().await.unwrap());
-                runtime::spawn(async move { closing.await.map(|()| machine.kill()) }).detach();
+                corelog_runtime::spawn(async move { closing.await.map(|()| machine.kill()) })
+                    .detach();
             }
             10 if below(3) == 0 => cluster
                 .brokers()

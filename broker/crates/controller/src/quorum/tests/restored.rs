@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
+use corelog_runtime::sim::World;
+use corelog_runtime::sleep;
+use corelog_runtime::testing::seeds;
+
 use super::cluster::{Cluster, RESTART_TIMEOUT};
-use crate::controller::canary::{self, Canary};
-use crate::runtime::sim::{World, seeds};
-use crate::runtime::sleep;
+use crate::canary::{self, Canary};
 
 /// Long enough for elections, and within the time for which an absent voter is waited for.
 const A_WHILE: Duration = Duration::from_millis(2_500);

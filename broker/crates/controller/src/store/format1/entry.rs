@@ -1,7 +1,7 @@
 //! The bytes of one entry of format 1: a header and the records of one write.
 
-use crate::metadata::{MetadataRecord, RecordError, decode_record};
-use crate::runtime::BLOCK;
+use corelog_metadata::{MetadataRecord, RecordError, decode_record};
+use corelog_runtime::BLOCK;
 
 pub(super) const HEADER_BYTES: usize = 32;
 const MAGIC: [u8; 4] = *b"CLML";

@@ -1,10 +1,11 @@
 //! Reading the log at a start: what is whole is applied, what a crash tore is left out, what is damaged
 //! is refused.
 
+use corelog_metadata::{MetadataImage, MetadataRecord};
+use corelog_runtime::{BLOCK, File};
+
 use super::super::MetadataError;
 use super::entry::{EntryError, EntryHeader, HEADER_BYTES, decode_records};
-use crate::metadata::{MetadataImage, MetadataRecord};
-use crate::runtime::{BLOCK, File};
 
 /// Applies every entry of the log; returns where the next one goes.
 pub(super) async fn replay(

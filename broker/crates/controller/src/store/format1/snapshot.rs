@@ -1,9 +1,10 @@
 //! The bytes of a snapshot of format 1.
 
+use corelog_metadata::{BrokerDefaults, MetadataImage};
+
 use super::super::SnapshotError;
 use super::super::snapshot::field;
 use super::super::state::decode_records;
-use crate::metadata::{BrokerDefaults, MetadataImage};
 
 /// The image, and the number of the log that goes on from it. The header has been checked.
 pub(super) fn decode(

@@ -5,13 +5,14 @@
 use std::fmt::Write as _;
 use std::path::PathBuf;
 
+use corelog_runtime::OpenMode;
+
 use super::super::open::Found;
 use super::*;
-use crate::runtime::OpenMode;
 
 macro_rules! fixture {
     ($name:literal) => {
-        include_str!(concat!("../../../../fixtures/", $name, ".hex"))
+        include_str!(concat!("../../../../../fixtures/", $name, ".hex"))
     };
 }
 

@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 
 use super::*;
-use crate::controller::canary::{Canary, plant};
+use crate::canary::{Canary, plant};
 
 /// What a node has told others that it holds.
 #[derive(Clone, PartialEq, Debug)]

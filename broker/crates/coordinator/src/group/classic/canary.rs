@@ -1,6 +1,6 @@
 //! Bugs that the tests of groups in random rounds must catch.
 
-use crate::canary::canaries;
+use corelog_runtime::canaries;
 
 canaries! {
     /// Assignments are taken from whoever sends some, of whatever generation.

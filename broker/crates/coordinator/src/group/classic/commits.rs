@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use corelog_runtime::Instant;
+use corelog_types::MemberId;
+
 use super::error::ClassicError;
 use super::group::{ClassicGroup, Phase};
-use crate::group::MemberId;
-use crate::runtime::Instant;
 
 /// The type of the groups whose subscriptions and assignments are the consumer's.
-pub(crate) const CONSUMER: &str = "consumer";
+pub const CONSUMER: &str = "consumer";
 
 /// Who a commit says it comes from.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,12 +1,13 @@
 use std::time::Duration;
 
+use corelog_config::ByteSize;
+
 use super::error::ClassicError;
-use crate::config::ByteSize;
 
 /// The bounds that the broker's configuration sets, and one that has no key yet. Where Kafka has the
 /// key, the default is Kafka's.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct ClassicConfig {
+pub struct ClassicConfig {
     /// `group.min.session.timeout.ms`
     pub min_session_timeout: Duration,
     /// `group.max.session.timeout.ms`

@@ -1,13 +1,13 @@
 use std::fmt;
 
 use bytes::Bytes;
+use corelog_types::{GroupId, MemberId};
 
 use super::group::{ClassicGroup, Phase};
-use crate::group::{GroupId, MemberId};
 
 /// A group as administrators see it.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct GroupDescription {
+pub struct GroupDescription {
     pub group_id: GroupId,
     pub state: GroupState,
     pub generation: i32,
@@ -18,7 +18,7 @@ pub(crate) struct GroupDescription {
 
 /// Kafka's states of a classic group; they print as Kafka spells them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum GroupState {
+pub enum GroupState {
     Empty,
     PreparingRebalance,
     CompletingRebalance,
@@ -27,7 +27,7 @@ pub(crate) enum GroupState {
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct MemberDescription {
+pub struct MemberDescription {
     pub member_id: MemberId,
     pub instance_id: Option<String>,
     pub client_id: String,

@@ -1,13 +1,12 @@
 use std::time::Duration;
 
+use corelog_config::ByteSize;
 use corelog_protocol::ErrorCode;
-
-use crate::config::ByteSize;
-use crate::group::{GroupId, MemberId};
+use corelog_types::{GroupId, MemberId};
 
 /// Why a request to a classic group was refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum ClassicError {
+pub enum ClassicError {
     #[error("group `{0}` was removed; join again")]
     Removed(GroupId),
 
@@ -60,7 +59,7 @@ pub(crate) enum ClassicError {
 }
 
 impl ClassicError {
-    pub(crate) fn code(&self) -> ErrorCode {
+    pub fn code(&self) -> ErrorCode {
         match self {
             Self::Removed(_) => ErrorCode::CoordinatorNotAvailable,
             Self::UnknownMember(_) => ErrorCode::UnknownMemberId,

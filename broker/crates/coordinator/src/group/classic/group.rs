@@ -3,6 +3,9 @@ use std::mem;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use corelog_runtime::Instant;
+use corelog_types::{GroupId, MemberId};
+
 use super::canary::{Canary, is_planted};
 use super::config::ClassicConfig;
 use super::error::ClassicError;
@@ -10,8 +13,6 @@ use super::member::{Member, shared_names};
 use super::record::{GroupMetadata, GroupRecord};
 use super::reply::Outcome;
 use super::request::{Moment, Protocol};
-use crate::group::{GroupId, MemberId};
-use crate::runtime::Instant;
 
 /// One group of the classic protocol.
 #[derive(Debug)]

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use corelog_types::MemberId;
 use uuid::Uuid;
 
 use super::error::ClassicError;
@@ -9,7 +10,6 @@ use super::group::{ClassicGroup, Phase};
 use super::member::Member;
 use super::reply::{Joined, Outcome, Reply};
 use super::request::{JoinRequest, Moment, Token};
-use crate::group::MemberId;
 
 /// How long a member that joins for the first time may wait for its reply. It cannot send
 /// heartbeats yet, so that this is all that ends a client which is gone, and has perhaps come back

@@ -2,6 +2,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
+use corelog_runtime::Instant;
+use corelog_types::MemberId;
 
 use super::canary::{Canary, is_planted};
 use super::error::ClassicError;
@@ -9,8 +11,6 @@ use super::record::MemberMetadata;
 use super::reply::{Joined, Outcome, Reply, Synced};
 use super::request::{JoinRequest, Protocol, Token};
 use super::takeover::MovingMember;
-use crate::group::MemberId;
-use crate::runtime::Instant;
 
 /// What a member costs beside its texts and bytes, and a protocol: so that empty ones count too.
 const FIXED_BYTES: usize = 64;

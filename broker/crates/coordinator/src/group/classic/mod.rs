@@ -2,8 +2,8 @@
 //! coordinator does them. The leader among the members computes the assignment; the coordinator
 //! carries it.
 //!
-//! [`ClassicGroup`] is one group on the core that owns its partition of `__consumer_offsets`. It
-//! does no I/O and reads no clock. A request becomes an [`Outcome`]: records for the log, and
+//! `ClassicGroup` is one group on the core that owns its partition of `__consumer_offsets`. It
+//! does no I/O and reads no clock. A request becomes an `Outcome`: records for the log, and
 //! replies, which leave once those records are durable. A request that waits for others is parked
 //! under its [`Token`] and is answered by the outcome of a later call, exactly once.
 //!
@@ -18,7 +18,7 @@
 //!
 //! Invariants:
 //! * What was decided is what the log says: a record enters the state through
-//!   [`ClassicGroup::apply`], now or when another coordinator loads it. Everything else (who waits,
+//!   `ClassicGroup::apply`, now or when another coordinator loads it. Everything else (who waits,
 //!   deadlines, a generation whose assignments have not come) may be lost: its members join again.
 //! * Assignments of a generation come from one SyncGroup, the one of that generation's leader.
 //! * A member without a session deadline waits for a reply that will give it one.
@@ -44,16 +44,18 @@ mod takeover;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use commits::{CONSUMER, CommitClaim, OffsetExpiry};
-pub(crate) use config::ClassicConfig;
-pub(crate) use describe::{GroupDescription, GroupState, MemberDescription};
+pub use commits::CONSUMER;
+pub(crate) use commits::{CommitClaim, OffsetExpiry};
+pub use config::ClassicConfig;
+pub use describe::{GroupDescription, GroupState, MemberDescription};
 pub(crate) use error::ClassicError;
 pub(crate) use group::ClassicGroup;
 pub(in crate::group) use member::{copied, metadata_bytes, shared_names};
 pub(crate) use record::{GroupMetadata, GroupRecord, MemberMetadata};
-pub(crate) use reply::{Joined, Left, Outcome, Reply, Synced};
-pub(crate) use request::{
-    Assignment, HeartbeatRequest, JoinRequest, LeaveRequest, Leaving, Moment, Protocol,
-    SyncRequest, Token,
+pub use reply::{Joined, Left, Synced};
+pub(crate) use reply::{Outcome, Reply};
+pub(crate) use request::Moment;
+pub use request::{
+    Assignment, HeartbeatRequest, JoinRequest, LeaveRequest, Leaving, Protocol, SyncRequest, Token,
 };
 pub(crate) use takeover::{MovingMember, MovingMembers};

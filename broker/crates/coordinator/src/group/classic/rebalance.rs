@@ -2,14 +2,15 @@
 
 use std::time::Duration;
 
+use corelog_runtime::Instant;
+use corelog_types::MemberId;
+
 use super::canary::{Canary, is_planted};
 use super::error::ClassicError;
 use super::group::{ClassicGroup, InitialDelay, Phase};
 use super::member::Member;
 use super::reply::{Joined, JoinedMember, Outcome};
 use super::request::Moment;
-use crate::group::MemberId;
-use crate::runtime::Instant;
 
 /// Between two looks at a round that only static members could join: the time that they ask for may be none.
 const LEAST_WAIT: Duration = Duration::from_secs(5);

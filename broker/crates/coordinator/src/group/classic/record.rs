@@ -1,8 +1,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-
-use crate::group::{GroupId, MemberId};
+use corelog_types::{GroupId, MemberId};
 
 /// One write to `__consumer_offsets`.
 #[derive(Clone, Debug, PartialEq)]

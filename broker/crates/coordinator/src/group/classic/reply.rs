@@ -1,9 +1,9 @@
 use bytes::Bytes;
+use corelog_types::MemberId;
 
 use super::error::ClassicError;
 use super::record::GroupRecord;
 use super::request::Token;
-use crate::group::MemberId;
 
 /// What follows from one decision.
 #[derive(Debug, Default, PartialEq)]
@@ -30,7 +30,7 @@ pub(crate) enum Reply {
 
 /// A member is part of a generation.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Joined {
+pub struct Joined {
     pub member_id: MemberId,
     pub generation: i32,
     pub protocol_type: Option<String>,
@@ -43,7 +43,7 @@ pub(crate) struct Joined {
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct JoinedMember {
+pub struct JoinedMember {
     pub member_id: MemberId,
     pub instance_id: Option<String>,
     /// What the member said for the protocol that was chosen.
@@ -51,7 +51,7 @@ pub(crate) struct JoinedMember {
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Synced {
+pub struct Synced {
     pub protocol_type: Option<String>,
     pub protocol: Option<String>,
     /// Empty when the leader assigned nothing to the member.
@@ -60,7 +60,7 @@ pub(crate) struct Synced {
 
 /// What became of one member that was to leave.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Left {
+pub struct Left {
     pub member_id: Option<MemberId>,
     pub instance_id: Option<String>,
     pub result: Result<(), ClassicError>,

@@ -3,13 +3,12 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-
-use crate::group::MemberId;
-use crate::runtime::Instant;
+use corelog_runtime::Instant;
+use corelog_types::MemberId;
 
 /// Names a request until its reply has gone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) struct Token(pub u64);
+pub struct Token(pub u64);
 
 /// When a request is decided: deadlines are counted on the monotonic clock, records carry the other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,14 +19,14 @@ pub(crate) struct Moment {
 
 /// An assignor that a member can run, and what the member tells it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Protocol {
+pub struct Protocol {
     pub name: String,
     /// A subscription, when the group's type is `consumer`.
     pub metadata: Bytes,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct JoinRequest {
+pub struct JoinRequest {
     /// `None`: the member has yet to be given one.
     pub member_id: Option<MemberId>,
     /// `group.instance.id`: a static member (KIP-345).
@@ -50,7 +49,7 @@ pub(crate) struct JoinRequest {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct SyncRequest {
+pub struct SyncRequest {
     pub member_id: MemberId,
     pub instance_id: Option<String>,
     pub generation: i32,
@@ -62,27 +61,27 @@ pub(crate) struct SyncRequest {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Assignment {
+pub struct Assignment {
     pub member_id: MemberId,
     pub assignment: Bytes,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct HeartbeatRequest {
+pub struct HeartbeatRequest {
     pub member_id: MemberId,
     pub instance_id: Option<String>,
     pub generation: i32,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct LeaveRequest {
+pub struct LeaveRequest {
     pub members: Vec<Leaving>,
 }
 
 /// Who leaves. A static member can be named by its instance id alone: an administrator does not
 /// know the other.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Leaving {
+pub struct Leaving {
     pub member_id: Option<MemberId>,
     pub instance_id: Option<String>,
     /// Why, for the log.

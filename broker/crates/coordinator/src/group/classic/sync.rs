@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use corelog_types::MemberId;
 
 use super::canary::{Canary, is_planted};
 use super::error::ClassicError;
 use super::group::{ClassicGroup, Phase};
 use super::reply::{Outcome, Reply, Synced};
 use super::request::{Assignment, Moment, SyncRequest, Token};
-use crate::group::MemberId;
 
 impl ClassicGroup {
     /// Decides about a SyncGroup.

@@ -4,6 +4,7 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use bytes::Bytes;
+use corelog_types::{GroupId, MemberId};
 
 use super::commits::CONSUMER;
 use super::config::ClassicConfig;
@@ -12,7 +13,6 @@ use super::group::ClassicGroup;
 use super::member::Member;
 use super::reply::Outcome;
 use super::request::{Moment, Protocol};
-use crate::group::{GroupId, MemberId};
 
 /// A member that a group takes over from one of the other protocol.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,6 +1,6 @@
 //! Bugs that the tests of groups in random runs must catch.
 
-use crate::canary::canaries;
+use corelog_runtime::canaries;
 
 canaries! {
     /// A member gets a partition that another one has not given up.

@@ -7,6 +7,8 @@
 use std::time::Duration;
 
 use corelog_protocol::kafka::{ConsumerAssignment, ConsumerSubscription, TopicPartitionNames};
+use corelog_runtime::Instant;
+use corelog_types::MemberId;
 use uuid::Uuid;
 
 use super::group::Records;
@@ -16,12 +18,10 @@ use super::{
     ClassicMember, ConsumerGroup, GroupError, Heartbeat, HeartbeatEpoch, MemberState, Partitions,
     TopicPartition, Topics,
 };
-use crate::group::MemberId;
 use crate::group::classic::{
     self, CONSUMER, ClassicConfig, ClassicError, HeartbeatRequest, JoinRequest, Joined, Protocol,
     SyncRequest, Synced,
 };
-use crate::runtime::Instant;
 
 /// Assignments of all versions are alike, and every client reads the first.
 const ASSIGNMENT_VERSION: i16 = 0;

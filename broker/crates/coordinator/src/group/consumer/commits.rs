@@ -1,7 +1,8 @@
 //! Who may commit and fetch offsets of the group.
 
+use corelog_types::MemberId;
+
 use super::{ConsumerGroup, GroupError};
-use crate::group::MemberId;
 use crate::group::classic::ClassicError;
 
 impl ConsumerGroup {

@@ -4,7 +4,7 @@ use super::Assignors;
 
 /// The settings of consumer groups, under Kafka's keys where Kafka has them.
 #[derive(Clone, PartialEq, Debug)]
-pub(crate) struct ConsumerGroupConfig {
+pub struct ConsumerGroupConfig {
     /// `group.consumer.session.timeout.ms`: a member that is silent for so long is fenced.
     pub session_timeout: Duration,
     /// `group.consumer.heartbeat.interval.ms`: what members are told.

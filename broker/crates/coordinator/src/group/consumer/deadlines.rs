@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use corelog_runtime::Instant;
+use corelog_types::MemberId;
+
 use super::canary::{Canary, is_planted};
 use super::group::Records;
 use super::{ConsumerGroup, MemberState, Record};
-use crate::group::MemberId;
-use crate::runtime::Instant;
 
 #[derive(Debug, Default)]
 pub(super) struct Deadlines {

@@ -1,13 +1,14 @@
 //! Leaving: for good, or for now with a static instance id.
 
+use corelog_runtime::Instant;
+use corelog_types::MemberId;
+
 use super::group::Records;
 use super::state::Member;
 use super::{
     Change, ConsumerGroup, CurrentAssignment, GroupError, Heartbeat, HeartbeatReply, Outcome,
     Partitions, Record, STATIC_MEMBER_AWAY,
 };
-use crate::group::MemberId;
-use crate::runtime::Instant;
 
 const LEFT: i32 = -1;
 

@@ -2,11 +2,12 @@
 
 use std::fmt;
 
+use corelog_types::{GroupId, MemberId};
+
 use super::{Assignor, ConsumerGroup, CurrentAssignment, MemberMetadata, MemberState, Partitions};
-use crate::group::{GroupId, MemberId};
 
 #[derive(Clone, PartialEq, Debug)]
-pub(crate) struct GroupDescription {
+pub struct GroupDescription {
     pub group_id: GroupId,
     pub state: GroupState,
     pub epoch: i32,
@@ -18,7 +19,7 @@ pub(crate) struct GroupDescription {
 }
 
 #[derive(Clone, PartialEq, Debug)]
-pub(crate) struct MemberDescription {
+pub struct MemberDescription {
     pub member_id: MemberId,
     pub metadata: MemberMetadata,
     pub current: CurrentAssignment,
@@ -26,7 +27,7 @@ pub(crate) struct MemberDescription {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum GroupState {
+pub enum GroupState {
     Empty,
     /// The target is older than the group.
     Assigning,

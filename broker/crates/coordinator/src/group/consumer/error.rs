@@ -1,12 +1,12 @@
 use corelog_protocol::ErrorCode;
+use corelog_types::{GroupId, MemberId};
 
 use super::{Assignors, STATIC_MEMBER_AWAY};
 use crate::group::classic::ClassicError;
-use crate::group::{GroupId, MemberId};
 
 /// Why a group refused. Every sentence ends with what the member can do.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-pub(crate) enum GroupError {
+pub enum GroupError {
     #[error("{what}: correct the request")]
     InvalidRequest { what: String },
     #[error("member {member_id} is not in group {group_id}: join with epoch 0")]
@@ -72,7 +72,7 @@ pub(crate) enum GroupError {
 
 impl GroupError {
     /// The code on the wire, in both dialects.
-    pub(crate) fn code(&self) -> ErrorCode {
+    pub fn code(&self) -> ErrorCode {
         match self {
             Self::InvalidRequest { .. } => ErrorCode::InvalidRequest,
             Self::UnknownMember { .. } | Self::UnknownInstance { .. } => ErrorCode::UnknownMemberId,

@@ -3,6 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use corelog_config::{GroupConfig, Settings};
+use corelog_types::{GroupId, MemberId};
+
 use super::canary::{Canary, is_planted};
 use super::deadlines::Deadlines;
 use super::state::State;
@@ -10,8 +13,6 @@ use super::{
     Assignor, Change, ConsumerGroupConfig, GroupError, GroupMetadata, MemberState, Record,
     Subscriber, TargetAssignmentMetadata, Topics,
 };
-use crate::config::{GroupConfig, Settings};
-use crate::group::{GroupId, MemberId};
 
 /// A group of the consumer protocol. See the module's head.
 #[derive(Debug)]

@@ -2,6 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use corelog_runtime::Instant;
+use corelog_types::MemberId;
+
 use super::canary::{Canary, is_planted};
 use super::group::Records;
 use super::reconcile::Circumstances;
@@ -10,8 +13,6 @@ use super::{
     Change, ConsumerGroup, CurrentAssignment, GroupError, Heartbeat, HeartbeatEpoch,
     HeartbeatReply, MemberMetadata, Outcome, Partitions, ResolvedPattern, Topics, pattern,
 };
-use crate::group::MemberId;
-use crate::runtime::Instant;
 
 /// No group gets near its last epoch in good faith. The rest is for those who still leave.
 const EPOCHS_END: i32 = i32::MAX - 1_000_000;

@@ -20,12 +20,11 @@
 //! | `reconcile` | one member's next step towards its target |
 //! | `classic_members` | members of the classic protocol, while a group changes over |
 //! | `takeover` | a group of the classic protocol becomes one, and the reverse |
-//! | `assignor` | target assignments: `uniform` and `range` |
+//! | `corelog_config::assignor` | target assignments: `uniform` and `range` |
 //! | `topics`, `pattern` | the topics that exist, and those that a pattern means |
 //!
 //! On purpose not here: client-side assignors, and racks (recorded and shown, not used).
 
-mod assignor;
 mod canary;
 mod classic_members;
 mod commits;
@@ -36,7 +35,6 @@ mod describe;
 mod error;
 mod group;
 mod heartbeat;
-mod partitions;
 mod pattern;
 mod reconcile;
 mod records;
@@ -48,17 +46,19 @@ mod topics;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use crate::config::{Assignor, Assignors};
-pub(crate) use assignor::Subscriber;
-pub(crate) use config::ConsumerGroupConfig;
-pub(crate) use describe::{GroupDescription, GroupState, MemberDescription};
+pub use config::ConsumerGroupConfig;
+pub(crate) use corelog_config::assignor::Subscriber;
+pub use corelog_config::assignor::{Partitions, TopicPartition};
+pub(crate) use corelog_config::{Assignor, Assignors};
+pub use describe::{GroupDescription, GroupState, MemberDescription};
 pub(crate) use error::GroupError;
 pub(crate) use group::ConsumerGroup;
-pub(crate) use partitions::{Partitions, TopicPartition};
-pub(crate) use pattern::compile as compile_pattern;
+pub use pattern::compile as compile_pattern;
 pub(crate) use records::{
     Change, ClassicMember, CurrentAssignment, GroupMetadata, MemberMetadata, MemberState, Record,
     ResolvedPattern, STATIC_MEMBER_AWAY, TargetAssignmentMetadata,
 };
-pub(crate) use request::{Heartbeat, HeartbeatEpoch, HeartbeatReply, Outcome};
-pub(crate) use topics::{Topic, Topics};
+pub(crate) use request::Outcome;
+pub use request::{Heartbeat, HeartbeatEpoch, HeartbeatReply};
+pub(crate) use topics::Topic;
+pub use topics::Topics;

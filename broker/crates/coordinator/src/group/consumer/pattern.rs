@@ -15,7 +15,7 @@ const PATTERN_BYTES_MAX: usize = 8 * 1024;
 const COMPILED_BYTES_MAX: usize = 1024 * 1024;
 
 /// Compiles a pattern that a stranger sent.
-pub(crate) fn compile(pattern: &str) -> Result<Regex, GroupError> {
+pub fn compile(pattern: &str) -> Result<Regex, GroupError> {
     let refused = |reason: String| GroupError::InvalidPattern {
         pattern: shortened(pattern),
         reason,

@@ -6,9 +6,10 @@
 
 use std::collections::BTreeSet;
 
+use corelog_types::{GroupId, MemberId};
+
 use super::Partitions;
 use crate::group::classic::Protocol;
-use crate::group::{GroupId, MemberId};
 
 /// The member epoch of a static member that is away and may come back under another member id.
 pub(crate) const STATIC_MEMBER_AWAY: i32 = -2;
@@ -70,7 +71,7 @@ pub(crate) struct GroupMetadata {
 }
 
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
-pub(crate) struct MemberMetadata {
+pub struct MemberMetadata {
     /// Names a static member.
     pub instance_id: Option<String>,
     pub rack_id: Option<String>,
@@ -86,7 +87,7 @@ pub(crate) struct MemberMetadata {
 
 /// What a member of the classic protocol says beside the rest.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct ClassicMember {
+pub struct ClassicMember {
     pub session_timeout_ms: i32,
     /// Those that it likes best first.
     pub protocols: Vec<Protocol>,
@@ -100,7 +101,7 @@ pub(crate) struct TargetAssignmentMetadata {
 
 /// How far a member has come on its way to the target.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
-pub(crate) struct CurrentAssignment {
+pub struct CurrentAssignment {
     /// What the member's next heartbeat must say; [`STATIC_MEMBER_AWAY`] while nobody may say
     /// anything.
     pub member_epoch: i32,
@@ -114,7 +115,7 @@ pub(crate) struct CurrentAssignment {
 
 /// Kafka's `MemberState`.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
-pub(crate) enum MemberState {
+pub enum MemberState {
     /// Holds what its epoch gives it.
     #[default]
     Stable,

@@ -3,15 +3,16 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use corelog_types::MemberId;
+
 use super::{
     Assignor, Assignors, ClassicMember, ConsumerGroupConfig, GroupError, MemberMetadata,
     Partitions, Record,
 };
-use crate::group::MemberId;
 
 /// One heartbeat. `None` in a field of the member's own means "as I said before".
 #[derive(Clone, PartialEq, Debug)]
-pub(crate) struct Heartbeat {
+pub struct Heartbeat {
     /// Drawn by the client.
     pub member_id: MemberId,
     pub epoch: HeartbeatEpoch,
@@ -32,7 +33,7 @@ pub(crate) struct Heartbeat {
 
 /// What the member epoch of a heartbeat asks for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum HeartbeatEpoch {
+pub enum HeartbeatEpoch {
     /// 0: let me in, with nothing in my hands.
     Join,
     /// I go on at this epoch.
@@ -44,7 +45,7 @@ pub(crate) enum HeartbeatEpoch {
 }
 
 impl HeartbeatEpoch {
-    pub(crate) fn from_wire(epoch: i32) -> Result<Self, GroupError> {
+    pub fn from_wire(epoch: i32) -> Result<Self, GroupError> {
         match epoch {
             0 => Ok(Self::Join),
             1.. => Ok(Self::At(epoch)),
@@ -59,7 +60,7 @@ impl HeartbeatEpoch {
 
 /// The answer to a heartbeat.
 #[derive(Clone, PartialEq, Debug)]
-pub(crate) struct HeartbeatReply {
+pub struct HeartbeatReply {
     pub member_id: MemberId,
     /// What the next heartbeat must say; -1 and -2 confirm a departure.
     pub member_epoch: i32,

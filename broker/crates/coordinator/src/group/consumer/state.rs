@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use corelog_protocol::TopicId;
+use corelog_types::MemberId;
 
 use super::{
     Change, CurrentAssignment, MemberMetadata, Partitions, ResolvedPattern, STATIC_MEMBER_AWAY,
     TopicPartition, Topics,
 };
-use crate::group::MemberId;
 
 /// What survives a move of the coordinator.
 ///

@@ -4,6 +4,8 @@
 use std::sync::Arc;
 
 use corelog_protocol::kafka::{ConsumerAssignment, ConsumerSubscription};
+use corelog_runtime::Instant;
+use corelog_types::MemberId;
 
 use super::classic_members::{in_millis, names, partitions, subscription};
 use super::deadlines::millis;
@@ -14,9 +16,7 @@ use super::{
     Change, ClassicMember, ConsumerGroup, ConsumerGroupConfig, CurrentAssignment, GroupMetadata,
     MemberMetadata, MemberState, Partitions, Record, TargetAssignmentMetadata, Topics,
 };
-use crate::group::MemberId;
 use crate::group::classic::{ClassicConfig, ClassicGroup, MovingMember, MovingMembers};
-use crate::runtime::Instant;
 
 impl ConsumerGroup {
     /// A group with the members of a classic one, who keep what they have, and its records. `None` if they

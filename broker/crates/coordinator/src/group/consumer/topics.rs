@@ -1,16 +1,15 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use corelog_config::Settings;
+use corelog_metadata::{MetadataImage, SettingsOwner};
 use corelog_protocol::TopicId;
-
-use crate::config::Settings;
-use crate::group::GroupId;
-use crate::metadata::{MetadataImage, SettingsOwner};
+use corelog_types::GroupId;
 
 /// The topics that exist, as far as groups care, and what groups set themselves. Never changes; shared by all
 /// groups of a core.
 #[derive(Clone, PartialEq, Debug)]
-pub(crate) struct Topics {
+pub struct Topics {
     version: i64,
     by_name: BTreeMap<Arc<str>, Topic>,
     names: BTreeMap<TopicId, Arc<str>>,
@@ -47,7 +46,7 @@ impl Topics {
         }
     }
 
-    pub(crate) fn version(&self) -> i64 {
+    pub fn version(&self) -> i64 {
         self.version
     }
 
@@ -66,7 +65,7 @@ impl Topics {
     }
 
     /// True if a topic of `before` is no more, or another one has its name.
-    pub(crate) fn lack_some_of(&self, before: &Self) -> bool {
+    pub fn lack_some_of(&self, before: &Self) -> bool {
         let mut before = before.by_name.iter();
         before.any(|(name, topic)| self.get(name).is_none_or(|found| found.id != topic.id))
     }

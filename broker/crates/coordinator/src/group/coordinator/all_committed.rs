@@ -1,9 +1,9 @@
 //! The offsets of all groups at once, for who watches them.
 
 use corelog_protocol::PartitionIndex;
+use corelog_types::GroupId;
 
 use super::Coordinator;
-use crate::group::GroupId;
 use crate::group::consumer::Topics;
 
 /// A group's offsets, by topic and partition.
@@ -11,7 +11,7 @@ type OffsetsOfGroup = (GroupId, Vec<(String, PartitionIndex, i64)>);
 
 /// Where groups go on reading, in the order of their names. A group is there with all its offsets or not at all.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct AllCommitted {
+pub struct AllCommitted {
     pub groups: Vec<OffsetsOfGroup>,
     /// How many offsets the groups have for which there was no room.
     pub left_out: usize,
@@ -19,7 +19,7 @@ pub(crate) struct AllCommitted {
 
 impl Coordinator {
     /// Those of topics that are there, of the first groups that have at most so many together.
-    pub(crate) fn all_committed(&self, topics: &Topics, most: usize) -> AllCommitted {
+    pub fn all_committed(&self, topics: &Topics, most: usize) -> AllCommitted {
         let mut all = AllCommitted::default();
         let mut room = most;
         for (group_id, group) in &self.groups {

@@ -1,6 +1,6 @@
 //! Bugs that the tests of offsets in transactions must catch.
 
-use crate::canary::canaries;
+use corelog_runtime::canaries;
 
 canaries! {
     /// An offset is read back while its transaction is open.

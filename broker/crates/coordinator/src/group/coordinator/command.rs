@@ -4,18 +4,18 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use corelog_protocol::{LeaderEpoch, PartitionIndex, TopicId};
+use corelog_runtime::Instant;
+use corelog_types::{GroupId, Identity, MemberId, Sender};
 use uuid::Uuid;
 
 use super::CoordinatorError;
 use super::offsets::Committed;
 use crate::group::consumer::{Heartbeat, HeartbeatReply, Topics};
-use crate::group::{GroupId, MemberId, classic, consumer};
-use crate::partition::{Identity, Sender};
-use crate::runtime::Instant;
+use crate::group::{classic, consumer};
 
 /// What a decision is made of beside the command.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Moment<'a> {
+pub struct Moment<'a> {
     pub now: Instant,
     /// For records: milliseconds since 1970.
     pub unix_millis: i64,
@@ -24,7 +24,7 @@ pub(crate) struct Moment<'a> {
 
 /// Something asked of one group. Topics and partitions named here exist, or did.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Command {
+pub enum Command {
     /// KIP-848's one call.
     Heartbeat(Heartbeat),
     /// A member of the classic protocol joins. The UUID makes the id of one that has none its own.
@@ -62,7 +62,7 @@ pub(crate) enum Command {
 
 /// Who says that it acts for a group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Claim {
+pub struct Claim {
     /// `None`: nobody's member; an administrator, or a consumer with partitions of its own choice.
     pub member_id: Option<MemberId>,
     pub instance_id: Option<String>,
@@ -77,7 +77,7 @@ impl Claim {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Commit {
+pub struct Commit {
     pub topic: String,
     /// Which topic of that name: a member may still read one that was deleted.
     pub topic_id: TopicId,
@@ -92,7 +92,7 @@ pub(crate) struct Commit {
 
 /// The answer to a [`Command`], of the same name.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Answer {
+pub enum Answer {
     Heartbeat(HeartbeatReply),
     /// A member waits for the others; its answer comes with a later decision, under this token.
     Later(classic::Token),
@@ -115,7 +115,7 @@ pub(crate) enum Answer {
 
 /// The committed offsets of one topic's partitions; `None` where none was.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct CommittedTopic {
+pub struct CommittedTopic {
     pub topic: String,
     pub partitions: Vec<(PartitionIndex, Option<Committed>)>,
     /// Those of them whose offset is not told, because a stable one was required and a transaction is open:
@@ -125,7 +125,7 @@ pub(crate) struct CommittedTopic {
 
 /// A group as administrators see it.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Description {
+pub enum Description {
     Consumer(consumer::GroupDescription),
     Classic(classic::GroupDescription),
     /// Nobody ever joined; there are only offsets.
@@ -134,14 +134,14 @@ pub(crate) enum Description {
 
 /// Which protocol the members of a group speak.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum GroupKind {
+pub enum GroupKind {
     Consumer,
     /// Also the kind of groups that only have offsets, as in Kafka.
     Classic,
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct ListedGroup {
+pub struct ListedGroup {
     pub group_id: GroupId,
     pub kind: GroupKind,
     pub state: GroupState,
@@ -151,14 +151,14 @@ pub(crate) struct ListedGroup {
 
 /// The states of groups of both kinds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum GroupState {
+pub enum GroupState {
     Consumer(consumer::GroupState),
     Classic(classic::GroupState),
 }
 
 impl Command {
     /// True where the answer may wait for what other members do, or for another coordinator.
-    pub(crate) fn waits_for_others(&self) -> bool {
+    pub fn waits_for_others(&self) -> bool {
         matches!(
             self,
             Self::Join(..) | Self::Sync(_) | Self::CommitInTransaction { .. }
@@ -166,7 +166,7 @@ impl Command {
     }
 
     /// The producer to whose transaction it belongs.
-    pub(crate) fn producer(&self) -> Option<Identity> {
+    pub fn producer(&self) -> Option<Identity> {
         match self {
             Self::CommitInTransaction { producer, .. } => Some(*producer),
             _ => None,
@@ -174,7 +174,7 @@ impl Command {
     }
 
     /// True where other members may hear of it.
-    pub(crate) fn moves_members(&self) -> bool {
+    pub fn moves_members(&self) -> bool {
         matches!(self, Self::Heartbeat(_) | Self::Join(..) | Self::Leave(_))
     }
 

@@ -1,12 +1,13 @@
 //! Who may commit a group's offsets, at once or in a transaction, and who may fetch them.
 
+use corelog_runtime::Instant;
+use corelog_types::{GroupId, MemberId};
+
 use super::CoordinatorError;
 use super::command::{Answer, Claim, Commit};
 use super::group::{Group, Members, Turn, unknown_member};
 use crate::group::classic::{self, CommitClaim};
 use crate::group::consumer::{GroupError, Topics};
-use crate::group::{GroupId, MemberId};
-use crate::runtime::Instant;
 
 /// The epoch of those who are nobody's member.
 const NO_EPOCH: i32 = -1;

@@ -1,13 +1,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::config::BrokerConfig;
+use corelog_config::BrokerConfig;
+
 use crate::group::classic::ClassicConfig;
 use crate::group::consumer::ConsumerGroupConfig;
 
 /// The settings of coordinators, under Kafka's keys where Kafka has them.
 #[derive(Clone, PartialEq, Debug)]
-pub(crate) struct CoordinatorConfig {
+pub struct CoordinatorConfig {
     pub consumer: Arc<ConsumerGroupConfig>,
     pub classic: ClassicConfig,
     /// `offsets.retention.minutes`: how long an offset is kept that nobody reads on from.

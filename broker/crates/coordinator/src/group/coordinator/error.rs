@@ -1,12 +1,12 @@
 use corelog_protocol::ErrorCode;
+use corelog_types::GroupId;
 
-use crate::group::GroupId;
 use crate::group::classic::ClassicError;
 use crate::group::consumer::GroupError;
 
 /// Why a coordinator refused a command.
 #[derive(Clone, PartialEq, Debug, thiserror::Error)]
-pub(crate) enum CoordinatorError {
+pub enum CoordinatorError {
     #[error(transparent)]
     Consumer(#[from] GroupError),
     #[error(transparent)]
@@ -41,7 +41,7 @@ pub(crate) enum CoordinatorError {
 }
 
 impl CoordinatorError {
-    pub(crate) fn code(&self) -> ErrorCode {
+    pub fn code(&self) -> ErrorCode {
         match self {
             Self::Consumer(error) => error.code(),
             Self::Classic(error) => error.code(),

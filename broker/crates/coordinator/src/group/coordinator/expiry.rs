@@ -4,11 +4,11 @@
 use std::collections::BTreeSet;
 
 use corelog_protocol::kafka::GroupRecord;
+use corelog_types::GroupId;
 
 use super::CoordinatorConfig;
 use super::command::Moment;
 use super::group::{Group, Members, subscription};
-use crate::group::GroupId;
 use crate::group::classic::{GroupState, OffsetExpiry};
 
 impl Group {

@@ -2,8 +2,11 @@
 
 use std::sync::Arc;
 
+use corelog_metadata::TOPIC_NAME_BYTES_MAX;
 use corelog_protocol::PartitionIndex;
 use corelog_protocol::kafka::{ConsumerSubscription, GroupRecord};
+use corelog_runtime::Instant;
+use corelog_types::{GroupId, MemberId};
 
 use super::changing_over::in_consumer_group;
 use super::command::{Answer, Claim, Command, Description, GroupKind, GroupState, Moment};
@@ -14,9 +17,6 @@ use crate::group::classic::{
     self, CONSUMER, ClassicError, ClassicGroup, Leaving, Left, Reply, Token,
 };
 use crate::group::consumer::{self, ConsumerGroup, GroupError, Heartbeat, HeartbeatEpoch, Topics};
-use crate::group::{GroupId, MemberId};
-use crate::metadata::TOPIC_NAME_BYTES_MAX;
-use crate::runtime::Instant;
 
 /// What a decision is made with, and where its outcome goes.
 pub(super) struct Turn<'a> {

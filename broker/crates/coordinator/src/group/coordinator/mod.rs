@@ -22,7 +22,7 @@
 //! | `records` | between the machines' records and Kafka's |
 
 mod all_committed;
-pub(crate) mod canary;
+pub mod canary;
 mod changing_over;
 mod command;
 mod commits;
@@ -36,30 +36,30 @@ mod records;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use all_committed::AllCommitted;
-pub(crate) use command::{
+pub use all_committed::AllCommitted;
+pub use command::{
     Answer, Claim, Command, Commit, CommittedTopic, Description, GroupKind, GroupState,
     ListedGroup, Moment,
 };
-pub(crate) use config::CoordinatorConfig;
-pub(crate) use error::CoordinatorError;
-pub(crate) use offsets::Committed;
-pub(crate) use records::group_of;
+pub use config::CoordinatorConfig;
+pub use error::CoordinatorError;
+pub use offsets::Committed;
+pub use records::group_of;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 use corelog_protocol::kafka::GroupRecord;
+use corelog_runtime::Instant;
+use corelog_types::{GroupId, MemberId};
 
 use crate::group::classic::Token;
-use crate::group::{GroupId, MemberId};
-use crate::runtime::Instant;
 use group::{Group, Turn};
 use pending::OpenTransactions;
 
 /// What is to be appended, and the answer once it is durable. The records are in effect already.
 #[derive(Debug)]
-pub(crate) struct Decision {
+pub struct Decision {
     pub records: Vec<GroupRecord>,
     /// Those that are appended behind them, in the transaction of the command's producer.
     pub in_transaction: Vec<GroupRecord>,
@@ -67,11 +67,11 @@ pub(crate) struct Decision {
 }
 
 /// An answer to a command of an earlier decision, which was to come later.
-pub(crate) type Released = (Token, Result<Answer, CoordinatorError>);
+pub type Released = (Token, Result<Answer, CoordinatorError>);
 
 /// The groups of one partition of `__consumer_offsets`. See the module's head.
 #[derive(Debug)]
-pub(crate) struct Coordinator {
+pub struct Coordinator {
     config: CoordinatorConfig,
     next_token: Token,
     /// Answers that the decisions since [`Coordinator::take_released`] brought, to earlier commands.
@@ -103,7 +103,7 @@ const RECORDS_OF_A_TICK: usize = 4096;
 
 impl Coordinator {
     /// A coordinator of no group, or about to be rebuilt by [`Coordinator::apply`].
-    pub(crate) fn new(config: CoordinatorConfig) -> Self {
+    pub fn new(config: CoordinatorConfig) -> Self {
         Self {
             config,
             next_token: Token(0),
@@ -118,7 +118,7 @@ impl Coordinator {
     }
 
     /// Puts a record that was read from the partition into effect.
-    pub(crate) fn apply(&mut self, record: &GroupRecord) {
+    pub fn apply(&mut self, record: &GroupRecord) {
         let Some(group_id) = group_of(record) else {
             return;
         };
@@ -131,7 +131,7 @@ impl Coordinator {
     }
 
     /// Every record has been read: the groups' waits begin.
-    pub(crate) fn loaded(&mut self, now: Instant) {
+    pub fn loaded(&mut self, now: Instant) {
         self.groups.retain(|_, group| !group.is_gone());
         let mut alarms = Vec::new();
         for (group_id, group) in &mut self.groups {
@@ -145,12 +145,12 @@ impl Coordinator {
         }
     }
 
-    pub(crate) fn groups(&self) -> usize {
+    pub fn groups(&self) -> usize {
         self.groups.len()
     }
 
     /// Decides about one command.
-    pub(crate) fn handle(
+    pub fn handle(
         &mut self,
         group_id: &GroupId,
         command: Command,
@@ -215,7 +215,7 @@ impl Coordinator {
 
     /// Answers to earlier commands that have come since this was asked last. They may leave once the records of the
     /// decisions that brought them are durable.
-    pub(crate) fn take_released(&mut self) -> Vec<Released> {
+    pub fn take_released(&mut self) -> Vec<Released> {
         std::mem::take(&mut self.released)
     }
 
@@ -244,13 +244,13 @@ impl Coordinator {
 
     /// True if a heartbeat of this member, of a consumer group, may be told something that the last one
     /// was not.
-    pub(crate) fn has_news(&self, group_id: &GroupId, member_id: &MemberId) -> bool {
+    pub fn has_news(&self, group_id: &GroupId, member_id: &MemberId) -> bool {
         let group = self.groups.get(group_id);
         group.is_none_or(|group| group.has_news(member_id))
     }
 
     /// When [`Coordinator::tick`] has something to do, unless a command comes before.
-    pub(crate) fn next_deadline(&self) -> Option<Instant> {
+    pub fn next_deadline(&self) -> Option<Instant> {
         let alarm = self.alarms.first().map(|(at, _)| *at);
         let pass = self.pass.as_ref().map(|pass| pass.begun);
         let times = [alarm, self.next_expiry, self.gone_since, pass];
@@ -259,7 +259,7 @@ impl Coordinator {
 
     /// Does what time asks for: fences members that fell silent, drops offsets that expired, or whose topic
     /// is no more. Nobody waits for the records. They are of a bounded number: the rest is due at once.
-    pub(crate) fn tick(&mut self, moment: &Moment<'_>) -> Vec<GroupRecord> {
+    pub fn tick(&mut self, moment: &Moment<'_>) -> Vec<GroupRecord> {
         let mut records = Vec::new();
         self.ring_alarms(moment, &mut records);
         self.look_through_offsets(moment, &mut records);
@@ -335,12 +335,12 @@ impl Coordinator {
 
     /// Topics were deleted: a topic of the same name is another one. Their offsets count no more, and the
     /// next ticks drop them.
-    pub(crate) fn topics_gone(&mut self, now: Instant) {
+    pub fn topics_gone(&mut self, now: Instant) {
         self.gone_since = Some(now);
     }
 
     /// Every group, in order of its name.
-    pub(crate) fn list(&self) -> Vec<ListedGroup> {
+    pub fn list(&self) -> Vec<ListedGroup> {
         let listed = self.groups.iter().map(|(group_id, group)| {
             let (kind, state) = group.kind_and_state();
             ListedGroup {

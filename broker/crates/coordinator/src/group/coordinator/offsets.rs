@@ -6,16 +6,16 @@ use corelog_protocol::kafka::{GroupRecord, OffsetCommit};
 use corelog_protocol::{
     LeaderEpoch, PartitionIndex, ProducerId, Timestamp, TopicId, TransactionOutcome,
 };
+use corelog_types::GroupId;
 
 use super::canary::{Canary, is_planted};
 use super::command::{Commit, CommittedTopic};
 use super::pending::Pending;
-use crate::group::GroupId;
 use crate::group::consumer::{Topic, Topics};
 
 /// Where a group goes on reading a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Committed {
+pub struct Committed {
     /// As it was committed: a negative one stands for whatever its clients agree on.
     pub offset: i64,
     pub leader_epoch: Option<LeaderEpoch>,

@@ -8,12 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use corelog_protocol::kafka::GroupRecord;
 use corelog_protocol::{PartitionIndex, ProducerEpoch, ProducerId, TransactionOutcome};
+use corelog_types::{GroupId, Identity, Marker};
 
 use super::group::Group;
 use super::offsets::Committed;
 use super::{Coordinator, group_of};
-use crate::group::GroupId;
-use crate::partition::{Identity, Marker};
 
 /// The pending offsets of one topic in one group. Those of a partition are in the order of the log, all behind
 /// the record that counts, and there is at least one.
@@ -98,7 +97,7 @@ impl OpenTransactions {
 impl Coordinator {
     /// Puts a record of a producer's transaction into effect: one that was just decided, or one that is read
     /// again. Only offsets wait for the marker; nobody writes anything else in a transaction.
-    pub(crate) fn apply_in_transaction(&mut self, by: Identity, record: &GroupRecord) {
+    pub fn apply_in_transaction(&mut self, by: Identity, record: &GroupRecord) {
         let GroupRecord::OffsetCommit {
             topic,
             partition,
@@ -118,7 +117,7 @@ impl Coordinator {
     }
 
     /// Puts a marker that is in the partition into effect. The groups that it concerns come out.
-    pub(crate) fn apply_marker(
+    pub fn apply_marker(
         &mut self,
         producer: ProducerId,
         outcome: TransactionOutcome,
@@ -140,7 +139,7 @@ impl Coordinator {
     }
 
     /// The partition has taken a marker, durably. As there, it ends a transaction of exactly its epoch.
-    pub(crate) fn end_transaction(&mut self, marker: &Marker) {
+    pub fn end_transaction(&mut self, marker: &Marker) {
         if self.has_offsets_of(marker.producer) {
             for group_id in self.apply_marker(marker.producer.id, marker.outcome) {
                 self.settle(&group_id);
@@ -149,7 +148,7 @@ impl Coordinator {
     }
 
     /// Whether the producer's open transaction has brought offsets.
-    pub(crate) fn has_offsets_of(&self, producer: Identity) -> bool {
+    pub fn has_offsets_of(&self, producer: Identity) -> bool {
         let open = self.open.by_producer.get(&producer.id);
         open.is_some_and(|open| open.epoch == producer.epoch)
     }

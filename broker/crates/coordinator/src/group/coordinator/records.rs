@@ -9,9 +9,10 @@ use corelog_protocol::kafka::{
     RegularExpression, TargetAssignmentMetadata, TopicPartitions,
 };
 use corelog_protocol::{PartitionIndex, Timestamp, TopicId};
+use corelog_types::{GroupId, MemberId};
 
+use crate::group::classic;
 use crate::group::consumer::{self, Change, Partitions, TopicPartition};
-use crate::group::{GroupId, MemberId, classic};
 
 /// A record that was read, for the part of a group that it is about.
 pub(super) enum Loaded<'a> {
@@ -25,7 +26,7 @@ pub(super) enum Loaded<'a> {
 }
 
 /// The group that a record is about; `None` if no group could have its name.
-pub(crate) fn group_of(record: &GroupRecord) -> Option<GroupId> {
+pub fn group_of(record: &GroupRecord) -> Option<GroupId> {
     let (GroupRecord::OffsetCommit { group_id, .. }
     | GroupRecord::GroupMetadata { group_id, .. }
     | GroupRecord::ConsumerGroupMetadata { group_id, .. }

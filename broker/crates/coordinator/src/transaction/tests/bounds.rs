@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use corelog_protocol::ErrorCode;
 use corelog_protocol::TransactionOutcome::Commit;
+use corelog_types::Protocol::V2;
 
 use super::rig::{A0, Rig, image_of, partition, the_id};
-use crate::partition::Protocol::V2;
 use crate::transaction::TransactionConfig;
 use crate::transaction::coordinator::{RESPITE, memory_of};
 use crate::transaction::partitions::BYTES_MAX;

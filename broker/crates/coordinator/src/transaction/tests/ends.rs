@@ -3,10 +3,10 @@
 use corelog_protocol::ErrorCode::{InvalidTxnState, ProducerFenced, TransactionAbortable};
 use corelog_protocol::TransactionOutcome::{Abort, Commit};
 use corelog_protocol::{ErrorCode, TransactionState};
+use corelog_types::Marker;
+use corelog_types::Protocol::{V1, V2};
 
 use super::rig::{A0, A1, B0, COORDINATOR_EPOCH, Rig, identity, partition, the_id};
-use crate::partition::Marker;
-use crate::partition::Protocol::{V1, V2};
 use crate::transaction::unrecorded::COMPLETE_LINGERS;
 use crate::transaction::{Answer, Command, Ending};
 

@@ -2,10 +2,10 @@
 
 use corelog_protocol::TransactionOutcome::{Abort, Commit};
 use corelog_protocol::{ErrorCode, ProducerEpoch, TransactionState};
+use corelog_types::Identity;
+use corelog_types::Protocol::{V1, V2};
 
 use super::rig::{A0, Rig, TIMEOUT, identity};
-use crate::partition::Identity;
-use crate::partition::Protocol::{V1, V2};
 use crate::transaction::Answer;
 use crate::transaction::waiting::PATIENCE;
 

@@ -3,9 +3,9 @@
 use corelog_protocol::ErrorCode::{InvalidProducerIdMapping, ProducerFenced};
 use corelog_protocol::TransactionOutcome::{Abort, Commit};
 use corelog_protocol::{ErrorCode, TransactionState};
+use corelog_types::Protocol::{V1, V2};
 
 use super::rig::{A0, Rig, identity};
-use crate::partition::Protocol::{V1, V2};
 use crate::transaction::{Answer, Command};
 
 #[test]

@@ -3,9 +3,9 @@
 use corelog_protocol::ErrorCode::NotCoordinator;
 use corelog_protocol::TransactionOutcome::{Abort, Commit};
 use corelog_protocol::TransactionState;
+use corelog_types::Protocol::{V1, V2};
 
 use super::rig::{A0, B0, Rig};
-use crate::partition::Protocol::{V1, V2};
 
 /// A commit is held up on its way. The producer repeats it over a new connection and begins the next
 /// transaction, of which the first commit would now make one half count.

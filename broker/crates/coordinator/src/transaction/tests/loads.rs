@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use corelog_protocol::TransactionOutcome::Commit;
 use corelog_protocol::{Timestamp, TransactionState};
+use corelog_types::Protocol::{V1, V2};
 
 use super::rig::{A0, B0, Rig, TIMEOUT, image_of, partition, the_id};
-use crate::partition::Protocol::{V1, V2};
 use crate::transaction::Scope;
 use crate::transaction::coordinator::{GRACE, RESPITE};
 

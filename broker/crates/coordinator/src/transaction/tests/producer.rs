@@ -2,13 +2,12 @@
 
 use corelog_protocol::ErrorCode;
 use corelog_protocol::TransactionOutcome::{self, Abort, Commit};
+use corelog_runtime::Instant;
+use corelog_types::{Identity, Protocol, TopicPartition, TransactionalId};
 use rand::Rng;
 use rand::rngs::StdRng;
 
 use super::rig::{A0, A1, Answered, B0};
-use crate::log::TopicPartition;
-use crate::partition::{Identity, Protocol, TransactionalId};
-use crate::runtime::Instant;
 use crate::transaction::{Answer, Command};
 
 pub(super) const TIMEOUT_MS: i32 = 20_000;

@@ -12,15 +12,14 @@ use std::time::Duration;
 
 use corelog_protocol::TransactionOutcome::{self, Commit};
 use corelog_protocol::{ProducerEpoch, ProducerId};
+use corelog_runtime::Instant;
+use corelog_runtime::testing::seeds;
+use corelog_types::{Identity, Marker, Protocol, TopicPartition, TransactionalId};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use super::producer::{Producer, TIMEOUT_MS, Wish};
 use super::rig::{Answered, Rig, Ticket};
-use crate::log::TopicPartition;
-use crate::partition::{Identity, Marker, Protocol, TransactionalId};
-use crate::runtime::Instant;
-use crate::runtime::sim::seeds;
 use crate::transaction::canary::{Canary, plant};
 use crate::transaction::waiting::PATIENCE;
 use crate::transaction::{Answer, Command, Scope, TransactionConfig};

@@ -3,16 +3,15 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use corelog_metadata::{BrokerDefaults, MetadataImage, MetadataRecord, PartitionImage};
 use corelog_protocol::kafka::{TransactionRecord, TransactionValue};
 use corelog_protocol::{
     ErrorCode, LeaderEpoch, PartitionIndex, ProducerEpoch, ProducerId, TopicId, TransactionOutcome,
     TransactionState,
 };
+use corelog_runtime::{Instant, now};
+use corelog_types::{Identity, Protocol, TopicPartition, TransactionalId};
 
-use crate::log::TopicPartition;
-use crate::metadata::{BrokerDefaults, MetadataImage, MetadataRecord, PartitionImage};
-use crate::partition::{Identity, Protocol, TransactionalId};
-use crate::runtime::{Instant, now};
 use crate::transaction::{
     Answer, Command, Coordinator, Description, Ending, Load, Moment, TransactionConfig,
 };

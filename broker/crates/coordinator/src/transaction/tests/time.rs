@@ -5,9 +5,9 @@ use std::time::Duration;
 use corelog_protocol::ErrorCode::{InvalidProducerIdMapping, ProducerFenced, TransactionAbortable};
 use corelog_protocol::TransactionOutcome::{Abort, Commit};
 use corelog_protocol::{ErrorCode, TransactionState};
+use corelog_types::Protocol::{V1, V2};
 
 use super::rig::{A0, B0, Rig, TIMEOUT, identity};
-use crate::partition::Protocol::{V1, V2};
 use crate::transaction::waiting::PATIENCE;
 
 const MOMENT: Duration = Duration::from_millis(1);

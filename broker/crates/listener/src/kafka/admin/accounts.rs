@@ -7,13 +7,13 @@ use corelog_protocol::kafka::messages::{
     DescribeUserScramCredentialsResponse,
 };
 
-use crate::listener::close::Close;
-use crate::listener::kafka::call::{Answer, Call};
+use crate::close::Close;
+use crate::kafka::call::{Answer, Call};
 
 /// What one request is told of.
 const NAMES_MAX: usize = 2000;
 
-pub(in crate::listener::kafka) fn describe_users(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) fn describe_users(call: &Call) -> Result<Answer, Close> {
     let request: DescribeUserScramCredentialsRequest<'_> = call.decode()?;
     let users = request.users.unwrap_or_default();
     if users.len() > NAMES_MAX {
@@ -36,7 +36,7 @@ pub(in crate::listener::kafka) fn describe_users(call: &Call) -> Result<Answer, 
     }))
 }
 
-pub(in crate::listener::kafka) fn describe_quotas(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) fn describe_quotas(call: &Call) -> Result<Answer, Close> {
     let _: DescribeClientQuotasRequest<'_> = call.decode()?;
     Ok(call.reply(&DescribeClientQuotasResponse {
         entries: Some(Vec::new()),

@@ -1,22 +1,24 @@
 //! AlterConfigs, which replaces all that somebody set, and IncrementalAlterConfigs (KIP-339), which changes it setting by
 //! setting: of topics, brokers, groups, client metrics, and the levels of logging.
 
+use corelog_config::{ConfigDescription, ValueType};
+use corelog_metadata::command::{
+    AlterSettings, AlterTopic, Command, ConfigChange, Outcome, TopicError,
+};
 use corelog_protocol::ErrorCode;
 use corelog_protocol::kafka::messages::{
     AlterConfigsRequest, AlterConfigsResponse, IncrementalAlterConfigsRequest,
     IncrementalAlterConfigsResponse, alter_configs, incremental_alter_configs,
 };
+use corelog_telemetry::logging::{self, LevelError};
+use corelog_types::Refusal;
 
 use super::refusal;
 use super::settings::{self, Resource};
-use crate::config::{ConfigDescription, ValueType};
-use crate::controller::{AlterSettings, AlterTopic, Command, ConfigChange, Outcome, TopicError};
-use crate::listener::close::Close;
-use crate::listener::kafka::call::{Answer, Call};
-use crate::listener::kafka::nodes::NodeMap;
-use crate::listener::topics::wrong_outcome;
-use crate::logging::{self, LevelError};
-use crate::partition::Refusal;
+use crate::close::Close;
+use crate::kafka::call::{Answer, Call};
+use crate::kafka::nodes::NodeMap;
+use crate::topics::wrong_outcome;
 
 /// `AlterConfigOp.OpType` of Kafka.
 const SET: i8 = 0;
@@ -31,7 +33,7 @@ enum Wish {
     Levels(Vec<ConfigChange>),
 }
 
-pub(in crate::listener::kafka) async fn replace(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) async fn replace(call: &Call) -> Result<Answer, Close> {
     use alter_configs::AlterConfigsResourceResponse;
     let request: AlterConfigsRequest<'_> = call.decode()?;
     let image = call.server().router.image();
@@ -68,7 +70,7 @@ pub(in crate::listener::kafka) async fn replace(call: &Call) -> Result<Answer, C
     }))
 }
 
-pub(in crate::listener::kafka) async fn incrementally(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) async fn incrementally(call: &Call) -> Result<Answer, Close> {
     use incremental_alter_configs::AlterConfigsResourceResponse;
     let request: IncrementalAlterConfigsRequest<'_> = call.decode()?;
     let image = call.server().router.image();

@@ -8,10 +8,10 @@ use corelog_protocol::kafka::messages::alter_replica_log_dirs::{
 use corelog_protocol::kafka::messages::{AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse};
 use corelog_protocol::{ErrorCode, PartitionIndex};
 
-use crate::listener::close::Close;
-use crate::listener::kafka::call::{Answer, Call};
+use crate::close::Close;
+use crate::kafka::call::{Answer, Call};
 
-pub(in crate::listener::kafka) fn answer(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) fn answer(call: &Call) -> Result<Answer, Close> {
     let request: AlterReplicaLogDirsRequest<'_> = call.decode()?;
     let server = call.server();
     let image = server.router.image();

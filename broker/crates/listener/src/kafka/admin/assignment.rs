@@ -2,9 +2,9 @@
 //! follows from the partition.
 
 use corelog_protocol::{BrokerId, ErrorCode};
+use corelog_types::Refusal;
 
-use crate::listener::kafka::nodes::NodeMap;
-use crate::partition::Refusal;
+use crate::kafka::nodes::NodeMap;
 
 /// The brokers of these nodes.
 pub(super) fn brokers_of(nodes: NodeMap<'_>, replicas: &[i32]) -> Result<Vec<BrokerId>, Refusal> {

@@ -1,9 +1,10 @@
 //! What Kafka's tools look for in a broker's settings, under the names that they know: mostly another view of a
 //! setting of ours, and what is always so.
 
-use crate::config::{Allowed, ConfigDescription, MIN_IN_SYNC, ValueSource};
-use crate::listener::kafka::call::Call;
-use crate::metadata::{MetadataImage, TRANSACTIONS_TOPIC};
+use corelog_config::{Allowed, ConfigDescription, MIN_IN_SYNC, ValueSource};
+use corelog_metadata::{MetadataImage, TRANSACTIONS_TOPIC};
+
+use crate::kafka::call::Call;
 
 const OF: &[&str] = &["As Kafka calls it; follows from Corelog's own settings."];
 const ALWAYS: &[&str] = &["Always so here."];

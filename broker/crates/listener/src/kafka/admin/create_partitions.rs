@@ -1,20 +1,20 @@
 //! CreatePartitions.
 
+use corelog_metadata::command::{Command, MorePartitions, Outcome};
 use corelog_protocol::ErrorCode;
 use corelog_protocol::kafka::messages::create_partitions::{
     CreatePartitionsTopic, CreatePartitionsTopicResult,
 };
 use corelog_protocol::kafka::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
+use corelog_types::Refusal;
 
 use super::assignment::brokers_of;
 use super::in_place;
-use crate::controller::{Command, MorePartitions, Outcome};
-use crate::listener::close::Close;
-use crate::listener::kafka::call::{Answer, Call};
-use crate::listener::topics::wrong_outcome;
-use crate::partition::Refusal;
+use crate::close::Close;
+use crate::kafka::call::{Answer, Call};
+use crate::topics::wrong_outcome;
 
-pub(in crate::listener::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
     let request: CreatePartitionsRequest<'_> = call.decode()?;
     let wishes = request.topics.iter().map(|topic| more(call, topic));
     let router = &call.server().router;

@@ -2,26 +2,26 @@
 
 use std::collections::HashSet;
 
+use corelog_metadata::command::{CreatedTopic, NewTopic};
 use corelog_protocol::kafka::messages::create_topics::{
     CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig, CreatableTopicConfigs,
     CreatableTopicResult,
 };
 use corelog_protocol::kafka::messages::{CreateTopicsRequest, CreateTopicsResponse};
 use corelog_protocol::{BrokerId, ErrorCode};
+use corelog_types::Refusal;
 
 use super::assignment::brokers_of;
 use super::{in_place, settings};
-use crate::controller::{CreatedTopic, NewTopic};
-use crate::listener::close::Close;
-use crate::listener::kafka::call::{Answer, Call};
-use crate::listener::kafka::nodes::NodeMap;
-use crate::listener::topics;
-use crate::partition::Refusal;
+use crate::close::Close;
+use crate::kafka::call::{Answer, Call};
+use crate::kafka::nodes::NodeMap;
+use crate::topics;
 
 /// The broker's default, or as many as the assignments say.
 const UNSAID: i32 = -1;
 
-pub(in crate::listener::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
     let request: CreateTopicsRequest<'_> = call.decode()?;
     let server = call.server();
     let image = server.router.image();

@@ -1,29 +1,28 @@
 //! DeleteRecords (KIP-107): moves the start of logs forward.
 
+use corelog_metadata::TopicImage;
 use corelog_protocol::DeleteUntil;
 use corelog_protocol::kafka::messages::delete_records::{
     DeleteRecordsPartition, DeleteRecordsPartitionResult, DeleteRecordsTopicResult,
 };
 use corelog_protocol::kafka::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
 use corelog_protocol::{ErrorCode, Offset, PartitionIndex};
+use corelog_replica::partition::DeleteRecordsCommand;
+use corelog_types::TopicPartition;
 use futures_util::{StreamExt, stream};
 
-use crate::listener::close::Close;
-use crate::listener::kafka::call::{Answer, Call};
-use crate::listener::kafka::deadlines::Deadlines;
-use crate::log::TopicPartition;
-use crate::metadata::TopicImage;
-use crate::partition::DeleteRecordsCommand;
-use crate::runtime;
+use crate::close::Close;
+use crate::kafka::call::{Answer, Call};
+use crate::kafka::deadlines::Deadlines;
 
 /// Partitions of one request that are deleted from at the same time: they wait for the same flushes of the journals.
 const CONCURRENT_PARTITIONS: usize = 256;
 /// Everything that can be read.
 const HIGH_WATERMARK: i64 = -1;
 
-pub(in crate::listener::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
     let request: DeleteRecordsRequest<'_> = call.decode()?;
-    let deadlines = Deadlines::new(runtime::now(), request.timeout_ms);
+    let deadlines = Deadlines::new(corelog_runtime::now(), request.timeout_ms);
     let image = call.server().router.image();
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in &request.topics {

@@ -1,17 +1,17 @@
 //! DeleteTopics.
 
+use corelog_metadata::command::{Command, Outcome, TopicSelector};
 use corelog_protocol::kafka::messages::delete_topics::{DeletableTopicResult, DeleteTopicState};
 use corelog_protocol::kafka::messages::{DeleteTopicsRequest, DeleteTopicsResponse};
 use corelog_protocol::{ErrorCode, TopicId};
+use corelog_types::Refusal;
 
 use super::in_place;
-use crate::controller::{Command, Outcome, TopicSelector};
-use crate::listener::close::Close;
-use crate::listener::kafka::call::{Answer, Call};
-use crate::listener::topics::wrong_outcome;
-use crate::partition::Refusal;
+use crate::close::Close;
+use crate::kafka::call::{Answer, Call};
+use crate::topics::wrong_outcome;
 
-pub(in crate::listener::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
     let request: DeleteTopicsRequest<'_> = call.decode()?;
     let named = request.topic_names.iter().map(|name| DeleteTopicState {
         name: Some(name),

@@ -4,15 +4,15 @@ use corelog_protocol::ErrorCode;
 use corelog_protocol::kafka::messages::describe_cluster::DescribeClusterBroker;
 use corelog_protocol::kafka::messages::{DescribeClusterRequest, DescribeClusterResponse};
 
-use crate::listener::close::Close;
-use crate::listener::kafka::call::{Answer, Call};
-use crate::listener::kafka::operations;
+use crate::close::Close;
+use crate::kafka::call::{Answer, Call};
+use crate::kafka::operations;
 
 /// What can be asked (KIP-919).
 const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
 
-pub(in crate::listener::kafka) fn answer(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) fn answer(call: &Call) -> Result<Answer, Close> {
     let request: DescribeClusterRequest = call.decode()?;
     let (error, message) = match request.endpoint_type {
         BROKERS => (ErrorCode::None, None),

@@ -2,22 +2,22 @@
 
 use std::collections::BTreeMap;
 
+use corelog_config::{ClientMetricsConfig, ConfigDescription, GroupConfig, ValueSource};
+use corelog_metadata::SettingsOwner;
 use corelog_protocol::ErrorCode;
 use corelog_protocol::kafka::messages::describe_configs::{
     DescribeConfigsResource, DescribeConfigsResourceResult, DescribeConfigsResult,
     DescribeConfigsSynonym,
 };
 use corelog_protocol::kafka::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
+use corelog_runtime::yield_now;
+use corelog_telemetry::logging;
+use corelog_types::Refusal;
 
 use super::broker_names;
 use super::settings::{self, Resource};
-use crate::config::{ClientMetricsConfig, ConfigDescription, GroupConfig, ValueSource};
-use crate::listener::close::Close;
-use crate::listener::kafka::call::{Answer, Call};
-use crate::logging;
-use crate::metadata::SettingsOwner;
-use crate::partition::Refusal;
-use crate::runtime::yield_now;
+use crate::close::Close;
+use crate::kafka::call::{Answer, Call};
 
 /// What one request is told of. All settings of so many, with what they are for, make some 20 MB.
 const RESOURCES_MAX: usize = 2000;
@@ -35,7 +35,7 @@ enum Described {
     Levels(Vec<(String, &'static str)>),
 }
 
-pub(in crate::listener::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
     let request: DescribeConfigsRequest<'_> = call.decode()?;
     let mut described = Vec::with_capacity(request.resources.len());
     for (number, resource) in request.resources.iter().enumerate() {

@@ -2,19 +2,19 @@
 
 use std::collections::HashSet;
 
+use corelog_metadata::{MetadataImage, TopicImage};
 use corelog_protocol::PartitionIndex;
 use corelog_protocol::kafka::messages::describe_log_dirs::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
 };
 use corelog_protocol::kafka::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
+use corelog_shard::ReplicaLogs;
+use corelog_types::TopicPartition;
 
-use crate::listener::close::Close;
-use crate::listener::kafka::call::{Answer, Call};
-use crate::log::TopicPartition;
-use crate::metadata::{MetadataImage, TopicImage};
-use crate::shard::ReplicaLogs;
+use crate::close::Close;
+use crate::kafka::call::{Answer, Call};
 
-pub(in crate::listener::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
     let request: DescribeLogDirsRequest<'_> = call.decode()?;
     let server = call.server();
     let image = server.router.image();

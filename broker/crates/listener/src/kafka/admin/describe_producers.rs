@@ -2,19 +2,19 @@
 
 use std::collections::HashSet;
 
+use corelog_metadata::TopicImage;
 use corelog_protocol::kafka::messages::describe_producers::{
     PartitionResponse, ProducerState, TopicResponse,
 };
 use corelog_protocol::kafka::messages::{DescribeProducersRequest, DescribeProducersResponse};
 use corelog_protocol::{ErrorCode, Offset, PartitionIndex, Sequence};
+use corelog_replica::partition::{ProducerDescription, Source};
+use corelog_types::{Refusal, TopicPartition};
 
-use crate::listener::close::Close;
-use crate::listener::kafka::call::{Answer, Call};
-use crate::log::TopicPartition;
-use crate::metadata::TopicImage;
-use crate::partition::{ProducerDescription, Refusal, Source};
+use crate::close::Close;
+use crate::kafka::call::{Answer, Call};
 
-pub(in crate::listener::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
     let request: DescribeProducersRequest<'_> = call.decode()?;
     let image = call.server().router.image();
     let mut described = Vec::new();

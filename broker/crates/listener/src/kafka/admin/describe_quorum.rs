@@ -1,21 +1,21 @@
 //! DescribeQuorum (KIP-595, KIP-853). Its offsets count the entries of the metadata log.
 
+use corelog_metadata::cluster::{ClusterView, ControllerError, MemberView};
 use corelog_protocol::kafka::messages::describe_quorum::{
     Listener, Node, PartitionData, ReplicaState, TopicData,
 };
 use corelog_protocol::kafka::messages::{DescribeQuorumRequest, DescribeQuorumResponse};
 use corelog_protocol::{ErrorCode, TopicId};
+use corelog_runtime::unix_millis;
 
-use crate::controller::{ClusterView, ControllerError, MemberView};
-use crate::listener::close::Close;
-use crate::listener::kafka::call::{Answer, Call};
-use crate::listener::kafka::nodes::NodeMap;
-use crate::runtime::unix_millis;
+use crate::close::Close;
+use crate::kafka::call::{Answer, Call};
+use crate::kafka::nodes::NodeMap;
 
 /// Kafka's name for the log of the metadata.
 const METADATA_TOPIC: &str = "__cluster_metadata";
 
-pub(in crate::listener::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
     let request: DescribeQuorumRequest<'_> = call.decode()?;
     let router = &call.server().router;
     let view = match router.quorum().await {

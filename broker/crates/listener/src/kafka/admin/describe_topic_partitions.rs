@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use corelog_metadata::topic_name::check_name;
+use corelog_metadata::{MetadataImage, PartitionImage, TopicImage};
 use corelog_protocol::kafka::messages::describe_topic_partitions::{
     Cursor, DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,
 };
@@ -10,16 +12,14 @@ use corelog_protocol::kafka::messages::{
 };
 use corelog_protocol::{ErrorCode, PartitionIndex};
 
-use crate::controller::check_name;
-use crate::listener::close::Close;
-use crate::listener::kafka::call::{Answer, Call};
-use crate::listener::kafka::operations;
-use crate::metadata::{MetadataImage, PartitionImage, TopicImage};
+use crate::close::Close;
+use crate::kafka::call::{Answer, Call};
+use crate::kafka::operations;
 
 /// `max.request.partition.size.limit` of Kafka.
 const PARTITIONS_MAX: usize = 2000;
 
-pub(in crate::listener::kafka) fn answer(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) fn answer(call: &Call) -> Result<Answer, Close> {
     let request: DescribeTopicPartitionsRequest<'_> = call.decode()?;
     let image = call.server().router.image();
     let all = || image.topics().map(|topic| &*topic.name).collect();

@@ -4,22 +4,22 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use corelog_metadata::command::{Command, Elected, Election, NamedPartition, Outcome, TopicError};
+use corelog_metadata::{MetadataImage, PartitionImage};
 use corelog_protocol::kafka::messages::elect_leaders::{
     PartitionResult, ReplicaElectionResult, TopicPartitions,
 };
 use corelog_protocol::kafka::messages::{ElectLeadersRequest, ElectLeadersResponse};
 use corelog_protocol::{BrokerId, ErrorCode};
+use corelog_runtime::{Instant, timeout};
+use corelog_shard::Router;
+use corelog_types::Refusal;
 
 use super::{in_place, named_partition, refusal};
-use crate::controller::{Command, Elected, Election, NamedPartition, Outcome, TopicError};
-use crate::listener::LONGEST_TIMEOUT;
-use crate::listener::close::Close;
-use crate::listener::kafka::call::{Answer, Call};
-use crate::listener::topics::wrong_outcome;
-use crate::metadata::{MetadataImage, PartitionImage};
-use crate::partition::Refusal;
-use crate::runtime::{self, Instant, timeout};
-use crate::shard::Router;
+use crate::LONGEST_TIMEOUT;
+use crate::close::Close;
+use crate::kafka::call::{Answer, Call};
+use crate::topics::wrong_outcome;
 
 /// Kafka's `ElectionType`.
 const PREFERRED: i8 = 0;
@@ -28,9 +28,9 @@ const UNCLEAN: i8 = 1;
 /// A topic as the client names it, and who is to lead each of these partitions.
 type Decided<'a> = (Cow<'a, str>, Vec<(i32, Result<BrokerId, Refusal>)>);
 
-pub(in crate::listener::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
     let request: ElectLeadersRequest<'_> = call.decode()?;
-    let deadline = runtime::now() + patience(request.timeout_ms);
+    let deadline = corelog_runtime::now() + patience(request.timeout_ms);
     let router = &call.server().router;
     let decided = match &request.topic_partitions {
         Some(asked) => Ok(elect_named(router, asked, request.election_type).await),
@@ -151,7 +151,7 @@ async fn await_leaders(router: &Router, decided: &mut [Decided<'_>], deadline: I
             })
         })
     };
-    let left = deadline.duration_since(runtime::now());
+    let left = deadline.duration_since(corelog_runtime::now());
     let _ = timeout(left, router.image_in_which(are_over)).await;
     let image = router.image();
     for (topic, partitions) in decided {

@@ -1,17 +1,17 @@
 //! ListConfigResources (KIP-1142): what has settings.
 
+use corelog_metadata::SettingsOwner;
 use corelog_protocol::ErrorCode;
 use corelog_protocol::kafka::messages::list_config_resources::ConfigResource;
 use corelog_protocol::kafka::messages::{ListConfigResourcesRequest, ListConfigResourcesResponse};
 
 use super::settings::{BROKER, CLIENT_METRICS, GROUP, LOGGERS, TOPIC};
-use crate::listener::close::Close;
-use crate::listener::kafka::call::{Answer, Call};
-use crate::metadata::SettingsOwner;
+use crate::close::Close;
+use crate::kafka::call::{Answer, Call};
 
 const ALL: &[i8] = &[TOPIC, BROKER, LOGGERS, CLIENT_METRICS, GROUP];
 
-pub(in crate::listener::kafka) fn answer(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) fn answer(call: &Call) -> Result<Answer, Close> {
     let request: ListConfigResourcesRequest = call.decode()?;
     let image = call.server().router.image();
     let nodes = call.nodes(&image);

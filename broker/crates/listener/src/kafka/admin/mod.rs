@@ -49,11 +49,10 @@ pub(super) use unregister_broker::answer as unregister_broker;
 
 use std::collections::BTreeSet;
 
+use corelog_metadata::TopicImage;
+use corelog_metadata::command::{NamedPartition, TopicError};
 use corelog_protocol::{ErrorCode, PartitionIndex, TopicId};
-
-use crate::controller::{NamedPartition, TopicError};
-use crate::metadata::TopicImage;
-use crate::partition::Refusal;
+use corelog_types::Refusal;
 
 /// Has those of the wishes carried out that make sense, all with one command, and puts every outcome in its place.
 async fn in_place<W, T>(

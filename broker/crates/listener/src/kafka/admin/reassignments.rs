@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use corelog_metadata::command::{Command, Outcome, Reassignment};
+use corelog_metadata::{PartitionImage, TopicImage};
 use corelog_protocol::kafka::messages::alter_partition_reassignments::{
     ReassignablePartitionResponse, ReassignableTopicResponse,
 };
@@ -16,15 +18,13 @@ use corelog_protocol::{ErrorCode, PartitionIndex};
 
 use super::assignment::brokers_of;
 use super::{in_place, named_partition};
-use crate::controller::{Command, Outcome, Reassignment};
-use crate::listener::close::Close;
-use crate::listener::kafka::call::{Answer, Call};
-use crate::listener::kafka::nodes::NodeMap;
-use crate::listener::topics::wrong_outcome;
-use crate::metadata::{PartitionImage, TopicImage};
+use crate::close::Close;
+use crate::kafka::call::{Answer, Call};
+use crate::kafka::nodes::NodeMap;
+use crate::topics::wrong_outcome;
 
 /// Topics and partitions that do not exist are passed over, as those are that do not move.
-pub(in crate::listener::kafka) fn list(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) fn list(call: &Call) -> Result<Answer, Close> {
     let request: ListPartitionReassignmentsRequest<'_> = call.decode()?;
     let image = call.server().router.image();
     let mut asked: BTreeMap<&str, BTreeSet<i32>> = BTreeMap::new();
@@ -70,7 +70,7 @@ fn ongoing(
     }
 }
 
-pub(in crate::listener::kafka) async fn alter(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) async fn alter(call: &Call) -> Result<Answer, Close> {
     let request: AlterPartitionReassignmentsRequest<'_> = call.decode()?;
     let router = &call.server().router;
     let image = router.image();

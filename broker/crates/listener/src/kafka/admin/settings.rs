@@ -1,13 +1,13 @@
 //! Settings as Kafka's messages have them.
 
-use corelog_protocol::{BrokerId, ErrorCode};
-
-use crate::config::{
+use corelog_config::{
     BrokerConfig, ConfigDescription, Settings, TopicConfig, ValueSource, ValueType,
 };
-use crate::listener::kafka::call::Call;
-use crate::metadata::{MetadataImage, SettingsOwner, TopicImage};
-use crate::partition::Refusal;
+use corelog_metadata::{MetadataImage, SettingsOwner, TopicImage};
+use corelog_protocol::{BrokerId, ErrorCode};
+use corelog_types::Refusal;
+
+use crate::kafka::call::Call;
 
 /// What has settings.
 #[derive(Clone, Copy)]

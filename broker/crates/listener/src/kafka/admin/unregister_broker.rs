@@ -1,16 +1,16 @@
 //! UnregisterBroker. It never gives up a partition: nothing in the request could say that this is meant.
 
+use corelog_metadata::command::{Command, Outcome};
 use corelog_protocol::ErrorCode;
 use corelog_protocol::kafka::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse};
+use corelog_types::Refusal;
 
 use super::refusal;
-use crate::controller::{Command, Outcome};
-use crate::listener::close::Close;
-use crate::listener::kafka::call::{Answer, Call};
-use crate::listener::topics::wrong_outcome;
-use crate::partition::Refusal;
+use crate::close::Close;
+use crate::kafka::call::{Answer, Call};
+use crate::topics::wrong_outcome;
 
-pub(in crate::listener::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
     let request: UnregisterBrokerRequest = call.decode()?;
     let refusal = unregister(call, request.broker_id).await.err();
     Ok(call.reply(&UnregisterBrokerResponse {

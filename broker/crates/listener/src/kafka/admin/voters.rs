@@ -3,18 +3,18 @@
 //! A node joins its cluster by itself and tells where it is, so the addresses in a request are not looked at. The
 //! answer comes when the change is committed.
 
+use corelog_metadata::DirectoryId;
+use corelog_metadata::cluster::{ControllerError, VoterChange};
 use corelog_protocol::kafka::messages::{
     AddRaftVoterRequest, AddRaftVoterResponse, RemoveRaftVoterRequest, RemoveRaftVoterResponse,
 };
 use corelog_protocol::{ErrorCode, TopicId};
+use corelog_types::Refusal;
 
-use crate::controller::{ControllerError, VoterChange};
-use crate::listener::close::Close;
-use crate::listener::kafka::call::{Answer, Call};
-use crate::metadata::DirectoryId;
-use crate::partition::Refusal;
+use crate::close::Close;
+use crate::kafka::call::{Answer, Call};
 
-pub(in crate::listener::kafka) async fn add(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) async fn add(call: &Call) -> Result<Answer, Close> {
     let request: AddRaftVoterRequest<'_> = call.decode()?;
     let voter = (request.voter_id, request.voter_directory_id);
     let refusal = change(call, request.cluster_id, voter, true).await.err();
@@ -25,7 +25,7 @@ pub(in crate::listener::kafka) async fn add(call: &Call) -> Result<Answer, Close
     }))
 }
 
-pub(in crate::listener::kafka) async fn remove(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) async fn remove(call: &Call) -> Result<Answer, Close> {
     let request: RemoveRaftVoterRequest<'_> = call.decode()?;
     let voter = (request.voter_id, request.voter_directory_id);
     let refusal = change(call, request.cluster_id, voter, false).await.err();

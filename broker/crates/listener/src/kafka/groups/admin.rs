@@ -1,5 +1,7 @@
 //! ListGroups, DescribeGroups and DeleteGroups.
 
+use corelog_coordinator::group::classic::{GroupDescription, GroupState};
+use corelog_coordinator::group::coordinator::{self, Command, Description, GroupKind};
 use corelog_protocol::ErrorCode;
 use corelog_protocol::kafka::messages::delete_groups::DeletableGroupResult;
 use corelog_protocol::kafka::messages::describe_groups::{DescribedGroup, DescribedGroupMember};
@@ -8,17 +10,15 @@ use corelog_protocol::kafka::messages::{
     DeleteGroupsRequest, DeleteGroupsResponse, DescribeGroupsRequest, DescribeGroupsResponse,
     ListGroupsRequest, ListGroupsResponse,
 };
+use corelog_types::Refusal;
 use futures_util::{StreamExt, stream};
 
-use crate::group::classic::{GroupDescription, GroupState};
-use crate::group::coordinator::{self, Command, Description, GroupKind};
-use crate::listener::close::Close;
-use crate::listener::groups::{self, CONCURRENT_GROUPS};
-use crate::listener::kafka::call::{Answer, Call};
-use crate::listener::kafka::operations;
-use crate::partition::Refusal;
+use crate::close::Close;
+use crate::groups::{self, CONCURRENT_GROUPS};
+use crate::kafka::call::{Answer, Call};
+use crate::kafka::operations;
 
-pub(in crate::listener::kafka) async fn list(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) async fn list(call: &Call) -> Result<Answer, Close> {
     let request: ListGroupsRequest<'_> = call.decode()?;
     let listed = match call.server().router.list_groups().await {
         Ok(listed) => listed,
@@ -59,7 +59,7 @@ fn kind_name(kind: GroupKind) -> &'static str {
 }
 
 /// Only groups of the classic protocol are described here, as in Kafka; the others by ConsumerGroupDescribe.
-pub(in crate::listener::kafka) async fn describe(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) async fn describe(call: &Call) -> Result<Answer, Close> {
     let request: DescribeGroupsRequest<'_> = call.decode()?;
     let router = &call.server().router;
     let described: Vec<_> = stream::iter(&request.groups)
@@ -156,7 +156,7 @@ fn answer_about<'a>(
     }
 }
 
-pub(in crate::listener::kafka) async fn delete(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) async fn delete(call: &Call) -> Result<Answer, Close> {
     let request: DeleteGroupsRequest<'_> = call.decode()?;
     let router = &call.server().router;
     let results: Vec<_> = stream::iter(&request.groups_names)

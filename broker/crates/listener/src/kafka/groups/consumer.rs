@@ -1,5 +1,11 @@
 //! ConsumerGroupHeartbeat and ConsumerGroupDescribe: the consumer protocol (KIP-848).
 
+use corelog_coordinator::group::consumer::{
+    GroupDescription, Heartbeat, HeartbeatEpoch, HeartbeatReply, MemberDescription, Partitions,
+    TopicPartition,
+};
+use corelog_coordinator::group::coordinator::{self, Command, Description};
+use corelog_metadata::MetadataImage;
 use corelog_protocol::kafka::messages::consumer_group_describe::{
     Assignment as DescribedAssignment, DescribedGroup, Member, TopicPartitions as NamedPartitions,
 };
@@ -9,23 +15,16 @@ use corelog_protocol::kafka::messages::{
     ConsumerGroupHeartbeatResponse,
 };
 use corelog_protocol::{ErrorCode, PartitionIndex};
+use corelog_types::{GroupId, Refusal};
 use futures_util::{StreamExt, stream};
 
 use super::{ask, client_host, new_uuid};
-use crate::group::GroupId;
-use crate::group::consumer::{
-    GroupDescription, Heartbeat, HeartbeatEpoch, HeartbeatReply, MemberDescription, Partitions,
-    TopicPartition,
-};
-use crate::group::coordinator::{self, Command, Description};
-use crate::listener::close::Close;
-use crate::listener::groups::{self, CONCURRENT_GROUPS, check_text, group_id, member_id};
-use crate::listener::kafka::call::{Answer, Call};
-use crate::listener::kafka::operations;
-use crate::metadata::MetadataImage;
-use crate::partition::Refusal;
+use crate::close::Close;
+use crate::groups::{self, CONCURRENT_GROUPS, check_text, group_id, member_id};
+use crate::kafka::call::{Answer, Call};
+use crate::kafka::operations;
 
-pub(in crate::listener::kafka) async fn heartbeat(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) async fn heartbeat(call: &Call) -> Result<Answer, Close> {
     let request: ConsumerGroupHeartbeatRequest<'_> = call.decode()?;
     let answered = match understand(call, &request) {
         Ok((group, heartbeat)) => ask(call, group, Command::Heartbeat(heartbeat)).await,
@@ -135,7 +134,7 @@ fn by_topic(
     topics.into_iter()
 }
 
-pub(in crate::listener::kafka) async fn describe(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) async fn describe(call: &Call) -> Result<Answer, Close> {
     let request: ConsumerGroupDescribeRequest<'_> = call.decode()?;
     let router = &call.server().router;
     let described: Vec<_> = stream::iter(&request.group_ids)

@@ -3,13 +3,12 @@
 use corelog_protocol::kafka::messages::find_coordinator::Coordinator;
 use corelog_protocol::kafka::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
 use corelog_protocol::{BrokerId, ErrorCode};
+use corelog_types::{Refusal, TopicPartition, TransactionalId};
 
-use crate::listener::close::Close;
-use crate::listener::groups::group_id_or_none;
-use crate::listener::kafka::call::{Answer, Call};
-use crate::listener::kafka::nodes::{Node, NodeMap};
-use crate::log::TopicPartition;
-use crate::partition::{Refusal, TransactionalId};
+use crate::close::Close;
+use crate::groups::group_id_or_none;
+use crate::kafka::call::{Answer, Call};
+use crate::kafka::nodes::{Node, NodeMap};
 
 /// Kinds of keys (`FindCoordinatorRequest.CoordinatorType`).
 const GROUP: i8 = 0;
@@ -18,7 +17,7 @@ const TRANSACTION: i8 = 1;
 /// From this version on one request names several keys.
 const FIRST_WITH_MANY: i16 = 4;
 
-pub(in crate::listener::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
     let request: FindCoordinatorRequest<'_> = call.decode()?;
     let keys = match call.version {
         FIRST_WITH_MANY.. => &request.coordinator_keys[..],

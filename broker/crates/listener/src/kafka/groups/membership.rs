@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use corelog_coordinator::group::classic::{self, Assignment, Leaving, Left, Protocol};
+use corelog_coordinator::group::coordinator::{self, Command};
 use corelog_protocol::ErrorCode;
 use corelog_protocol::kafka::messages::join_group::JoinGroupResponseMember;
 use corelog_protocol::kafka::messages::leave_group::MemberResponse;
@@ -10,17 +12,14 @@ use corelog_protocol::kafka::messages::{
     HeartbeatRequest, HeartbeatResponse, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest,
     LeaveGroupResponse, SyncGroupRequest, SyncGroupResponse,
 };
+use corelog_types::{GroupId, MemberId, Refusal};
 
 use super::{ask, client_host, new_uuid, optional_member};
-use crate::group::classic::{self, Assignment, Leaving, Left, Protocol};
-use crate::group::coordinator::{self, Command};
-use crate::group::{GroupId, MemberId};
-use crate::listener::close::Close;
-use crate::listener::groups::{check_text, group_id, member_id};
-use crate::listener::kafka::call::{Answer, Call};
-use crate::partition::Refusal;
+use crate::close::Close;
+use crate::groups::{check_text, group_id, member_id};
+use crate::kafka::call::{Answer, Call};
 
-pub(in crate::listener::kafka) async fn join(mut call: Call) -> Result<Answer, Close> {
+pub(in crate::kafka) async fn join(mut call: Call) -> Result<Answer, Close> {
     /// The client takes its member id before it joins (KIP-394).
     const FIRST_WITH_ID_FIRST: i16 = 4;
     /// Without a name of a protocol there is null instead of nothing.
@@ -115,7 +114,7 @@ fn millis(millis: i32) -> Duration {
     Duration::from_millis(u64::try_from(millis).unwrap_or(0))
 }
 
-pub(in crate::listener::kafka) async fn sync(mut call: Call) -> Result<Answer, Close> {
+pub(in crate::kafka) async fn sync(mut call: Call) -> Result<Answer, Close> {
     let request: SyncGroupRequest<'_> = call.decode()?;
     let understood = understand_sync(&request);
     drop(request);
@@ -162,7 +161,7 @@ fn understand_sync(
     Ok((group_id(request.group_id)?, sync))
 }
 
-pub(in crate::listener::kafka) async fn heartbeat(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) async fn heartbeat(call: &Call) -> Result<Answer, Close> {
     let request: HeartbeatRequest<'_> = call.decode()?;
     let understood = group_id(request.group_id).and_then(|group| {
         let heartbeat = classic::HeartbeatRequest {
@@ -186,7 +185,7 @@ pub(in crate::listener::kafka) async fn heartbeat(call: &Call) -> Result<Answer,
     }))
 }
 
-pub(in crate::listener::kafka) async fn leave(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) async fn leave(call: &Call) -> Result<Answer, Close> {
     /// From this version on one request names several members, each with an answer of its own.
     const FIRST_WITH_MANY: i16 = 3;
     let request: LeaveGroupRequest<'_> = call.decode()?;

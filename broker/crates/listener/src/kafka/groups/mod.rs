@@ -19,13 +19,12 @@ pub(super) use offsets::{delete as delete_offsets, fetch};
 
 use std::time::Duration;
 
+use corelog_coordinator::group::coordinator::{Answer, Claim, Command};
+use corelog_runtime::random_u64;
+use corelog_types::{GroupId, MemberId, Refusal};
 use uuid::Uuid;
 
 use super::call::Call;
-use crate::group::coordinator::{Answer, Claim, Command};
-use crate::group::{GroupId, MemberId};
-use crate::partition::Refusal;
-use crate::runtime::random_u64;
 
 /// The generation, or member epoch, of who is nobody's member.
 const NO_EPOCH: i32 = -1;
@@ -45,7 +44,7 @@ fn client_host(call: &Call) -> String {
 fn optional_member(id: &str) -> Result<Option<MemberId>, Refusal> {
     match id {
         "" => Ok(None),
-        id => crate::listener::groups::member_id(id).map(Some),
+        id => crate::groups::member_id(id).map(Some),
     }
 }
 

@@ -4,27 +4,27 @@
 
 use std::borrow::Cow;
 
+use corelog_coordinator::group::coordinator::{Command, Commit};
+use corelog_metadata::TopicImage;
 use corelog_protocol::kafka::messages::offset_commit::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic, OffsetCommitResponsePartition,
     OffsetCommitResponseTopic,
 };
 use corelog_protocol::kafka::messages::{OffsetCommitRequest, OffsetCommitResponse};
 use corelog_protocol::{ErrorCode, LeaderEpoch, PartitionIndex, TopicId};
+use corelog_types::Refusal;
 
 use super::{ask, claim};
-use crate::group::coordinator::{Command, Commit};
-use crate::listener::close::Close;
-use crate::listener::groups::{check_commit_bytes, check_named_once, commit_of, group_id_or_none};
-use crate::listener::kafka::call::{Answer, Call};
-use crate::metadata::TopicImage;
-use crate::partition::Refusal;
+use crate::close::Close;
+use crate::groups::{check_commit_bytes, check_named_once, commit_of, group_id_or_none};
+use crate::kafka::call::{Answer, Call};
 
 /// Before, a group that is not there was taken for one that has moved on.
 const FIRST_WITH_GROUP_NOT_FOUND: i16 = 9;
 /// From this version on topics are named by their ids.
 const FIRST_WITH_IDS: i16 = 10;
 
-pub(in crate::listener::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
     let request: OffsetCommitRequest<'_> = call.decode()?;
     let (offered, own_errors) =
         Offered::check(call, &request.topics, call.version >= FIRST_WITH_IDS);
@@ -68,11 +68,11 @@ pub(in crate::listener::kafka) async fn answer(call: &Call) -> Result<Answer, Cl
 }
 
 /// Those of a request's offsets that can be committed, or why none is.
-pub(in crate::listener::kafka) struct Offered(Result<Vec<Commit>, Refusal>);
+pub(in crate::kafka) struct Offered(Result<Vec<Commit>, Refusal>);
 
 impl Offered {
     /// With them comes what is wrong with each offset by itself, in the request's order.
-    pub(in crate::listener::kafka) fn check(
+    pub(in crate::kafka) fn check(
         call: &Call,
         topics: &[OffsetCommitRequestTopic<'_>],
         by_id: bool,
@@ -102,7 +102,7 @@ impl Offered {
     }
 
     /// Has the group's coordinator carry out the command that is made of them.
-    pub(in crate::listener::kafka) async fn commit(
+    pub(in crate::kafka) async fn commit(
         self,
         call: &Call,
         group: &str,

@@ -1,5 +1,7 @@
 //! OffsetFetch and OffsetDelete.
 
+use corelog_coordinator::group::coordinator::{self, Command, CommittedTopic};
+use corelog_metadata::MetadataImage;
 use corelog_protocol::kafka::messages::offset_delete::{
     OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
 };
@@ -11,18 +13,13 @@ use corelog_protocol::kafka::messages::{
     OffsetDeleteRequest, OffsetDeleteResponse, OffsetFetchRequest, OffsetFetchResponse,
 };
 use corelog_protocol::{ErrorCode, LeaderEpoch, PartitionIndex, TopicId};
+use corelog_types::{GroupId, Refusal};
 use futures_util::{StreamExt, stream};
 
 use super::{NO_EPOCH, ask, claim};
-use crate::group::GroupId;
-use crate::group::coordinator::{self, Command, CommittedTopic};
-use crate::listener::close::Close;
-use crate::listener::groups::{
-    CONCURRENT_GROUPS, check_deletion, check_named_once, group_id_or_none,
-};
-use crate::listener::kafka::call::{Answer, Call};
-use crate::metadata::MetadataImage;
-use crate::partition::Refusal;
+use crate::close::Close;
+use crate::groups::{CONCURRENT_GROUPS, check_deletion, check_named_once, group_id_or_none};
+use crate::kafka::call::{Answer, Call};
 
 /// From this version on OffsetFetch names topics by their ids.
 const FIRST_WITH_IDS: i16 = 10;
@@ -48,7 +45,7 @@ struct FetchedOffset {
     metadata: String,
 }
 
-pub(in crate::listener::kafka) async fn fetch(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) async fn fetch(call: &Call) -> Result<Answer, Close> {
     /// From this version on one request is about several groups.
     const FIRST_WITH_MANY: i16 = 8;
     let request: OffsetFetchRequest<'_> = call.decode()?;
@@ -270,7 +267,7 @@ fn reply_of_one(call: &Call, asked: &Asked<'_>, fetched: &Fetched) -> Answer {
     })
 }
 
-pub(in crate::listener::kafka) async fn delete(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) async fn delete(call: &Call) -> Result<Answer, Close> {
     let request: OffsetDeleteRequest<'_> = call.decode()?;
     let outcome = match understand_deletion(&request) {
         Ok((group, command)) => ask(call, group, command).await,

@@ -1,7 +1,8 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+use corelog_metadata::{BrokerDefaults, MetadataRecord};
+
 use super::*;
-use crate::metadata::{BrokerDefaults, MetadataRecord};
 
 const TOPIC: TopicId = TopicId::from_bytes([7; 16]);
 

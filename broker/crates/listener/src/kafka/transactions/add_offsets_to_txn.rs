@@ -2,14 +2,14 @@
 //! of the transaction is the group's partition of `__consumer_offsets`.
 
 use corelog_protocol::kafka::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
+use corelog_types::Refusal;
 
 use super::{enlist, error_of, identity, known_code, reply_or_turn_away};
-use crate::listener::close::Close;
-use crate::listener::groups::group_id_or_none;
-use crate::listener::kafka::call::{Answer, Call};
-use crate::partition::Refusal;
+use crate::close::Close;
+use crate::groups::group_id_or_none;
+use crate::kafka::call::{Answer, Call};
 
-pub(in crate::listener::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
     let request: AddOffsetsToTxnRequest<'_> = call.decode()?;
     let error = error_of(&add(call, &request).await);
     let response = AddOffsetsToTxnResponse {

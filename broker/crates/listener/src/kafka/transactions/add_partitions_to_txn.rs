@@ -2,21 +2,20 @@
 
 use std::collections::BTreeSet;
 
+use corelog_metadata::{MetadataImage, is_internal};
 use corelog_protocol::ErrorCode;
 use corelog_protocol::kafka::messages::add_partitions_to_txn::{
     AddPartitionsToTxnPartitionResult, AddPartitionsToTxnTopicResult,
 };
 use corelog_protocol::kafka::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
+use corelog_types::{Refusal, TopicPartition};
 
 use super::{enlist, error_of, identity, known_code, partition, reply_or_turn_away};
-use crate::listener::close::Close;
-use crate::listener::kafka::call::{Answer, Call};
-use crate::log::TopicPartition;
-use crate::metadata::{MetadataImage, is_internal};
-use crate::partition::Refusal;
+use crate::close::Close;
+use crate::kafka::call::{Answer, Call};
 
 /// Adds all of the partitions or none. The answer has no place for an error but with each of them.
-pub(in crate::listener::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
     let request: AddPartitionsToTxnRequest<'_> = call.decode()?;
     let image = call.server().router.image();
     let named = request.topics.iter().flat_map(|topic| {

@@ -2,19 +2,19 @@
 
 use std::collections::HashSet;
 
+use corelog_coordinator::transaction::Description;
+use corelog_metadata::MetadataImage;
 use corelog_protocol::kafka::messages::describe_transactions::{TopicData, TransactionState};
 use corelog_protocol::kafka::messages::{
     DescribeTransactionsRequest, DescribeTransactionsResponse,
 };
 use futures_util::{StreamExt, stream};
 
-use crate::listener::close::Close;
-use crate::listener::kafka::call::{Answer, Call};
-use crate::listener::transactions::{CONCURRENT_IDS, DESCRIBED_MAX, by_topic, describe};
-use crate::metadata::MetadataImage;
-use crate::transaction::Description;
+use crate::close::Close;
+use crate::kafka::call::{Answer, Call};
+use crate::transactions::{CONCURRENT_IDS, DESCRIBED_MAX, by_topic, describe};
 
-pub(in crate::listener::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
     let request: DescribeTransactionsRequest<'_> = call.decode()?;
     let router = &call.server().router;
     // There is no place to say that they are too many. Each is told once: it may have thousands of partitions.

@@ -1,16 +1,16 @@
 //! EndTxn: commit or abort. The answer leaves when the decision is durable; the markers follow.
 
+use corelog_coordinator::transaction::Command;
 use corelog_protocol::TransactionOutcome;
 use corelog_protocol::kafka::messages::{EndTxnRequest, EndTxnResponse};
+use corelog_types::{Identity, Refusal};
 
 use super::{error_of, identity, known_code, protocol, reply_or_turn_away};
-use crate::listener::close::Close;
-use crate::listener::kafka::call::{Answer, Call};
-use crate::listener::transactions::{ask, producer_of};
-use crate::partition::{Identity, Refusal};
-use crate::transaction::Command;
+use crate::close::Close;
+use crate::kafka::call::{Answer, Call};
+use crate::transactions::{ask, producer_of};
 
-pub(in crate::listener::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
     let request: EndTxnRequest<'_> = call.decode()?;
     let ended = end(call, &request).await;
     let error = error_of(&ended);

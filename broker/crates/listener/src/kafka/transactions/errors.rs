@@ -5,10 +5,10 @@
 use corelog_protocol::ErrorCode;
 use corelog_protocol::kafka::KafkaApi;
 
-use crate::listener::kafka::call::Call;
+use crate::kafka::call::Call;
 
 /// Counts an error of an answer, and makes a number of it that the request's version knows.
-pub(in crate::listener::kafka) fn known_code(call: &Call, error: ErrorCode) -> i16 {
+pub(in crate::kafka) fn known_code(call: &Call, error: ErrorCode) -> i16 {
     call.code(in_version(call.api, call.version, error))
 }
 

@@ -1,17 +1,17 @@
 //! InitProducerId: an id and an epoch for an idempotent producer, or for the next owner of a transactional id (KIP-98,
 //! KIP-360).
 
+use corelog_coordinator::transaction::Command;
 use corelog_protocol::kafka::messages::{InitProducerIdRequest, InitProducerIdResponse};
 use corelog_protocol::{ErrorCode, ProducerEpoch, ProducerId};
+use corelog_types::{Identity, Refusal};
 
 use super::known_code;
-use crate::listener::close::Close;
-use crate::listener::kafka::call::{Answer, Call};
-use crate::listener::transactions::{ask, producer_of};
-use crate::partition::{Identity, Refusal};
-use crate::transaction::Command;
+use crate::close::Close;
+use crate::kafka::call::{Answer, Call};
+use crate::transactions::{ask, producer_of};
 
-pub(in crate::listener::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
     let request: InitProducerIdRequest<'_> = call.decode()?;
     let response = match init(call, &request).await {
         Ok(producer) => InitProducerIdResponse {

@@ -1,19 +1,19 @@
 //! ListTransactions (KIP-664), by state, producer, age (KIP-994) and pattern (KIP-1152).
 
+use corelog_coordinator::transaction::Description;
 use corelog_protocol::TransactionState;
 use corelog_protocol::kafka::messages::list_transactions::TransactionState as Listed;
 use corelog_protocol::kafka::messages::{ListTransactionsRequest, ListTransactionsResponse};
+use corelog_types::Refusal;
 
-use crate::listener::close::Close;
-use crate::listener::kafka::call::{Answer, Call};
-use crate::listener::transactions::{Filter, list};
-use crate::partition::Refusal;
-use crate::transaction::Description;
+use crate::close::Close;
+use crate::kafka::call::{Answer, Call};
+use crate::transactions::{Filter, list};
 
 /// States that Kafka's transactions pass through and none here does.
 const PASSING_STATES: [&str; 2] = ["Dead", "PrepareEpochFence"];
 
-pub(in crate::listener::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
     let request: ListTransactionsRequest<'_> = call.decode()?;
     let found = match of_node(call, &request).await {
         Ok(found) => found,

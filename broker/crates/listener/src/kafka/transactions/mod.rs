@@ -23,16 +23,15 @@ pub(super) use list_transactions::answer as list;
 pub(super) use txn_offset_commit::answer as commit_offsets;
 pub(super) use write_txn_markers::answer as write_markers;
 
+use corelog_coordinator::transaction::Command;
+use corelog_metadata::MetadataImage;
 use corelog_protocol::kafka::{KafkaApi, KafkaMessage};
 use corelog_protocol::{ErrorCode, PartitionIndex, ProducerEpoch, ProducerId};
+use corelog_types::{Identity, Protocol, Refusal, Sender, TopicPartition, TransactionalId};
 
 use super::call::{Answer, Call};
-use crate::listener::close::Close;
-use crate::listener::transactions::ask;
-use crate::log::TopicPartition;
-use crate::metadata::MetadataImage;
-use crate::partition::{Identity, Protocol, Refusal, Sender, TransactionalId};
-use crate::transaction::Command;
+use crate::close::Close;
+use crate::transactions::ask;
 
 /// The protocol that a producer's request is a part of.
 fn protocol(call: &Call) -> Protocol {

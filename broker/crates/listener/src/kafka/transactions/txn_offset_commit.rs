@@ -1,5 +1,6 @@
 //! TxnOffsetCommit: offsets that count if the transaction is committed (KIP-447). It goes to the group's coordinator.
 
+use corelog_coordinator::group::coordinator::Command;
 use corelog_protocol::kafka::messages::offset_commit::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
@@ -9,15 +10,14 @@ use corelog_protocol::kafka::messages::txn_offset_commit::{
 use corelog_protocol::kafka::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 
 use super::{error_of, identity, known_code, reply_or_turn_away, sender};
-use crate::group::coordinator::Command;
-use crate::listener::close::Close;
-use crate::listener::kafka::call::{Answer, Call};
-use crate::listener::kafka::groups::{Offered, claim};
+use crate::close::Close;
+use crate::kafka::call::{Answer, Call};
+use crate::kafka::groups::{Offered, claim};
 
 /// From this version on topics are named by their ids (KIP-1319).
 const FIRST_WITH_IDS: i16 = 6;
 
-pub(in crate::listener::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
     let request: TxnOffsetCommitRequest<'_> = call.decode()?;
     let topics: Vec<_> = request.topics.iter().map(as_in_offset_commit).collect();
     let (offered, own_errors) = Offered::check(call, &topics, call.version >= FIRST_WITH_IDS);

@@ -11,13 +11,13 @@ use corelog_protocol::kafka::messages::write_txn_markers::{
 use corelog_protocol::kafka::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 
 use super::{error_of, identity, partition};
-use crate::listener::close::Close;
-use crate::listener::kafka::call::{Answer, Call};
+use crate::close::Close;
+use crate::kafka::call::{Answer, Call};
 
 /// Markers that one request may have written: each of them asks a partition and every coordinator.
 const MARKERS_MAX: usize = 2000;
 
-pub(in crate::listener::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
     let request: WriteTxnMarkersRequest<'_> = call.decode()?;
     let mut asked = 0;
     let mut markers = Vec::with_capacity(request.markers.len());

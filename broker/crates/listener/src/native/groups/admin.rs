@@ -3,6 +3,10 @@
 use std::collections::HashSet;
 use std::rc::Rc;
 
+use corelog_coordinator::group::classic::{self, CONSUMER};
+use corelog_coordinator::group::consumer;
+use corelog_coordinator::group::coordinator::{self, Answer, Command, Description};
+use corelog_metadata::MetadataImage;
 use corelog_protocol::kafka::{ConsumerAssignment, ConsumerSubscription};
 use corelog_protocol::native::messages::{
     Coordinator, DeleteGroupsRequest, DeleteGroupsResponse, DeletedGroup, DescribeGroupsRequest,
@@ -10,19 +14,15 @@ use corelog_protocol::native::messages::{
     GroupKind, GroupMember, GroupState, ListGroupsResponse, ListedGroup, TopicPartitions,
 };
 use corelog_protocol::{BrokerId, ErrorCode, ShardId};
+use corelog_types::Refusal;
 use futures_util::{StreamExt, stream};
 
 use super::super::server::Server;
 use super::error_parts;
 use super::heartbeat::by_topic;
-use crate::group::classic::CONSUMER;
-use crate::group::coordinator::{self, Answer, Command, Description};
-use crate::group::{classic, consumer};
-use crate::listener::groups::{self, CONCURRENT_GROUPS, group_id};
-use crate::metadata::MetadataImage;
-use crate::partition::Refusal;
+use crate::groups::{self, CONCURRENT_GROUPS, group_id};
 
-pub(in crate::listener::native) async fn find_coordinators(
+pub(in crate::native) async fn find_coordinators(
     server: Rc<Server>,
     request: FindCoordinatorRequest,
 ) -> FindCoordinatorResponse {
@@ -56,7 +56,7 @@ pub(in crate::listener::native) async fn find_coordinators(
     FindCoordinatorResponse { coordinators }
 }
 
-pub(in crate::listener::native) async fn list(server: Rc<Server>) -> ListGroupsResponse {
+pub(in crate::native) async fn list(server: Rc<Server>) -> ListGroupsResponse {
     match server.router.list_groups().await {
         Ok(groups) => ListGroupsResponse {
             error: ErrorCode::None,
@@ -108,7 +108,7 @@ fn classic_state(state: classic::GroupState) -> GroupState {
     }
 }
 
-pub(in crate::listener::native) async fn describe(
+pub(in crate::native) async fn describe(
     server: Rc<Server>,
     request: DescribeGroupsRequest,
 ) -> DescribeGroupsResponse {
@@ -238,7 +238,7 @@ fn classic_member(member: classic::MemberDescription, generation: i32) -> GroupM
     }
 }
 
-pub(in crate::listener::native) async fn delete(
+pub(in crate::native) async fn delete(
     server: Rc<Server>,
     request: DeleteGroupsRequest,
 ) -> DeleteGroupsResponse {

@@ -3,27 +3,26 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use corelog_coordinator::group::consumer::{
+    Heartbeat, HeartbeatEpoch, HeartbeatReply, Partitions, TopicPartition,
+};
+use corelog_coordinator::group::coordinator::{Answer, Command};
 use corelog_protocol::native::messages::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, TopicPartitions,
 };
+use corelog_types::{GroupId, Refusal};
 
 use super::super::server::Server;
 use super::error_parts;
-use crate::group::GroupId;
-use crate::group::consumer::{
-    Heartbeat, HeartbeatEpoch, HeartbeatReply, Partitions, TopicPartition,
-};
-use crate::group::coordinator::{Answer, Command};
-use crate::listener::groups::{check_text, group_id, member_id};
-use crate::partition::Refusal;
+use crate::groups::{check_text, group_id, member_id};
 
 /// Who sends it, beside what it says itself.
-pub(in crate::listener::native) struct Sender {
-    pub(in crate::listener::native) client_id: String,
-    pub(in crate::listener::native) client_host: String,
+pub(in crate::native) struct Sender {
+    pub(in crate::native) client_id: String,
+    pub(in crate::native) client_host: String,
 }
 
-pub(in crate::listener::native) async fn heartbeat(
+pub(in crate::native) async fn heartbeat(
     server: Rc<Server>,
     sender: Sender,
     request: ConsumerGroupHeartbeatRequest,

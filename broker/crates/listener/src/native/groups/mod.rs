@@ -11,12 +11,12 @@ pub(super) use admin::{delete, describe, find_coordinators, list};
 pub(super) use heartbeat::{Sender, heartbeat};
 pub(super) use offsets::{commit, commit_in_transaction, delete_offsets, fetch, fetch_stable};
 
+use corelog_coordinator::group::coordinator::Claim;
 use corelog_protocol::ErrorCode;
 use corelog_protocol::native::messages::MemberEpoch;
+use corelog_types::Refusal;
 
-use crate::group::coordinator::Claim;
-use crate::listener::groups::member_id;
-use crate::partition::Refusal;
+use crate::groups::member_id;
 
 fn claim(member: Option<&MemberEpoch>) -> Result<Claim, Refusal> {
     let Some(member) = member else {

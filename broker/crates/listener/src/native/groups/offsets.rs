@@ -3,6 +3,10 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use corelog_coordinator::group::coordinator::{
+    Answer, Claim, Command, Commit, Committed, CommittedTopic, CoordinatorError,
+};
+use corelog_metadata::{MetadataImage, TopicImage};
 use corelog_protocol::native::messages::{
     OffsetCommitPartition, OffsetCommitRequest, OffsetCommitResponse, OffsetCommitTopicResponse,
     OffsetDeleteRequest, OffsetDeleteResponse, OffsetDeleteTopicResponse,
@@ -12,20 +16,15 @@ use corelog_protocol::native::messages::{
     TransactionOffsetCommitResponse,
 };
 use corelog_protocol::{ErrorCode, Offset, PartitionIndex, TopicId};
+use corelog_runtime::Instant;
+use corelog_types::{GroupId, Identity, Refusal};
 
 use super::super::server::Server;
 use super::super::transactions::sender;
 use super::{claim, error_parts};
-use crate::group::GroupId;
-use crate::group::coordinator::{
-    Answer, Claim, Command, Commit, Committed, CommittedTopic, CoordinatorError,
-};
-use crate::listener::groups::{self, check_named_once, group_id};
-use crate::metadata::{MetadataImage, TopicImage};
-use crate::partition::{Identity, Refusal};
-use crate::runtime::Instant;
+use crate::groups::{self, check_named_once, group_id};
 
-pub(in crate::listener::native) async fn commit(
+pub(in crate::native) async fn commit(
     server: Rc<Server>,
     request: OffsetCommitRequest,
 ) -> OffsetCommitResponse {
@@ -34,7 +33,7 @@ pub(in crate::listener::native) async fn commit(
 }
 
 /// `connected`: when the request's connection was accepted.
-pub(in crate::listener::native) async fn commit_in_transaction(
+pub(in crate::native) async fn commit_in_transaction(
     server: Rc<Server>,
     connected: Instant,
     request: TransactionOffsetCommitRequest,
@@ -163,14 +162,14 @@ fn unknown_topic(topic_id: TopicId) -> Refusal {
     )
 }
 
-pub(in crate::listener::native) async fn fetch(
+pub(in crate::native) async fn fetch(
     server: Rc<Server>,
     request: OffsetFetchRequest,
 ) -> OffsetFetchResponse {
     fetch_offsets(&server, request, false).await
 }
 
-pub(in crate::listener::native) async fn fetch_stable(
+pub(in crate::native) async fn fetch_stable(
     server: Rc<Server>,
     request: StableOffsetFetchRequest,
 ) -> StableOffsetFetchResponse {
@@ -312,7 +311,7 @@ fn partition_response(
     }
 }
 
-pub(in crate::listener::native) async fn delete_offsets(
+pub(in crate::native) async fn delete_offsets(
     server: Rc<Server>,
     request: OffsetDeleteRequest,
 ) -> OffsetDeleteResponse {

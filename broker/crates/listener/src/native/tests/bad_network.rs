@@ -18,14 +18,15 @@ use corelog_protocol::native::{
     FetchResponse, FrameKind, Message, ProduceResponse, SubscribeCreditRequest, SubscribeRequest,
 };
 use corelog_protocol::{ErrorCode, IsolationLevel};
+use corelog_runtime::sim::Weather;
+use corelog_runtime::testing::seeds;
+use corelog_runtime::{Simulator, Storage, now, sleep, spawn};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use super::client::{Client, batch, position, records};
 use super::model::Model;
 use super::rig::{Broker, PARTITIONS};
-use crate::runtime::sim::{Weather, seeds};
-use crate::runtime::{Simulator, Storage, now, sleep, spawn};
 
 /// Produces under way on one connection.
 const PIPELINE: usize = 4;
@@ -141,7 +142,7 @@ fn spawn_clients(
     seed: u64,
     model: &SharedModel,
     over: &Rc<Cell<bool>>,
-) -> Vec<crate::runtime::Task<()>> {
+) -> Vec<corelog_runtime::Task<()>> {
     (0..9)
         .map(|number| {
             let (model, over) = (Rc::clone(model), Rc::clone(over));

@@ -13,9 +13,9 @@ use corelog_protocol::record::{BatchBuilder, split_batches};
 use corelog_protocol::{
     Acks, Compression, ErrorCode, IsolationLevel, Offset, PartitionIndex, Timestamp,
 };
+use corelog_runtime::{Connection, timeout, unix_millis};
 
 use super::rig::{TOPIC, address};
-use crate::runtime::{Connection, timeout, unix_millis};
 
 /// How long the client waits for anything before it takes the connection for dead.
 const PATIENCE: Duration = Duration::from_secs(4);

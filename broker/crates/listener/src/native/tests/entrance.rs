@@ -3,17 +3,17 @@
 use std::time::Duration;
 
 use bytes::BytesMut;
+use corelog_config::BrokerConfig;
+use corelog_peer::{Call, Peers, Request};
 use corelog_protocol::ErrorCode;
 use corelog_protocol::native::{
     ErrorResponse, FrameKind, FrameLimits, HelloRequest, decode_frame, encode_frame,
 };
+use corelog_runtime::{Connection, Listener, Progress, Simulator, Storage, spawn, timeout};
 use serde::{Deserialize, Serialize};
 
 use super::rig::{Broker, address};
-use crate::config::BrokerConfig;
-use crate::listener::{Entrance, ListenerOptions};
-use crate::peer::{self, Call, Peers, Request};
-use crate::runtime::{Connection, Listener, Progress, Simulator, Storage, spawn, timeout};
+use crate::{Entrance, ListenerOptions};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -75,14 +75,14 @@ fn nodes_are_served_throughout_and_clients_while_there_is_room() {
             max_connections: 2,
             ..ListenerOptions::default()
         };
-        let (door, mut seats) = peer::door(1);
+        let (door, mut seats) = corelog_peer::door(1);
         let (listener, start) = (Listener::bind(address()).unwrap(), Progress::default());
         let entrance = Entrance::open(listener, door, &options, start.clone());
         let _metadata_thread = spawn(async move {
             let peers = Peers::new(&BrokerConfig::default());
             while let Some(incoming) = seats.metadata.next().await {
                 let answer = |request: Request| request.answer::<Ping>(async |Ping| ());
-                spawn(peer::serve(peers.clone(), incoming, answer)).detach();
+                spawn(corelog_peer::serve(peers.clone(), incoming, answer)).detach();
             }
         });
 

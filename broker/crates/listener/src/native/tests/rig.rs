@@ -5,19 +5,18 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use corelog_config::BrokerConfig;
+use corelog_coordinator::group::coordinator::CoordinatorConfig;
+use corelog_log::{JournalOptions, LogOptions, ShardLog, recover};
+use corelog_metadata::BrokerDefaults;
 use corelog_protocol::{ShardId, TopicId};
+use corelog_runtime::{BufferPool, Listener, Mesh, Progress, Storage, sleep, timeout};
+use corelog_shard::testing::one_topic::{BROKER, INCARNATION, OneTopic};
+use corelog_shard::{OffsetsTopicOptions, Shard, ShardParts};
+use corelog_telemetry::metrics::ShardMetrics;
 
-use crate::config::BrokerConfig;
-use crate::group::coordinator::CoordinatorConfig;
-use crate::listener::native::NativeListener;
-use crate::listener::{Entrance, ListenerOptions, ReceiveBudget};
-use crate::log::{JournalOptions, LogOptions, ShardLog, recover};
-use crate::metadata::BrokerDefaults;
-use crate::metrics::ShardMetrics;
-use crate::peer;
-use crate::runtime::{BufferPool, Listener, Mesh, Progress, Storage, sleep, timeout};
-use crate::shard::one_topic::{BROKER, INCARNATION, OneTopic};
-use crate::shard::{OffsetsTopicOptions, Shard, ShardParts};
+use crate::native::NativeListener;
+use crate::{Entrance, ListenerOptions, ReceiveBudget};
 
 pub(super) const TOPIC: TopicId = TopicId::from_bytes([7; 16]);
 pub(super) const PARTITIONS: i32 = 3;
@@ -50,7 +49,12 @@ impl Broker {
     /// Recovers what the disk holds, where nothing may be suspect, and serves it.
     pub(super) async fn start(storage: Storage) -> Self {
         let (socket, options) = (Listener::bind(address()).unwrap(), native_options());
-        let entrance = Entrance::open(socket, peer::door(1).0, &options, Progress::default());
+        let entrance = Entrance::open(
+            socket,
+            corelog_peer::door(1).0,
+            &options,
+            Progress::default(),
+        );
         Self::start_behind(storage, entrance, options).await
     }
 

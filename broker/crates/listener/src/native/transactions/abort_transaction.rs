@@ -3,13 +3,12 @@
 use std::rc::Rc;
 
 use corelog_protocol::native::messages::{AbortTransactionRequest, AbortTransactionResponse};
+use corelog_types::{Identity, TopicPartition};
 
 use super::parts;
-use crate::listener::native::server::Server;
-use crate::log::TopicPartition;
-use crate::partition::Identity;
+use crate::native::server::Server;
 
-pub(in crate::listener::native) async fn answer(
+pub(in crate::native) async fn answer(
     server: Rc<Server>,
     request: AbortTransactionRequest,
 ) -> AbortTransactionResponse {

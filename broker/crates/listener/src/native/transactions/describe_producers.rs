@@ -7,13 +7,13 @@ use corelog_protocol::native::messages::{
     DescribeProducersRequest, DescribeProducersResponse, PartitionProducers, ProducerDescription,
 };
 use corelog_protocol::{ErrorCode, Timestamp};
+use corelog_replica::partition;
+use corelog_types::{Refusal, TopicPartition};
 
 use super::parts;
-use crate::listener::native::server::Server;
-use crate::log::TopicPartition;
-use crate::partition::{self, Refusal};
+use crate::native::server::Server;
 
-pub(in crate::listener::native) async fn answer(
+pub(in crate::native) async fn answer(
     server: Rc<Server>,
     request: DescribeProducersRequest,
 ) -> DescribeProducersResponse {

@@ -3,21 +3,21 @@
 use std::collections::HashSet;
 use std::rc::Rc;
 
+use corelog_coordinator::transaction::Description;
+use corelog_metadata::MetadataImage;
 use corelog_protocol::native::messages::{
     DescribeTransactionsRequest, DescribeTransactionsResponse, TransactionDescription,
     TransactionTopic,
 };
 use corelog_protocol::{ErrorCode, Timestamp};
+use corelog_types::Refusal;
 use futures_util::{StreamExt, stream};
 
 use super::parts;
-use crate::listener::native::server::Server;
-use crate::listener::transactions::{CONCURRENT_IDS, DESCRIBED_MAX, by_topic, describe, is_open};
-use crate::metadata::MetadataImage;
-use crate::partition::Refusal;
-use crate::transaction::Description;
+use crate::native::server::Server;
+use crate::transactions::{CONCURRENT_IDS, DESCRIBED_MAX, by_topic, describe, is_open};
 
-pub(in crate::listener::native) async fn answer(
+pub(in crate::native) async fn answer(
     server: Rc<Server>,
     request: DescribeTransactionsRequest,
 ) -> DescribeTransactionsResponse {

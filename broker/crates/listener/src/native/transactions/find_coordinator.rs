@@ -6,12 +6,12 @@ use corelog_protocol::native::messages::{
     FindTransactionCoordinatorRequest, FindTransactionCoordinatorResponse, TransactionCoordinator,
 };
 use corelog_protocol::{BrokerId, ShardId};
+use corelog_types::TransactionalId;
 
 use super::parts;
-use crate::listener::native::server::Server;
-use crate::partition::TransactionalId;
+use crate::native::server::Server;
 
-pub(in crate::listener::native) async fn answer(
+pub(in crate::native) async fn answer(
     server: Rc<Server>,
     request: FindTransactionCoordinatorRequest,
 ) -> FindTransactionCoordinatorResponse {

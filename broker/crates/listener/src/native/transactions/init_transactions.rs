@@ -2,16 +2,16 @@
 
 use std::rc::Rc;
 
+use corelog_coordinator::transaction::Command;
 use corelog_protocol::native::messages::{InitTransactionsRequest, InitTransactionsResponse};
 use corelog_protocol::{ProducerEpoch, ProducerId};
+use corelog_runtime::Instant;
+use corelog_types::Identity;
 
 use super::{next_identity, parts};
-use crate::listener::native::server::Server;
-use crate::partition::Identity;
-use crate::runtime::Instant;
-use crate::transaction::Command;
+use crate::native::server::Server;
 
-pub(in crate::listener::native) async fn answer(
+pub(in crate::native) async fn answer(
     server: Rc<Server>,
     connected: Instant,
     request: InitTransactionsRequest,

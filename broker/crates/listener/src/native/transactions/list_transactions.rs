@@ -7,10 +7,10 @@ use corelog_protocol::native::messages::{
 };
 
 use super::parts;
-use crate::listener::native::server::Server;
-use crate::listener::transactions::{Filter, is_open, list};
+use crate::native::server::Server;
+use crate::transactions::{Filter, is_open, list};
 
-pub(in crate::listener::native) async fn answer(
+pub(in crate::native) async fn answer(
     server: Rc<Server>,
     request: ListTransactionsRequest,
 ) -> ListTransactionsResponse {

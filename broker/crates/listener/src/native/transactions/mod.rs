@@ -19,13 +19,13 @@ pub(super) use find_coordinator::answer as find_coordinators;
 pub(super) use init_transactions::answer as init;
 pub(super) use list_transactions::answer as list;
 
+use corelog_coordinator::transaction::Command;
 use corelog_protocol::{ErrorCode, RouteHint};
+use corelog_runtime::Instant;
+use corelog_types::{Identity, Protocol, Refusal, Sender, TransactionalId};
 
 use super::server::Server;
-use crate::listener::transactions::producer_of;
-use crate::partition::{Identity, Protocol, Refusal, Sender, TransactionalId};
-use crate::runtime::Instant;
-use crate::transaction::Command;
+use crate::transactions::producer_of;
 
 /// Who sent batches or offsets over a connection that was accepted at `connected`.
 pub(super) fn sender(transactional_id: &str, connected: Instant) -> Result<Sender, Refusal> {

@@ -6,7 +6,7 @@ use corelog_protocol::record::{BatchBuilder, ProducerStamp, patch_base_offset, s
 use corelog_protocol::{Compression, LeaderEpoch, ProducerEpoch, Sequence};
 
 use super::*;
-use crate::log::compaction::key_hash::HashKey;
+use crate::compaction::key_hash::HashKey;
 
 const NOW: i64 = 1_700_000_000_000;
 /// Bytes that a batch decompresses to.

@@ -4,15 +4,15 @@ use std::rc::Rc;
 
 use corelog_protocol::record::{BATCH_HEADER_BYTES, BatchView, EndMarker, patch_base_offset};
 use corelog_protocol::{Durability, LeaderEpoch, Offset, Timestamp};
+use corelog_runtime::AppendBuffer;
 
 use super::LogState;
-use crate::log::AppendError;
-use crate::log::canary::{Canary, is_planted};
-use crate::log::partition::berth::Berth;
-use crate::log::partition::tail::{BatchPlace, Plan};
-use crate::log::segments::LARGEST_SEGMENT;
-use crate::log::transactions::ending;
-use crate::runtime::AppendBuffer;
+use crate::AppendError;
+use crate::canary::{Canary, is_planted};
+use crate::partition::berth::Berth;
+use crate::partition::tail::{BatchPlace, Plan};
+use crate::segments::LARGEST_SEGMENT;
+use crate::transactions::ending;
 
 /// What a run of batches did, beside making the log longer.
 pub(crate) struct Appended {
@@ -195,16 +195,17 @@ impl LogState {
                 batch.base_offset()
             }
         };
-        #[cfg(test)]
-        crate::witness::show_batch(
-            self.active().path(),
-            &batch,
-            base_offset,
-            match run.placing {
-                Placing::Next(epoch) => Some(epoch),
-                Placing::AsIs => None,
-            },
-        );
+        if cfg!(debug_assertions) {
+            crate::witness::show_batch(
+                self.active().path(),
+                &batch,
+                base_offset,
+                match run.placing {
+                    Placing::Next(epoch) => Some(epoch),
+                    Placing::AsIs => None,
+                },
+            );
+        }
         let records = i64::from(batch.last_offset_delta()) + 1;
         let next_offset = Offset::new(base_offset.get() + records);
         let gap = base_offset.distance_from(log_end);

@@ -3,15 +3,16 @@
 use std::rc::Rc;
 
 use corelog_protocol::Offset;
+use corelog_runtime::AppendBuffer;
 
 use super::LogState;
-use crate::log::canary::{Canary, is_planted};
-use crate::log::partition::Gaps;
-use crate::log::partition::tail::Chunk;
-use crate::log::producers::{BeforeCut, Producers};
-use crate::log::segments::Segment;
-use crate::log::transactions::Aborted;
-use crate::runtime::AppendBuffer;
+use crate::canary::{Canary, is_planted};
+use crate::partition::Gaps;
+use crate::partition::tail::Chunk;
+use crate::producers::{BeforeCut, Producers};
+use crate::segments::Segment;
+use crate::transactions::Aborted;
+use crate::witness::{self, Sight};
 
 /// The end of a log that is to be cut back.
 pub(crate) struct Cut {
@@ -61,8 +62,7 @@ impl LogState {
         producers: BeforeCut,
         aborted: &[Aborted],
     ) -> Vec<Rc<Segment>> {
-        #[cfg(test)]
-        crate::witness::show(crate::witness::Sight::Cut);
+        witness::show(|| Sight::Cut);
         if !is_planted(Canary::ProducersNotCut) {
             self.producers.cut_back(cut.next_offset, producers);
         }

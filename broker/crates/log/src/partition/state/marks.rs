@@ -8,7 +8,7 @@ use std::rc::Rc;
 
 use corelog_protocol::{Durability, Offset};
 
-use crate::log::segments::Segment;
+use crate::segments::Segment;
 
 /// What the groups of the journal say of a log, up to one of them.
 #[derive(Clone)]

@@ -24,10 +24,10 @@ use corelog_protocol::{Durability, LeaderEpoch, Offset};
 use super::manifest::Gaps;
 use super::start::PartitionStart;
 use super::tail::Tail;
-use crate::log::producers::Producers;
-use crate::log::segments::Segment;
-use crate::log::transactions::Transactions;
-use crate::log::{LogConfig, LogOptions};
+use crate::producers::Producers;
+use crate::segments::Segment;
+use crate::transactions::Transactions;
+use crate::{LogConfig, LogOptions};
 pub(crate) use appends::{Appended, Placing};
 pub(crate) use cuts::{Cut, CutPlace};
 pub(crate) use marks::Mark;
@@ -35,7 +35,7 @@ use marks::Marks;
 pub(crate) use writes::{NextWrite, Reach, Standing, WHOLE_CHUNK_BYTES, Write};
 
 /// The state of one log.
-pub(crate) struct LogState {
+pub struct LogState {
     config: LogConfig,
     marks: Marks,
     /// By base offset; the last one is active.
@@ -135,7 +135,7 @@ impl LogState {
         }
     }
 
-    pub(crate) fn config(&self) -> &LogConfig {
+    pub fn config(&self) -> &LogConfig {
         &self.config
     }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use corelog_protocol::Offset;
 
 use super::LogState;
-use crate::log::segments::Segment;
+use crate::segments::Segment;
 
 impl LogState {
     /// `segment.ms` has passed since the active segment was begun. `now_ms` is in wall-clock milliseconds.

@@ -7,9 +7,9 @@ use std::rc::Rc;
 use corelog_protocol::Offset;
 
 use super::LogState;
-use crate::log::canary::{Canary, is_planted};
-use crate::log::partition::Gaps;
-use crate::log::segments::Segment;
+use crate::canary::{Canary, is_planted};
+use crate::partition::Gaps;
+use crate::segments::Segment;
 
 impl LogState {
     /// By base offset; the last one is active.

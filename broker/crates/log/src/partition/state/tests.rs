@@ -9,14 +9,14 @@ use std::time::Duration;
 
 use corelog_protocol::record::BatchBuilder;
 use corelog_protocol::{Compression, Durability, LeaderEpoch, Offset, Timestamp};
+use corelog_runtime::BufferPool;
 
 use super::{LogState, Mark, Opened};
-use crate::log::LogConfig;
-use crate::log::partition::{PartitionStart, Tail};
-use crate::log::producers::{BeforeCut, Producers};
-use crate::log::segments::{OpenFiles, Segment};
-use crate::log::transactions::Transactions;
-use crate::runtime::BufferPool;
+use crate::LogConfig;
+use crate::partition::{PartitionStart, Tail};
+use crate::producers::{BeforeCut, Producers};
+use crate::segments::{OpenFiles, Segment};
+use crate::transactions::Transactions;
 
 const BEGUN_MS: i64 = 1_000_000;
 
@@ -122,7 +122,7 @@ fn a_cut_takes_all_marks_back_and_the_log_grows_again() {
     rig.state.group_written(&mark);
     rig.state.group_flushed(&mark);
     let cut = rig.state.find_cut(Offset::new(1)).unwrap();
-    let buffer = rig.pool.append_buffer(crate::runtime::BLOCK).unwrap();
+    let buffer = rig.pool.append_buffer(corelog_runtime::BLOCK).unwrap();
     let cut_off = rig.state.cut_back(&cut, buffer, BeforeCut::default(), &[]);
     assert!(cut_off.is_empty());
     assert_eq!(rig.ends(), [1, 1, 1]);

@@ -11,14 +11,14 @@ use std::ops::Range;
 use std::rc::Rc;
 
 use bytes::Bytes;
+use corelog_runtime::{BLOCK, BufferSlice};
 use crc32c::crc32c;
 
 use super::LogState;
-use crate::log::partition::Manifest;
-use crate::log::partition::start::PartitionStart;
-use crate::log::segments::Segment;
-use crate::log::transactions::Checkpointed;
-use crate::runtime::{BLOCK, BufferSlice};
+use crate::partition::Manifest;
+use crate::partition::start::PartitionStart;
+use crate::segments::Segment;
+use crate::transactions::Checkpointed;
 
 /// Bytes of one write to a segment.
 const WRITE_BYTES: usize = 1 << 20;

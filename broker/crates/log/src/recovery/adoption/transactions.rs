@@ -7,14 +7,14 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use corelog_config::TRANSACTIONS_TOPIC;
 use corelog_protocol::record::{EndMarker, patch_base_offset};
 use corelog_protocol::{LeaderEpoch, Offset, Timestamp, TransactionOutcome};
+use corelog_runtime::unix_millis;
 
 use super::{Adoption, Found, Whole};
-use crate::config::TRANSACTIONS_TOPIC;
-use crate::log::LogError;
-use crate::log::transactions::Scan;
-use crate::runtime::unix_millis;
+use crate::LogError;
+use crate::transactions::Scan;
 
 impl Adoption<'_> {
     /// Another broker's coordinator would take its producers' ids, and its open transactions, for ours.

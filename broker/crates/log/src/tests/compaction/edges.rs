@@ -2,11 +2,12 @@
 
 use std::path::PathBuf;
 
+use corelog_runtime::sim::{self, Operation};
+use corelog_runtime::{BufferPool, now};
+
 use super::*;
-use crate::log::inspect::SegmentManifest;
-use crate::log::tests::rig::{start, start_with_pool, synced};
-use crate::runtime::sim::{self, Operation};
-use crate::runtime::{BufferPool, now};
+use crate::inspect::SegmentManifest;
+use crate::testing::rig::{start, start_with_pool, synced};
 
 fn config() -> LogConfig {
     LogConfig {
@@ -288,7 +289,7 @@ fn young_records_wait_and_old_ones_are_compacted_whatever_the_ratio() {
             ..config()
         };
         // The records are as old as the year 1970: the lags are taken from there.
-        let age = Duration::from_millis(u64::try_from(crate::runtime::unix_millis()).unwrap());
+        let age = Duration::from_millis(u64::try_from(corelog_runtime::unix_millis()).unwrap());
         log.set_config(with(CompactionConfig {
             min_dirty_ratio: 0.0,
             min_lag: age + Duration::from_secs(60),

@@ -10,8 +10,8 @@ use corelog_protocol::record::{BatchView, EndMarker, ProducerStamp};
 use corelog_protocol::{ProducerEpoch, ProducerId, Sequence};
 
 use super::*;
-use crate::log::tests::rig::synced;
-use crate::log::{Portion, Room};
+use crate::testing::rig::synced;
+use crate::{Portion, Room};
 
 /// Those with an odd id get a new epoch with every marker.
 const PRODUCERS: i64 = 4;

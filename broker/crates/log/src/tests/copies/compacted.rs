@@ -7,7 +7,7 @@ use corelog_protocol::Compression;
 use corelog_protocol::record::{BatchBuilder, split_batches};
 
 use super::*;
-use crate::log::CompactionConfig;
+use crate::CompactionConfig;
 
 fn compacted() -> LogConfig {
     LogConfig {

@@ -5,13 +5,13 @@
 //! The story behind the canaries: a replay that knows of no gaps takes the copy of a compacted log for damaged.
 //! And a high watermark that outlives a cut says that records are committed which took the place of committed ones.
 
+use corelog_runtime::testing::seeds;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use super::model::{Model, State, Step, WIDE_GAP};
 use super::*;
-use crate::log::tests::rig::start_any;
-use crate::log::tests::workload::seeds;
+use crate::testing::rig::start_any;
 
 const SEEDS: u64 = 30;
 

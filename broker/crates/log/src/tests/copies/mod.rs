@@ -15,11 +15,11 @@ use corelog_protocol::record::{
 use corelog_protocol::{
     LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp, TransactionOutcome,
 };
+use corelog_runtime::{Simulator, Storage, sleep};
 
-use super::rig::{Rig, batch, small_options, start, storage, synced};
-use crate::log::canary::{Canary, plant};
-use crate::log::{AppendError, LogConfig, PartitionLog};
-use crate::runtime::{Simulator, Storage, sleep};
+use crate::canary::{Canary, plant};
+use crate::testing::rig::{Rig, batch, small_options, start, storage, synced};
+use crate::{AppendError, LogConfig, PartitionLog};
 
 fn config() -> LogConfig {
     LogConfig {

@@ -6,8 +6,8 @@ use corelog_protocol::record::split_batches;
 use corelog_protocol::{LeaderEpoch, Offset};
 
 use super::{at, contents, epochs};
-use crate::log::PartitionLog;
-use crate::log::tests::rig::{Rig, synced};
+use crate::PartitionLog;
+use crate::testing::rig::{Rig, synced};
 
 /// A gap that no segment spans.
 pub(super) const WIDE_GAP: i64 = 1 << 32;

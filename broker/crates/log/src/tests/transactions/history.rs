@@ -10,7 +10,7 @@ use corelog_protocol::{
     Compression, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp, TransactionOutcome,
 };
 
-use crate::log::{PartitionLog, Portion, ReadError, Room};
+use crate::{PartitionLog, Portion, ReadError, Room};
 
 /// What a batch is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

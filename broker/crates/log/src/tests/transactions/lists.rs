@@ -6,15 +6,15 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use corelog_protocol::{Offset, ProducerId};
+use corelog_runtime::sim::{Fault, Operation};
+use corelog_runtime::{SimulatedDisk, Simulator, Storage, sleep};
 
 use super::append_all;
 use super::history::Kind::{Plain, Transactional};
 use super::history::{ABORT, COMMIT, History, check_reads, read_committed};
-use crate::log::tests::rig::{Rig, small_options, start, storage, synced};
-use crate::log::transactions::{Aborted, ENTRY_BYTES, EXTENSION};
-use crate::log::{LogConfig, LogOptions, ReadError};
-use crate::runtime::sim::{Fault, Operation};
-use crate::runtime::{SimulatedDisk, Simulator, Storage, sleep};
+use crate::testing::rig::{Rig, small_options, start, storage, synced};
+use crate::transactions::{Aborted, ENTRY_BYTES, EXTENSION};
+use crate::{LogConfig, LogOptions, ReadError};
 
 pub(super) fn list(base: i64) -> PathBuf {
     Path::new("data/topic-0").join(format!("{base:020}.{EXTENSION}"))

@@ -16,18 +16,18 @@ use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
 use corelog_protocol::{Durability, Offset};
+use corelog_runtime::testing::seeds;
+use corelog_runtime::{SimulatedDisk, Simulator, Storage, sleep};
 use futures_util::FutureExt;
 use futures_util::future::select_all;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 
-use super::rig::{EPOCH, Rig, small_options, start, storage};
-use super::workload::seeds;
-use crate::log::canary::{Canary, plant};
-use crate::log::transactions::EXTENSION;
-use crate::log::{CompactionConfig, LogConfig, PartitionLog, ShardLog};
-use crate::runtime::{SimulatedDisk, Simulator, Storage, sleep};
+use crate::canary::{Canary, plant};
+use crate::testing::rig::{EPOCH, Rig, small_options, start, storage};
+use crate::transactions::EXTENSION;
+use crate::{CompactionConfig, LogConfig, PartitionLog, ShardLog};
 use history::{ABORT, COMMIT, History, Kind, Sent, check_reads, read_committed};
 
 const SEEDS: u64 = 200;

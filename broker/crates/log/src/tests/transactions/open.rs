@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use corelog_protocol::{Durability, Offset, ProducerId};
+use corelog_runtime::{Simulator, now, sleep};
 
 use super::append_all;
 use super::history::Kind::{Plain, Transactional};
 use super::history::{ABORT, COMMIT, History, Sent, check_reads};
-use crate::log::tests::rig::{EPOCH, small_options, start, storage, synced};
-use crate::log::{LogConfig, LogOptions, PartitionLog};
-use crate::runtime::{Simulator, now, sleep};
+use crate::testing::rig::{EPOCH, small_options, start, storage, synced};
+use crate::{LogConfig, LogOptions, PartitionLog};
 
 fn known_ids(log: &PartitionLog) -> Vec<i64> {
     let mut ids: Vec<i64> =

@@ -4,18 +4,16 @@ use std::path::Path;
 
 use corelog_protocol::record::patch_base_offset;
 use corelog_protocol::{LeaderEpoch, Offset, ShardId};
+use corelog_runtime::{BufferPool, Simulator, Storage};
 
 use super::append_all;
 use super::history::Kind::{Plain, Transactional};
 use super::history::{ABORT, COMMIT, History, Kind, Sent, check_reads};
 use super::lists::{bytes_of, list};
-use crate::log::checkpoint::format::Checkpoint;
-use crate::log::tests::rig::{
-    MEMORY, Rig, known, partition, small_options, start, storage, synced,
-};
-use crate::log::transactions::Checkpointed;
-use crate::log::{LogConfig, LogError, ShardFile, ShardLog, recover};
-use crate::runtime::{BufferPool, Simulator, Storage};
+use crate::checkpoint::format::Checkpoint;
+use crate::testing::rig::{MEMORY, Rig, known, partition, small_options, start, storage, synced};
+use crate::transactions::Checkpointed;
+use crate::{LogConfig, LogError, ShardFile, ShardLog, recover};
 
 /// The bytes of the next segment.
 fn segment(history: &mut History, batches: &[(i64, Kind)]) -> Vec<u8> {

@@ -4,9 +4,9 @@ use corelog_protocol::record::{
     BATCH_HEADER_BYTES, BatchBuilder, ProducerStamp, patch_max_timestamp, split_batches,
 };
 use corelog_protocol::{Compression, ErrorCode, Timestamp, TimestampType};
+use corelog_types::Refusal;
 
 use super::{AppendRules, Writer};
-use crate::partition::request::Refusal;
 use crate::partition::rewriting::{Codec, Rewriting};
 
 pub(crate) const NOW: Timestamp = Timestamp::new(1_700_000_000_000);

@@ -1,8 +1,9 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+use corelog_runtime::now;
+
 use super::*;
 use crate::partition::Leader;
-use crate::runtime::now;
 
 const ALL: [BrokerId; 3] = [BrokerId::new(1), BrokerId::new(2), BrokerId::new(3)];
 const SECOND: BrokerId = ALL[1];
@@ -308,7 +309,8 @@ fn a_follower_joins_after_compaction_has_removed_the_last_transaction() {
 /// The produce was refused, but a retry of its first batches is told that they are flushed everywhere.
 #[test]
 fn a_follower_joins_only_when_it_has_flushed_what_was_appended_in_part() {
-    use crate::config::TopicConfig;
+    use corelog_config::TopicConfig;
+
     use crate::partition::Produced;
     use crate::partition::replica::{Answers, Appended, LogMarks, Replica, ReplicaConfig};
 

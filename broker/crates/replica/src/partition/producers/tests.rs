@@ -7,17 +7,17 @@
 
 use std::collections::BTreeMap;
 
+use corelog_log::Producers;
 use corelog_protocol::record::{BatchBuilder, ProducerStamp, split_batches};
 use corelog_protocol::{
     Compression, ErrorCode, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp,
 };
+use corelog_runtime::testing::seeds_for_steps;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use super::{Held, judge};
-use crate::log::Producers;
 use crate::partition::canary::{Canary, plant};
-use crate::runtime::sim::seeds_for_steps;
 
 /// Random steps in all, unless `CORELOG_TEST_STEPS` says how many.
 const STEPS: u64 = 18_000;

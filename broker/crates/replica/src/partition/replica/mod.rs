@@ -35,6 +35,8 @@ mod unflushed;
 use std::collections::VecDeque;
 
 use corelog_protocol::{Durability, ErrorCode, LeaderEpoch, Offset};
+use corelog_runtime::Instant;
+use corelog_types::Refusal;
 
 pub(crate) use produces::{Appended, Retry};
 pub(crate) use reads::{More, ReadDecision, ReadRequest, WaitTicket};
@@ -42,8 +44,7 @@ pub(crate) use role::{Change, Tenure};
 
 use super::append_rules::AppendRules;
 use super::assignment::Assignment;
-use super::request::{Marks, Outcome, ProduceOutcome, Produced, Refusal};
-use crate::runtime::Instant;
+use super::request::{Marks, Outcome, ProduceOutcome, Produced};
 use ended::EndedTransactions;
 use produces::{UnreachedAppend, WaitingRetry};
 use reads::WaitingFetch;

@@ -1,12 +1,13 @@
 //! What may be appended, and when whoever brought it is answered.
 
 use corelog_protocol::{Acks, Durability, ErrorCode, LeaderEpoch, Offset, Timestamp};
+use corelog_runtime::Instant;
+use corelog_types::Refusal;
 
 use super::{Answers, Replica};
 use crate::partition::append_rules::{CheckedBatches, Writer};
 use crate::partition::canary::{Canary, is_planted};
-use crate::partition::request::{Outcome, ProduceOutcome, Produced, Refusal};
-use crate::runtime::Instant;
+use crate::partition::request::{Outcome, ProduceOutcome, Produced};
 
 /// The most retries that wait on one partition for the durability of what they repeat. One more is
 /// told to come again, which it does anyway when an answer takes long.

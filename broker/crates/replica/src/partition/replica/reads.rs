@@ -1,13 +1,13 @@
 //! What may be read, asked and deleted, and the fetches that wait for more.
 
 use corelog_protocol::{DeleteUntil, ErrorCode, IsolationLevel, LeaderEpoch, Offset};
+use corelog_runtime::Instant;
+use corelog_types::Refusal;
 
 use super::role::Role;
 use super::{Answers, Replica};
 use crate::partition::assignment::not_leader;
 use crate::partition::canary::{Canary, is_planted};
-use crate::partition::request::Refusal;
-use crate::runtime::Instant;
 
 /// The most fetches that wait on one partition. One more is answered at once with what there is,
 /// which a reader has to expect anyway.

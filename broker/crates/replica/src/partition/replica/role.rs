@@ -7,13 +7,14 @@
 //! the log keeps.
 
 use corelog_protocol::{ErrorCode, Offset, RouteHint};
+use corelog_types::Refusal;
 
 use super::{Answers, LogMarks, Replica};
 use crate::partition::assignment::{Assignment, Leader, not_leader};
 use crate::partition::canary::{Canary, is_planted};
 use crate::partition::follower::Follower;
 use crate::partition::in_sync::{Ends, InSync};
-use crate::partition::request::{Produced, Refusal};
+use crate::partition::request::Produced;
 
 #[derive(Debug)]
 pub(super) enum Role {

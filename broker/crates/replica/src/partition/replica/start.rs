@@ -5,9 +5,9 @@
 //! that from their leader, so a new leader seldom has to wait.
 
 use corelog_protocol::{ErrorCode, Offset};
+use corelog_types::Refusal;
 
 use super::Replica;
-use crate::partition::request::Refusal;
 
 impl<P, F> Replica<P, F> {
     /// No later leader starts before this.

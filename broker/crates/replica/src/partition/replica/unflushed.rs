@@ -6,9 +6,9 @@
 use std::collections::VecDeque;
 
 use corelog_protocol::Offset;
+use corelog_runtime::Instant;
 
 use crate::partition::request::Produced;
-use crate::runtime::Instant;
 
 /// Room that an empty line keeps.
 const KEPT: usize = 16;

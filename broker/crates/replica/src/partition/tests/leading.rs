@@ -7,11 +7,12 @@ use corelog_protocol::record::ProducerStamp;
 use corelog_protocol::{
     BrokerId, OffsetQuery, ProducerEpoch, ProducerId, RouteHint, Sequence, TransactionOutcome,
 };
+use corelog_types::{Freshness, Identity, LEASE, Marker};
 
 use super::*;
 use crate::partition::{
-    Beginning, Echo, Finding, Freshness, Identity, LEASE, Leader, ListOffsetsCommand, Marker,
-    OffsetQuestion, Position, Reached, Share, Source, Step, SubmittedProduce, Terms, Verdict,
+    Beginning, Echo, Finding, Leader, ListOffsetsCommand, OffsetQuestion, Position, Reached, Share,
+    Source, Step, SubmittedProduce, Terms, Verdict,
 };
 
 const ALL: [BrokerId; 3] = [BrokerId::new(0), BrokerId::new(1), BrokerId::new(2)];
@@ -142,7 +143,7 @@ fn reached(end: i64) -> Reached {
 
 fn numbered(sequence: i32) -> ProduceCommand {
     let mut builder = BatchBuilder::new(Compression::None, 128);
-    let timestamp = Timestamp::new(crate::runtime::unix_millis());
+    let timestamp = Timestamp::new(corelog_runtime::unix_millis());
     builder.append(timestamp, None, Some(b"x"), &[]).unwrap();
     produce_bytes(builder.finish(Some(ProducerStamp {
         id: ProducerId::new(1),

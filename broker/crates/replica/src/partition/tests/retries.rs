@@ -4,23 +4,23 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use corelog_config::{ByteSize, TopicConfig};
 use corelog_protocol::record::{BatchBuilder, ProducerStamp, split_batches};
 use corelog_protocol::{
     Acks, Compression, Durability, ErrorCode, LeaderEpoch, ProducerEpoch, ProducerId, Sequence,
     Timestamp,
 };
+use corelog_runtime::sim::{Fault, Operation};
 
 use super::{Rig, config, fetch, produce_bytes, simulate};
-use crate::config::{ByteSize, TopicConfig};
 use crate::partition::{ProduceCommand, ProduceOutcome};
-use crate::runtime::sim::{Fault, Operation};
 
 /// A batch of producer 5 at this epoch and sequence.
 fn stamped(epoch: i16, sequence: i32, records: i32, value_bytes: usize) -> Bytes {
     let mut builder = BatchBuilder::new(Compression::None, 1024);
     let value = vec![b'x'; value_bytes];
     for _ in 0..records {
-        let timestamp = Timestamp::new(crate::runtime::unix_millis());
+        let timestamp = Timestamp::new(corelog_runtime::unix_millis());
         builder.append(timestamp, None, Some(&value), &[]).unwrap();
     }
     builder.finish(Some(ProducerStamp {
@@ -191,7 +191,7 @@ fn a_retry_is_answered_with_the_time_of_the_first_append() {
         let command = retriable(0, 1);
         let first = rig.partition.produce(command.clone()).await.result.unwrap();
         assert!(first.log_append_time.is_some());
-        crate::runtime::sleep(Duration::from_millis(50)).await;
+        corelog_runtime::sleep(Duration::from_millis(50)).await;
         assert_eq!(rig.partition.produce(command).await.result, Ok(first));
     });
 }

@@ -3,9 +3,10 @@
 use corelog_protocol::{
     BrokerId, DeleteUntil, ProducerEpoch, ProducerId, RouteHint, TransactionOutcome,
 };
+use corelog_types::{Identity, Marker, Protocol, Sender};
 
 use super::*;
-use crate::partition::{Claim, DeleteRecordsCommand, Identity, Leader, Marker, Protocol, Sender};
+use crate::partition::{Claim, DeleteRecordsCommand, Leader};
 
 const OTHER: RouteHint = RouteHint {
     broker: BrokerId::new(2),

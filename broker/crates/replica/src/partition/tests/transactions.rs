@@ -3,11 +3,11 @@
 use corelog_protocol::native::AbortedTransaction;
 use corelog_protocol::record::{ProducerStamp, coordinator_batch};
 use corelog_protocol::{ProducerEpoch, ProducerId, Sequence, TransactionOutcome};
+use corelog_types::{Identity, Marker, Protocol, Refusal, Sender, TransactionalId};
 
 use super::*;
 use crate::partition::{
-    Batches, Claim, Identity, Marker, Origin, Protocol, Question, Questions, Refusal, Sender,
-    SubmittedProduce, TransactionalId, next_offset,
+    Batches, Claim, Origin, Question, Questions, SubmittedProduce, next_offset,
 };
 
 const LONG: Duration = Duration::from_secs(10);
@@ -21,7 +21,7 @@ fn producer(id: i64, epoch: i16) -> Identity {
 
 fn one_record(producer: Identity, sequence: i32, transactional: bool) -> Bytes {
     let mut builder = BatchBuilder::new(Compression::None, 128);
-    let timestamp = Timestamp::new(crate::runtime::unix_millis());
+    let timestamp = Timestamp::new(corelog_runtime::unix_millis());
     builder.append(timestamp, None, Some(b"x"), &[]).unwrap();
     builder.finish(Some(ProducerStamp {
         id: producer.id,
@@ -86,7 +86,7 @@ impl Asking {
         self.rig.partition.marks().last_stable_offset.get()
     }
 
-    fn read_committed(&self, from: i64, wait: Duration) -> crate::runtime::Task<FetchOutcome> {
+    fn read_committed(&self, from: i64, wait: Duration) -> corelog_runtime::Task<FetchOutcome> {
         let partition = Rc::clone(&self.rig.partition);
         let command = FetchCommand {
             isolation: IsolationLevel::ReadCommitted,

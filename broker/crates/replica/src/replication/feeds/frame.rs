@@ -1,6 +1,7 @@
 //! A leader's frame while it is put together and written.
 
-use crate::log::ReadBatches;
+use corelog_log::ReadBatches;
+
 use crate::partition::Share;
 use crate::replication::far::SHARE_BYTES;
 use crate::replication::messages::{ITEMS_PER_FRAME, Push};

@@ -3,15 +3,16 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use corelog_log::ReadBatches;
 use corelog_protocol::Offset;
+use corelog_runtime::{Instant, Task, spawn};
+use corelog_types::Refusal;
 
 use super::{Feeds, Frame, Stage};
-use crate::log::ReadBatches;
-use crate::partition::{Refusal, Share, UrgentMarks, batch_end_of};
+use crate::partition::{Share, UrgentMarks, batch_end_of};
 use crate::replication::far::SHARE_BYTES;
 use crate::replication::leading::Led;
 use crate::replication::messages::{Lane, Push, cost};
-use crate::runtime::{Instant, Task, spawn};
 
 /// So long a high watermark waits for batches to travel with.
 const MARKS_WAIT: Duration = Duration::from_millis(5);

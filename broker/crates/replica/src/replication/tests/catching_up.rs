@@ -1,11 +1,11 @@
 //! A follower that is far behind, with and without a throttle.
 
+use corelog_config::{FOLLOWER_THROTTLE, LEADER_THROTTLE};
 use corelog_protocol::Acks;
+use corelog_runtime::sim::World;
+use corelog_runtime::sleep;
 
 use super::rig::{Node, Roles, SECOND, Shard, TWO, assert_equal, start, until};
-use crate::config::{FOLLOWER_THROTTLE, LEADER_THROTTLE};
-use crate::runtime::sim::World;
-use crate::runtime::sleep;
 
 const LISTED: [(&str, &str); 2] = [
     ("leader.replication.throttled.replicas", "0:1"),
@@ -30,7 +30,7 @@ fn a_follower_catches_up_on_a_connection_of_its_own_and_then_joins() {
         assert!((8_000_000..8_100_000).contains(&leader.run(lag).await));
         follower.assign(Roles::WITHOUT_FOLLOWER).await;
         let joins = async |it: &Shard| {
-            let is_first = |(id, _): &(crate::log::TopicPartition, _)| id.partition.get() == 0;
+            let is_first = |(id, _): &(corelog_types::TopicPartition, _)| id.partition.get() == 0;
             while !it
                 .replication
                 .proposals(2)

@@ -4,12 +4,13 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use corelog_protocol::{Acks, Durability, IsolationLevel, OffsetQuery};
+use corelog_runtime::sim::World;
+use corelog_runtime::testing::seeds;
+use corelog_runtime::{now, sleep};
 use futures_util::future::join_all;
 
 use super::rig::{Node, Roles, SECOND, Shard, TWO, assert_equal, id, start, until};
 use crate::partition::{Beginning, ListOffsetsCommand, OffsetQuestion, Terms};
-use crate::runtime::sim::{World, seeds};
-use crate::runtime::{now, sleep};
 
 async fn in_sync(world: &World, partitions: usize) -> (Node, Node) {
     let (leader, follower) = start(world, partitions, &[]).await;

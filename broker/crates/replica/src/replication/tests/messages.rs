@@ -1,9 +1,9 @@
 //! The fixtures were put together from `protocol/docs/peers.md`, not by this code.
 
 use corelog_protocol::{LeaderEpoch, Offset};
+use corelog_types::FieldReader;
 
 use super::rig::id;
-use crate::field_reader::FieldReader;
 use crate::partition::{Finding, Position, Reached, Share, Verdict};
 use crate::replication::messages::{Cause, Lane, Opening, Push, Report, ReportHead};
 

@@ -6,29 +6,29 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use corelog_config::BrokerConfig;
+use corelog_log::{
+    JournalOptions, KnownTopics, LogConfig, LogOptions, PartitionLog, ShardLog, recover,
+};
+use corelog_metadata::{
+    BrokerDefaults, BrokerRegistration, MetadataImage, MetadataRecord, PartitionImage,
+    REPLICATION_LEVEL, SettingsOwner,
+};
+use corelog_peer::{Peers, Request};
 use corelog_protocol::record::BatchBuilder;
 use corelog_protocol::{
     Acks, BrokerId, Compression, LeaderEpoch, Offset, PartitionIndex, RouteHint, ShardId,
     Timestamp, TopicId,
 };
+use corelog_runtime::sim::{Machine, World};
+use corelog_runtime::{BufferPool, Listener, Storage, now, sleep, spawn, unix_millis};
+use corelog_telemetry::metrics::ShardMetrics;
+use corelog_types::TopicPartition;
 
-use crate::config::BrokerConfig;
-use crate::log::{
-    JournalOptions, KnownTopics, LogConfig, LogOptions, PartitionLog, ShardLog, TopicPartition,
-    recover,
-};
-use crate::metadata::{
-    BrokerDefaults, BrokerRegistration, MetadataImage, MetadataRecord, PartitionImage,
-    REPLICATION_LEVEL, SettingsOwner,
-};
-use crate::metrics::ShardMetrics;
 use crate::partition::{
     Assignment, InSyncChange, Leader, Partition, ProduceCommand, SubmittedProduce,
 };
-use crate::peer::{self, Peers, Request};
 use crate::replication::{Damaged, Duty, Replication, ReplicationParts};
-use crate::runtime::sim::{Machine, World};
-use crate::runtime::{BufferPool, Listener, Storage, now, sleep, spawn, unix_millis};
 
 pub(super) const ONE: BrokerId = BrokerId::new(1);
 pub(super) const TWO: BrokerId = BrokerId::new(2);
@@ -190,7 +190,7 @@ impl Node {
 
     pub(super) async fn next_proposal(&self) -> InSyncChange {
         let next = async |it: &Shard| it.replication.proposals(1).await;
-        let next = crate::runtime::timeout(120 * SECOND, self.run(next)).await;
+        let next = corelog_runtime::timeout(120 * SECOND, self.run(next)).await;
         next.unwrap().unwrap().remove(0).1
     }
 
@@ -270,9 +270,9 @@ impl Shard {
             share_budget: 32 << 20,
         };
         self.replication.start(parts, self.image.borrow().clone());
-        let (door, mut seats) = peer::door(1);
+        let (door, mut seats) = corelog_peer::door(1);
         let address = SocketAddr::from(([10, 0, 0, self.broker.get() as u8], 9190));
-        spawn(peer::accept(Listener::bind(address).unwrap(), door)).detach();
+        spawn(corelog_peer::accept(Listener::bind(address).unwrap(), door)).detach();
         let welcome = async move {
             while let Some(incoming) = seats.shards[0].next().await {
                 let shard = Rc::clone(&self);
@@ -281,7 +281,7 @@ impl Shard {
                     shard.replication.feed(stream).await;
                 };
                 let no_calls = async |request: Request| request.unknown();
-                spawn(peer::serve_with_streams(
+                spawn(corelog_peer::serve_with_streams(
                     Rc::clone(&peers),
                     incoming,
                     no_calls,
@@ -351,7 +351,7 @@ fn assignment(broker: BrokerId, leader: Leader, roles: Roles) -> Assignment<'sta
 
 fn batch(value_bytes: usize) -> Bytes {
     let mut builder = BatchBuilder::new(Compression::None, value_bytes + 100);
-    let value = vec![crate::runtime::random_u64() as u8; value_bytes];
+    let value = vec![corelog_runtime::random_u64() as u8; value_bytes];
     let timestamp = Timestamp::new(unix_millis());
     builder.append(timestamp, None, Some(&value), &[]).unwrap();
     builder.finish(None)

@@ -2,16 +2,16 @@
 
 use std::path::Path;
 
+use corelog_log::Room;
 use corelog_protocol::{Acks, ErrorCode, IsolationLevel, Offset};
+use corelog_runtime::sim::World;
+use corelog_runtime::{now, sleep};
 
 use super::rig::{LAG_MAX, Node, ONE, Roles, SECOND, Shard, TWO, assert_equal, id, start, until};
-use crate::log::Room;
 use crate::partition::FetchCommand;
 use crate::replication::Harm;
 use crate::replication::leading::Attempt;
 use crate::replication::messages::Lane;
-use crate::runtime::sim::World;
-use crate::runtime::{now, sleep};
 
 const LEFT: Roles = Roles {
     partition_epoch: 1,

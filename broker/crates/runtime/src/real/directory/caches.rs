@@ -4,14 +4,11 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use super::Directory;
-use crate::runtime::engine::blocking;
-use crate::runtime::fs::{at, temporary};
+use crate::engine::blocking;
+use crate::fs::{at, temporary};
 
 impl Directory {
-    pub(in crate::runtime) async fn write_caches(
-        &self,
-        files: Vec<(PathBuf, Vec<u8>)>,
-    ) -> io::Result<()> {
+    pub(crate) async fn write_caches(&self, files: Vec<(PathBuf, Vec<u8>)>) -> io::Result<()> {
         let files = files.into_iter();
         let files: Vec<_> = files
             .map(|(path, bytes)| (self.path(&path), bytes))

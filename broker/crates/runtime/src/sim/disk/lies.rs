@@ -163,7 +163,7 @@ mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
     use super::*;
-    use crate::runtime::{OpenMode, Simulator};
+    use crate::{OpenMode, Simulator};
 
     fn disk_with(files: &[&str]) -> SimulatedDisk {
         let disk = SimulatedDisk::new(0);

@@ -10,7 +10,7 @@ use super::super::namespace::Entry;
 use super::{DIRECTORY, Operation, SimulatedDisk, trace};
 
 /// A file that is open on a simulated disk.
-pub(in crate::runtime) struct SimulatedFile {
+pub(crate) struct SimulatedFile {
     disk: SimulatedDisk,
     inode: u64,
     life: u64,
@@ -18,11 +18,7 @@ pub(in crate::runtime) struct SimulatedFile {
 }
 
 impl SimulatedDisk {
-    pub(in crate::runtime) async fn open(
-        &self,
-        path: &Path,
-        mode: OpenMode,
-    ) -> io::Result<SimulatedFile> {
+    pub(crate) async fn open(&self, path: &Path, mode: OpenMode) -> io::Result<SimulatedFile> {
         let at = path.to_path_buf();
         let (inode, life) = self
             .operate(Operation::Open, path, move |state| {
@@ -48,7 +44,7 @@ impl SimulatedDisk {
         })
     }
 
-    pub(in crate::runtime) async fn create_dir_all(&self, path: &Path) -> io::Result<()> {
+    pub(crate) async fn create_dir_all(&self, path: &Path) -> io::Result<()> {
         let at = path.to_path_buf();
         self.operate(Operation::CreateDirectory, path, move |state| {
             if state.namespace.directory(&at).is_err() {
@@ -60,7 +56,7 @@ impl SimulatedDisk {
         .await
     }
 
-    pub(in crate::runtime) async fn sync_dir(&self, path: &Path) -> io::Result<()> {
+    pub(crate) async fn sync_dir(&self, path: &Path) -> io::Result<()> {
         let directory = self.0.borrow().namespace.directory(path)?;
         let covered = self.0.borrow().next_sequence;
         self.operate(Operation::SyncDirectory, path, move |state| {
@@ -71,7 +67,7 @@ impl SimulatedDisk {
         .await
     }
 
-    pub(in crate::runtime) async fn sync_together(&self, files: &[&Path]) -> io::Result<bool> {
+    pub(crate) async fn sync_together(&self, files: &[&Path]) -> io::Result<bool> {
         let names_of = |path: &Path| path.parent().unwrap_or(Path::new("")).to_path_buf();
         let (inodes, directories, covered) = {
             let state = self.0.borrow();
@@ -97,7 +93,7 @@ impl SimulatedDisk {
         .await
     }
 
-    pub(in crate::runtime) async fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+    pub(crate) async fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         let (source, target) = (from.to_path_buf(), to.to_path_buf());
         self.operate(Operation::Rename, from, move |state| {
             let sequence = state.next_sequence();
@@ -106,7 +102,7 @@ impl SimulatedDisk {
         .await
     }
 
-    pub(in crate::runtime) async fn exchange(&self, one: &Path, other: &Path) -> io::Result<()> {
+    pub(crate) async fn exchange(&self, one: &Path, other: &Path) -> io::Result<()> {
         let (first, second) = (one.to_path_buf(), other.to_path_buf());
         self.operate(Operation::Rename, one, move |state| {
             let sequence = state.next_sequence();
@@ -115,7 +111,7 @@ impl SimulatedDisk {
         .await
     }
 
-    pub(in crate::runtime) async fn remove_file(&self, path: &Path) -> io::Result<()> {
+    pub(crate) async fn remove_file(&self, path: &Path) -> io::Result<()> {
         let at = path.to_path_buf();
         self.operate(Operation::Remove, path, move |state| {
             let sequence = state.next_sequence();
@@ -124,7 +120,7 @@ impl SimulatedDisk {
         .await
     }
 
-    pub(in crate::runtime) async fn remove_dir(&self, path: &Path) -> io::Result<()> {
+    pub(crate) async fn remove_dir(&self, path: &Path) -> io::Result<()> {
         let at = path.to_path_buf();
         self.operate(Operation::Remove, path, move |state| {
             let sequence = state.next_sequence();
@@ -133,7 +129,7 @@ impl SimulatedDisk {
         .await
     }
 
-    pub(in crate::runtime) async fn list(&self, path: &Path) -> io::Result<Vec<DirEntry>> {
+    pub(crate) async fn list(&self, path: &Path) -> io::Result<Vec<DirEntry>> {
         let at = path.to_path_buf();
         self.operate(Operation::List, path, move |state| {
             let entries = state.namespace.list(&at)?;
@@ -156,7 +152,7 @@ impl SimulatedDisk {
         .await
     }
 
-    pub(in crate::runtime) async fn exists(&self, path: &Path) -> io::Result<bool> {
+    pub(crate) async fn exists(&self, path: &Path) -> io::Result<bool> {
         let at = path.to_path_buf();
         self.operate(Operation::List, path, move |state| {
             match state.namespace.lookup(&at) {
@@ -168,7 +164,7 @@ impl SimulatedDisk {
         .await
     }
 
-    pub(in crate::runtime) fn free_space(&self) -> FreeSpace {
+    pub(crate) fn free_space(&self) -> FreeSpace {
         let state = self.0.borrow();
         FreeSpace {
             bytes: state.capacity.map_or(u64::MAX, |capacity| {
@@ -183,10 +179,10 @@ impl SimulatedDisk {
 }
 
 /// A file whose writes are there at once.
-pub(in crate::runtime) struct SimulatedCachedFile(SimulatedFile);
+pub(crate) struct SimulatedCachedFile(SimulatedFile);
 
 impl SimulatedDisk {
-    pub(in crate::runtime) async fn open_cached(
+    pub(crate) async fn open_cached(
         &self,
         path: &Path,
         len: usize,
@@ -200,7 +196,7 @@ impl SimulatedDisk {
 }
 
 impl SimulatedCachedFile {
-    pub(in crate::runtime) fn write_at(&self, bytes: &[u8], position: u64) -> io::Result<()> {
+    pub(crate) fn write_at(&self, bytes: &[u8], position: u64) -> io::Result<()> {
         let SimulatedFile { disk, inode, .. } = &self.0;
         self.0.check_life()?;
         let fault = disk.fault(Operation::Write, &self.0.path);
@@ -219,35 +215,31 @@ impl SimulatedFile {
         Err(io::Error::other("the file was opened before the crash"))
     }
 
-    pub(in crate::runtime) fn path(&self) -> &Path {
+    pub(crate) fn path(&self) -> &Path {
         &self.path
     }
 
-    pub(in crate::runtime) fn len(&self) -> io::Result<u64> {
+    pub(crate) fn len(&self) -> io::Result<u64> {
         self.check_life()?;
         Ok(self.disk.0.borrow_mut().inode(self.inode).current.len())
     }
 
-    pub(in crate::runtime) fn flushes(&self) -> Option<Device> {
+    pub(crate) fn flushes(&self) -> Option<Device> {
         self.disk.0.borrow().flushes_as_one.then_some(Device(0))
     }
 
-    pub(in crate::runtime) fn is_written_in_place(&self) -> bool {
+    pub(crate) fn is_written_in_place(&self) -> bool {
         let mut state = self.disk.0.borrow_mut();
         let image = &state.inode(self.inode).current;
         image.filled() == image.len()
     }
 
-    pub(in crate::runtime) fn links(&self) -> io::Result<u64> {
+    pub(crate) fn links(&self) -> io::Result<u64> {
         self.check_life()?;
         Ok(self.disk.0.borrow().namespace.links(self.inode))
     }
 
-    pub(in crate::runtime) async fn read_at(
-        &self,
-        position: u64,
-        len: usize,
-    ) -> io::Result<Vec<u8>> {
+    pub(crate) async fn read_at(&self, position: u64, len: usize) -> io::Result<Vec<u8>> {
         self.check_life()?;
         let inode = self.inode;
         self.disk
@@ -258,7 +250,7 @@ impl SimulatedFile {
             .await
     }
 
-    pub(in crate::runtime) async fn write_at(&self, bytes: &[u8], position: u64) -> io::Result<()> {
+    pub(crate) async fn write_at(&self, bytes: &[u8], position: u64) -> io::Result<()> {
         let written = bytes.len() as u64;
         trace(position, bytes);
         self.check_life()?;
@@ -271,7 +263,7 @@ impl SimulatedFile {
         Ok(())
     }
 
-    pub(in crate::runtime) async fn allocate(&self, position: u64, len: u64) -> io::Result<()> {
+    pub(crate) async fn allocate(&self, position: u64, len: u64) -> io::Result<()> {
         let end = position
             .checked_add(len)
             .ok_or(io::ErrorKind::FileTooLarge)?;
@@ -279,11 +271,11 @@ impl SimulatedFile {
             .await
     }
 
-    pub(in crate::runtime) async fn hold_space(&self, end: u64) -> io::Result<()> {
+    pub(crate) async fn hold_space(&self, end: u64) -> io::Result<()> {
         self.change(Operation::Allocate, Change::HoldTo(end)).await
     }
 
-    pub(in crate::runtime) async fn truncate(&self, len: u64) -> io::Result<()> {
+    pub(crate) async fn truncate(&self, len: u64) -> io::Result<()> {
         self.change(Operation::Truncate, Change::SetLen(len)).await
     }
 
@@ -308,7 +300,7 @@ impl SimulatedFile {
             .await
     }
 
-    pub(in crate::runtime) async fn sync_data(&self) -> io::Result<()> {
+    pub(crate) async fn sync_data(&self) -> io::Result<()> {
         self.check_life()?;
         let inode = self.inode;
         let covered = self.disk.0.borrow().next_sequence;

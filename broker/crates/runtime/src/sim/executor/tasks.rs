@@ -17,7 +17,7 @@ pub(super) struct Spawned {
 }
 
 impl Core {
-    pub(in crate::runtime) fn spawn<T: 'static>(
+    pub(crate) fn spawn<T: 'static>(
         self: &Rc<Self>,
         future: impl Future<Output = T> + 'static,
     ) -> Task<T> {
@@ -45,10 +45,7 @@ impl Core {
     }
 
     /// Spawns a task whose end is that of all tasks that stem from it.
-    pub(in crate::runtime::sim) fn spawn_thread(
-        self: &Rc<Self>,
-        root: impl Future<Output = ()> + 'static,
-    ) {
+    pub(in crate::sim) fn spawn_thread(self: &Rc<Self>, root: impl Future<Output = ()> + 'static) {
         let (core, thread) = (Rc::clone(self), Some(self.fresh_id()));
         let before = self.thread.replace(thread);
         let task = self.spawn(async move {
@@ -98,14 +95,14 @@ impl Core {
     }
 
     /// Lets the tasks of a paused machine run again.
-    pub(in crate::runtime::sim) fn resume(&self, host: &Host) {
+    pub(in crate::sim) fn resume(&self, host: &Host) {
         for id in host.held.take().unwrap_or_default() {
             self.ready.insert(id);
         }
     }
 
     /// Drops the tasks and the sockets of one machine, and the tasks that their destructors spawn.
-    pub(in crate::runtime::sim) fn end_tasks_of(&self, host: &Rc<Host>) {
+    pub(in crate::sim) fn end_tasks_of(&self, host: &Rc<Host>) {
         host.life.set(host.life.get() + 1);
         host.held.take();
         loop {
@@ -127,8 +124,8 @@ impl Core {
     }
 }
 
-/// A task of the simulation; see [`crate::runtime::Task`].
-pub(in crate::runtime) struct Task<T> {
+/// A task of the simulation; see [`crate::Task`].
+pub(crate) struct Task<T> {
     core: Rc<Core>,
     id: u64,
     output: oneshot::Receiver<T>,
@@ -136,11 +133,11 @@ pub(in crate::runtime) struct Task<T> {
 }
 
 impl<T> Task<T> {
-    pub(in crate::runtime) fn detach(mut self) {
+    pub(crate) fn detach(mut self) {
         self.detached = true;
     }
 
-    pub(in crate::runtime) fn cancel(mut self) -> Option<T> {
+    pub(crate) fn cancel(mut self) -> Option<T> {
         self.core.cancel(self.id);
         self.output.try_recv()
     }

@@ -6,9 +6,9 @@ use std::net::SocketAddr;
 use std::path::Path;
 
 use super::super::links::PATIENCE;
-use super::super::seeds;
 use super::*;
-use crate::runtime::{
+use crate::testing::seeds;
+use crate::{
     Connection, Listener, ListeningSocket, OpenMode, now, random_u64, sleep, sleep_until, spawn,
     timeout, unix_millis,
 };

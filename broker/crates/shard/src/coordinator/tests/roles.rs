@@ -1,11 +1,13 @@
 //! A shard whose broker is fenced, comes back, or is one of two.
 
+use corelog_metadata::{
+    BrokerRegistration, Incarnation, MetadataRecord, PartitionChange, shard_of,
+};
 use corelog_protocol::{BrokerId, RouteHint};
+use corelog_runtime::{SimulatedDisk, spawn};
+use corelog_types::TopicPartition;
 
 use super::*;
-use crate::log::TopicPartition;
-use crate::metadata::{BrokerRegistration, Incarnation, MetadataRecord, PartitionChange, shard_of};
-use crate::runtime::{SimulatedDisk, spawn};
 
 const OTHER: BrokerId = BrokerId::new(2);
 const FIRST: TopicPartition = TopicPartition {

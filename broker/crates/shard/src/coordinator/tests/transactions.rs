@@ -1,11 +1,11 @@
 //! Offsets in transactions on their way through the log. The test stands for the coordinator of transactions.
 
 use corelog_protocol::{ProducerEpoch, ProducerId, TransactionOutcome};
+use corelog_runtime::{Instant, spawn};
+use corelog_types::{Identity, Marker, Protocol, Sender};
 use futures_util::future::join;
 
 use super::*;
-use crate::partition::{Identity, Marker, Protocol, Sender};
-use crate::runtime::{Instant, spawn};
 
 /// A broker whose partitions hear that every producer is enlisted.
 async fn start(storage: Storage) -> Router {

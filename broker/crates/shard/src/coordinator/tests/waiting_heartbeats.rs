@@ -3,18 +3,17 @@
 
 use std::time::Duration;
 
-use corelog_protocol::{ErrorCode, PartitionIndex};
-
-use super::{Broker, OFFSETS, Simulator, Storage, commit, group};
-use crate::group::MemberId;
-use crate::group::consumer::{
+use corelog_coordinator::group::consumer::{
     Heartbeat, HeartbeatEpoch, HeartbeatReply, Partitions, TopicPartition,
 };
-use crate::group::coordinator::{Answer, Command};
-use crate::metadata::OFFSETS_TOPIC;
-use crate::partition::Refusal;
-use crate::runtime::{Instant, Task, now, sleep, sleep_until, spawn};
-use crate::shard::Router;
+use corelog_coordinator::group::coordinator::{Answer, Command};
+use corelog_metadata::OFFSETS_TOPIC;
+use corelog_protocol::{ErrorCode, PartitionIndex};
+use corelog_runtime::{Instant, Task, now, sleep, sleep_until, spawn};
+use corelog_types::{MemberId, Refusal};
+
+use super::{Broker, OFFSETS, Simulator, Storage, commit, group};
+use crate::Router;
 
 const INTERVAL: Duration = Duration::from_secs(5);
 const SESSION: Duration = Duration::from_secs(45);

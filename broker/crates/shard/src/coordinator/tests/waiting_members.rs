@@ -3,18 +3,17 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use corelog_coordinator::group::classic::{
+    Assignment, HeartbeatRequest, JoinRequest, Joined, Protocol, SyncRequest, Synced,
+};
+use corelog_coordinator::group::coordinator::{Answer, Command};
 use corelog_protocol::ErrorCode;
+use corelog_runtime::{Task, now, sleep, spawn};
+use corelog_types::{MemberId, Refusal};
 use uuid::Uuid;
 
 use super::{Broker, GROUPS, Simulator, Storage, commit, group};
-use crate::group::MemberId;
-use crate::group::classic::{
-    Assignment, HeartbeatRequest, JoinRequest, Joined, Protocol, SyncRequest, Synced,
-};
-use crate::group::coordinator::{Answer, Command};
-use crate::partition::Refusal;
-use crate::runtime::{Task, now, sleep, spawn};
-use crate::shard::Router;
+use crate::Router;
 
 const SESSION: Duration = Duration::from_secs(10);
 /// Longer than the first member of a group waits for others.

@@ -2,13 +2,12 @@
 
 use std::net::SocketAddr;
 
+use corelog_metadata::{BrokerRegistration, PartitionImage};
 use corelog_protocol::ProducerEpoch;
+use corelog_runtime::sim::{Machine, World};
+use corelog_runtime::{Listener, spawn};
 
 use super::*;
-use crate::metadata::{BrokerRegistration, PartitionImage};
-use crate::peer;
-use crate::runtime::sim::{Machine, World};
-use crate::runtime::{Listener, spawn};
 
 const OTHER: BrokerId = BrokerId::new(2);
 const NEAR: TopicPartition = BOTH[0];
@@ -51,9 +50,9 @@ impl Node {
                 broker_id: id,
                 ..BrokerConfig::default()
             };
-            let (door, mut seats) = peer::door(1);
+            let (door, mut seats) = corelog_peer::door(1);
             let listener = Listener::bind(SocketAddr::new(address, 9190)).unwrap();
-            spawn(peer::accept(listener, door)).detach();
+            spawn(corelog_peer::accept(listener, door)).detach();
             broker.shard.meet_peers(&config, seats.shards.remove(0));
             Rc::new(broker)
         };

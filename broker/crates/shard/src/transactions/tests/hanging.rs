@@ -1,9 +1,9 @@
 //! Transactions that an operator or the housekeeping aborts.
 
+use corelog_replica::partition::{Claim, Questions};
 use futures_util::future::join;
 
 use super::*;
-use crate::partition::{Claim, Questions};
 
 const MINUTE: Duration = Duration::from_secs(60);
 

@@ -1,7 +1,8 @@
 //! A transaction whose broker is fenced for a while.
 
+use corelog_metadata::PartitionChange;
+
 use super::*;
-use crate::metadata::PartitionChange;
 
 impl Broker {
     /// All partitions get this leader.

@@ -5,7 +5,9 @@ use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
 
+use corelog_metadata::MetadataImage;
 use corelog_protocol::IsolationLevel;
+use corelog_runtime::timeout;
 use futures_util::future::join_all;
 
 use super::super::chance::{once_in, pause};
@@ -16,8 +18,6 @@ use super::client::{Client, Target};
 use super::inspector::whole_image;
 use super::log::Log;
 use super::{moves, reader, scrubber};
-use crate::metadata::MetadataImage;
-use crate::runtime::timeout;
 
 /// In virtual time: for the cluster to heal as far as it can, and again for the reads.
 const PATIENCE: Duration = Duration::from_secs(3);

@@ -12,13 +12,13 @@ use corelog_protocol::native::{
     FindTransactionCoordinatorRequest, FindTransactionCoordinatorResponse, Message,
     MetadataRequest, MetadataResponse, TopicMetadata,
 };
+use corelog_runtime::timeout;
 
 use super::super::chance::{any, pause};
 use super::super::cluster::Cluster;
 use super::super::model::{Life, Place};
 use super::super::plan::{Node, id_of, node_of, rack_of};
 use super::wire::Wire;
-use crate::runtime::timeout;
 
 /// How much longer than its time-out a client waits for an answer before it drops the connection.
 const GRACE_MS: u32 = 100;

@@ -1,5 +1,6 @@
 //! Commits offsets for two groups, and asks for them again.
 
+use corelog_metadata::OFFSETS_TOPIC;
 use corelog_protocol::native::{
     OffsetCommitPartition, OffsetCommitRequest, OffsetCommitResponse, OffsetCommitTopic,
     OffsetFetchRequest, OffsetFetchResponse, StableOffsetFetchRequest, StableOffsetFetchResponse,
@@ -9,7 +10,6 @@ use corelog_protocol::{ErrorCode, Offset, PartitionIndex, TopicId};
 use super::super::chance::{once_in, pause, pick};
 use super::admin::LASTING;
 use super::client::{Client, Target};
-use crate::metadata::OFFSETS_TOPIC;
 
 pub(crate) const GROUPS: [&str; 2] = ["readers", "archivists"];
 

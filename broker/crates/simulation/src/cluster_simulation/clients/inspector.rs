@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use corelog_log::PartitionLog;
+use corelog_metadata::{MetadataImage, OFFSETS_TOPIC, PartitionImage};
 use corelog_protocol::record::split_batches;
 use corelog_protocol::{BrokerId, IsolationLevel, Offset};
 
@@ -15,8 +17,6 @@ use super::super::plan::{Node, id_of, node_of};
 use super::client::{Client, FOR_EVER, Target};
 use super::log::Log;
 use super::{committer, moves, producer, reader, scrubber, transactions};
-use crate::log::PartitionLog;
-use crate::metadata::{MetadataImage, OFFSETS_TOPIC, PartitionImage};
 
 /// Tells in `waits_for` what it is at, for the case that this never ends.
 pub(in super::super) async fn inspect(cluster: &Rc<Cluster>, waits_for: &RefCell<String>) {

@@ -20,10 +20,11 @@ mod wire;
 
 use std::rc::Rc;
 
+use corelog_runtime::{Task, spawn, timeout};
+
 use super::chance::once_in;
 use super::cluster::Cluster;
 use super::story::PATIENCE;
-use crate::runtime::{Task, spawn, timeout};
 use client::Client;
 
 /// They go on until they are dropped. Some seeds do without some of them.

@@ -9,6 +9,7 @@ use corelog_protocol::native::{
     DrainBrokerRequest, DrainBrokerResponse, ElectLeadersRequest, ElectLeadersResponse, Election,
     ReassignRequest, ReassignResponse, Reassignment,
 };
+use corelog_runtime::timeout;
 
 use super::super::chance::{any, draw, once_in, pause, pick};
 use super::super::cluster::Cluster;
@@ -17,7 +18,6 @@ use super::super::plan::{Node, id_of};
 use super::super::story::PATIENCE;
 use super::client::{Client, Target};
 use super::inspector::whole_image;
-use crate::runtime::timeout;
 
 pub(super) async fn run(mut client: Client) {
     let cluster = Rc::clone(&client.cluster);

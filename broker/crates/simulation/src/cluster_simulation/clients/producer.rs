@@ -11,11 +11,11 @@ use corelog_protocol::{
     Acks, Compression, Durability, ErrorCode, Offset, ProducerEpoch, ProducerId, Sequence,
     Timestamp,
 };
+use corelog_runtime::unix_millis;
 
 use super::super::chance::{draw, once_in, pause, pick};
 use super::super::model::{Asked, Place, Promise, PromiseKind, Transaction, Value, key_of};
 use super::client::{Answer, Client, FOR_EVER, Target};
-use crate::runtime::unix_millis;
 
 /// How often a batch with a sequence number is sent before its producer gives up.
 pub(super) const TRIES: u32 = 8;

@@ -4,6 +4,7 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
+use corelog_metadata::MetadataImage;
 use corelog_protocol::native::FetchResponse;
 use corelog_protocol::record::split_batches;
 use corelog_protocol::{IsolationLevel, Offset};
@@ -15,7 +16,6 @@ use super::super::plan::{Node, id_of, node_of};
 use super::client::{Client, Target};
 use super::log::Log;
 use super::reader;
-use crate::metadata::MetadataImage;
 
 pub(super) async fn read_bad_disks(
     cluster: &Rc<Cluster>,

@@ -7,8 +7,7 @@ use corelog_protocol::native::{
     EncodeMessage, FrameKind, FrameLimits, HelloFromRack, HelloRequest, HelloResponse, Message,
     decode_frame, encode_frame,
 };
-
-use crate::runtime::Connection;
+use corelog_runtime::Connection;
 
 pub(crate) struct Wire {
     socket: Connection,

@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use corelog_metadata::MetadataImage;
 use corelog_protocol::{ProducerId, TopicId};
 
 use super::{Model, ensure};
-use crate::metadata::MetadataImage;
 
 /// What a command does to a topic, whose name is never used again.
 #[derive(Clone, Debug)]

@@ -3,8 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use corelog_metadata::OFFSETS_TOPIC;
+
 use super::{Model, Place, ensure};
-use crate::metadata::OFFSETS_TOPIC;
 
 #[derive(Default)]
 pub(crate) struct Groups {

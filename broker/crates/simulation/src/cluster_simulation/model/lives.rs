@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use corelog_metadata::Incarnation;
 use corelog_protocol::Durability;
 
 use super::super::plan::Node;
-use crate::metadata::Incarnation;
 
 /// One run of a node's process.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

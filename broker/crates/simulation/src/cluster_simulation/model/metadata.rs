@@ -4,11 +4,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use corelog_metadata::MetadataImage;
 use corelog_protocol::{BrokerId, LeaderEpoch};
 
 use super::super::plan::{Node, id_of};
 use super::{Life, Place, ensure};
-use crate::metadata::MetadataImage;
 
 #[derive(Default)]
 pub(crate) struct Metadata {

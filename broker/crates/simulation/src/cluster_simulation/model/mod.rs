@@ -17,11 +17,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use corelog_controller::witness::Sight as ControllerSight;
+use corelog_log::witness::Sight as LogSight;
+use corelog_metadata::MetadataImage;
 use corelog_protocol::{PartitionIndex, TopicId};
+use corelog_replica::witness::Sight as ReplicaSight;
+use corelog_runtime::sim::World;
+use corelog_shard::witness::Sight as ShardSight;
 
 use super::plan::Node;
-use crate::metadata::MetadataImage;
-use crate::runtime::sim::World;
 use crate::witness::Sight;
 pub(super) use commands::Change;
 pub(super) use leaders::Asked;
@@ -62,36 +66,50 @@ impl Model {
 
     /// True if the node has taken a step by that.
     pub(super) fn see(&mut self, node: Node, sight: Sight) -> Result<bool, String> {
-        if let Sight::Opened(image) | Sight::Applied(image) = &sight {
+        if let Sight::Controller(ControllerSight::Opened(image))
+        | Sight::Shard(ShardSight::Applied(image)) = &sight
+        {
             self.see_image(image)?;
         }
         let metadata = &mut self.metadata;
-        if matches!(sight, Sight::Opened(_)) && self.bad_disks.has_lied(node) {
+        if matches!(sight, Sight::Controller(ControllerSight::Opened(_)))
+            && self.bad_disks.has_lied(node)
+        {
             metadata.may_have_forgotten(node);
         }
         let (is_news, what) = match sight {
-            Sight::Opened(image) => return metadata.opened(node, &image).map(|()| true),
-            Sight::Applied(image) => (metadata.applied(node, &image), "images applied"),
-            Sight::Batch(batch) => return self.appended(node, &batch).map(|()| false),
-            Sight::Marks {
+            Sight::Controller(ControllerSight::Opened(image)) => {
+                return metadata.opened(node, &image).map(|()| true);
+            }
+            Sight::Shard(ShardSight::Applied(image)) => {
+                (metadata.applied(node, &image), "images applied")
+            }
+            Sight::Log(LogSight::Batch(batch)) => {
+                return self.appended(node, &batch).map(|()| false);
+            }
+            Sight::Replica(ReplicaSight::Marks {
                 log,
                 marks,
                 told_start,
                 leads,
-            } => {
+            }) => {
                 let led = leads.then_some(told_start);
                 return self.marked(node, &log, marks, led).map(|()| false);
             }
-            Sight::Cut => (true, "logs cut"),
-            Sight::Role(_, None) => return Ok(false),
-            Sight::Role(id, Some(epoch)) => {
+            Sight::Log(LogSight::Cut) => (true, "logs cut"),
+            Sight::Shard(ShardSight::Role(_, None)) => return Ok(false),
+            Sight::Shard(ShardSight::Role(id, Some(epoch))) => {
                 let life = self.lives.now(node);
                 metadata.leads_partition(life, (id.topic_id, id.partition), epoch)?;
                 (true, "partitions taken over")
             }
-            Sight::LeadsTerm(term) => (metadata.leads_term(node, term)?, "elections"),
-            Sight::Voters(index, voters) => (metadata.vote(index, voters), "changes of voters"),
-            Sight::SnapshotInstalled => (true, "snapshots installed"),
+            Sight::Controller(ControllerSight::LeadsTerm(term)) => {
+                (metadata.leads_term(node, term)?, "elections")
+            }
+            Sight::Controller(ControllerSight::Voters(index, voters)) => {
+                (metadata.vote(index, voters), "changes of voters")
+            }
+            Sight::Controller(ControllerSight::SnapshotInstalled) => (true, "snapshots installed"),
         };
         if is_news {
             self.count(what);

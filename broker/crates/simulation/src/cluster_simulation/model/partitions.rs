@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use corelog_metadata::{MetadataImage, PartitionImage, TopicImage};
 use corelog_protocol::{BrokerId, Durability, LeaderEpoch, Offset};
 
 use super::super::plan::{Node, node_of};
 use super::history::{Cause, History};
 use super::{Model, Place, ensure};
-use crate::metadata::{MetadataImage, PartitionImage, TopicImage};
 
 #[derive(Default)]
 pub(crate) struct Partitions(pub(super) BTreeMap<Place, Partition>);

@@ -8,15 +8,15 @@
 use std::collections::BTreeMap;
 use std::rc::{Rc, Weak};
 
+use corelog_log::PartitionLog;
+use corelog_log::witness::SeenBatch;
 use corelog_protocol::{Durability, LeaderEpoch, Offset};
+use corelog_replica::partition::Marks;
 
 use super::super::plan::{Node, id_of};
 use super::history::Stretch;
 use super::partitions::Partition;
 use super::{Model, Place, ensure, true_time};
-use crate::log::PartitionLog;
-use crate::partition::Marks;
-use crate::witness::SeenBatch;
 
 #[derive(Default)]
 pub(crate) struct Replicas {

@@ -1,10 +1,10 @@
 //! Every transaction that was begun: each ends the same way in all partitions, for all readers, and as its
 //! producer was told.
 
+use corelog_metadata::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use corelog_protocol::TransactionOutcome;
 
 use super::{Fate, Model, Place, Stored, ensure};
-use crate::metadata::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 
 /// The number of a transaction, which is also the offset that it commits for its group.
 pub(crate) type Transaction = usize;

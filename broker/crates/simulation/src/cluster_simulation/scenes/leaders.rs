@@ -2,6 +2,7 @@
 
 use std::rc::Rc;
 
+use corelog_metadata::OFFSETS_TOPIC;
 use corelog_protocol::{Acks, PartitionIndex};
 use futures_util::future::join;
 
@@ -13,7 +14,6 @@ use super::super::clients::producer::{Batch, send};
 use super::super::cluster::Cluster;
 use super::super::model::Place;
 use super::stage::{Stage, within};
-use crate::metadata::OFFSETS_TOPIC;
 
 const GROUP: &str = GROUPS[0];
 const NEIGHBOUR: &str = GROUPS[1];

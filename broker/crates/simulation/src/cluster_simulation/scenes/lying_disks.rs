@@ -8,6 +8,8 @@ use std::time::Duration;
 
 use corelog_protocol::PartitionIndex;
 use corelog_protocol::record::{BATCH_HEADER_BYTES, BatchView, CRC_COVERS_FROM};
+use corelog_runtime::sim::{Fault, Operation};
+use corelog_runtime::timeout;
 
 use super::super::chance::pause;
 use super::super::clients::client::FOR_EVER;
@@ -16,8 +18,6 @@ use super::super::cluster::Cluster;
 use super::super::lies::{BadDisk, Reach};
 use super::super::plan::{Node, id_of};
 use super::stage::{Stage, within};
-use crate::runtime::sim::{Fault, Operation};
-use crate::runtime::timeout;
 
 const FOLDER: &str = "data/scene-0";
 

@@ -16,12 +16,13 @@ mod topics;
 
 use std::rc::Rc;
 
+use corelog_replica::partition;
+use corelog_runtime::testing::seeds;
+
 pub(super) use self::stage::within;
 use super::cluster::Cluster;
 use super::plan::Plan;
 use super::{catch, story};
-use crate::runtime::sim::seeds;
-use crate::{controller, log, partition, shard};
 
 /// Within so many seeds a scene shows its bug.
 const SEEDS_OF_A_CANARY: u64 = 20;
@@ -48,21 +49,21 @@ macro_rules! scenes {
 
 scenes! {
     standstills::many_partitions_get_a_record_each, least_memory:
-        log::IdleChunkKept => "stands still";
+        corelog_log::IdleChunkKept => "stands still";
     standstills::large_batches_come_from_several_leaders, least_memory:
-        log::MemoryTakenInParts => "not in sync";
+        corelog_log::MemoryTakenInParts => "not in sync";
     standstills::the_disk_of_a_leader_is_full, progress:
-        controller::DegradedBrokerLeads => "stands still";
+        corelog_controller::DegradedBrokerLeads => "stands still";
     standstills::all_disks_are_full, progress:
-        controller::DegradedSuccessor => "circles";
+        corelog_controller::DegradedSuccessor => "circles";
     standstills::the_controller_cannot_dial_a_broker, progress:
-        controller::StalledMetadataIgnored => "stands still";
+        corelog_controller::StalledMetadataIgnored => "stands still";
     standstills::a_leader_is_cut_off_under_a_patient_producer, progress:
         partition::LeaderNeverDoubts => "stands still";
     standstills::nobody_can_dial_the_controller, progress:
-        controller::UnreachableControllerStays => "stands still";
+        corelog_controller::UnreachableControllerStays => "stands still";
     in_sync::the_last_replica_loses_power, apart:
-        controller::LostTailStaysInSets => "lacks committed records";
+        corelog_controller::LostTailStaysInSets => "lacks committed records";
     in_sync::a_lonely_leader_dies, apart:
         partition::MinimumIgnored => "lacks committed records";
     in_sync::a_shrink_is_awaited, apart:
@@ -75,17 +76,17 @@ scenes! {
         partition::TruncationByHighWatermark => "lacks committed records";
     epochs::three_leaders_in_three_epochs, apart:
         partition::EpochsNotCompared => "in vain for an acknowledgement",
-        log::EpochNotNoted => "has not noted its epoch";
+        corelog_log::EpochNotNoted => "has not noted its epoch";
     epochs::a_diverged_follower_acknowledges_nothing, apart:
         partition::DivergedFollowerCounts => "lacks committed records";
     epochs::retries_across_a_failover, apart:
-        log::CopiedProducersNotNoted => "twice",
-        log::ProducersNotCut => "is lost",
+        corelog_log::CopiedProducersNotNoted => "twice",
+        corelog_log::ProducersNotCut => "is lost",
         partition::RetryNotAwaited => "told before its commit";
     leaders::a_demoted_coordinator_confirms_nothing, apart:
         partition::WaitersNotRefused => "is lost";
     leaders::a_new_coordinator_knows_the_last_commit, apart:
-        shard::GroupsLoadedShort => "a commit is lost";
+        corelog_shard::GroupsLoadedShort => "a commit is lost";
     leaders::a_paused_leader_wakes_up, apart:
         partition::LeaderNeverDoubts => "a deposed leader answers";
     leaders::a_leader_hears_late_of_the_next, apart:
@@ -95,40 +96,40 @@ scenes! {
     leaders::a_new_leader_lists_no_old_end, apart:
         partition::EndListedEarly => "an old end is listed";
     leaders::a_slow_start_leads_nothing, apart:
-        shard::LeadsBeforeRegistration => "two leaders of epoch";
+        corelog_shard::LeadsBeforeRegistration => "two leaders of epoch";
     leaders::a_hand_over_loses_nothing, apart:
         partition::SuccessorNotAwaited => "a hand-over loses a record";
     quorum::the_controller_alone, together:
-        controller::OneVoterVouches => "a deposed leader answers";
+        corelog_controller::OneVoterVouches => "a deposed leader answers";
     quorum::votes_survive_power, together:
-        controller::EntryNotFlushed => "is lost",
-        controller::ImageBeforeFlush => "ahead of its disk";
+        corelog_controller::EntryNotFlushed => "is lost",
+        corelog_controller::ImageBeforeFlush => "ahead of its disk";
     quorum::members_change_while_links_break, apart:
-        controller::VoterBeforeCatchUp => "the next leader";
+        corelog_controller::VoterBeforeCatchUp => "the next leader";
     quorum::an_empty_voter_elects_nobody, apart:
-        controller::NumberUsedAgain => "lacks a committed entry";
+        corelog_controller::NumberUsedAgain => "lacks a committed entry";
     disks::an_empty_disk_under_an_old_name, apart:
-        controller::EmptyDiskStaysInSets => "lacks committed records";
+        corelog_controller::EmptyDiskStaysInSets => "lacks committed records";
     disks::one_power_cut_and_two_pauses, together:
         partition::CountBeforeDurable => "lacks committed records";
     disks::a_flipped_bit_stays_alone, apart:
-        log::ChecksumNotChecked => "damaged";
+        corelog_log::ChecksumNotChecked => "damaged";
     disks::a_disk_that_never_answers, apart:
-        controller::ShardsNotVouchedFor => "the next leader";
+        corelog_controller::ShardsNotVouchedFor => "the next leader";
     lying_disks::a_bit_flips_in_the_last_write, apart:
-        controller::LogsNotCompared => "lacks committed records";
+        corelog_controller::LogsNotCompared => "lacks committed records";
     lying_disks::all_die_and_one_folder_goes_back, together:
-        controller::LogsNotCompared => "lacks committed records";
+        corelog_controller::LogsNotCompared => "lacks committed records";
     lying_disks::segments_are_lost, apart:
-        log::ManifestNotChecked => "an incomplete replica is in sync";
+        corelog_log::ManifestNotChecked => "an incomplete replica is in sync";
     lying_disks::a_bit_flips_on_the_leader, apart:
-        log::ReadsNotChecked => "a damaged batch is served";
+        corelog_log::ReadsNotChecked => "a damaged batch is served";
     lying_disks::a_foreign_batch_lands_on_the_leader, apart:
-        log::FirstCrcNotChecked => "nobody";
+        corelog_log::FirstCrcNotChecked => "nobody";
     lying_disks::a_sector_of_the_leader_is_unreadable, apart:
-        log::MediaErrorIgnored => "in vain for all records";
+        corelog_log::MediaErrorIgnored => "in vain for all records";
     lying_disks::the_metadata_goes_back, apart:
-        controller::OldMetadataTrusted => "lacks committed records";
+        corelog_controller::OldMetadataTrusted => "lacks committed records";
 }
 
 #[test]

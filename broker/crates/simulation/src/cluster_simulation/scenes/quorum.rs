@@ -4,6 +4,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use corelog_protocol::{Acks, PartitionIndex};
+use corelog_runtime::{now, spawn, timeout};
 
 use super::super::chance::pause;
 use super::super::clients::client::{Client, FOR_EVER};
@@ -12,7 +13,6 @@ use super::super::cluster::Cluster;
 use super::super::faults::replace_the_disk;
 use super::super::plan::{Node, id_of};
 use super::stage::{Stage, within};
-use crate::runtime::{now, spawn, timeout};
 
 async fn led_by_the_controller(cluster: &Rc<Cluster>) -> (Stage, Node) {
     let mut stage = Stage::set(cluster, "sync").await;

@@ -4,7 +4,9 @@ use std::future::pending;
 use std::rc::Rc;
 use std::time::Duration;
 
+use corelog_metadata::PartitionImage;
 use corelog_protocol::{Acks, PartitionIndex};
+use corelog_runtime::timeout;
 
 use super::super::chance::pause;
 use super::super::clients::client::{Client, FOR_EVER, Target};
@@ -13,8 +15,6 @@ use super::super::clients::{admin, moves, reader};
 use super::super::cluster::Cluster;
 use super::super::model::{Ending, Place};
 use super::super::plan::{Node, id_of, node_of};
-use crate::metadata::PartitionImage;
-use crate::runtime::timeout;
 
 const TOPIC: &str = "scene";
 /// In virtual time, for each step of a scene.

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use corelog_config::ByteSize;
 use corelog_protocol::ErrorCode;
 
 use super::rig::*;
-use crate::config::ByteSize;
 use crate::group::classic::*;
 
 fn at_most(max_members: usize) -> Rig {

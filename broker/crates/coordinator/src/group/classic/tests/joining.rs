@@ -1,7 +1,7 @@
 use corelog_protocol::ErrorCode;
+use corelog_types::MemberId;
 
 use super::rig::*;
-use crate::group::MemberId;
 use crate::group::classic::*;
 
 #[test]

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use corelog_protocol::ErrorCode;
+use corelog_types::MemberId;
 
 use super::rig::*;
-use crate::group::MemberId;
 use crate::group::classic::*;
 
 fn claim(member_id: Option<&MemberId>, generation: Option<i32>) -> CommitClaim {

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use corelog_protocol::ErrorCode;
+use corelog_runtime::now;
+use corelog_types::{GroupId, MemberId};
 use uuid::Uuid;
 
 use crate::group::classic::*;
-use crate::group::{GroupId, MemberId};
-use crate::runtime::now;
 
 pub(super) const SESSION: Duration = Duration::from_secs(10);
 pub(super) const REBALANCE: Duration = Duration::from_secs(60);

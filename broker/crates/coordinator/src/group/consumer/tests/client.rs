@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use corelog_runtime::Instant;
+use corelog_types::MemberId;
+
 use super::rig::saying;
-use crate::group::MemberId;
 use crate::group::consumer::{Heartbeat, HeartbeatEpoch, HeartbeatReply, Partitions};
-use crate::runtime::Instant;
 
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Subscription {

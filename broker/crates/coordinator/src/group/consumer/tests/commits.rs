@@ -1,9 +1,9 @@
 //! Who may commit and fetch offsets.
 
 use corelog_protocol::ErrorCode;
+use corelog_types::MemberId;
 
 use super::rig::{Rig, as_instance, join, saying};
-use crate::group::MemberId;
 use crate::group::consumer::{GroupError, HeartbeatEpoch};
 
 fn code(checked: Result<(), GroupError>) -> Option<ErrorCode> {

@@ -3,9 +3,10 @@
 //! whose reply is lost, that crashes and comes back under another id while the coordinator moves.
 //! Random runs look into the corners; planted bugs prove that they see what lies there.
 
+use corelog_runtime::testing::seeds_for_steps;
+
 use super::simulation::{Fault, Simulation};
 use crate::group::consumer::canary::{Canary, plant};
-use crate::runtime::sim::seeds_for_steps;
 
 /// Random steps in all, unless `CORELOG_TEST_STEPS` says how many.
 const STEPS: u64 = 60_000;

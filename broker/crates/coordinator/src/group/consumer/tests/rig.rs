@@ -5,14 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use corelog_protocol::ErrorCode;
+use corelog_runtime::Instant;
+use corelog_types::{GroupId, MemberId};
 
 use super::cluster::Cluster;
 use crate::group::consumer::{
     ConsumerGroup, ConsumerGroupConfig, CurrentAssignment, GroupError, Heartbeat, HeartbeatEpoch,
     HeartbeatReply, Partitions, Record,
 };
-use crate::group::{GroupId, MemberId};
-use crate::runtime::Instant;
 
 pub(super) const REBALANCE_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -33,7 +33,7 @@ impl Rig {
         Self {
             group: ConsumerGroup::new(GroupId::new("group"), Arc::new(config)),
             cluster: Cluster::new(topics),
-            now: crate::runtime::now(),
+            now: corelog_runtime::now(),
             log: Vec::new(),
         }
     }

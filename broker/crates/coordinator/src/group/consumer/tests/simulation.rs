@@ -5,6 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use corelog_protocol::ErrorCode;
+use corelog_runtime::Instant;
+use corelog_types::{GroupId, MemberId};
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{Rng, SeedableRng};
@@ -17,8 +19,6 @@ use crate::group::consumer::{
     Assignor, Assignors, Change, ConsumerGroup, ConsumerGroupConfig, GroupState, HeartbeatEpoch,
     MemberState, Partitions, Record,
 };
-use crate::group::{GroupId, MemberId};
-use crate::runtime::Instant;
 
 /// Heartbeats of everybody until a group left alone must have settled. A silent member takes 9 of
 /// them to be missed, and so may, one after the other, take 6 each those that give nothing up.
@@ -73,7 +73,7 @@ impl Simulation {
             assignors: Assignors::new(assignors).unwrap(),
             ..ConsumerGroupConfig::default()
         });
-        let now = crate::runtime::now();
+        let now = corelog_runtime::now();
         Self {
             random,
             cluster: Cluster::new(&[("t0", 3), ("t1", 4), ("__consumer_offsets", 1)]),

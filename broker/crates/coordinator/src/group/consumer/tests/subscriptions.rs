@@ -71,7 +71,7 @@ fn a_pattern_is_forgotten_with_its_last_member() {
     let mut rig = Rig::new(&[("log", 1)]);
     rig.send(&subscribe_by("l.*")).unwrap();
     let mut second = subscribe_by("l.*");
-    second.member_id = crate::group::MemberId::new("b");
+    second.member_id = corelog_types::MemberId::new("b");
     rig.send(&second).unwrap();
     rig.send(&saying("a", HeartbeatEpoch::Leave)).unwrap();
     assert!(rig.group.state.patterns.contains_key("l.*"));

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use corelog_protocol::ErrorCode;
+use corelog_runtime::testing::seeds;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
@@ -16,7 +17,6 @@ use super::rig::{Rig, commit, go_on, join};
 use crate::group::classic::Token;
 use crate::group::consumer::{Heartbeat, HeartbeatEpoch, Partitions, TopicPartition};
 use crate::group::coordinator::*;
-use crate::runtime::sim::seeds;
 
 /// Heartbeats of everybody until a group left alone must have settled.
 const ROUNDS_MAX: usize = 60;

@@ -6,10 +6,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use corelog_protocol::ErrorCode;
 use corelog_protocol::kafka::{ConsumerAssignment, ConsumerSubscription, TopicPartitionNames};
+use corelog_types::MemberId;
 use uuid::Uuid;
 
 use super::rig::partition;
-use crate::group::MemberId;
 use crate::group::classic::*;
 use crate::group::coordinator::{Answer, Claim, Command, CoordinatorError};
 

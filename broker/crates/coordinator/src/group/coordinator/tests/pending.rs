@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use corelog_protocol::TransactionOutcome::{self, Abort, Commit as Committed};
 use corelog_protocol::{ErrorCode, ProducerEpoch, ProducerId};
+use corelog_types::{Identity, Marker, Protocol, Sender};
 
 use super::classic_client::ClassicClient;
 use super::rig::{Entry, Rig, commit, join, member, partition};
 use crate::group::classic;
 use crate::group::coordinator::*;
-use crate::partition::{Identity, Marker, Protocol, Sender};
 
 const ONE: Identity = producer(1, 0);
 const OTHER: Identity = producer(2, 0);

@@ -3,6 +3,7 @@
 
 use corelog_protocol::TransactionOutcome;
 use corelog_protocol::kafka::GroupRecord;
+use corelog_runtime::testing::seeds_for_steps;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
@@ -10,7 +11,6 @@ use super::pending::{Seen, producer};
 use super::rig::{Entry, Rig, commit, partition};
 use crate::group::coordinator::canary::{Canary, plant};
 use crate::group::coordinator::*;
-use crate::runtime::sim::seeds_for_steps;
 
 /// Random steps in all, unless `CORELOG_TEST_STEPS` says how many.
 const STEPS: u64 = 3_000;

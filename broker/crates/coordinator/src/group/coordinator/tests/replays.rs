@@ -4,13 +4,13 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use bytes::Bytes;
+use corelog_runtime::testing::seeds_for_steps;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use super::rig::{Rig, commit, go_on, join, load, member, partition};
 use crate::group::consumer::HeartbeatEpoch;
 use crate::group::coordinator::*;
-use crate::runtime::sim::seeds_for_steps;
 
 /// Random steps in all, unless `CORELOG_TEST_STEPS` says how many.
 const STEPS: u64 = 9_000;

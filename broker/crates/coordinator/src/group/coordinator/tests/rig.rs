@@ -7,14 +7,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use corelog_protocol::kafka::{DecodedGroupRecord, GroupRecord};
 use corelog_protocol::{PartitionIndex, ProducerId, TopicId, TransactionOutcome};
+use corelog_runtime::{Instant, now};
+use corelog_types::{GroupId, Identity, MemberId};
 
 use crate::group::consumer::{
     Heartbeat, HeartbeatEpoch, HeartbeatReply, Partitions, Topic, Topics,
 };
 use crate::group::coordinator::*;
-use crate::group::{GroupId, MemberId};
-use crate::partition::Identity;
-use crate::runtime::{Instant, now};
 
 pub(super) const SESSION: Duration = Duration::from_secs(45);
 

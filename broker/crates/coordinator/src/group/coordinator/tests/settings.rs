@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use corelog_config::{Assignor, BrokerConfig, ConfigLayers};
 use corelog_protocol::ErrorCode;
 
 use super::rig::{Rig, join};
-use crate::config::{Assignor, BrokerConfig, ConfigLayers};
 use crate::group::coordinator::*;
 
 fn configured(settings: &[(&str, &str)]) -> CoordinatorConfig {

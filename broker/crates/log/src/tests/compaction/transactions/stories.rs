@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use super::*;
-use crate::log::partition::first_dirty;
-use crate::log::tests::rig::start;
+use crate::partition::first_dirty;
+use crate::testing::rig::start;
 
 const ONE: ProducerId = ProducerId::new(1);
 

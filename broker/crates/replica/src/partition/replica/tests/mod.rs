@@ -7,13 +7,13 @@ mod roles;
 use std::time::Duration;
 
 use corelog_protocol::{Acks, DeleteUntil, IsolationLevel};
+use corelog_runtime::now;
 
 use super::produces::MAX_WAITING_RETRIES;
 use super::reads::MAX_WAITING_FETCHES;
 use super::*;
 use crate::partition::append_rules::Writer;
 use crate::partition::append_rules::tests::{NOW, batch, rules};
-use crate::runtime::now;
 
 const EPOCH: LeaderEpoch = LeaderEpoch::new(5);
 

@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use corelog_runtime::Instant;
+
 use super::process::{Doing, MAX_REBALANCE_TIMEOUT, MAX_SESSION_TIMEOUT};
 use super::subscription::decode_partitions;
 use super::world::{Waiting, World};
 use crate::group::classic::*;
-use crate::runtime::Instant;
 
 #[derive(Debug, PartialEq)]
 pub(super) enum Fault {

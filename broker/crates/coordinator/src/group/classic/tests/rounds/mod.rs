@@ -17,11 +17,12 @@ mod subscription;
 mod trouble;
 mod world;
 
+use corelog_runtime::testing::seeds_for_steps;
+
 use judge::Fault;
 use world::World;
 
 use crate::group::classic::canary::{Canary, plant};
-use crate::runtime::sim::seeds_for_steps;
 
 /// Random steps in all, unless `CORELOG_TEST_STEPS` says how many.
 const STEPS: u64 = 40_000;

@@ -7,11 +7,11 @@ use std::time::Duration;
 use corelog_client::TopicPartition;
 use corelog_client::assignors::{PartitionCounts, Subscriber};
 use corelog_protocol::ErrorCode;
+use corelog_types::MemberId;
 use rand::Rng;
 use rand::rngs::StdRng;
 
 use super::subscription::{assignor, decode, decode_partitions, encode, encode_partitions};
-use crate::group::MemberId;
 use crate::group::classic::*;
 
 /// A request, but for its token.

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use corelog_types::GroupId;
 use rand::Rng;
 
 use super::judge::Fault;
 use super::process::{Answer, Doing, Process};
 use super::world::{Event, TOPICS, World};
-use crate::group::GroupId;
 use crate::group::classic::*;
 
 impl World {

@@ -5,15 +5,15 @@ use std::time::Duration;
 
 use corelog_client::TopicPartition;
 use corelog_client::assignors::PartitionCounts;
+use corelog_runtime::{Instant, now};
+use corelog_types::GroupId;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use uuid::Uuid;
 
 use super::judge::Fault;
 use super::process::{Answer, Doing, Process, Request, Wish};
-use crate::group::GroupId;
 use crate::group::classic::*;
-use crate::runtime::{Instant, now};
 
 pub(super) const TOPICS: [&str; 3] = ["t0", "t1", "t2"];
 

@@ -1,0 +1,3 @@
+//! Fixtures for the tests of the crates above this one.
+
+pub mod alone;

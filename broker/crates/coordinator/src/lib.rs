@@ -1,0 +1,13 @@
+//! The group coordinator and the transaction coordinator, as state machines without I/O.
+//!
+//! Each takes commands and the time, and returns responses and records for `__consumer_offsets` or
+//! `__transaction_state`. `corelog-shard` appends the records, and holds each response back until
+//! they are committed.
+
+pub mod group;
+pub mod transaction;
+
+/// The simulations do little but allocate.
+#[cfg(test)]
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

@@ -1,0 +1,7 @@
+//! Fixtures for the tests of this crate and of the crates above it.
+
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+pub mod model;
+pub mod rig;
+pub mod workload;

@@ -1,0 +1,14 @@
+//! This broker's replicas of partitions, and their replication.
+//!
+//! [`partition`] is one replica, leader or follower: it serves produces and fetches, and keeps the
+//! ISR and the high watermark. [`replication`] carries batches from leaders to followers. Both live
+//! on the core that owns the partition, and know neither client connections nor the controller.
+
+pub mod partition;
+pub mod replication;
+pub mod witness;
+
+/// The simulations do little but allocate.
+#[cfg(test)]
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

@@ -1,0 +1,3 @@
+//! Fixtures for the tests of this crate and of the crates above it.
+
+pub mod one_topic;

@@ -1,0 +1,24 @@
+//! The broker's long deterministic simulations. A seed replays a run.
+//!
+//! This crate holds only tests, so that `broker/tests/seeds.sh` can optimise them without compiling
+//! the unit tests of any other crate.
+//!
+//! | module | simulates |
+//! |---|---|
+//! | `power_cuts` | one shard's logs, through power loss and crashes |
+//! | `following` | the replicas of one partition, through leader changes and truncation |
+//! | `exactly_once` | transactions and consumer groups on one broker |
+//! | `cluster_simulation` | whole brokers and their clients, with network and disk faults |
+
+#![cfg(test)]
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+mod cluster_simulation;
+mod exactly_once;
+mod following;
+mod power_cuts;
+mod witness;
+
+/// The simulations do little but allocate.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

@@ -1,0 +1,19 @@
+//! The commit that `/metrics` names. Only this crate reads it, so a new commit recompiles no other.
+
+use corelog_telemetry::metrics::{Lags, Page, encode_with_cluster};
+
+const VERSION: &str = env!("CARGO_PKG_VERSION");
+/// The version, and what it was built from in parentheses.
+const BUILT_VERSION: &str = env!("BUILT_VERSION");
+
+/// The text that `/metrics` serves. Most metrics have the label `shard`; of the shards that are silent it
+/// only says so.
+pub fn encode(page: Page) -> String {
+    encode_with_cluster(page, None, Lags::default(), revision())
+}
+
+/// The commit and its day; empty where nothing was known of it.
+pub(crate) fn revision() -> &'static str {
+    let behind = BUILT_VERSION.strip_prefix(VERSION).unwrap_or_default();
+    behind.trim_matches([' ', '(', ')'])
+}
