@@ -3,6 +3,10 @@
 //! This crate starts and stops the broker, serves HTTP and owns the data folder. The rest lies in
 //! the crates under `broker/crates`. They are internal: only what is named here is public.
 
+// An `async fn` is compiled in every crate that awaits it, with all that it awaits. So the crates'
+// cold entry points return a `LocalBoxFuture`, which keeps their code in their own crate. Produce
+// and fetch are not boxed.
+
 pub mod broker;
 mod build_info;
 mod control;

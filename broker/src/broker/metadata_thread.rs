@@ -19,7 +19,7 @@ use corelog_runtime::latest::Publisher;
 use corelog_runtime::{ListeningSocket, MeshPort, MeshSender, Storage, remote, spawn};
 use corelog_shard::{OffsetsTopicOptions, ShardMessage, StopPhase, StopReply};
 use futures_util::FutureExt;
-use futures_util::future::{Either, select};
+use futures_util::future::{Either, LocalBoxFuture, select};
 
 use super::import::Import;
 use super::last_runs::LastRuns;
@@ -64,7 +64,11 @@ pub(super) struct Known {
     pub(super) import: Import,
 }
 
-pub async fn run(setup: MetadataSetup, storage: io::Result<Storage>) {
+pub fn run(setup: MetadataSetup, storage: io::Result<Storage>) -> LocalBoxFuture<'static, ()> {
+    Box::pin(run_unboxed(setup, storage))
+}
+
+async fn run_unboxed(setup: MetadataSetup, storage: io::Result<Storage>) {
     let MetadataSetup {
         own,
         mesh,
@@ -269,7 +273,14 @@ async fn note_run_once_joined(node: &Node, last_runs: &LastRuns) {
 }
 
 /// Until the last step of the stop, whose answer is left to the caller. The shards' forwarders bound the tasks.
-pub async fn answer_shards(node: &Node, mesh: &MeshPort<ShardMessage>) -> StopReply {
+pub fn answer_shards<'a>(
+    node: &'a Node,
+    mesh: &'a MeshPort<ShardMessage>,
+) -> LocalBoxFuture<'a, StopReply> {
+    Box::pin(answer_shards_unboxed(node, mesh))
+}
+
+async fn answer_shards_unboxed(node: &Node, mesh: &MeshPort<ShardMessage>) -> StopReply {
     loop {
         let (from, message) = mesh.recv().await;
         match (message, node.controller().as_ref()) {

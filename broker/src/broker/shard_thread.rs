@@ -29,7 +29,7 @@ use corelog_shard::{
 };
 use corelog_telemetry::metrics::ShardMetrics;
 use corelog_types::TopicPartition;
-use futures_util::future::{join, join_all};
+use futures_util::future::{LocalBoxFuture, join, join_all};
 
 use super::metadata_thread::Known;
 use super::recovery_time::flush_pace;
@@ -111,7 +111,11 @@ pub enum ShardError {
     FirstShardFailed,
 }
 
-pub async fn run(setup: ShardSetup, storage: io::Result<Storage>) {
+pub fn run(setup: ShardSetup, storage: io::Result<Storage>) -> LocalBoxFuture<'static, ()> {
+    Box::pin(run_unboxed(setup, storage))
+}
+
+async fn run_unboxed(setup: ShardSetup, storage: io::Result<Storage>) {
     let ShardSetup {
         id,
         shards,

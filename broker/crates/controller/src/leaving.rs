@@ -6,37 +6,39 @@ use corelog_metadata::cluster::ControllerError;
 use corelog_metadata::command::{Command, Drain, Outcome};
 use corelog_metadata::{MetadataImage, PartitionImage};
 use corelog_runtime::{now, sleep, timeout};
-use futures_util::future::{Either, select};
+use futures_util::future::{Either, LocalBoxFuture, select};
 
 use super::member::Controller;
 
 impl Controller {
     /// Returns when this broker leads nothing that another could, or when it is of no use to wait for that.
-    pub async fn drain_for_stop(&self) {
-        let patience = self.own.config.controlled_shutdown_timeout;
-        let me = self.own.config.broker_id;
-        let shares = |it: &PartitionImage| it.replicas.len() > 1 && it.replicas.contains(&me);
-        if patience.is_zero() || !any_partition(&self.image(), shares) {
-            return;
-        }
-        let (began, drained, lost) = (now(), self.drain(), self.quorum_lost());
-        let why = match timeout(patience, select(pin!(drained), pin!(lost))).await {
-            Ok(Either::Left((Ok(()), _))) => {
-                return tracing::info!("drained in {} ms", began.elapsed().as_millis());
+    pub fn drain_for_stop(&self) -> LocalBoxFuture<'_, ()> {
+        Box::pin(async move {
+            let patience = self.own.config.controlled_shutdown_timeout;
+            let me = self.own.config.broker_id;
+            let shares = |it: &PartitionImage| it.replicas.len() > 1 && it.replicas.contains(&me);
+            if patience.is_zero() || !any_partition(&self.image(), shares) {
+                return;
             }
-            Ok(Either::Left((Err(error), _))) => error.to_string(),
-            Ok(Either::Right(_)) => "most voters do not answer".to_owned(),
-            Err(_) => format!(
-                "their successors have not caught up in {} ms (controlled.shutdown.timeout.ms)",
-                patience.as_millis()
-            ),
-        };
-        if any_partition(&self.image(), |it| shares(it) && it.leader == Some(me)) {
-            tracing::warn!(
-                "this broker stops without having handed all its partitions over, so records that only it has \
+            let (began, drained, lost) = (now(), self.drain(), self.quorum_lost());
+            let why = match timeout(patience, select(pin!(drained), pin!(lost))).await {
+                Ok(Either::Left((Ok(()), _))) => {
+                    return tracing::info!("drained in {} ms", began.elapsed().as_millis());
+                }
+                Ok(Either::Left((Err(error), _))) => error.to_string(),
+                Ok(Either::Right(_)) => "most voters do not answer".to_owned(),
+                Err(_) => format!(
+                    "their successors have not caught up in {} ms (controlled.shutdown.timeout.ms)",
+                    patience.as_millis()
+                ),
+            };
+            if any_partition(&self.image(), |it| shares(it) && it.leader == Some(me)) {
+                tracing::warn!(
+                    "this broker stops without having handed all its partitions over, so records that only it has \
                  (acks=1) are lost if another is elected: {why}"
-            );
-        }
+                );
+            }
+        })
     }
 
     /// Has this broker fenced now, and not only when its process has ended: leaders would wait for its replicas.

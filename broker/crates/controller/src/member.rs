@@ -18,7 +18,7 @@ use corelog_protocol::{BrokerId, ShardId};
 use corelog_runtime::{Event, Instant, Notify, Task, now, oneshot, queue, sleep, spawn, timeout};
 use corelog_telemetry::metrics::Decided;
 use futures_util::FutureExt;
-use futures_util::future::{Either, select};
+use futures_util::future::{Either, LocalBoxFuture, select};
 
 use super::active::no_member;
 use super::applied::Applied;
@@ -208,7 +208,14 @@ impl Controller {
     }
 
     /// Carries out a command, and waits until every shard of this broker has applied its effect.
-    pub async fn execute(&self, command: Command) -> Result<Outcome, ControllerError> {
+    pub fn execute(
+        &self,
+        command: Command,
+    ) -> LocalBoxFuture<'_, Result<Outcome, ControllerError>> {
+        Box::pin(self.execute_unboxed(command))
+    }
+
+    async fn execute_unboxed(&self, command: Command) -> Result<Outcome, ControllerError> {
         if let Some(outcome) = answer_below_level(&self.own.config, &self.image(), &command) {
             return Ok(outcome);
         }
@@ -236,20 +243,38 @@ impl Controller {
     }
 
     /// For the start of a broker that [is alone](Controller::is_alone), whose shards apply nothing yet.
-    pub async fn execute_alone(&self, command: Command) -> Result<Outcome, ControllerError> {
-        let done = self.submit(Work::Command(command)).await?;
-        Ok(done.outcome.expect("a command has an outcome"))
+    pub fn execute_alone(
+        &self,
+        command: Command,
+    ) -> LocalBoxFuture<'_, Result<Outcome, ControllerError>> {
+        Box::pin(async move {
+            let done = self.submit(Work::Command(command)).await?;
+            Ok(done.outcome.expect("a command has an outcome"))
+        })
     }
 
     /// Registers a broker that [is alone](Controller::is_alone). It leads all its partitions in new epochs.
-    pub async fn register_alone(&self, broker: BrokerRegistration) -> Result<(), EnterError> {
-        let done = self.submit(Work::RegisterAlone(broker)).await;
-        let failed = |error| MetadataError::from(io::Error::other(error));
-        Ok(done.map(drop).map_err(failed)?)
+    pub fn register_alone(
+        &self,
+        broker: BrokerRegistration,
+    ) -> LocalBoxFuture<'_, Result<(), EnterError>> {
+        Box::pin(async move {
+            let done = self.submit(Work::RegisterAlone(broker)).await;
+            let failed = |error| MetadataError::from(io::Error::other(error));
+            Ok(done.map(drop).map_err(failed)?)
+        })
     }
 
     /// Registers this start, however long there is no controller, and returns when it serves. That takes heartbeats.
-    pub async fn register(
+    pub fn register<'a>(
+        &'a self,
+        broker: BrokerRegistration,
+        last_runs: &'a [LastRun],
+    ) -> LocalBoxFuture<'a, Result<(), EnterError>> {
+        Box::pin(self.register_unboxed(broker, last_runs))
+    }
+
+    async fn register_unboxed(
         &self,
         broker: BrokerRegistration,
         last_runs: &[LastRun],
@@ -294,22 +319,29 @@ impl Controller {
         }
     }
 
-    pub async fn change_voters(&self, change: VoterChange) -> Result<(), ControllerError> {
-        let call = ChangeVoters(change);
-        self.ask(&call, || self.set_vote(call.0.clone())).await
+    pub fn change_voters(
+        &self,
+        change: VoterChange,
+    ) -> LocalBoxFuture<'_, Result<(), ControllerError>> {
+        Box::pin(async move {
+            let call = ChangeVoters(change);
+            self.ask(&call, || self.set_vote(call.0.clone())).await
+        })
     }
 
     /// The controller's view if it answers, else this node's.
-    pub async fn view(&self) -> ClusterView {
-        if let Role::Follows(Some(leader)) = self.quorum.role() {
-            let asked = self
-                .peers
-                .call(leader, Seat::Metadata, &ViewCluster {}, IDENTIFY_TIMEOUT);
-            if let Ok(view) = asked.await {
-                return view;
+    pub fn view(&self) -> LocalBoxFuture<'_, ClusterView> {
+        Box::pin(async move {
+            if let Role::Follows(Some(leader)) = self.quorum.role() {
+                let asked =
+                    self.peers
+                        .call(leader, Seat::Metadata, &ViewCluster {}, IDENTIFY_TIMEOUT);
+                if let Ok(view) = asked.await {
+                    return view;
+                }
             }
-        }
-        self.own_view()
+            self.own_view()
+        })
     }
 
     /// Has the active controller answer: by `call`, or `here` if it is this node.
@@ -401,15 +433,17 @@ impl Controller {
 
     /// Carries out what has been handed over, takes no more, and closes the log. Commands that still wait for a
     /// shard are answered with [`ControllerError::Stopping`].
-    pub async fn close(&self) -> Result<(), MetadataError> {
-        self.begin_stop();
-        self.jobs.take();
-        self.tasks.take();
-        self.applied.close();
-        if let Some(turns) = self.turns.take() {
-            turns.await;
-        }
-        self.quorum.close().await
+    pub fn close(&self) -> LocalBoxFuture<'_, Result<(), MetadataError>> {
+        Box::pin(async move {
+            self.begin_stop();
+            self.jobs.take();
+            self.tasks.take();
+            self.applied.close();
+            if let Some(turns) = self.turns.take() {
+                turns.await;
+            }
+            self.quorum.close().await
+        })
     }
 }
 

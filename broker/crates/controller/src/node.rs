@@ -13,7 +13,7 @@ use corelog_metadata::{BrokerDefaults, DirectoryId, FeatureLevels, Incarnation};
 use corelog_peer::{Arrivals, Call, LinkError, Peers, Reply, Request};
 use corelog_protocol::{BrokerId, ErrorCode};
 use corelog_runtime::{Event, Instant, Progress, Storage, now, sleep, spawn, timeout};
-use futures_util::future::join_all;
+use futures_util::future::{LocalBoxFuture, join_all};
 
 use super::calls::{AskingHeartbeat, Belonging, Heartbeat, Identify, Identity, Join};
 use super::decide::brokers::RegistrationError;
@@ -95,7 +95,16 @@ impl Node {
     /// Reads the metadata. An empty folder founds a cluster or joins one, however long it must wait for that.
     /// Where other nodes are listed, one whose metadata is damaged joins again.
     /// `cluster_id` is what the folder, or the configuration, says.
-    pub async fn enter(
+    pub fn enter(
+        self: &Rc<Self>,
+        storage: Storage,
+        cluster_id: Option<String>,
+        arrivals: Arrivals,
+    ) -> LocalBoxFuture<'_, Result<Controller, EnterError>> {
+        Box::pin(self.enter_unboxed(storage, cluster_id, arrivals))
+    }
+
+    async fn enter_unboxed(
         self: &Rc<Self>,
         storage: Storage,
         cluster_id: Option<String>,

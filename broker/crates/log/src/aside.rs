@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use corelog_runtime::unix_millis;
 use corelog_types::TopicPartition;
+use futures_util::future::LocalBoxFuture;
 
 use super::partition::folder;
 use super::paths::{ASIDE_FOLDER, DATA_FOLDER};
@@ -43,7 +44,16 @@ impl ShardLog {
     /// The folder moves before a checkpoint says so: a start would empty it. One that finds no folder where records
     /// should be sets the partition aside again.
     #[doc(hidden)]
-    pub async fn set_aside(
+    pub fn set_aside<'a>(
+        &'a self,
+        id: TopicPartition,
+        folder: &'a str,
+        why: Aside,
+    ) -> LocalBoxFuture<'a, Result<PathBuf, LogError>> {
+        Box::pin(self.set_aside_unboxed(id, folder, why))
+    }
+
+    async fn set_aside_unboxed(
         &self,
         id: TopicPartition,
         folder: &str,

@@ -13,6 +13,7 @@ use std::rc::Rc;
 use corelog_protocol::{Offset, TopicId};
 use corelog_runtime::{AppendBuffer, BLOCK, DirEntry, OpenMode, Part, PartRead, Storage};
 use corelog_types::TopicPartition;
+use futures_util::future::LocalBoxFuture;
 
 use super::canary::{Canary, is_planted};
 use super::compaction::finish_interrupted;
@@ -61,20 +62,32 @@ pub type CreatedLogs = BTreeMap<TopicPartition, Result<Rc<PartitionLog>, Rc<LogE
 impl ShardLog {
     /// Opens the log of a partition whose folder is `data/<folder>`. `start` is what recovery
     /// found; without it the folder is new, or holds segments that another broker wrote.
-    pub async fn open_partition(
-        &self,
+    pub fn open_partition<'a>(
+        &'a self,
         id: TopicPartition,
-        folder: &str,
+        folder: &'a str,
         config: LogConfig,
         start: Option<PartitionStart>,
-    ) -> Result<Rc<PartitionLog>, LogError> {
-        let view = self.look_into(vec![(folder.to_owned(), start.as_ref())]);
-        let view = view.await.pop().expect("one for each folder");
-        self.open_viewed(id, folder, config, start, view).await
+    ) -> LocalBoxFuture<'a, Result<Rc<PartitionLog>, LogError>> {
+        Box::pin(async move {
+            let view = self.look_into(vec![(folder.to_owned(), start.as_ref())]);
+            let view = view.await.pop().expect("one for each folder");
+            self.open_viewed(id, folder, config, start, view).await
+        })
     }
 
     /// Looks into the folders of partitions that are to be opened. Each comes with what recovery found.
-    pub async fn look_into(&self, folders: Vec<(String, Option<&PartitionStart>)>) -> Vec<View> {
+    pub fn look_into<'a>(
+        &'a self,
+        folders: Vec<(String, Option<&'a PartitionStart>)>,
+    ) -> LocalBoxFuture<'a, Vec<View>> {
+        Box::pin(self.look_into_unboxed(folders))
+    }
+
+    async fn look_into_unboxed(
+        &self,
+        folders: Vec<(String, Option<&PartitionStart>)>,
+    ) -> Vec<View> {
         let folders: Vec<_> = folders
             .into_iter()
             .map(|(folder, start)| (Path::new(DATA_FOLDER).join(folder), start))
@@ -113,7 +126,18 @@ impl ShardLog {
     }
 
     /// As [`ShardLog::open_partition`], from what [`ShardLog::look_into`] saw in the folder.
-    pub async fn open_viewed(
+    pub fn open_viewed<'a>(
+        &'a self,
+        id: TopicPartition,
+        folder: &'a str,
+        config: LogConfig,
+        start: Option<PartitionStart>,
+        view: View,
+    ) -> LocalBoxFuture<'a, Result<Rc<PartitionLog>, LogError>> {
+        Box::pin(self.open_viewed_unboxed(id, folder, config, start, view))
+    }
+
+    async fn open_viewed_unboxed(
         &self,
         id: TopicPartition,
         folder: &str,
@@ -171,7 +195,11 @@ impl ShardLog {
 
     /// Creates the logs of new partitions, with their folders. Those whose folder is there already are
     /// missing from the answer: [`ShardLog::open_partition`] finds out what it holds.
-    pub async fn create_partitions(&self, new: Vec<NewPartition>) -> CreatedLogs {
+    pub fn create_partitions(&self, new: Vec<NewPartition>) -> LocalBoxFuture<'_, CreatedLogs> {
+        Box::pin(self.create_partitions_unboxed(new))
+    }
+
+    async fn create_partitions_unboxed(&self, new: Vec<NewPartition>) -> CreatedLogs {
         let mut created = CreatedLogs::new();
         let mut new = new.into_iter().peekable();
         while new.peek().is_some() {

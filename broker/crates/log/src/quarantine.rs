@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use corelog_protocol::Offset;
 use corelog_protocol::record::split_batches;
 use corelog_runtime::unix_millis;
+use futures_util::future::LocalBoxFuture;
 
 use super::partition::{PartitionLog, folder};
 use super::paths::ASIDE_FOLDER;
@@ -35,7 +36,15 @@ impl PartitionLog {
     ///
     /// After an error the folder is removed if that is possible. A crash may leave a part of the copy.
     #[doc(hidden)]
-    pub async fn copy_to_quarantine(
+    pub fn copy_to_quarantine(
+        &self,
+        from: Offset,
+        max_bytes: u64,
+    ) -> LocalBoxFuture<'_, Result<PathBuf, CopyError>> {
+        Box::pin(self.copy_to_quarantine_unboxed(from, max_bytes))
+    }
+
+    async fn copy_to_quarantine_unboxed(
         &self,
         from: Offset,
         max_bytes: u64,

@@ -9,6 +9,7 @@ use corelog_protocol::{Offset, ShardId};
 use corelog_runtime::{BufferPool, Charge, FreeSpace, Permit, Storage, timeout};
 use corelog_telemetry::metrics::HistogramSnapshot;
 use corelog_types::TopicPartition;
+use futures_util::future::LocalBoxFuture;
 
 use super::canary::{Canary, is_planted};
 use super::checkpoint::Checkpointer;
@@ -44,7 +45,19 @@ struct Parts {
 impl ShardLog {
     /// Opens this shard's journal and starts its tasks. `pool` holds the tails and the cache;
     /// `generation` is what [`super::recover`] returned for this start.
-    pub async fn start(
+    pub fn start(
+        storage: Storage,
+        pool: BufferPool,
+        options: LogOptions,
+        shard: ShardId,
+        generation: Generation,
+    ) -> LocalBoxFuture<'static, Result<ShardLog, LogError>> {
+        Box::pin(Self::start_unboxed(
+            storage, pool, options, shard, generation,
+        ))
+    }
+
+    async fn start_unboxed(
         storage: Storage,
         pool: BufferPool,
         options: LogOptions,
@@ -105,7 +118,11 @@ impl ShardLog {
 
     /// Deletes a partition: durably recorded first, its files afterwards. Once a clean stop has begun,
     /// that is left to the next start.
-    pub async fn delete_partition(&self, id: TopicPartition) -> Result<(), LogError> {
+    pub fn delete_partition(&self, id: TopicPartition) -> LocalBoxFuture<'_, Result<(), LogError>> {
+        Box::pin(self.delete_partition_unboxed(id))
+    }
+
+    async fn delete_partition_unboxed(&self, id: TopicPartition) -> Result<(), LogError> {
         let resources = self.resources();
         let Some(_under_way) = self.begin_deletion()? else {
             return Ok(());
@@ -125,34 +142,42 @@ impl ShardLog {
 
     /// Deletes the folder of a partition that could not be opened. Its topic id is recorded as
     /// deleted, so nothing in the journals brings it back.
-    pub async fn delete_unopened(&self, id: TopicPartition, folder: &str) -> Result<(), LogError> {
-        let resources = self.resources();
-        let Some(_under_way) = self.begin_deletion()? else {
-            return Ok(());
-        };
-        let path = Path::new(DATA_FOLDER).join(folder);
-        folder::remove_unopened(&resources.storage, id, &path).await
+    pub fn delete_unopened<'a>(
+        &'a self,
+        id: TopicPartition,
+        folder: &'a str,
+    ) -> LocalBoxFuture<'a, Result<(), LogError>> {
+        Box::pin(async move {
+            let resources = self.resources();
+            let Some(_under_way) = self.begin_deletion()? else {
+                return Ok(());
+            };
+            let path = Path::new(DATA_FOLDER).join(folder);
+            folder::remove_unopened(&resources.storage, id, &path).await
+        })
     }
 
     /// Removes a partition, opened or not, that leaves this broker while its topic lives on. It may come back
     /// under the same id, so a checkpoint says that it is empty before its files go. Only a checkpoint that finds
     /// no room is not waited for: the files are that room, and no append is taken until one is written.
     #[doc(hidden)]
-    pub async fn give_up_partition(
-        &self,
+    pub fn give_up_partition<'a>(
+        &'a self,
         id: TopicPartition,
-        folder: &str,
-    ) -> Result<(), LogError> {
-        let Some(_under_way) = self.begin_deletion()? else {
-            return Ok(());
-        };
-        match self.declare_empty(id).await? {
-            Some(log) => folder::remove(&log).await,
-            None => {
-                let path = Path::new(DATA_FOLDER).join(folder);
-                folder::remove_unopened(&self.resources().storage, id, &path).await
+        folder: &'a str,
+    ) -> LocalBoxFuture<'a, Result<(), LogError>> {
+        Box::pin(async move {
+            let Some(_under_way) = self.begin_deletion()? else {
+                return Ok(());
+            };
+            match self.declare_empty(id).await? {
+                Some(log) => folder::remove(&log).await,
+                None => {
+                    let path = Path::new(DATA_FOLDER).join(folder);
+                    folder::remove_unopened(&self.resources().storage, id, &path).await
+                }
             }
-        }
+        })
     }
 
     /// A clean stop waits until the result is dropped. `None` once one has begun.
@@ -302,8 +327,8 @@ impl ShardLog {
     }
 
     /// Waits for a checkpoint that begins now: from then on nothing written before is replayed.
-    pub async fn checkpoint_now(&self) -> Result<(), LogError> {
-        Ok(self.resources().checkpoints.anew().await?)
+    pub fn checkpoint_now(&self) -> LocalBoxFuture<'_, Result<(), LogError>> {
+        Box::pin(async move { Ok(self.resources().checkpoints.anew().await?) })
     }
 
     pub(super) fn resources(&self) -> &Rc<Resources> {
@@ -402,26 +427,28 @@ impl ShardLog {
     ///
     /// A disk without room for the checkpoint is no error: then the next start replays the journal. Nor is
     /// a second call.
-    pub async fn close(&self) -> Result<(), LogError> {
-        let resources = self.resources();
-        if resources.end.has_come() && resources.end.failure().is_none() {
-            return Ok(());
-        }
-        self.begin_close();
-        self.parts.compaction.stop().await;
-        self.parts.deletions.ended().await;
-        let closed = self.parts.checkpointer.write_last().await;
-        resources.end.close();
-        if !is_planted(Canary::CheckpointBehindTheLast) {
-            resources.tasks.ended().await;
-        }
-        for log in self.logs().take() {
-            log.close_files().await;
-        }
-        match closed {
-            Err(_) if resources.end.gave_up() => Ok(()),
-            closed => Ok(closed?),
-        }
+    pub fn close(&self) -> LocalBoxFuture<'_, Result<(), LogError>> {
+        Box::pin(async move {
+            let resources = self.resources();
+            if resources.end.has_come() && resources.end.failure().is_none() {
+                return Ok(());
+            }
+            self.begin_close();
+            self.parts.compaction.stop().await;
+            self.parts.deletions.ended().await;
+            let closed = self.parts.checkpointer.write_last().await;
+            resources.end.close();
+            if !is_planted(Canary::CheckpointBehindTheLast) {
+                resources.tasks.ended().await;
+            }
+            for log in self.logs().take() {
+                log.close_files().await;
+            }
+            match closed {
+                Err(_) if resources.end.gave_up() => Ok(()),
+                closed => Ok(closed?),
+            }
+        })
     }
 }
 

@@ -11,7 +11,7 @@ use corelog_protocol::native::peers::{PeerHello, PeerMessage};
 use corelog_protocol::native::{FRAME_HEADER_BYTES, FrameHeader};
 use corelog_runtime::{AcceptedSocket, Connection, Listener};
 use corelog_telemetry::log_limit::LogLimit;
-use futures_util::future::{Either, select};
+use futures_util::future::{Either, LocalBoxFuture, select};
 use tokio::sync::mpsc;
 
 use super::call::Seat;
@@ -168,7 +168,11 @@ async fn read_opening(socket: &mut Connection, bytes: &mut BytesMut) -> io::Resu
 }
 
 /// Accepts on a port for nodes alone, for as long as it is polled.
-pub async fn accept(listener: Listener, door: Door) {
+pub fn accept(listener: Listener, door: Door) -> LocalBoxFuture<'static, ()> {
+    Box::pin(accept_unboxed(listener, door))
+}
+
+async fn accept_unboxed(listener: Listener, door: Door) {
     let room = WaitingRoom::default();
     let mut log_limit = LogLimit::default();
     loop {

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use corelog_config::{BrokerConfig, ListenAddress};
 use corelog_protocol::{BrokerId, ShardId};
+use futures_util::future::LocalBoxFuture;
 
 use super::call::{self, Call, LinkError, Seat};
 use super::dial::Callee;
@@ -80,9 +81,15 @@ impl Peers {
     }
 
     /// Dials a shard of a broker for a stream, whose first frame is the caller's.
-    pub async fn open_stream(&self, broker: BrokerId, shard: ShardId) -> Result<Stream, LinkError> {
-        let halves = self.callee(broker, Seat::Shard(shard))?.dial().await?;
-        Ok(Stream::new(broker, halves, true))
+    pub fn open_stream(
+        &self,
+        broker: BrokerId,
+        shard: ShardId,
+    ) -> LocalBoxFuture<'_, Result<Stream, LinkError>> {
+        Box::pin(async move {
+            let halves = self.callee(broker, Seat::Shard(shard))?.dial().await?;
+            Ok(Stream::new(broker, halves, true))
+        })
     }
 
     fn link(&self, broker: BrokerId, seat: Seat) -> Result<Rc<Link>, LinkError> {

@@ -18,6 +18,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
+use futures_util::future::LocalBoxFuture;
+
 use self::reserve::Reserve;
 pub use self::reserve::{first_reserve, holder_of_reserve};
 use super::buffer::{AlignedBuffer, AppendBuffer, BLOCK, BufferSlice};
@@ -84,9 +86,11 @@ enum Root {
 impl Storage {
     /// A directory of the real file system, created if it is missing. Call it once on every executor,
     /// before that executor opens any other file on the device: with glommio, it decides how that reads there.
-    pub async fn real(root: PathBuf) -> io::Result<Self> {
-        let root = real::Directory::open(root).await?;
-        Ok(Self::new(Root::Real(Rc::new(root))))
+    pub fn real(root: PathBuf) -> LocalBoxFuture<'static, io::Result<Self>> {
+        Box::pin(async move {
+            let root = real::Directory::open(root).await?;
+            Ok(Self::new(Root::Real(Rc::new(root))))
+        })
     }
 
     pub fn simulated(disk: SimulatedDisk) -> Self {
@@ -98,18 +102,24 @@ impl Storage {
         Self { root, reserve }
     }
 
-    pub async fn open(&self, path: &Path, mode: OpenMode) -> io::Result<File> {
-        let inner = match &self.root {
-            Root::Real(root) => {
-                let open = || root.open_file(path, mode);
-                FileInner::Real(root.descriptors.patiently(open).await?)
-            }
-            Root::Simulated(disk) => {
-                let file = disk.open(path, mode).await;
-                FileInner::Simulated(file.map_err(|error| at("open", path, &error))?)
-            }
-        };
-        Ok(File(inner))
+    pub fn open<'a>(
+        &'a self,
+        path: &'a Path,
+        mode: OpenMode,
+    ) -> LocalBoxFuture<'a, io::Result<File>> {
+        Box::pin(async move {
+            let inner = match &self.root {
+                Root::Real(root) => {
+                    let open = || root.open_file(path, mode);
+                    FileInner::Real(root.descriptors.patiently(open).await?)
+                }
+                Root::Simulated(disk) => {
+                    let file = disk.open(path, mode).await;
+                    FileInner::Simulated(file.map_err(|error| at("open", path, &error))?)
+                }
+            };
+            Ok(File(inner))
+        })
     }
 
     /// Creates a directory and those above it. Durable once the directory above each was synced.
@@ -201,29 +211,41 @@ impl Storage {
     }
 
     /// A small file in one go. One that is longer than `max_len` is an error, not a short read.
-    pub async fn read_file(&self, path: &Path, max_len: u64) -> io::Result<Vec<u8>> {
-        match &self.root {
-            Root::Real(root) => {
-                root.descriptors
-                    .patiently(|| root.read_file(path, max_len))
-                    .await
+    pub fn read_file<'a>(
+        &'a self,
+        path: &'a Path,
+        max_len: u64,
+    ) -> LocalBoxFuture<'a, io::Result<Vec<u8>>> {
+        Box::pin(async move {
+            match &self.root {
+                Root::Real(root) => {
+                    root.descriptors
+                        .patiently(|| root.read_file(path, max_len))
+                        .await
+                }
+                Root::Simulated(disk) => read_whole(disk, path, max_len).await,
             }
-            Root::Simulated(disk) => read_whole(disk, path, max_len).await,
-        }
-        .map_err(|error| at("read", path, &error))
+            .map_err(|error| at("read", path, &error))
+        })
     }
 
     /// Replaces a small file so that after a crash either the old or the new contents are there, and
     /// the new ones once this returned. On a full disk it takes what [`Storage::hold_reserve`] holds
     /// back: only for files without which nothing can be freed.
-    pub async fn replace_file(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {
-        match self.replace_if_room(path, bytes).await {
-            Err(full) if is_full(&full) => match self.replace_from_reserve(path, bytes).await {
-                Ok(false) => Err(full),
-                replaced => replaced.map(drop),
-            },
-            replaced => replaced,
-        }
+    pub fn replace_file<'a>(
+        &'a self,
+        path: &'a Path,
+        bytes: &'a [u8],
+    ) -> LocalBoxFuture<'a, io::Result<()>> {
+        Box::pin(async move {
+            match self.replace_if_room(path, bytes).await {
+                Err(full) if is_full(&full) => match self.replace_from_reserve(path, bytes).await {
+                    Ok(false) => Err(full),
+                    replaced => replaced.map(drop),
+                },
+                replaced => replaced,
+            }
+        })
     }
 
     /// From now on, what finds no file descriptor left waits for one instead of failing. `unused` gives

@@ -13,6 +13,7 @@ use corelog_metadata::OFFSETS_TOPIC;
 use corelog_metadata::command::NewTopic;
 use corelog_protocol::{ErrorCode, RouteHint, ShardId, TopicId};
 use corelog_types::{GroupId, Refusal, TopicPartition};
+use futures_util::future::LocalBoxFuture;
 
 use super::coordinator::GroupCoordinator;
 use super::ledger::{CoordinatorPlace, Spread, compacted_topic};
@@ -185,7 +186,16 @@ impl ShardState {
 impl Router {
     /// Has a group's command carried out. Answers when the outcome is durable; a heartbeat that finds its
     /// coordinator here may wait so long until there is something to answer.
-    pub async fn group(
+    pub fn group(
+        &self,
+        group_id: GroupId,
+        command: Command,
+        patience: Duration,
+    ) -> LocalBoxFuture<'_, GroupOutcome> {
+        Box::pin(self.group_unboxed(group_id, command, patience))
+    }
+
+    async fn group_unboxed(
         &self,
         group_id: GroupId,
         command: Command,
@@ -232,34 +242,41 @@ impl Router {
     }
 
     /// Finds the coordinator of a group. The first who asks has the topic of offsets made.
-    pub async fn coordinator(&self, group_id: &GroupId) -> Result<CoordinatorPlace, Refusal> {
-        let topic = || self.shard.groups.topic.new_topic();
-        self.make_ledgers(OFFSETS_TOPIC, topic).await?;
-        let spread = match self.image().groups_lie_as_in_kafka {
-            true => Spread::AsInKafka,
-            false => Spread::Masked,
-        };
-        self.shard
-            .ledger_of(OFFSETS_TOPIC, group_id.as_str(), spread)
+    pub fn coordinator<'a>(
+        &'a self,
+        group_id: &'a GroupId,
+    ) -> LocalBoxFuture<'a, Result<CoordinatorPlace, Refusal>> {
+        Box::pin(async move {
+            let topic = || self.shard.groups.topic.new_topic();
+            self.make_ledgers(OFFSETS_TOPIC, topic).await?;
+            let spread = match self.image().groups_lie_as_in_kafka {
+                true => Spread::AsInKafka,
+                false => Spread::Masked,
+            };
+            self.shard
+                .ledger_of(OFFSETS_TOPIC, group_id.as_str(), spread)
+        })
     }
 
     /// Every group of this broker, in order of its name.
-    pub async fn list_groups(&self) -> Result<Vec<ListedGroup>, Refusal> {
-        let mut groups = Vec::new();
-        for shard in (0..self.shards()).map(ShardId::new) {
-            if shard == self.shard_id() {
-                groups.extend(self.shard.list_groups().await?);
-                continue;
+    pub fn list_groups(&self) -> LocalBoxFuture<'_, Result<Vec<ListedGroup>, Refusal>> {
+        Box::pin(async move {
+            let mut groups = Vec::new();
+            for shard in (0..self.shards()).map(ShardId::new) {
+                if shard == self.shard_id() {
+                    groups.extend(self.shard.list_groups().await?);
+                    continue;
+                }
+                let forwarder = self.shard.request_forwarder(shard);
+                forwarder.room().await;
+                let answer = forwarder.send(|reply| ShardMessage::ListGroups { reply });
+                groups.extend(answer.await.unwrap_or_else(|| Err(stopping()))?);
             }
-            let forwarder = self.shard.request_forwarder(shard);
-            forwarder.room().await;
-            let answer = forwarder.send(|reply| ShardMessage::ListGroups { reply });
-            groups.extend(answer.await.unwrap_or_else(|| Err(stopping()))?);
-        }
-        let mut seen = HashSet::new();
-        groups.retain(|group: &ListedGroup| seen.insert(group.group_id.clone()));
-        groups.sort_unstable_by(|a, b| a.group_id.cmp(&b.group_id));
-        Ok(groups)
+            let mut seen = HashSet::new();
+            groups.retain(|group: &ListedGroup| seen.insert(group.group_id.clone()));
+            groups.sort_unstable_by(|a, b| a.group_id.cmp(&b.group_id));
+            Ok(groups)
+        })
     }
 }
 

@@ -78,6 +78,7 @@ use corelog_log::{LogError, Recovered};
 use corelog_metadata::MetadataImage;
 use corelog_runtime::latest::Subscriber;
 use corelog_runtime::{Progress, queue, spawn};
+use futures_util::future::LocalBoxFuture;
 
 use state::{ShardState, Start};
 
@@ -97,17 +98,19 @@ impl Shard {
 
     /// Opens the partitions that `image` gives to this shard, as the start found them, and tells
     /// `progress` of each. It leads none of them before an image holds the registration of this start.
-    pub async fn open_partitions(
-        &self,
+    pub fn open_partitions<'a>(
+        &'a self,
         image: Arc<MetadataImage>,
-        recovered: &Recovered,
-        progress: &Progress,
-    ) {
-        let start = Start {
-            recovered,
-            progress,
-        };
-        self.0.apply(image, Some(start)).await;
+        recovered: &'a Recovered,
+        progress: &'a Progress,
+    ) -> LocalBoxFuture<'a, ()> {
+        Box::pin(async move {
+            let start = Start {
+                recovered,
+                progress,
+            };
+            self.0.apply(image, Some(start)).await;
+        })
     }
 
     /// Follows the metadata from now on, and tells the controller of each image when all that it
@@ -143,8 +146,8 @@ impl Shard {
     }
 
     /// Closes every partition, then the log; everything taken before is answered.
-    pub async fn close_logs(&self) -> Result<(), LogError> {
-        self.0.close_logs().await
+    pub fn close_logs(&self) -> LocalBoxFuture<'_, Result<(), LogError>> {
+        Box::pin(async move { self.0.close_logs().await })
     }
 
     /// Also after a stop that found no room on the disk, which is no error, and may lose what was only in memory.

@@ -15,6 +15,7 @@ use corelog_metadata::command::{Command, Outcome, ProducerIdBlock};
 use corelog_protocol::{ErrorCode, ProducerEpoch, ProducerId};
 use corelog_runtime::{Notify, Semaphore, Task, sleep, spawn};
 use corelog_types::Refusal;
+use futures_util::future::LocalBoxFuture;
 
 use super::Router;
 use super::state::ShardState;
@@ -172,7 +173,14 @@ impl ShardState {
 impl Router {
     /// A new producer id with epoch 0; for a producer that has an id, the same with the next epoch, which
     /// fences the one it has, or a new id when there is no further epoch.
-    pub async fn init_producer_id(
+    pub fn init_producer_id(
+        &self,
+        current: Option<(ProducerId, ProducerEpoch)>,
+    ) -> LocalBoxFuture<'_, Result<(ProducerId, ProducerEpoch), Refusal>> {
+        Box::pin(self.init_producer_id_unboxed(current))
+    }
+
+    async fn init_producer_id_unboxed(
         &self,
         current: Option<(ProducerId, ProducerEpoch)>,
     ) -> Result<(ProducerId, ProducerEpoch), Refusal> {

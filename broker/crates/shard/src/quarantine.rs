@@ -8,6 +8,7 @@ use std::time::Duration;
 use corelog_log::quarantine_in;
 use corelog_protocol::native::messages::Quarantine;
 use corelog_runtime::{Notify, spawn, timeout};
+use futures_util::future::LocalBoxFuture;
 
 use super::Router;
 use super::state::ShardState;
@@ -56,15 +57,17 @@ impl ShardState {
 
 impl Router {
     /// `None` if nothing in it waits for an operator.
-    pub async fn quarantine(&self) -> Option<Quarantine> {
-        let shard = &self.shard;
-        shard.list_quarantine().await;
-        let folders = shard.quarantine.folders.borrow();
-        let mut quarantine = Quarantine::default();
-        let path = quarantine_in(&shard.data_dir);
-        quarantine.path = path.display().to_string();
-        quarantine.count = u32::try_from(folders.len()).unwrap_or(u32::MAX);
-        quarantine.folders = folders.iter().take(NAMED).cloned().collect();
-        (quarantine.count > 0).then_some(quarantine)
+    pub fn quarantine(&self) -> LocalBoxFuture<'_, Option<Quarantine>> {
+        Box::pin(async move {
+            let shard = &self.shard;
+            shard.list_quarantine().await;
+            let folders = shard.quarantine.folders.borrow();
+            let mut quarantine = Quarantine::default();
+            let path = quarantine_in(&shard.data_dir);
+            quarantine.path = path.display().to_string();
+            quarantine.count = u32::try_from(folders.len()).unwrap_or(u32::MAX);
+            quarantine.folders = folders.iter().take(NAMED).cloned().collect();
+            (quarantine.count > 0).then_some(quarantine)
+        })
     }
 }

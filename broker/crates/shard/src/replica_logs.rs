@@ -7,7 +7,7 @@ use corelog_protocol::native::messages::ReplicaLog;
 use corelog_protocol::{ShardId, TopicId};
 use corelog_runtime::yield_now;
 use corelog_types::TopicPartition;
-use futures_util::future::join_all;
+use futures_util::future::{LocalBoxFuture, join_all};
 
 use super::Router;
 use super::message::ShardMessage;
@@ -75,18 +75,20 @@ impl ShardState {
 
 impl Router {
     /// The replicas of these topics on all shards. One that is being opened is left out.
-    pub async fn replica_logs(&self, topics: BTreeSet<TopicId>) -> ReplicaLogs {
-        let (shard, topics) = (&self.shard, Arc::new(topics));
-        let asking = (0..shard.shards).map(ShardId::new).map(async |owner| {
-            if owner == shard.id {
-                return shard.replica_logs(&topics).await;
-            }
-            let forwarder = shard.request_forwarder(owner);
-            forwarder.room().await;
-            let topics = Arc::clone(&topics);
-            let answer = forwarder.send(|reply| ShardMessage::ReplicaLogs { topics, reply });
-            answer.await.unwrap_or_default()
-        });
-        join_all(asking).await.into_iter().flatten().collect()
+    pub fn replica_logs(&self, topics: BTreeSet<TopicId>) -> LocalBoxFuture<'_, ReplicaLogs> {
+        Box::pin(async move {
+            let (shard, topics) = (&self.shard, Arc::new(topics));
+            let asking = (0..shard.shards).map(ShardId::new).map(async |owner| {
+                if owner == shard.id {
+                    return shard.replica_logs(&topics).await;
+                }
+                let forwarder = shard.request_forwarder(owner);
+                forwarder.room().await;
+                let topics = Arc::clone(&topics);
+                let answer = forwarder.send(|reply| ShardMessage::ReplicaLogs { topics, reply });
+                answer.await.unwrap_or_default()
+            });
+            join_all(asking).await.into_iter().flatten().collect()
+        })
     }
 }

@@ -17,6 +17,7 @@ use corelog_replica::partition::{
 use corelog_runtime::{FreeSpace, Instant, now};
 use corelog_telemetry::metrics::ShardMetrics;
 use corelog_types::{Refusal, Sender, TopicPartition};
+use futures_util::future::LocalBoxFuture;
 
 use super::forwarder::{Forwarded, Forwarder};
 use super::message::{CopiedFetchOutcome, HandedOff, Listening, ShardMessage};
@@ -213,23 +214,28 @@ impl Router {
     }
 
     /// Deletes the oldest records of a partition. Answers when that is durable.
-    pub async fn delete_records(&self, command: DeleteRecordsCommand) -> DeleteRecordsOutcome {
-        match self.find(command.topic_partition) {
-            Place::Here(partition) => partition.delete_records(command).await,
-            Place::Elsewhere(owner) => {
-                let forwarder = self.shard.request_forwarder(owner);
-                forwarder.room().await;
-                let answer = self
-                    .forward(forwarder, |reply| ShardMessage::DeleteRecords {
-                        command,
-                        reply,
-                    })
-                    .await;
-                hinted(answer, self.hint(owner))
+    pub fn delete_records(
+        &self,
+        command: DeleteRecordsCommand,
+    ) -> LocalBoxFuture<'_, DeleteRecordsOutcome> {
+        Box::pin(async move {
+            match self.find(command.topic_partition) {
+                Place::Here(partition) => partition.delete_records(command).await,
+                Place::Elsewhere(owner) => {
+                    let forwarder = self.shard.request_forwarder(owner);
+                    forwarder.room().await;
+                    let answer = self
+                        .forward(forwarder, |reply| ShardMessage::DeleteRecords {
+                            command,
+                            reply,
+                        })
+                        .await;
+                    hinted(answer, self.hint(owner))
+                }
+                Place::NotLed(leader) => not_led(leader),
+                Place::Nowhere(refusal) => Outcome::refused(refusal, None),
             }
-            Place::NotLed(leader) => not_led(leader),
-            Place::Nowhere(refusal) => Outcome::refused(refusal, None),
-        }
+        })
     }
 
     /// The marks and sizes of a partition. Crossing the mesh for them is in order and neither

@@ -8,6 +8,7 @@ use std::rc::Rc;
 use corelog_metadata::BrokerDefaults;
 use corelog_peer::Peers;
 use corelog_runtime::{Storage, now};
+use futures_util::future::LocalBoxFuture;
 
 use super::{EnterError, Node, Waiting};
 use crate::catch_up::Membership;
@@ -17,22 +18,27 @@ use crate::store::{EmptyStore, MetadataStore};
 
 impl Node {
     /// After [`Node::enter`]: waits for the controller's metadata, however long there is no controller.
-    pub async fn catch_up(self: &Rc<Self>, storage: &Storage) -> Result<Controller, EnterError> {
-        loop {
-            let controller = self.controller().expect("the node has entered");
-            self.opened.take();
-            if controller.catch_up().await? == Membership::Current {
-                return Ok(controller);
+    pub fn catch_up<'a>(
+        self: &'a Rc<Self>,
+        storage: &'a Storage,
+    ) -> LocalBoxFuture<'a, Result<Controller, EnterError>> {
+        Box::pin(async move {
+            loop {
+                let controller = self.controller().expect("the node has entered");
+                self.opened.take();
+                if controller.catch_up().await? == Membership::Current {
+                    return Ok(controller);
+                }
+                self.has_entered.clear();
+                self.controller.take();
+                controller.close().await?;
+                let empty = self.replacement(storage, "the cluster has replaced this copy of it");
+                let cluster_id = self.cluster_id.borrow().clone();
+                let asking = Peers::new(&self.own.config);
+                let store = self.form(&asking, empty, cluster_id).await?;
+                self.take_part(store, asking).await?;
             }
-            self.has_entered.clear();
-            self.controller.take();
-            controller.close().await?;
-            let empty = self.replacement(storage, "the cluster has replaced this copy of it");
-            let cluster_id = self.cluster_id.borrow().clone();
-            let asking = Peers::new(&self.own.config);
-            let store = self.form(&asking, empty, cluster_id).await?;
-            self.take_part(store, asking).await?;
-        }
+        })
     }
 
     /// Gives up the metadata in this folder for that `reason`.

@@ -7,6 +7,7 @@
 use corelog_metadata::{BrokerDefaults, DirectoryId, MetadataImage, MetadataRecord};
 use corelog_protocol::{BrokerId, LeaderEpoch, ProducerId};
 use corelog_runtime::{OpenMode, Storage};
+use futures_util::future::LocalBoxFuture;
 
 use super::empty::{begin_alone, write_with_empty_log};
 use super::ledger::Ledger;
@@ -40,28 +41,34 @@ pub struct StoredCopy {
 
 impl StoredCopy {
     /// Changes nothing. The metadata may be that of another folder than `this`.
-    pub async fn read(storage: &Storage, this: Member) -> Result<Self, MetadataError> {
-        let found = Found::read(storage, this, BrokerDefaults::default(), OpenMode::Read).await?;
-        found.log.close().await?;
-        let Snapshot {
-            identity,
-            ledger,
-            mut state,
-            log,
-        } = found.snapshot;
-        let (known, open) = ledger.entries().split_at(ledger.committed_entries().len());
-        known.iter().try_for_each(|entry| state.apply(entry))?;
-        let committed = state.clone();
-        open.iter().try_for_each(|entry| state.apply(entry))?;
-        let terms = [ledger.vote().map(|it| it.term), state.id.map(|it| it.term)];
-        Ok(Self {
-            this,
-            identity,
-            log_number: log.number,
-            term: terms.into_iter().flatten().max().unwrap_or(0),
-            node: ledger.node(),
-            committed,
-            last: state,
+    pub fn read(
+        storage: &Storage,
+        this: Member,
+    ) -> LocalBoxFuture<'_, Result<Self, MetadataError>> {
+        Box::pin(async move {
+            let found =
+                Found::read(storage, this, BrokerDefaults::default(), OpenMode::Read).await?;
+            found.log.close().await?;
+            let Snapshot {
+                identity,
+                ledger,
+                mut state,
+                log,
+            } = found.snapshot;
+            let (known, open) = ledger.entries().split_at(ledger.committed_entries().len());
+            known.iter().try_for_each(|entry| state.apply(entry))?;
+            let committed = state.clone();
+            open.iter().try_for_each(|entry| state.apply(entry))?;
+            let terms = [ledger.vote().map(|it| it.term), state.id.map(|it| it.term)];
+            Ok(Self {
+                this,
+                identity,
+                log_number: log.number,
+                term: terms.into_iter().flatten().max().unwrap_or(0),
+                node: ledger.node(),
+                committed,
+                last: state,
+            })
         })
     }
 
@@ -91,7 +98,11 @@ impl StoredCopy {
     }
 
     /// Makes it the only member, with all its entries: the others may have committed any of them.
-    pub async fn lead_alone(self, storage: &Storage) -> Result<(), MetadataError> {
+    pub fn lead_alone(self, storage: &Storage) -> LocalBoxFuture<'_, Result<(), MetadataError>> {
+        Box::pin(self.lead_alone_unboxed(storage))
+    }
+
+    async fn lead_alone_unboxed(self, storage: &Storage) -> Result<(), MetadataError> {
         let leap = u64::from(LEAP);
         let id = EntryId {
             term: self.term + leap,
@@ -106,7 +117,11 @@ impl StoredCopy {
 
     /// Ends its membership: the next start asks to be admitted as a new node. What is committed stays until
     /// then, because the journals cannot be read without their topics.
-    pub async fn leave(self, storage: &Storage) -> Result<(), MetadataError> {
+    pub fn leave(self, storage: &Storage) -> LocalBoxFuture<'_, Result<(), MetadataError>> {
+        Box::pin(self.leave_unboxed(storage))
+    }
+
+    async fn leave_unboxed(self, storage: &Storage) -> Result<(), MetadataError> {
         let snapshot = Snapshot {
             identity: Identity {
                 copy: DirectoryId::draw(),

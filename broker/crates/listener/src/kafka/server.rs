@@ -9,6 +9,7 @@ use corelog_config::BrokerConfig;
 use corelog_protocol::ShardId;
 use corelog_runtime::{AcceptedSocket, Listener, Task};
 use corelog_shard::{ConnectionLimit, ConnectionPermit, HandedOff, Listening, Router};
+use futures_util::future::LocalBoxFuture;
 
 use super::connection::Connection;
 use super::nodes::Nodes;
@@ -59,7 +60,16 @@ impl KafkaListener {
 
     /// Accepts the connections to a node of this broker until [`KafkaListener::stop`]. On one core of the broker; each
     /// connection goes to the next in turn of the node's cores. `limit` counts those of all listeners.
-    pub async fn accept(&self, node: usize, listener: Listener, limit: Rc<ConnectionLimit>) {
+    pub fn accept(
+        &self,
+        node: usize,
+        listener: Listener,
+        limit: Rc<ConnectionLimit>,
+    ) -> LocalBoxFuture<'_, ()> {
+        Box::pin(self.accept_unboxed(node, listener, limit))
+    }
+
+    async fn accept_unboxed(&self, node: usize, listener: Listener, limit: Rc<ConnectionLimit>) {
         let server = &self.server;
         let shards: Vec<_> = server
             .shared
@@ -85,8 +95,10 @@ impl KafkaListener {
     }
 
     /// Lets every connection finish what is under way, and returns when all are closed.
-    pub async fn stop(&self) {
-        self.server.stop().await;
+    pub fn stop(&self) -> LocalBoxFuture<'_, ()> {
+        Box::pin(async move {
+            self.server.stop().await;
+        })
     }
 }
 

@@ -9,6 +9,7 @@ use corelog_peer::Door;
 use corelog_protocol::native::Encoder;
 use corelog_runtime::Task;
 use corelog_shard::{ConnectionLimit, Listening, Router};
+use futures_util::future::LocalBoxFuture;
 
 use super::connection::Connection;
 use super::entrance::Entrance;
@@ -64,7 +65,9 @@ impl NativeListener {
     }
 
     /// Tells every connection, lets it finish what is under way, and returns when all are closed.
-    pub async fn stop(&self) {
-        self.server.stop().await;
+    pub fn stop(&self) -> LocalBoxFuture<'_, ()> {
+        Box::pin(async move {
+            self.server.stop().await;
+        })
     }
 }

@@ -6,6 +6,7 @@ use std::rc::Rc;
 use corelog_protocol::record::BatchView;
 use corelog_protocol::{Offset, Timestamp};
 use corelog_runtime::{Charge, unix_millis, yield_now};
+use futures_util::future::LocalBoxFuture;
 
 use super::Compaction;
 use super::cleaned::Output;
@@ -43,9 +44,13 @@ pub(super) struct Job<'a> {
     pub(super) cuts: u64,
 }
 
-impl Job<'_> {
+impl<'a> Job<'a> {
     /// Compacts from the first dirty offset on, as far as the key map reaches.
-    pub(super) async fn run(self) -> Result<(), Stop> {
+    pub(super) fn run(self) -> LocalBoxFuture<'a, Result<(), Stop>> {
+        Box::pin(self.run_unboxed())
+    }
+
+    async fn run_unboxed(self) -> Result<(), Stop> {
         let end = self.closed.last().map_or(self.first_dirty, |last| last.end);
         let (map, _charge) = self.take_map(end).await?;
         let now = Timestamp::new(unix_millis());

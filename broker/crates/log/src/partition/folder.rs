@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use corelog_protocol::{LeaderEpoch, Offset, TopicId};
 use corelog_runtime::{PartRead, Storage};
 use corelog_types::TopicPartition;
+use futures_util::future::LocalBoxFuture;
 
 use super::PartitionLog;
 use crate::LogError;
@@ -111,32 +112,34 @@ pub(crate) async fn claim(
 /// Removes what is left of deleted topics: folders that a crash, or an error, kept from being
 /// removed. Before the topics' ids are forgotten: a folder that names an unknown topic stays for
 /// ever, and keeps its name from every later topic.
-pub async fn remove_deleted_topics(
-    storage: &Storage,
-    deleted: &BTreeSet<TopicId>,
-) -> Result<(), LogError> {
-    if deleted.is_empty() {
-        return Ok(());
-    }
-    let deleted: BTreeSet<String> = deleted.iter().map(TopicId::to_string).collect();
-    let data = Path::new(DATA_FOLDER);
-    let entries = storage
-        .list(data)
-        .await
-        .map_err(LogError::io("list", data))?;
-    let folders = entries.into_iter().filter(|entry| entry.is_dir);
-    let folders: Vec<PathBuf> = folders.map(|entry| data.join(entry.name)).collect();
-    let metadata = folders.iter();
-    let metadata = metadata.map(|it| (it.join(PARTITION_METADATA), 0, LARGEST_SMALL_FILE));
-    let read = storage.read_parts(metadata.collect()).await;
-    for (folder, read) in folders.into_iter().zip(read) {
-        let owner = owner_in(&folder, read)?;
-        if owner.is_some_and(|id| deleted.contains(&id)) {
-            tracing::info!(path = %folder.display(), "removing what is left of a deleted topic");
-            remove_folder(storage, &folder, None).await?;
+pub fn remove_deleted_topics<'a>(
+    storage: &'a Storage,
+    deleted: &'a BTreeSet<TopicId>,
+) -> LocalBoxFuture<'a, Result<(), LogError>> {
+    Box::pin(async move {
+        if deleted.is_empty() {
+            return Ok(());
         }
-    }
-    Ok(())
+        let deleted: BTreeSet<String> = deleted.iter().map(TopicId::to_string).collect();
+        let data = Path::new(DATA_FOLDER);
+        let entries = storage
+            .list(data)
+            .await
+            .map_err(LogError::io("list", data))?;
+        let folders = entries.into_iter().filter(|entry| entry.is_dir);
+        let folders: Vec<PathBuf> = folders.map(|entry| data.join(entry.name)).collect();
+        let metadata = folders.iter();
+        let metadata = metadata.map(|it| (it.join(PARTITION_METADATA), 0, LARGEST_SMALL_FILE));
+        let read = storage.read_parts(metadata.collect()).await;
+        for (folder, read) in folders.into_iter().zip(read) {
+            let owner = owner_in(&folder, read)?;
+            if owner.is_some_and(|id| deleted.contains(&id)) {
+                tracing::info!(path = %folder.display(), "removing what is left of a deleted topic");
+                remove_folder(storage, &folder, None).await?;
+            }
+        }
+        Ok(())
+    })
 }
 
 /// Removes a deleted partition's folder. The deletion was recorded before.

@@ -10,6 +10,7 @@ use std::rc::Rc;
 
 use corelog_protocol::Offset;
 use corelog_runtime::unix_millis;
+use futures_util::future::LocalBoxFuture;
 
 use super::PartitionLog;
 use crate::RearrangeError;
@@ -60,22 +61,27 @@ impl PartitionLog {
     ///
     /// # Errors
     /// The log directory has stopped, the partition was deleted, or `to` is behind the log end.
-    pub async fn advance_log_start(&self, to: Offset) -> Result<Offset, RearrangeError> {
-        let _permit = self.rearranging.acquire(1).await;
-        self.resources.check()?;
-        let (log_start, log_end) = (self.log_start_offset(), self.log_end_offset());
-        if to > log_end {
-            return Err(RearrangeError::OutOfRange {
-                asked: to,
-                log_start,
-                log_end,
-            });
-        }
-        let to = to.min(self.state().removable_end());
-        if to == log_end {
-            self.roll_idle();
-        }
-        self.move_log_start(to).await
+    pub fn advance_log_start(
+        &self,
+        to: Offset,
+    ) -> LocalBoxFuture<'_, Result<Offset, RearrangeError>> {
+        Box::pin(async move {
+            let _permit = self.rearranging.acquire(1).await;
+            self.resources.check()?;
+            let (log_start, log_end) = (self.log_start_offset(), self.log_end_offset());
+            if to > log_end {
+                return Err(RearrangeError::OutOfRange {
+                    asked: to,
+                    log_start,
+                    log_end,
+                });
+            }
+            let to = to.min(self.state().removable_end());
+            if to == log_end {
+                self.roll_idle();
+            }
+            self.move_log_start(to).await
+        })
     }
 
     /// The same, to any offset of the log. By whoever holds `rearranging`.
@@ -110,13 +116,15 @@ impl PartitionLog {
 
     /// Closes the active segment if `segment.ms` has passed since it was begun and nothing is being
     /// appended. Says whether it did.
-    pub async fn roll_if_due(&self) -> bool {
-        let active = self.active_segment();
-        if active.has_unknown_age() {
-            active.first_timestamp(&self.resources.storage).await;
-        }
-        let is_due = self.state().active_is_too_old(unix_millis());
-        is_due && self.roll_idle()
+    pub fn roll_if_due(&self) -> LocalBoxFuture<'_, bool> {
+        Box::pin(async move {
+            let active = self.active_segment();
+            if active.has_unknown_age() {
+                active.first_timestamp(&self.resources.storage).await;
+            }
+            let is_due = self.state().active_is_too_old(unix_millis());
+            is_due && self.roll_idle()
+        })
     }
 
     /// Closes the active segment, if it holds anything and nothing is being appended.

@@ -3,6 +3,7 @@
 use corelog_protocol::record::{BATCH_HEADER_BYTES, BatchHeader, BatchView, split_batches};
 use corelog_protocol::{Offset, Timestamp, TimestampType};
 use corelog_runtime::yield_now;
+use futures_util::future::LocalBoxFuture;
 use zerocopy::FromBytes;
 
 use crate::ReadError;
@@ -17,35 +18,37 @@ const DECOMPRESSED_RATIO: usize = 32;
 
 impl PartitionLog {
     /// The first record at or after `timestamp` among those below `until`, with its own timestamp.
-    pub async fn find_timestamp(
+    pub fn find_timestamp(
         &self,
         timestamp: Timestamp,
         until: Offset,
-    ) -> Result<Option<(Timestamp, Offset)>, ReadError> {
-        let segments: Vec<_> = self.state().segments().values().cloned().collect();
-        let mut from = self.log_start_offset();
-        for segment in segments {
-            let largest = self
-                .shard_segments
-                .indexes
-                .largest_timestamp(&segment)
-                .await;
-            let all_older = largest.is_some_and(|it| it < timestamp.get());
-            if !(segment.is_sealed() && all_older) {
-                self.shard_segments.indexes.load(&segment).await;
-                let (named, its_timestamp) = {
-                    let index = segment.index.borrow();
-                    let named = index.offset_before_timestamp(timestamp.get());
-                    (named, index.timestamp_at(named))
-                };
-                from = from.max(segment.base_offset());
-                if named > from && self.is_older_at(named, its_timestamp, timestamp).await {
-                    from = named;
+    ) -> LocalBoxFuture<'_, Result<Option<(Timestamp, Offset)>, ReadError>> {
+        Box::pin(async move {
+            let segments: Vec<_> = self.state().segments().values().cloned().collect();
+            let mut from = self.log_start_offset();
+            for segment in segments {
+                let largest = self
+                    .shard_segments
+                    .indexes
+                    .largest_timestamp(&segment)
+                    .await;
+                let all_older = largest.is_some_and(|it| it < timestamp.get());
+                if !(segment.is_sealed() && all_older) {
+                    self.shard_segments.indexes.load(&segment).await;
+                    let (named, its_timestamp) = {
+                        let index = segment.index.borrow();
+                        let named = index.offset_before_timestamp(timestamp.get());
+                        (named, index.timestamp_at(named))
+                    };
+                    from = from.max(segment.base_offset());
+                    if named > from && self.is_older_at(named, its_timestamp, timestamp).await {
+                        from = named;
+                    }
+                    break;
                 }
-                break;
             }
-        }
-        self.find_timestamp_from(timestamp, from, until).await
+            self.find_timestamp_from(timestamp, from, until).await
+        })
     }
 
     /// The time index has no checksum. Its entry for `offset` is believed if the batch there has the timestamp
@@ -64,24 +67,26 @@ impl PartitionLog {
     }
 
     /// The first record with the largest timestamp, if it is below `until`.
-    pub async fn find_largest_timestamp(
+    pub fn find_largest_timestamp(
         &self,
         until: Offset,
-    ) -> Result<Option<(Timestamp, Offset)>, ReadError> {
-        let segments: Vec<_> = self.state().segments().values().cloned().collect();
-        let mut largest = None;
-        for segment in segments {
-            largest = largest.max(
-                self.shard_segments
-                    .indexes
-                    .largest_timestamp(&segment)
-                    .await,
-            );
-        }
-        match largest {
-            Some(largest) => self.find_timestamp(Timestamp::new(largest), until).await,
-            None => Ok(None),
-        }
+    ) -> LocalBoxFuture<'_, Result<Option<(Timestamp, Offset)>, ReadError>> {
+        Box::pin(async move {
+            let segments: Vec<_> = self.state().segments().values().cloned().collect();
+            let mut largest = None;
+            for segment in segments {
+                largest = largest.max(
+                    self.shard_segments
+                        .indexes
+                        .largest_timestamp(&segment)
+                        .await,
+                );
+            }
+            match largest {
+                Some(largest) => self.find_timestamp(Timestamp::new(largest), until).await,
+                None => Ok(None),
+            }
+        })
     }
 
     async fn find_timestamp_from(

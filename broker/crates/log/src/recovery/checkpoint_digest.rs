@@ -7,6 +7,7 @@ use std::fmt;
 use std::path::Path;
 
 use corelog_runtime::Storage;
+use futures_util::future::LocalBoxFuture;
 
 use crc32c::crc32c_append;
 
@@ -24,26 +25,28 @@ pub struct CheckpointDigest {
 
 impl CheckpointDigest {
     /// A checkpoint that cannot be read counts as missing.
-    pub async fn read(storage: &Storage) -> Self {
-        let folder = Path::new(JOURNAL_FOLDER);
-        let entries = storage.list(folder).await.unwrap_or_default();
-        let mut paths: Vec<_> = entries.iter().map(|it| folder.join(&it.name)).collect();
-        paths.retain(|it| matches!(ShardFile::of(it), Some((_, ShardFile::Checkpoint))));
-        paths.sort();
-        let (mut generation, mut crc) = (0, 0);
-        for paths in [vec![start_checkpoint_path()], paths] {
-            let parts = paths.into_iter().map(|path| (path, 0, HEADER_BYTES));
-            for (bytes, _) in storage
-                .read_parts(parts.collect())
-                .await
-                .into_iter()
-                .flatten()
-            {
-                generation = generation.max(header(&bytes).map_or(0, |(_, it)| it.number));
-                crc = crc32c_append(crc, &bytes);
+    pub fn read(storage: &Storage) -> LocalBoxFuture<'_, Self> {
+        Box::pin(async move {
+            let folder = Path::new(JOURNAL_FOLDER);
+            let entries = storage.list(folder).await.unwrap_or_default();
+            let mut paths: Vec<_> = entries.iter().map(|it| folder.join(&it.name)).collect();
+            paths.retain(|it| matches!(ShardFile::of(it), Some((_, ShardFile::Checkpoint))));
+            paths.sort();
+            let (mut generation, mut crc) = (0, 0);
+            for paths in [vec![start_checkpoint_path()], paths] {
+                let parts = paths.into_iter().map(|path| (path, 0, HEADER_BYTES));
+                for (bytes, _) in storage
+                    .read_parts(parts.collect())
+                    .await
+                    .into_iter()
+                    .flatten()
+                {
+                    generation = generation.max(header(&bytes).map_or(0, |(_, it)| it.number));
+                    crc = crc32c_append(crc, &bytes);
+                }
             }
-        }
-        Self { generation, crc }
+            Self { generation, crc }
+        })
     }
 
     /// Whether the checkpoints have changed, and no later start is known to have done that.

@@ -10,6 +10,7 @@ use std::path::Path;
 use corelog_protocol::TopicId;
 use corelog_runtime::{DirEntry, Storage, unix_millis};
 use corelog_types::TopicPartition;
+use futures_util::future::LocalBoxFuture;
 
 use super::{KnownTopics, Recovered};
 use crate::partition::folder;
@@ -78,7 +79,15 @@ impl Recovered {
     /// Moves the folders that belong to none of `topics` to `quarantine`: they would keep their names from later topics.
     /// Only for metadata that is known to be the cluster's newest.
     #[doc(hidden)]
-    pub async fn set_aside_unplaced(
+    pub fn set_aside_unplaced<'a>(
+        &'a self,
+        storage: &'a Storage,
+        topics: &'a KnownTopics,
+    ) -> LocalBoxFuture<'a, Result<(), LogError>> {
+        Box::pin(self.set_aside_unplaced_unboxed(storage, topics))
+    }
+
+    async fn set_aside_unplaced_unboxed(
         &self,
         storage: &Storage,
         topics: &KnownTopics,

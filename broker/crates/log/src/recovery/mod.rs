@@ -29,6 +29,7 @@ use std::path::Path;
 use corelog_protocol::TopicId;
 use corelog_runtime::{Progress, Storage};
 use corelog_types::TopicPartition;
+use futures_util::future::LocalBoxFuture;
 use futures_util::{StreamExt, TryStreamExt, stream};
 
 use super::canary::{Canary, is_planted};
@@ -111,18 +112,20 @@ pub async fn recover_telling(
 
 /// As [`recover_telling`], and forgets the partitions that have left this broker. `absence` is asked about those
 /// that the last run speaks of and `topics` does not; it has no answer where their topic is unknown.
-pub async fn recover_with_rules(
-    storage: &Storage,
-    topics: &KnownTopics,
-    absence: &dyn Fn(TopicPartition) -> Option<Absence>,
-    progress: &Progress,
+pub fn recover_with_rules<'a>(
+    storage: &'a Storage,
+    topics: &'a KnownTopics,
+    absence: &'a dyn Fn(TopicPartition) -> Option<Absence>,
+    progress: &'a Progress,
     rules: RecoveryRules,
-) -> Result<Recovered, RecoveryError> {
-    let recovered = replay_journals(storage, topics, absence, progress, rules).await;
-    if let Err(RecoveryError::Io { .. }) = &recovered {
-        failure_mark::leave(storage).await;
-    }
-    recovered
+) -> LocalBoxFuture<'a, Result<Recovered, RecoveryError>> {
+    Box::pin(async move {
+        let recovered = replay_journals(storage, topics, absence, progress, rules).await;
+        if let Err(RecoveryError::Io { .. }) = &recovered {
+            failure_mark::leave(storage).await;
+        }
+        recovered
+    })
 }
 
 async fn replay_journals(

@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use corelog_protocol::Offset;
+use futures_util::future::LocalBoxFuture;
 
 use crate::partition::{LogState, PartitionLog};
 use crate::{LogFailure, RearrangeError};
@@ -20,13 +21,15 @@ impl PartitionLog {
     ///
     /// # Errors
     /// The log directory has stopped, the partition was deleted, or the place of the cut could not be read.
-    pub async fn start_anew_at(&self, offset: Offset) -> Result<(), RearrangeError> {
-        let _permit = self.rearranging.acquire(1).await;
-        self.state_mut().set_appending(true);
-        let begun = self.empty_and_go_on_at(offset).await;
-        self.state_mut().set_appending(false);
-        self.limit_asked_flush();
-        begun
+    pub fn start_anew_at(&self, offset: Offset) -> LocalBoxFuture<'_, Result<(), RearrangeError>> {
+        Box::pin(async move {
+            let _permit = self.rearranging.acquire(1).await;
+            self.state_mut().set_appending(true);
+            let begun = self.empty_and_go_on_at(offset).await;
+            self.state_mut().set_appending(false);
+            self.limit_asked_flush();
+            begun
+        })
     }
 
     async fn empty_and_go_on_at(&self, offset: Offset) -> Result<(), RearrangeError> {

@@ -11,6 +11,7 @@ use std::rc::Rc;
 
 use corelog_protocol::Offset;
 use corelog_runtime::{AppendBuffer, BLOCK, now};
+use futures_util::future::LocalBoxFuture;
 
 use super::partition::{Cut, CutPlace, LogState, PartitionLog, first_dirty};
 use super::segments::{COMPANIONS, Segment};
@@ -26,13 +27,15 @@ impl PartitionLog {
     /// # Errors
     /// The log directory has stopped, the partition was deleted, `to` is below the log start, or the
     /// place could not be read.
-    pub async fn truncate(&self, to: Offset) -> Result<Offset, RearrangeError> {
-        let _permit = self.rearranging.acquire(1).await;
-        self.state_mut().set_appending(true);
-        let cut = self.cut_back(to).await;
-        self.state_mut().set_appending(false);
-        self.limit_asked_flush();
-        cut
+    pub fn truncate(&self, to: Offset) -> LocalBoxFuture<'_, Result<Offset, RearrangeError>> {
+        Box::pin(async move {
+            let _permit = self.rearranging.acquire(1).await;
+            self.state_mut().set_appending(true);
+            let cut = self.cut_back(to).await;
+            self.state_mut().set_appending(false);
+            self.limit_asked_flush();
+            cut
+        })
     }
 
     /// Writes Kafka's file of epochs anew. It is a cache, so nothing depends on this.

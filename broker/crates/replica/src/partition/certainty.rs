@@ -23,6 +23,7 @@ use std::time::Duration;
 use corelog_protocol::{BrokerId, ErrorCode, OffsetQuery};
 use corelog_runtime::{Instant, now, sleep, sleep_until, spawn, timeout};
 use corelog_types::{Freshness, LEASE, Refusal};
+use futures_util::future::LocalBoxFuture;
 
 use super::canary::{Canary, is_planted};
 use super::echo::Echo;
@@ -153,25 +154,27 @@ impl Partition {
     /// As `Partition::list_offsets`, for a request that came at `asked`. An answer that depends on where the log ends
     /// is given only if no later leader had begun by then: it is never below what was acknowledged before the request.
     #[doc(hidden)]
-    pub async fn list_confirmed_offsets(
+    pub fn list_confirmed_offsets(
         &self,
         command: ListOffsetsCommand,
         asked: Instant,
-    ) -> ListOffsetsOutcome {
-        let depends_on_the_end = !matches!(
-            command.query,
-            OffsetQuestion::EpochEnd(_) | OffsetQuestion::Listed(OffsetQuery::Earliest)
-        );
-        let tenure = self.shared.replica.borrow().tenure();
-        let outcome = self.list_offsets(command).await;
-        if depends_on_the_end
-            && outcome.result.is_ok()
-            && !is_planted(Canary::EndNotConfirmed)
-            && let Err(refusal) = self.shared.confirm(tenure, asked).await
-        {
-            return self.shared.refused(refusal);
-        }
-        outcome
+    ) -> LocalBoxFuture<'_, ListOffsetsOutcome> {
+        Box::pin(async move {
+            let depends_on_the_end = !matches!(
+                command.query,
+                OffsetQuestion::EpochEnd(_) | OffsetQuestion::Listed(OffsetQuery::Earliest)
+            );
+            let tenure = self.shared.replica.borrow().tenure();
+            let outcome = self.list_offsets(command).await;
+            if depends_on_the_end
+                && outcome.result.is_ok()
+                && !is_planted(Canary::EndNotConfirmed)
+                && let Err(refusal) = self.shared.confirm(tenure, asked).await
+            {
+                return self.shared.refused(refusal);
+            }
+            outcome
+        })
     }
 
     /// Produces at acks=all would wait for their whole timeout at a leader that is cut off.

@@ -7,7 +7,7 @@ use corelog_log::RearrangeError;
 use corelog_protocol::{ErrorCode, Offset};
 use corelog_runtime::{Elapsed, now, oneshot, spawn, timeout};
 use corelog_types::Refusal;
-use futures_util::future::{Either, select};
+use futures_util::future::{Either, LocalBoxFuture, select};
 
 use super::request::{DeleteRecordsCommand, DeleteRecordsOutcome, Outcome};
 use super::{Partition, Shared, stopping};
@@ -15,7 +15,14 @@ use super::{Partition, Shared, stopping};
 impl Partition {
     /// Deletes what lies before an offset. Answers when the new start is durable on every replica in sync.
     #[doc(hidden)]
-    pub async fn delete_records(&self, command: DeleteRecordsCommand) -> DeleteRecordsOutcome {
+    pub fn delete_records(
+        &self,
+        command: DeleteRecordsCommand,
+    ) -> LocalBoxFuture<'_, DeleteRecordsOutcome> {
+        Box::pin(self.delete_records_unboxed(command))
+    }
+
+    async fn delete_records_unboxed(&self, command: DeleteRecordsCommand) -> DeleteRecordsOutcome {
         let (checked, marks, is_alone) = {
             let replica = self.shared.replica.borrow();
             let checked = replica.check_deletion(command.leader_epoch, command.until);

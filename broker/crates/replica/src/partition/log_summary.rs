@@ -2,6 +2,7 @@
 
 use corelog_protocol::{LeaderEpoch, Offset};
 use corelog_types::Refusal;
+use futures_util::future::LocalBoxFuture;
 
 use super::Partition;
 
@@ -23,16 +24,18 @@ impl Partition {
     /// # Errors
     /// The role has changed meanwhile, the partition is closed, or its log has failed during the wait.
     #[doc(hidden)]
-    pub async fn log_summary(&self) -> Result<LogSummary, Refusal> {
-        let shared = &self.shared;
-        let tenure = shared.replica.borrow().tenure();
-        shared
-            .wait_until(tenure, || !shared.is_writing.get())
-            .await?;
-        Ok(shared.with_leader_epochs(|log| LogSummary {
-            leader_epoch: log.current,
-            log_end_offset: log.log_end,
-            epochs: log.written.to_vec(),
-        }))
+    pub fn log_summary(&self) -> LocalBoxFuture<'_, Result<LogSummary, Refusal>> {
+        Box::pin(async move {
+            let shared = &self.shared;
+            let tenure = shared.replica.borrow().tenure();
+            shared
+                .wait_until(tenure, || !shared.is_writing.get())
+                .await?;
+            Ok(shared.with_leader_epochs(|log| LogSummary {
+                leader_epoch: log.current,
+                log_end_offset: log.log_end,
+                epochs: log.written.to_vec(),
+            }))
+        })
     }
 }

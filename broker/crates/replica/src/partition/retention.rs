@@ -4,6 +4,7 @@ use corelog_log::{LogExtent, Retained};
 use corelog_protocol::Timestamp;
 use corelog_runtime::unix_millis;
 use corelog_types::Refusal;
+use futures_util::future::LocalBoxFuture;
 
 use super::Partition;
 
@@ -20,20 +21,22 @@ impl Partition {
     ///
     /// On a full disk a replica waits for no other: it may take room to elect a leader, or to get a follower back.
     #[doc(hidden)]
-    pub async fn enforce_retention(&self) -> Result<bool, Refusal> {
-        let shared = &self.shared;
-        let log = &shared.log;
-        log.roll_if_due().await;
-        let is_alone = shared.replica.borrow().is_alone();
-        let is_pressed = !is_alone && log.is_disk_full().await;
-        if is_pressed || shared.replica.borrow().decides_log_start() {
-            self.delete_old_segments(is_pressed).await?;
-        }
-        let start = log.log_start_offset();
-        let segments = log.segments();
-        Ok(segments
-            .first()
-            .is_some_and(|oldest| oldest.is_closed && oldest.end_offset <= start))
+    pub fn enforce_retention(&self) -> LocalBoxFuture<'_, Result<bool, Refusal>> {
+        Box::pin(async move {
+            let shared = &self.shared;
+            let log = &shared.log;
+            log.roll_if_due().await;
+            let is_alone = shared.replica.borrow().is_alone();
+            let is_pressed = !is_alone && log.is_disk_full().await;
+            if is_pressed || shared.replica.borrow().decides_log_start() {
+                self.delete_old_segments(is_pressed).await?;
+            }
+            let start = log.log_start_offset();
+            let segments = log.segments();
+            Ok(segments
+                .first()
+                .is_some_and(|oldest| oldest.is_closed && oldest.end_offset <= start))
+        })
     }
 
     async fn delete_old_segments(&self, is_pressed: bool) -> Result<(), Refusal> {

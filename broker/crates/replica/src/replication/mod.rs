@@ -52,6 +52,7 @@ use corelog_runtime::{Instant, ShutdownSignal, now};
 use corelog_telemetry::log_limit::LogLimit;
 use corelog_telemetry::metrics::{Lags, ShardMetrics};
 use corelog_types::TopicPartition;
+use futures_util::future::LocalBoxFuture;
 
 pub use damaged::{Damaged, Harm};
 pub use lost_leaders::SUCCESSION;
@@ -176,7 +177,11 @@ impl Replication {
     }
 
     /// Serves a follower's stream until it ends.
-    pub async fn feed(&self, stream: Stream) {
+    pub fn feed(&self, stream: Stream) -> LocalBoxFuture<'_, ()> {
+        Box::pin(self.feed_unboxed(stream))
+    }
+
+    async fn feed_unboxed(&self, stream: Stream) {
         if let Some(started) = self.running() {
             let fed = feeder::feed(Rc::clone(&started.leading), stream);
             started.home.until_closing(fed).await;

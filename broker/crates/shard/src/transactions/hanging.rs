@@ -11,6 +11,7 @@ use corelog_protocol::{ErrorCode, Offset, TransactionOutcome, TransactionState};
 use corelog_replica::partition::Partition;
 use corelog_runtime::unix_millis;
 use corelog_types::{Identity, Marker, Refusal, TopicPartition};
+use futures_util::future::LocalBoxFuture;
 
 use super::Listing;
 use super::calls::Wish;
@@ -22,28 +23,30 @@ const PATIENCE: Duration = Duration::from_secs(5 * 60);
 impl Router {
     /// An operator aborts the transaction that a producer has open in a partition. Where its coordinator
     /// knows it, all of it is aborted, so that nothing is torn.
-    pub async fn abort_transaction(
+    pub fn abort_transaction(
         &self,
         partition: TopicPartition,
         producer: Identity,
-    ) -> Result<(), Refusal> {
-        let since = self.open_since(partition, producer).await?;
-        let known = self.open_in(partition).await;
-        match owner(&known, producer)? {
-            None => self.abort_hanging(partition, producer, since).await,
-            Some(owner) if owner.state == TransactionState::Ongoing => {
-                let id = owner.transactional_id.clone();
-                self.ask_coordinator(id, producer, Wish::Abort).await
-            }
-            Some(owner) => Err(Refusal::new(
-                ErrorCode::ConcurrentTransactions,
-                format!(
-                    "the transaction of {} is decided ({}), and its coordinator is writing the \
+    ) -> LocalBoxFuture<'_, Result<(), Refusal>> {
+        Box::pin(async move {
+            let since = self.open_since(partition, producer).await?;
+            let known = self.open_in(partition).await;
+            match owner(&known, producer)? {
+                None => self.abort_hanging(partition, producer, since).await,
+                Some(owner) if owner.state == TransactionState::Ongoing => {
+                    let id = owner.transactional_id.clone();
+                    self.ask_coordinator(id, producer, Wish::Abort).await
+                }
+                Some(owner) => Err(Refusal::new(
+                    ErrorCode::ConcurrentTransactions,
+                    format!(
+                        "the transaction of {} is decided ({}), and its coordinator is writing the \
                      markers: there is nothing to abort",
-                    owner.transactional_id, owner.state
-                ),
-            )),
-        }
+                        owner.transactional_id, owner.state
+                    ),
+                )),
+            }
+        })
     }
 
     /// Aborts those transactions of a partition that are older than any time-out, and that no

@@ -41,6 +41,7 @@ use corelog_protocol::{LeaderEpoch, RouteHint, TopicId};
 use corelog_replica::partition::Partition;
 use corelog_runtime::{Instant, Semaphore, now, unix_millis};
 use corelog_types::{Refusal, TopicPartition, TransactionalId};
+use futures_util::future::LocalBoxFuture;
 
 pub(super) use calls::answer_call;
 pub(super) use enlist::answer_questions;
@@ -239,16 +240,22 @@ impl ShardState {
 
 impl Router {
     /// Has a client's command carried out, if its coordinator is on this broker. Answers when the outcome is durable.
-    pub async fn transaction(&self, id: TransactionalId, command: Command) -> TransactionReply {
-        let (refusal, hint) = match self.transaction_coordinator(&id).await {
-            Ok(place) if place.broker == self.broker_id() => {
-                return self.transaction_at(place, id, command).await;
-            }
-            Ok(place) => (place.not_here(), Some(place.route())),
-            Err(refusal) => (refusal, None),
-        };
-        let result = Err(refusal);
-        TransactionReply { result, hint }
+    pub fn transaction(
+        &self,
+        id: TransactionalId,
+        command: Command,
+    ) -> LocalBoxFuture<'_, TransactionReply> {
+        Box::pin(async move {
+            let (refusal, hint) = match self.transaction_coordinator(&id).await {
+                Ok(place) if place.broker == self.broker_id() => {
+                    return self.transaction_at(place, id, command).await;
+                }
+                Ok(place) => (place.not_here(), Some(place.route())),
+                Err(refusal) => (refusal, None),
+            };
+            let result = Err(refusal);
+            TransactionReply { result, hint }
+        })
     }
 
     /// `place` is on this broker.
@@ -278,7 +285,14 @@ impl Router {
     }
 
     /// Finds the coordinator of a transactional id. The first who asks has its topic made.
-    pub async fn transaction_coordinator(
+    pub fn transaction_coordinator<'a>(
+        &'a self,
+        id: &'a TransactionalId,
+    ) -> LocalBoxFuture<'a, Result<CoordinatorPlace, Refusal>> {
+        Box::pin(self.transaction_coordinator_unboxed(id))
+    }
+
+    async fn transaction_coordinator_unboxed(
         &self,
         id: &TransactionalId,
     ) -> Result<CoordinatorPlace, Refusal> {
