@@ -236,6 +236,7 @@ impl ShardLog {
     }
 
     /// Why this shard's log directory stopped, if it did.
+    #[inline]
     pub fn failure(&self) -> Option<LogFailure> {
         self.resources().end.failure()
     }
@@ -263,12 +264,14 @@ impl ShardLog {
     /// What one append may bring beyond what was received for it: more would wait for the memory that it holds
     /// itself.
     #[doc(hidden)]
+    #[inline]
     pub fn largest_append(&self) -> usize {
         self.resources().memory.tails.budget() / 4
     }
 
     /// The most bytes that one append can ever get memory for.
     #[doc(hidden)]
+    #[inline]
     pub fn largest_batches(&self) -> usize {
         self.resources().memory.largest_batches()
     }
@@ -301,6 +304,7 @@ impl ShardLog {
     }
 
     /// What readers hold of this shard's memory.
+    #[inline]
     pub fn lending(&self) -> &Lending {
         &self.resources().lending
     }
@@ -417,6 +421,7 @@ impl ShardLog {
     }
 
     /// A clean stop has begun.
+    #[inline]
     pub fn is_closing(&self) -> bool {
         self.resources().end.is_closing()
     }

@@ -87,10 +87,12 @@ impl MetadataImage {
         self.feature_level >= COMPARISON_LEVEL
     }
 
+    #[inline]
     pub fn topic(&self, name: &str) -> Option<&Arc<TopicImage>> {
         self.topics.get(self.topic_ids.get(name)?)
     }
 
+    #[inline]
     pub fn topic_by_id(&self, id: TopicId) -> Option<&Arc<TopicImage>> {
         self.topics.get(&id)
     }
@@ -105,6 +107,7 @@ impl MetadataImage {
         self.topics.values()
     }
 
+    #[inline]
     pub fn partition(
         &self,
         topic_id: TopicId,

@@ -5,6 +5,7 @@ use corelog_protocol::{PartitionIndex, ShardId, TopicId};
 /// Computed, never stored: a broker that starts with another number of cores just works. The
 /// partitions of one topic go round the shards, so that they spread evenly however few they are;
 /// each topic begins at another shard.
+#[inline]
 pub fn shard_of(topic_id: TopicId, partition: PartitionIndex, shards: u16) -> ShardId {
     assert!(shards > 0, "a broker has at least one shard");
     let start = u64::from(crc32c::crc32c(topic_id.as_bytes()));

@@ -28,11 +28,13 @@ pub struct TopicImage {
 
 impl TopicImage {
     /// Whether it has a partition of this index, which a client sent.
+    #[inline]
     pub fn has_partition(&self, index: i32) -> bool {
         let index = PartitionIndex::from_sentinel(index);
         index.is_some_and(|index| self.partition(index).is_some())
     }
 
+    #[inline]
     pub fn partition(&self, partition: PartitionIndex) -> Option<&PartitionImage> {
         self.partitions.get(partition.get() as usize)
     }

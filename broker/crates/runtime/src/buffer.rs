@@ -127,6 +127,7 @@ impl BufferPool {
     }
 
     /// Counts `bytes`, rounded up to blocks, that live elsewhere: what a read returns, frames received.
+    #[inline]
     pub fn charge(&self, bytes: usize) -> Result<Charge, OutOfBudget> {
         Ok(self.make_charge(self.permit(bytes.next_multiple_of(BLOCK))?))
     }
@@ -318,10 +319,12 @@ pub struct AlignedBuffer {
 }
 
 impl AlignedBuffer {
+    #[inline]
     pub fn len(&self) -> usize {
         self.len
     }
 
+    #[inline]
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
@@ -343,12 +346,14 @@ impl AlignedBuffer {
 impl Deref for AlignedBuffer {
     type Target = [u8];
 
+    #[inline]
     fn deref(&self) -> &[u8] {
         self.lease.memory().slice(self.len)
     }
 }
 
 impl DerefMut for AlignedBuffer {
+    #[inline]
     fn deref_mut(&mut self) -> &mut [u8] {
         let len = self.len;
         self.lease.memory_mut().slice_mut(len)
@@ -388,27 +393,33 @@ impl AppendBuffer {
         }))
     }
 
+    #[inline]
     pub fn capacity(&self) -> usize {
         self.0.lease.memory().len()
     }
 
+    #[inline]
     pub fn len(&self) -> usize {
         self.0.len.get()
     }
 
+    #[inline]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
+    #[inline]
     pub fn remaining(&self) -> usize {
         self.capacity() - self.len()
     }
 
+    #[inline]
     pub fn as_slice(&self) -> &[u8] {
         self.0.bytes(0, self.len())
     }
 
     /// What is filled, to be changed; `None` while a slice of it is held or written.
+    #[inline]
     pub fn as_mut_slice(&mut self) -> Option<&mut [u8]> {
         let Filled { len, lease } = Rc::get_mut(&mut self.0)?;
         let memory = lease.memory_mut();
@@ -418,6 +429,7 @@ impl AppendBuffer {
 
     /// Appends as many of the bytes as there is room for, and says how many.
     #[expect(unsafe_code, reason = "writes beside slices that are lent out")]
+    #[inline]
     pub fn append(&mut self, bytes: &[u8]) -> usize {
         let start = self.len();
         let taken = bytes.len().min(self.remaining());
@@ -441,6 +453,7 @@ impl AppendBuffer {
     }
 
     /// A part of what is filled, which stays as it is for as long as the slice is held.
+    #[inline]
     pub fn slice(&self, range: Range<usize>) -> BufferSlice {
         assert!(range.start <= range.end, "a range runs forward");
         assert!(
@@ -493,6 +506,7 @@ pub struct BufferSlice {
 
 impl BufferSlice {
     /// A part of this slice; the range counts from the slice's own start.
+    #[inline]
     pub fn slice(&self, range: Range<usize>) -> BufferSlice {
         assert!(range.start <= range.end, "a range runs forward");
         assert!(range.end <= self.len(), "a part lies within the whole");
@@ -504,6 +518,7 @@ impl BufferSlice {
     }
 
     /// Bytes that holding this slice keeps in memory: those of its whole buffer.
+    #[inline]
     pub fn held_bytes(&self) -> usize {
         self.filled.lease.memory().len()
     }
@@ -517,12 +532,14 @@ impl BufferSlice {
 impl Deref for BufferSlice {
     type Target = [u8];
 
+    #[inline]
     fn deref(&self) -> &[u8] {
         self.filled.bytes(self.start, self.end)
     }
 }
 
 impl AsRef<[u8]> for BufferSlice {
+    #[inline]
     fn as_ref(&self) -> &[u8] {
         self
     }

@@ -46,12 +46,14 @@ impl ReadBuffer {
     }
 
     /// Bytes that holding this, or a part of it, keeps in memory, as far as they were charged.
+    #[inline]
     pub fn held_bytes(&self) -> usize {
         let charged = self.charge.as_ref().map_or(0, |charge| charge.bytes());
         charged.max(self.len())
     }
 
     /// A part of these bytes; the range counts from their own start.
+    #[inline]
     pub fn slice(&self, range: Range<usize>) -> Self {
         assert!(range.start <= range.end, "a range runs forward");
         assert!(range.end <= self.len(), "a part lies within the whole");
@@ -65,6 +67,7 @@ impl ReadBuffer {
 impl Deref for ReadBuffer {
     type Target = [u8];
 
+    #[inline]
     fn deref(&self) -> &[u8] {
         match &self.bytes {
             Bytes::Direct(bytes) => &bytes[self.part.clone()],
@@ -74,6 +77,7 @@ impl Deref for ReadBuffer {
 }
 
 impl AsRef<[u8]> for ReadBuffer {
+    #[inline]
     fn as_ref(&self) -> &[u8] {
         self
     }

@@ -28,10 +28,12 @@ impl Instant {
     }
 
     /// Time from `earlier` to this point; zero if `earlier` is later.
+    #[inline]
     pub fn duration_since(self, earlier: Instant) -> Duration {
         Duration::from_nanos(self.nanos.saturating_sub(earlier.nanos))
     }
 
+    #[inline]
     pub fn elapsed(self) -> Duration {
         now().duration_since(self)
     }

@@ -46,6 +46,7 @@ impl PendingProduce {
     /// Set when the partition, or the way to its shard, has as much to do as it takes on: the
     /// connection must not read another request before [`Crowded::room`] resolves. This is how
     /// back-pressure reaches the sender, and what bounds the memory of waiting requests.
+    #[inline]
     pub fn crowded(&self) -> Option<Crowded> {
         match &self.0 {
             State::Here(produce) => produce.crowded().map(|full| Crowded(Full::Partition(full))),

@@ -47,6 +47,7 @@ enum Place {
 
 impl Router {
     /// The metadata as this shard has applied it.
+    #[inline]
     pub fn image(&self) -> Arc<MetadataImage> {
         self.shard.image()
     }
@@ -64,6 +65,7 @@ impl Router {
         self.shard.shards
     }
 
+    #[inline]
     pub fn metrics(&self) -> &Rc<ShardMetrics> {
         &self.shard.metrics
     }
@@ -74,6 +76,7 @@ impl Router {
     }
 
     /// What this shard's readers hold of its memory.
+    #[inline]
     pub fn lending(&self) -> &Lending {
         self.shard.log.lending()
     }

@@ -76,6 +76,7 @@ impl PartitionLog {
     }
 
     /// Which partition this is.
+    #[inline]
     pub fn id(&self) -> TopicPartition {
         self.id
     }
@@ -87,6 +88,7 @@ impl PartitionLog {
 
     /// Never held across an `.await`.
     #[doc(hidden)]
+    #[inline]
     pub fn state(&self) -> Ref<'_, LogState> {
         self.state.borrow()
     }
@@ -97,16 +99,19 @@ impl PartitionLog {
     }
 
     /// The first offset held.
+    #[inline]
     pub fn log_start_offset(&self) -> Offset {
         self.state().log_start()
     }
 
     /// The offset behind the last record appended.
+    #[inline]
     pub fn log_end_offset(&self) -> Offset {
         self.state().log_end()
     }
 
     /// All offsets below have reached `level`.
+    #[inline]
     pub fn end_offset_at(&self, level: Durability) -> Offset {
         self.state().end_at(level)
     }

@@ -33,12 +33,14 @@ impl PartitionLog {
 
     /// Everything below is committed. It lies between the log's start and its end. After a clean stop it is
     /// what it was; after a crash it is that of the last checkpoint, which may be lower.
+    #[inline]
     pub fn high_watermark(&self) -> Offset {
         self.state().high_watermark()
     }
 
     /// Raises the high watermark, to the log end at most. Only a truncation lowers it. Once this was called,
     /// nothing at or behind the mark is deleted or compacted.
+    #[inline]
     pub fn set_high_watermark(&self, to: Offset) {
         self.state_mut().raise_high_watermark(to);
     }

@@ -13,6 +13,7 @@ use crate::paths::DATA_FOLDER;
 impl PartitionLog {
     /// The first offset of the earliest transaction that is open, or whose marker is not flushed. It may
     /// lie below the log start. [`PartitionLog::changed`] resolves when a flush has moved it.
+    #[inline]
     pub fn first_unstable_offset(&self) -> Option<Offset> {
         let state = self.state();
         let unflushed = state.transactions().stable_before_unflushed();

@@ -101,6 +101,7 @@ pub struct Portion {
 
 impl ReadBatches {
     /// Nothing.
+    #[inline]
     pub fn is_empty(&self) -> bool {
         self.bytes == 0
     }
@@ -112,6 +113,7 @@ impl ReadBatches {
 
     /// Bytes that holding them keeps in memory.
     #[doc(hidden)]
+    #[inline]
     pub fn held_bytes(&self) -> usize {
         self.slices.iter().map(LogSlice::held_bytes).sum()
     }

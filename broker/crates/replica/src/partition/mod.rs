@@ -228,6 +228,7 @@ impl Partition {
     }
 
     /// Puts a produce in line. Its place is settled when this returns.
+    #[inline]
     pub fn produce(&self, command: ProduceCommand) -> SubmittedProduce {
         self.produce_batches(command.map(Batches::Received), Origin::Client)
     }
@@ -272,6 +273,7 @@ impl Partition {
 
     /// As [`Partition::produce`], wherever the batches lie.
     #[doc(hidden)]
+    #[inline]
     pub fn produce_batches(
         &self,
         command: ProduceCommand<Batches>,
@@ -410,6 +412,7 @@ impl Partition {
     }
 
     #[doc(hidden)]
+    #[inline]
     pub fn marks(&self) -> Marks {
         self.shared.replica.borrow().marks()
     }

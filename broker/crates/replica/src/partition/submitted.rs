@@ -21,6 +21,7 @@ pub struct SubmittedProduce {
 impl SubmittedProduce {
     /// Set while the mailbox holds as much as it should: see `mailbox`.
     #[doc(hidden)]
+    #[inline]
     pub fn crowded(&self) -> Option<CrowdedPartition> {
         let is_full = self.shared.mailbox.is_full();
         is_full.then(|| CrowdedPartition(Rc::clone(&self.shared)))

@@ -50,6 +50,7 @@ impl Notify {
     }
 
     /// Completes the futures that [`Notify::notified`] returned before this call.
+    #[inline]
     pub fn notify_waiters(&self) {
         self.generation.set(self.generation.get() + 1);
         let mut woken = {
@@ -69,6 +70,7 @@ impl Notify {
 
     /// Completes at the first [`Notify::notify_waiters`] after this call; it counts from the call, not
     /// from the first poll, so a condition checked in between cannot be missed.
+    #[inline]
     pub fn notified(&self) -> Notified<'_> {
         Notified {
             notify: self,
@@ -130,6 +132,7 @@ impl Event {
         Self::default()
     }
 
+    #[inline]
     pub fn set(&self) {
         if !self.set.replace(true) {
             self.changed.notify_waiters();
@@ -140,6 +143,7 @@ impl Event {
         self.set.set(false);
     }
 
+    #[inline]
     pub fn is_set(&self) -> bool {
         self.set.get()
     }
@@ -165,6 +169,7 @@ impl ShutdownSignal {
         self.0.set();
     }
 
+    #[inline]
     pub fn triggered(&self) -> bool {
         self.0.is_set()
     }

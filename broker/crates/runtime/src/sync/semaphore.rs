@@ -41,16 +41,19 @@ impl Semaphore {
     }
 
     /// Permits that can be taken now.
+    #[inline]
     pub fn available(&self) -> usize {
         self.0.available.get()
     }
 
     /// Someone waits for permits.
+    #[inline]
     pub fn has_line(&self) -> bool {
         !self.0.line.borrow().is_empty()
     }
 
     /// Takes permits if they are there and nobody waits ahead of this caller.
+    #[inline]
     pub fn try_acquire(&self, permits: usize) -> Option<Permit> {
         if !self.0.line.borrow().is_empty() {
             return None;
@@ -65,6 +68,7 @@ impl Semaphore {
 
     /// Waits in line for permits. Asking for more than will ever exist waits for ever; the caller knows
     /// its bound.
+    #[inline]
     pub fn acquire(&self, permits: usize) -> Acquire {
         Acquire {
             state: Rc::clone(&self.0),
