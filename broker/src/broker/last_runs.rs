@@ -11,9 +11,9 @@ use std::cell::RefCell;
 use std::fmt;
 use std::path::Path;
 
-use crate::log::CheckpointDigest;
-use crate::metadata::{Incarnation, LastRun, RunEnd};
-use crate::runtime::Storage;
+use corelog_log::CheckpointDigest;
+use corelog_metadata::{Incarnation, LastRun, RunEnd};
+use corelog_runtime::Storage;
 
 const FILE: &str = "last_runs";
 const FILE_BYTES_MAX: u64 = 4096;
@@ -190,8 +190,9 @@ impl fmt::Display for Run {
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+    use corelog_runtime::{SimulatedDisk, Simulator};
+
     use super::*;
-    use crate::runtime::{SimulatedDisk, Simulator};
 
     /// Starts incarnation `own`, and returns its report on earlier runs.
     fn start(disk: &SimulatedDisk, own: u64, registered: u64, stops: bool) -> Vec<(u64, RunEnd)> {

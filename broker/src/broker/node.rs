@@ -7,7 +7,16 @@ use std::path::PathBuf;
 use std::pin::pin;
 use std::sync::Arc;
 
+use corelog_config::BrokerConfig;
+use corelog_controller::Own;
+use corelog_listener::kafka::Nodes;
+use corelog_metadata::{
+    BrokerDefaults, BrokerRegistration, DirectoryId, FeatureLevels, Incarnation, KafkaPorts,
+    MetadataImage, topic_defaults_of,
+};
 use corelog_protocol::ShardId;
+use corelog_runtime::{ListeningSocket, Mesh, MeshSender, Progress, latest, remote};
+use corelog_shard::{ShardMessage, StopPhase, metadata_seat};
 use futures_util::StreamExt;
 use futures_util::future::{Either, join_all, select};
 use futures_util::stream::FuturesUnordered;
@@ -16,16 +25,6 @@ use super::metadata_thread::{self, MetadataSetup};
 use super::resources::Files;
 use super::shard_thread::{FirstShard, Role, ShardSetup};
 use super::{ShardError, StartError};
-use crate::config::BrokerConfig;
-use crate::controller::Own;
-use crate::listener::kafka::Nodes;
-use crate::metadata::{
-    BrokerDefaults, BrokerRegistration, DirectoryId, FeatureLevels, Incarnation, KafkaPorts,
-    MetadataImage, topic_defaults_of,
-};
-use crate::peer;
-use crate::runtime::{ListeningSocket, Mesh, MeshSender, Progress, latest, remote};
-use crate::shard::{ShardMessage, StopPhase, metadata_seat};
 
 /// The total capacity of one participant's mesh queues. Queues are preallocated, one per pair of
 /// participants. Excess messages wait at the sender.
@@ -33,34 +32,34 @@ const MESH_MESSAGES_PER_PARTICIPANT: usize = 4096;
 /// The shortest queue that still lets a sender run ahead of its receiver.
 const SHORTEST_MESH_QUEUE: usize = 16;
 
-pub(super) struct Parts {
-    pub(super) config: Arc<BrokerConfig>,
+pub struct Parts {
+    pub config: Arc<BrokerConfig>,
     /// Zero for a dedicated controller.
-    pub(super) shards: u16,
-    pub(super) files: Files,
+    pub shards: u16,
+    pub files: Files,
     /// Used only in messages.
-    pub(super) data_dir: PathBuf,
-    pub(super) directory: DirectoryId,
+    pub data_dir: PathBuf,
+    pub directory: DirectoryId,
     /// `None` adopts the id of the cluster in `cluster.nodes`.
-    pub(super) cluster_id: Option<String>,
-    pub(super) incarnation: Incarnation,
-    pub(super) native: ListeningSocket,
+    pub cluster_id: Option<String>,
+    pub incarnation: Incarnation,
+    pub native: ListeningSocket,
     /// One per advertised Kafka node; empty if the Kafka listener is disabled.
-    pub(super) kafka: Vec<ListeningSocket>,
+    pub kafka: Vec<ListeningSocket>,
     /// `peer.listen`
-    pub(super) peer: Option<ListeningSocket>,
-    pub(super) progress: Progress,
+    pub peer: Option<ListeningSocket>,
+    pub progress: Progress,
 }
 
 /// The arguments for `metadata_thread::run` and `shard_thread::run`.
-pub(super) struct Assembled {
-    pub(super) metadata: MetadataSetup,
-    pub(super) shards: Vec<ShardSetup>,
-    pub(super) conductor: Conductor,
+pub struct Assembled {
+    pub metadata: MetadataSetup,
+    pub shards: Vec<ShardSetup>,
+    pub conductor: Conductor,
 }
 
 /// Drives the threads through startup and shutdown. Works on any executor.
-pub(super) struct Conductor {
+pub struct Conductor {
     /// Sends from the HTTP thread's mesh port.
     mesh: MeshSender<ShardMessage>,
     metadata_seat: usize,
@@ -81,7 +80,7 @@ struct Start {
 }
 
 impl Parts {
-    pub(super) fn assemble(self) -> io::Result<Assembled> {
+    pub fn assemble(self) -> io::Result<Assembled> {
         let (config, shards) = (Arc::clone(&self.config), self.shards);
         let port = |socket: &ListeningSocket| io::Result::Ok(socket.local_addr()?.port());
         let kafka_ports = self
@@ -113,7 +112,7 @@ impl Parts {
         let mut ports = Mesh::new(participants, mesh_queue(participants, &config));
         let metadata_port = ports.pop().expect("the metadata thread has a mesh port");
         let mesh = ports.pop().expect("the HTTP thread has a mesh port").sender();
-        let (door, seats) = peer::door(shards);
+        let (door, seats) = corelog_peer::door(shards);
         let empty = MetadataImage::empty(BrokerDefaults::from(&*config));
         let (publisher, images) = latest::channel(Arc::new(empty));
         let (tell_known, known) = remote::channel();
@@ -225,7 +224,7 @@ impl Conductor {
 
     /// Resolves, with the reason, when a thread has lost files that a restart would copy from other
     /// nodes. Only the first call's future resolves.
-    pub(super) fn restart_needed(&mut self) -> impl Future<Output = String> + Send + use<> {
+    pub fn restart_needed(&mut self) -> impl Future<Output = String> + Send + use<> {
         let mut threads: FuturesUnordered<_> = self.restarts.drain(..).collect();
         async move {
             while let Some(told) = threads.next().await {
@@ -239,10 +238,7 @@ impl Conductor {
 
     /// Returns true once the node serves, or false if `cancelled` resolves first. In every case,
     /// the caller must end the threads with [`Conductor::stop`].
-    pub(super) async fn start(
-        &mut self,
-        give_up: impl Future<Output = ()>,
-    ) -> Result<bool, StartError> {
+    pub async fn start(&mut self, give_up: impl Future<Output = ()>) -> Result<bool, StartError> {
         let start = self.start.take().expect("a node starts once");
         let numbered = (0..).map(ShardId::new).zip(start.shards);
         let shards = numbered.map(async |(shard, started)| (shard, started.await));
@@ -292,7 +288,7 @@ impl Conductor {
 
     /// Runs every shutdown phase on all threads, which exit in the last one. Calls `begins` before
     /// each phase, and returns the errors.
-    pub(super) async fn stop(self, begins: impl Fn(StopPhase)) -> Vec<String> {
+    pub async fn stop(self, begins: impl Fn(StopPhase)) -> Vec<String> {
         let shards = self.ready.iter().map(|shard| usize::from(shard.get()));
         let (shards, metadata): (Vec<usize>, _) = (shards.collect(), [self.metadata_seat]);
         // Skip controlled shutdown after a failed startup: any leadership in the metadata belongs

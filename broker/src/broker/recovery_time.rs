@@ -5,9 +5,9 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
-use crate::config::{BrokerConfig, ByteSize};
-use crate::log::FlushPace;
-use crate::runtime::{BufferPool, MAX_IO, OpenMode, Storage, now, random_u64};
+use corelog_config::{BrokerConfig, ByteSize};
+use corelog_log::FlushPace;
+use corelog_runtime::{BufferPool, MAX_IO, OpenMode, Storage, now, random_u64};
 
 /// Unlinked right after it is opened.
 const SAMPLE: &str = "journal/sample.tmp";

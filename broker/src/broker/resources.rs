@@ -14,14 +14,15 @@
 //! **Cores.** With `cores=all`, the shard count is capped by the CPU quota, the file descriptors
 //! and the memory.
 
-use crate::config::{BrokerConfig, ByteSize, Cores, CoresError};
-use crate::control::most_http_connections;
-use crate::listener::kafka::Nodes;
-use crate::listener::{ListenerOptions, refused_politely};
-use crate::log::LogOptions;
-use crate::runtime::{
+use corelog_config::{BrokerConfig, ByteSize, Cores, CoresError};
+use corelog_listener::kafka::Nodes;
+use corelog_listener::{ListenerOptions, refused_politely};
+use corelog_log::LogOptions;
+use corelog_runtime::{
     Allowance, available_cpus, open_descriptors, raise_open_files_limit, use_small_pages,
 };
+
+use crate::control::most_http_connections;
 
 /// Descriptors per executor, for its rings and wake-ups.
 const EXECUTOR_FILES: u64 = 8;
@@ -80,7 +81,7 @@ pub(super) struct Resources {
 
 /// The file descriptor budget.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Files {
+pub struct Files {
     /// Segments that each shard may have open.
     pub(super) segments: usize,
     /// Client connections across all shards.
@@ -172,8 +173,7 @@ impl Resources {
 
 impl Files {
     /// For simulated machines, which have no descriptor limit.
-    #[cfg(test)]
-    pub(super) fn plenty() -> Self {
+    pub fn plenty() -> Self {
         Self {
             segments: LEAST_SEGMENTS,
             connections: usize::MAX,

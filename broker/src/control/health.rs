@@ -1,9 +1,9 @@
 //! Derives the `/health` and `/ready` responses from shard and cluster snapshots.
 
+use corelog_telemetry::metrics::ClusterSnapshot;
 use serde::Serialize;
 
 use super::snapshots::Collected;
-use crate::metrics::ClusterSnapshot;
 
 /// The response body of `/health` and `/ready`.
 #[derive(Serialize, PartialEq, Debug)]
@@ -107,9 +107,9 @@ impl Health {
 #[cfg(test)]
 mod tests {
     use corelog_protocol::ShardId;
+    use corelog_telemetry::metrics::ShardMetrics;
 
     use super::*;
-    use crate::metrics::ShardMetrics;
 
     #[test]
     fn a_full_disk_degrades_and_is_told_once() {

@@ -8,12 +8,11 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use axum::serve::Listener;
+use corelog_runtime::raise_open_files_limit;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Sleep, sleep};
-
-use crate::runtime::raise_open_files_limit;
 
 /// The limit on concurrent HTTP connections. Further ones wait in the socket's backlog.
 pub(crate) fn most_http_connections(open_files_limit: u64) -> usize {

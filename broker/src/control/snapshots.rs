@@ -4,11 +4,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use corelog_protocol::ShardId;
+use corelog_runtime::Progress;
+use corelog_runtime::remote::ReplyReceiver;
+use corelog_telemetry::metrics::{ClusterSnapshot, Lags, Page, ShardFigures, ShardSnapshot, Times};
 use futures_util::future::{join, join_all};
-
-use crate::metrics::{ClusterSnapshot, Lags, Page, ShardFigures, ShardSnapshot, Times};
-use crate::runtime::Progress;
-use crate::runtime::remote::ReplyReceiver;
 
 /// After this long a shard counts as unresponsive. Even a busy shard responds within milliseconds.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);

@@ -2,9 +2,8 @@
 
 use std::io;
 
+use corelog_config::ByteSize;
 use corelog_protocol::BrokerId;
-
-use crate::config::ByteSize;
 
 /// Why a data directory cannot be used.
 #[derive(Debug, thiserror::Error)]

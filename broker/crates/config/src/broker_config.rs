@@ -14,7 +14,7 @@ use super::{
 const LONGEST_GROUP_MILLIS: u64 = i32::MAX as u64;
 
 /// With `kafka.shard.listeners`, a node id is the broker id times this, plus the node's index.
-pub(crate) const KAFKA_NODES_PER_BROKER: i32 = 1024;
+pub const KAFKA_NODES_PER_BROKER: i32 = 1024;
 
 config_table! {
     /// A broker's static configuration, with Kafka's names where Kafka has the setting.
@@ -730,7 +730,7 @@ fn millis(duration: Duration) -> u64 {
 }
 
 /// Accepts Kafka's generated cluster ids, and simple names.
-pub(crate) fn is_cluster_id(id: &str) -> bool {
+pub fn is_cluster_id(id: &str) -> bool {
     (1..=64).contains(&id.len())
         && id
             .bytes()

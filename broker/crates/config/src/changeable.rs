@@ -26,8 +26,8 @@ const SIZED_BY_CORES: [&str; 6] = [
 ];
 
 /// The replication throttles, which Kafka's tools set during a reassignment.
-pub(crate) const LEADER_THROTTLE: &str = "leader.replication.throttled.rate";
-pub(crate) const FOLLOWER_THROTTLE: &str = "follower.replication.throttled.rate";
+pub const LEADER_THROTTLE: &str = "leader.replication.throttled.rate";
+pub const FOLLOWER_THROTTLE: &str = "follower.replication.throttled.rate";
 
 const THROTTLES: [(&str, &[&str]); 3] = [
     (

@@ -41,7 +41,8 @@ impl TopicConfig {
 
     /// Like [`TopicConfig::check_agreement`] for a broker's topic defaults, under the broker's
     /// names. Values unchanged from `before` are accepted.
-    pub(crate) fn check_defaults(&self, before: Option<&Self>) -> Result<(), Contradiction> {
+    #[doc(hidden)]
+    pub fn check_defaults(&self, before: Option<&Self>) -> Result<(), Contradiction> {
         let broker_name = |name| row(name).broker_name.unwrap_or(name);
         let is_changed = |name: &str| {
             let key = row(name);

@@ -49,7 +49,8 @@ pub enum ValueType {
 
 impl ConfigDescription {
     /// A read-only setting at its default.
-    pub(crate) fn new(
+    #[doc(hidden)]
+    pub fn new(
         name: &'static str,
         value: String,
         allowed: Allowed,

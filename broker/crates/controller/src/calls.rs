@@ -1,14 +1,14 @@
 //! RPCs between the nodes' metadata threads. Raft's own RPCs are in `quorum`.
 
+use corelog_config::{ClusterNodes, ListenAddress};
+use corelog_metadata::cluster::{ClusterView, ControllerError, VoterChange};
+use corelog_metadata::command::{Command, Outcome};
+use corelog_metadata::{BrokerRegistration, DirectoryId, FeatureLevels, Incarnation, LastRun};
+use corelog_peer::{Call, IDENTIFY};
 use corelog_protocol::BrokerId;
 use serde::{Deserialize, Serialize};
 
-use super::cluster::{ClusterView, ControllerError, VoterChange};
-use super::command::{Command, Outcome};
 use super::store::{Member, NodeNumber};
-use crate::config::{ClusterNodes, ListenAddress};
-use crate::metadata::{BrokerRegistration, DirectoryId, FeatureLevels, Incarnation, LastRun};
-use crate::peer::{Call, IDENTIFY};
 
 /// Asks a node for its identity. Every node responds, even before it has joined a cluster.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -142,6 +142,10 @@ pub(super) struct Executed {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct ViewCluster {}
 
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(transparent)]
+pub(super) struct ChangeVoters(pub VoterChange);
+
 macro_rules! calls {
     ($($call:ty = $kind:tt => $answer:ty,)+) => {
         $(impl Call for $call {
@@ -158,14 +162,14 @@ calls! {
     Heartbeat = 23 => Option<Heard>,
     Execute = 24 => Result<Executed, ControllerError>,
     ViewCluster = 25 => ClusterView,
-    VoterChange = 26 => Result<(), ControllerError>,
+    ChangeVoters = 26 => Result<(), ControllerError>,
     AskingHeartbeat = 30 => Voucher,
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::peer::assert_matches_fixtures;
+    use crate::call_fixtures::assert_matches_fixtures;
 
     #[test]
     fn field_and_variant_names_match_the_fixtures() {

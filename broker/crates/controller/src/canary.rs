@@ -1,6 +1,6 @@
 //! Deliberate bugs that the cluster simulations must catch.
 
-use crate::canary::canaries;
+use corelog_runtime::canaries;
 
 canaries! {
     /// An image is published before its entries and their commit are fsynced on this node.

@@ -8,6 +8,8 @@
 use std::pin::pin;
 use std::time::Duration;
 
+use corelog_metadata::DirectoryId;
+use corelog_runtime::timeout;
 use futures_util::FutureExt;
 use futures_util::future::select;
 
@@ -17,8 +19,6 @@ use super::canary::{Canary, is_planted};
 use super::member::Controller;
 use super::node::{EnterError, Waiting};
 use super::quorum::Role;
-use crate::metadata::DirectoryId;
-use crate::runtime::timeout;
 
 /// How often the startup status message is refreshed.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -68,7 +68,7 @@ impl Controller {
     }
 
     /// The highest metadata offset that this node knows to be committed, on its own disk or not.
-    pub(crate) fn highest_known_offset(&self) -> i64 {
+    pub fn highest_known_offset(&self) -> i64 {
         let own = self.image().offset;
         let heard = self.answered.get().filter(|it| it.is_member);
         heard.map_or(own, |it| it.offset.max(own))
@@ -91,14 +91,14 @@ impl Controller {
 
     /// Whether other nodes have confirmed the image that this one caught up to. A sole voter cannot
     /// detect that its metadata is stale.
-    pub(crate) fn is_image_confirmed(&self) -> bool {
+    pub fn is_image_confirmed(&self) -> bool {
         self.quorum.members().sole_voter() != Some(self.quorum.node())
             && !is_planted(Canary::OldMetadataTrusted)
     }
 
     /// Reports that the data directory has no record of its registered incarnation. Logs the
     /// consequences, and shows any data loss in `/health` until the process ends.
-    pub(crate) fn report_older_folder(&self) {
+    pub fn report_older_folder(&self) {
         let (image, me) = (self.image(), self.own.config.broker_id);
         let cause = "this data folder is older than the broker's last run, or has lost its file `last_runs`";
         let mut only_here = image.topics().flat_map(|topic| {

@@ -8,11 +8,11 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use corelog_protocol::BrokerId;
+use corelog_runtime::Instant;
+use corelog_types::LEASE;
 
 use super::canary::{Canary, is_planted};
 use super::member::Controller;
-use crate::partition::LEASE;
-use crate::runtime::Instant;
 
 /// Session timeouts that the shards may take to apply one image, which can add thousands of
 /// partitions.
@@ -20,7 +20,7 @@ const SESSIONS_TO_APPLY: u32 = 20;
 
 /// Why a broker should not lead.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
-pub(crate) struct Condition {
+pub struct Condition {
     /// Why the broker should be fenced.
     pub trouble: Option<String>,
     /// Why the broker cannot append, though it may serve reads. It should lead only where no
@@ -39,7 +39,7 @@ impl Condition {
 
 /// Measures how long pending work has made no progress.
 #[derive(Default)]
-pub(crate) struct Stall<T> {
+pub struct Stall<T> {
     progress: Option<T>,
     pub length: Duration,
 }
@@ -47,7 +47,7 @@ pub(crate) struct Stall<T> {
 impl<T: PartialEq> Stall<T> {
     /// Call once per `interval`, with a value that changes on progress, or `None` if nothing is
     /// pending.
-    pub(crate) fn observe(&mut self, progress: Option<T>, interval: Duration) {
+    pub fn observe(&mut self, progress: Option<T>, interval: Duration) {
         self.length = match progress.is_some() && progress == self.progress {
             true => self.length + interval,
             false => Duration::ZERO,

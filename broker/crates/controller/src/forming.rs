@@ -5,10 +5,10 @@
 //! majority is not enough: two wiped nodes would create a second cluster beside the one that the
 //! third still holds.
 
+use corelog_config::{ClusterNodes, ListenAddress};
 use corelog_protocol::BrokerId;
 
 use super::calls::Identity;
-use crate::config::{ClusterNodes, ListenAddress};
 
 /// The initial number of voters: the listed nodes with the lowest ids that may vote.
 pub(super) const VOTERS: usize = 3;
@@ -153,9 +153,10 @@ fn only_in(one: &ClusterNodes, other: &ClusterNodes) -> String {
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+    use corelog_metadata::{DirectoryId, Incarnation};
+
     use super::super::calls::Belonging;
     use super::*;
-    use crate::metadata::{DirectoryId, Incarnation};
 
     const LIST: &str = "1@a:9190, 2@b:9190, 3@c:9190";
 
@@ -175,7 +176,7 @@ mod tests {
                 may_vote: true,
                 nodes: list(LIST),
                 cluster: None,
-                features: crate::metadata::FeatureLevels::OWN,
+                features: corelog_metadata::FeatureLevels::OWN,
             }),
         }
     }

@@ -13,7 +13,11 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
+use corelog_metadata::{DirectoryId, FeatureLevels};
+use corelog_peer::{LinkError, Seat};
 use corelog_protocol::BrokerId;
+use corelog_runtime::{Instant, Task, WaitFor, now, sleep, sleep_until, spawn};
+use corelog_types::LEASE;
 use futures_util::future::select;
 
 use super::active::no_member;
@@ -27,10 +31,6 @@ use super::quorum::Role;
 use super::sessions::Sessions;
 use super::store::NodeNumber;
 use super::turn::Work;
-use crate::metadata::{DirectoryId, FeatureLevels};
-use crate::partition::LEASE;
-use crate::peer::{LinkError, Seat};
-use crate::runtime::{Instant, Task, WaitFor, now, sleep, sleep_until, spawn};
 
 /// The delay before a disconnected node is probed again after an inconclusive probe. Doubles each
 /// time.
@@ -50,7 +50,7 @@ struct Newest {
 impl Controller {
     /// Starts the heartbeat task. `probe_shards` is called once per interval for the shards'
     /// health.
-    pub(crate) fn send_heartbeats(
+    pub fn send_heartbeats(
         &self,
         deletions_finished: Option<i64>,
         vouch: impl FnMut() -> Condition + 'static,
@@ -83,7 +83,7 @@ impl Controller {
 
     /// Calls `tell(time, offset)` whenever the voters confirm that nothing beyond `offset` was
     /// committed at `time`. It must not block.
-    pub(crate) fn pass_vouchers_on(&self, tell: impl Fn(Instant, i64) + 'static) {
+    pub fn pass_vouchers_on(&self, tell: impl Fn(Instant, i64) + 'static) {
         let this = self.clone();
         self.keep(async move {
             let (mut watch, mut told) = (this.quorum.watch(), None);
@@ -105,7 +105,7 @@ impl Controller {
 
     /// Calls `tell(until, has_fault)` for each heartbeat that reports a fault or finds the metadata
     /// outdated. The state lasts until `until` unless renewed. It must not block.
-    pub(crate) fn pass_trouble_on(&self, tell: impl Fn(Instant, bool) + 'static) {
+    pub fn pass_trouble_on(&self, tell: impl Fn(Instant, bool) + 'static) {
         let this = self.clone();
         self.keep(async move {
             loop {

@@ -10,15 +10,20 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use corelog_config::ListenAddress;
+use corelog_metadata::cluster::{ClusterView, ControllerError, VoterChange};
+use corelog_metadata::command::{Command, Outcome};
+use corelog_metadata::{BrokerRegistration, LastRun, MetadataImage};
+use corelog_peer::{Call, Peers, Seat};
 use corelog_protocol::{BrokerId, ShardId};
+use corelog_runtime::{Event, Instant, Notify, Task, now, oneshot, queue, sleep, spawn, timeout};
+use corelog_telemetry::metrics::Decided;
 use futures_util::FutureExt;
-use futures_util::future::{Either, select};
+use futures_util::future::{Either, LocalBoxFuture, select};
 
 use super::active::no_member;
 use super::applied::Applied;
-use super::calls::{Execute, Executed, Heard, Register, ViewCluster};
-use super::cluster::{ClusterView, ControllerError, VoterChange};
-use super::command::{Command, Outcome};
+use super::calls::{ChangeVoters, Execute, Executed, Heard, Register, ViewCluster};
 use super::condition::SelfCheck;
 use super::decide::{Rules, answer_below_level};
 use super::node::{EnterError, IDENTIFY_TIMEOUT, Own, Waiting};
@@ -27,11 +32,6 @@ use super::sessions::Sessions;
 use super::store::MetadataError;
 use super::turn::{Done, Job, TURN_JOBS, Turns, Work};
 use super::vouchers::Vouchers;
-use crate::config::ListenAddress;
-use crate::metadata::{BrokerRegistration, LastRun, MetadataImage};
-use crate::metrics::Decided;
-use crate::peer::{Call, Peers, Seat};
-use crate::runtime::{Event, Instant, Notify, Task, now, oneshot, queue, sleep, spawn, timeout};
 
 /// How long a command waits for an active controller; enough for several elections.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -45,9 +45,9 @@ const PAUSE: Duration = Duration::from_millis(100);
 
 /// A shared handle, confined to the metadata thread.
 #[derive(Clone)]
-pub(crate) struct Controller(Rc<Shared>);
+pub struct Controller(Rc<Shared>);
 
-pub(crate) struct Shared {
+pub struct Shared {
     pub(super) own: Rc<Own>,
     pub(super) peers: Rc<Peers>,
     pub(super) quorum: Quorum,
@@ -140,12 +140,12 @@ impl Controller {
     }
 
     /// The latest image. It is committed, and durable on this node.
-    pub(crate) fn image(&self) -> Arc<MetadataImage> {
+    pub fn image(&self) -> Arc<MetadataImage> {
         self.quorum.image()
     }
 
     /// Calls `publish` with the current image and then with newer ones. It must not block.
-    pub(crate) fn publish(&self, publish: impl Fn(Arc<MetadataImage>) + 'static) {
+    pub fn publish(&self, publish: impl Fn(Arc<MetadataImage>) + 'static) {
         let (this, mut watch) = (self.clone(), self.quorum.watch());
         let mut last = self.image();
         publish(Arc::clone(&last));
@@ -177,17 +177,17 @@ impl Controller {
     }
 
     /// A shard reports that it has applied the image at `offset`.
-    pub(crate) fn note_applied(&self, shard: ShardId, offset: i64) {
+    pub fn note_applied(&self, shard: ShardId, offset: i64) {
         self.applied.report(shard, offset);
     }
 
     /// Waits until every shard has applied `offset`. Returns false if the broker shuts down first.
-    pub(crate) async fn applied_by_all(&self, offset: i64) -> bool {
+    pub async fn applied_by_all(&self, offset: i64) -> bool {
         self.applied.by_all(offset).await
     }
 
     /// No other node is a member, or is listed to become one.
-    pub(crate) fn is_alone(&self) -> bool {
+    pub fn is_alone(&self) -> bool {
         self.quorum.members().nodes.len() == 1 && self.own.config.cluster_nodes.len() <= 1
     }
 
@@ -212,7 +212,14 @@ impl Controller {
     }
 
     /// Executes a command, and waits until every shard of this broker has applied its effect.
-    pub(crate) async fn execute(&self, command: Command) -> Result<Outcome, ControllerError> {
+    pub fn execute(
+        &self,
+        command: Command,
+    ) -> LocalBoxFuture<'_, Result<Outcome, ControllerError>> {
+        Box::pin(self.execute_unboxed(command))
+    }
+
+    async fn execute_unboxed(&self, command: Command) -> Result<Outcome, ControllerError> {
         if let Some(outcome) = answer_below_level(&self.own.config, &self.image(), &command) {
             return Ok(outcome);
         }
@@ -241,25 +248,40 @@ impl Controller {
 
     /// Executes a command during the startup of a [standalone](Controller::is_alone) broker,
     /// without waiting for the shards.
-    pub(crate) async fn execute_alone(&self, command: Command) -> Result<Outcome, ControllerError> {
-        let done = self.submit(Work::Command(command)).await?;
-        Ok(done.outcome.expect("a command has an outcome"))
+    pub fn execute_alone(
+        &self,
+        command: Command,
+    ) -> LocalBoxFuture<'_, Result<Outcome, ControllerError>> {
+        Box::pin(async move {
+            let done = self.submit(Work::Command(command)).await?;
+            Ok(done.outcome.expect("a command has an outcome"))
+        })
     }
 
     /// Registers a [standalone](Controller::is_alone) broker. It leads all its partitions in new
     /// epochs.
-    pub(crate) async fn register_alone(
+    pub fn register_alone(
         &self,
         broker: BrokerRegistration,
-    ) -> Result<(), EnterError> {
-        let done = self.submit(Work::RegisterAlone(broker)).await;
-        let failed = |error| MetadataError::from(io::Error::other(error));
-        Ok(done.map(drop).map_err(failed)?)
+    ) -> LocalBoxFuture<'_, Result<(), EnterError>> {
+        Box::pin(async move {
+            let done = self.submit(Work::RegisterAlone(broker)).await;
+            let failed = |error| MetadataError::from(io::Error::other(error));
+            Ok(done.map(drop).map_err(failed)?)
+        })
     }
 
     /// Registers this incarnation and returns once it is unfenced, which requires heartbeats to be
     /// running. Waits indefinitely for a controller.
-    pub(crate) async fn register(
+    pub fn register<'a>(
+        &'a self,
+        broker: BrokerRegistration,
+        last_runs: &'a [LastRun],
+    ) -> LocalBoxFuture<'a, Result<(), EnterError>> {
+        Box::pin(self.register_unboxed(broker, last_runs))
+    }
+
+    async fn register_unboxed(
         &self,
         broker: BrokerRegistration,
         last_runs: &[LastRun],
@@ -304,21 +326,29 @@ impl Controller {
         }
     }
 
-    pub(crate) async fn change_voters(&self, change: VoterChange) -> Result<(), ControllerError> {
-        self.ask(&change, || self.set_vote(change.clone())).await
+    pub fn change_voters(
+        &self,
+        change: VoterChange,
+    ) -> LocalBoxFuture<'_, Result<(), ControllerError>> {
+        Box::pin(async move {
+            let call = ChangeVoters(change);
+            self.ask(&call, || self.set_vote(call.0.clone())).await
+        })
     }
 
     /// The controller's view if it responds, otherwise this node's.
-    pub(crate) async fn view(&self) -> ClusterView {
-        if let Role::Follows(Some(leader)) = self.quorum.role() {
-            let asked = self
-                .peers
-                .call(leader, Seat::Metadata, &ViewCluster {}, IDENTIFY_TIMEOUT);
-            if let Ok(view) = asked.await {
-                return view;
+    pub fn view(&self) -> LocalBoxFuture<'_, ClusterView> {
+        Box::pin(async move {
+            if let Role::Follows(Some(leader)) = self.quorum.role() {
+                let asked =
+                    self.peers
+                        .call(leader, Seat::Metadata, &ViewCluster {}, IDENTIFY_TIMEOUT);
+                if let Ok(view) = asked.await {
+                    return view;
+                }
             }
-        }
-        self.own_view()
+            self.own_view()
+        })
     }
 
     /// Sends `call` to the active controller, or runs `here` if this node is active.
@@ -388,7 +418,7 @@ impl Controller {
         answer.await.map_err(|_| ControllerError::Stopping)?
     }
 
-    pub(crate) async fn until(&self, holds: impl Fn(&MetadataImage) -> bool) {
+    pub async fn until(&self, holds: impl Fn(&MetadataImage) -> bool) {
         let mut watch = self.quorum.watch();
         while !holds(&self.image()) {
             watch.changed().await;
@@ -397,28 +427,30 @@ impl Controller {
 
     /// Resolves when the metadata log fails. Returns the error if its files have disappeared and a
     /// restart would copy them from other nodes.
-    pub(crate) async fn lost_files(&self) -> Option<String> {
+    pub async fn lost_files(&self) -> Option<String> {
         let error = self.quorum.failed().await;
         let can_rejoin = self.own.config.cluster_nodes.len() > 1;
         (self.quorum.has_lost_files() && can_rejoin).then(|| error.to_string())
     }
 
     /// From now on, commands fail instead of waiting for an election.
-    pub(crate) fn begin_stop(&self) {
+    pub fn begin_stop(&self) {
         self.is_stopping.set(true);
     }
 
     /// Finishes the queued events, accepts no more, and closes the log. Commands that still wait
     /// for a shard fail with [`ControllerError::Stopping`].
-    pub(crate) async fn close(&self) -> Result<(), MetadataError> {
-        self.begin_stop();
-        self.jobs.take();
-        self.tasks.take();
-        self.applied.close();
-        if let Some(turns) = self.turns.take() {
-            turns.await;
-        }
-        self.quorum.close().await
+    pub fn close(&self) -> LocalBoxFuture<'_, Result<(), MetadataError>> {
+        Box::pin(async move {
+            self.begin_stop();
+            self.jobs.take();
+            self.tasks.take();
+            self.applied.close();
+            if let Some(turns) = self.turns.take() {
+                turns.await;
+            }
+            self.quorum.close().await
+        })
     }
 }
 

@@ -8,21 +8,22 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use corelog_config::{BrokerConfig, ListenAddress};
+use corelog_metadata::cluster::ControllerError;
+use corelog_metadata::{BrokerDefaults, DirectoryId, FeatureLevels, Incarnation};
+use corelog_peer::{Arrivals, Call, LinkError, Peers, Reply, Request};
 use corelog_protocol::{BrokerId, ErrorCode};
-use futures_util::future::join_all;
+use corelog_runtime::{Event, Instant, Progress, Storage, now, sleep, spawn, timeout};
+use futures_util::future::{LocalBoxFuture, join_all};
 
 use super::calls::{AskingHeartbeat, Belonging, Heartbeat, Identify, Identity, Join};
-use super::cluster::ControllerError;
 use super::decide::brokers::RegistrationError;
 use super::forming::{Asked, Step, next_step, next_step_to_rejoin, wants_vote};
 use super::member::Controller;
 use super::quorum::{Quorum, QuorumOptions};
 use super::store::{EmptyStore, Member, MetadataError, MetadataStore, Opened, State};
 use super::turn::random_id;
-use crate::config::{BrokerConfig, ListenAddress};
-use crate::metadata::{BrokerDefaults, DirectoryId, FeatureLevels, Incarnation};
-use crate::peer::{self, Arrivals, Call, LinkError, Peers, Reply, Request};
-use crate::runtime::{Event, Instant, Progress, Storage, now, sleep, spawn, timeout};
+use crate::witness::{self, Sight};
 
 /// A node that does not respond to `Identify` within this time counts as unreachable.
 pub(super) const IDENTIFY_TIMEOUT: Duration = Duration::from_secs(1);
@@ -36,7 +37,7 @@ const NEIGHBOURS_INTERVAL: Duration = Duration::from_secs(3);
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// The identity and configuration of this process.
-pub(crate) struct Own {
+pub struct Own {
     pub config: Arc<BrokerConfig>,
     pub directory: DirectoryId,
     pub incarnation: Incarnation,
@@ -49,7 +50,7 @@ pub(crate) struct Own {
 
 /// Why a node could not join its cluster.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum EnterError {
+pub enum EnterError {
     #[error(transparent)]
     Metadata(#[from] MetadataError),
     /// Rejected by, or in conflict with, other nodes. The message names the remedy.
@@ -57,7 +58,7 @@ pub(crate) enum EnterError {
     Refused(String),
 }
 
-pub(crate) struct Node {
+pub struct Node {
     own: Rc<Own>,
     peers: Rc<Peers>,
     /// Set as soon as the data directory has one.
@@ -71,7 +72,7 @@ pub(crate) struct Node {
 }
 
 impl Node {
-    pub(crate) fn new(own: Own) -> Rc<Self> {
+    pub fn new(own: Own) -> Rc<Self> {
         Rc::new(Self {
             peers: Peers::new(&own.config),
             own: Rc::new(own),
@@ -83,19 +84,28 @@ impl Node {
         })
     }
 
-    pub(crate) fn own(&self) -> &Own {
+    pub fn own(&self) -> &Own {
         &self.own
     }
 
     /// `None` until this node has joined the quorum.
-    pub(crate) fn controller(&self) -> Option<Controller> {
+    pub fn controller(&self) -> Option<Controller> {
         self.controller.borrow().clone()
     }
 
     /// Opens the metadata and joins the quorum. A node with an empty data directory bootstraps or
     /// joins a cluster, waiting indefinitely. A node with corrupt metadata rejoins, if other nodes
     /// are listed. `cluster_id` comes from the data directory or the configuration.
-    pub(crate) async fn enter(
+    pub fn enter(
+        self: &Rc<Self>,
+        storage: Storage,
+        cluster_id: Option<String>,
+        arrivals: Arrivals,
+    ) -> LocalBoxFuture<'_, Result<Controller, EnterError>> {
+        Box::pin(self.enter_unboxed(storage, cluster_id, arrivals))
+    }
+
+    async fn enter_unboxed(
         self: &Rc<Self>,
         storage: Storage,
         cluster_id: Option<String>,
@@ -126,8 +136,7 @@ impl Node {
         let asking = Peers::new(config);
         let store = match opened {
             Opened::Store(store) => {
-                #[cfg(test)]
-                crate::witness::show(crate::witness::Sight::Opened(store.image()));
+                witness::show(|| Sight::Opened(store.image()));
                 let asked = self.ask_others(&asking).await;
                 self.check_neighbours(&asking, &store, &asked).await?;
                 match self.outdated_sole_voter(&asking, &store, asked).await {
@@ -365,7 +374,7 @@ impl Node {
                     has_beaten.set(has_beaten.get() || beats);
                     Rc::clone(&node).answer(request)
                 };
-                let whose = peer::serve(Rc::clone(&node.peers), incoming, answer).await;
+                let whose = corelog_peer::serve(Rc::clone(&node.peers), incoming, answer).await;
                 if let (Some(broker), Some(controller)) = (whose, node.controller())
                     && has_beaten.get()
                 {

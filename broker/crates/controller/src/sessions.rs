@@ -7,14 +7,14 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use corelog_config::BrokerConfig;
+use corelog_metadata::{BrokerRegistration, Incarnation, MetadataImage};
 use corelog_protocol::BrokerId;
+use corelog_runtime::Instant;
 
 use super::calls::Heartbeat;
 use super::canary::{Canary, is_planted};
 use super::decide::{Demotion, demote};
-use crate::config::BrokerConfig;
-use crate::metadata::{BrokerRegistration, Incarnation, MetadataImage};
-use crate::runtime::Instant;
 
 /// A degraded broker may look healthy only because it has no load. So it is avoided as a leader for
 /// two session timeouts, doubling after each relapse up to this many.

@@ -3,8 +3,8 @@
 
 use std::sync::Arc;
 
-use crate::metadata::{MetadataImage, PartitionImage};
-use crate::metrics::Decided;
+use corelog_metadata::{MetadataImage, PartitionImage};
+use corelog_telemetry::metrics::Decided;
 
 /// Adds the changes between two images to the counters.
 pub(super) fn with_turn(

@@ -2,15 +2,14 @@
 
 use std::time::Duration;
 
+use corelog_config::{BrokerConfig, ByteSize};
 use corelog_protocol::native::FrameLimits;
-
-use crate::config::{BrokerConfig, ByteSize};
 
 /// The receive budget is `shard.memory.bytes` divided by this.
 const RECEIVE_SHARE: usize = 4;
 
 #[derive(Clone, Debug)]
-pub(crate) struct ListenerOptions {
+pub struct ListenerOptions {
     /// The largest native frame accepted, advertised in the Hello response.
     pub frame_limits: FrameLimits,
     /// The largest Kafka request accepted, for any API.
@@ -49,7 +48,7 @@ pub(crate) struct ListenerOptions {
 const REFUSED_POLITELY: usize = 64;
 
 /// How many connections above the limit of `connections` may stay open to receive their error.
-pub(crate) fn refused_politely(connections: usize) -> usize {
+pub fn refused_politely(connections: usize) -> usize {
     (connections / 8).clamp(4, REFUSED_POLITELY)
 }
 

@@ -5,7 +5,7 @@
 use std::cell::OnceCell;
 use std::net::IpAddr;
 
-use crate::runtime::Connection;
+use corelog_runtime::Connection;
 
 /// The local address of a client's connection, set when serving starts.
 #[derive(Clone, Debug, Default)]

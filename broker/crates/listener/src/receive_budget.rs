@@ -13,16 +13,17 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
+use corelog_runtime::{Permit, Semaphore};
+use corelog_telemetry::metrics::ShardMetrics;
+
 use super::frame_buffer::HEAD_STEP;
-use crate::metrics::ShardMetrics;
-use crate::runtime::{Permit, Semaphore};
-use crate::shard::canary::{Canary, is_planted};
+use corelog_shard::canary::{Canary, is_planted};
 
 /// The longest frame that does not wait behind large ones.
 const SMALL_FRAME: usize = 256 << 10;
 
 #[derive(Debug)]
-pub(crate) struct ReceiveBudget {
+pub struct ReceiveBudget {
     /// For frames up to `HEAD_STEP`, which are complete before they are charged.
     tiny: Semaphore,
     small: Semaphore,
@@ -41,7 +42,7 @@ pub(crate) struct ReceiveBudget {
 }
 
 impl ReceiveBudget {
-    pub(crate) fn new(limit: usize, metrics: Rc<ShardMetrics>) -> Rc<Self> {
+    pub fn new(limit: usize, metrics: Rc<ShardMetrics>) -> Rc<Self> {
         let sixteenth = (limit / 16).max(HEAD_STEP);
         Rc::new(Self {
             tiny: Semaphore::new(sixteenth),
@@ -158,11 +159,11 @@ impl Drop for ReceiveCharge {
 mod tests {
     use std::pin::pin;
 
+    use corelog_runtime::{Simulator, yield_now};
     use futures_util::FutureExt;
     use futures_util::future::join_all;
 
     use super::*;
-    use crate::runtime::{Simulator, yield_now};
 
     const MIB: usize = 1 << 20;
     const LIMIT: usize = 16 * MIB;

@@ -1,11 +1,11 @@
 //! Topic requests to the controller, shared by both protocols.
 
+use corelog_metadata::cluster::ControllerError;
+use corelog_metadata::command::{Command, CreatedTopic, NewTopic, Outcome, TopicError};
+use corelog_metadata::is_internal;
 use corelog_protocol::ErrorCode;
-
-use crate::controller::{Command, ControllerError, CreatedTopic, NewTopic, Outcome, TopicError};
-use crate::metadata::is_internal;
-use crate::partition::Refusal;
-use crate::shard::Router;
+use corelog_shard::Router;
+use corelog_types::Refusal;
 
 /// Creates topics for a client. Returns one result per topic, in order.
 ///

@@ -2,8 +2,9 @@
 
 use std::io::{self, IoSlice};
 
+use corelog_runtime::WriteHalf;
+
 use super::flow::Flow;
-use crate::runtime::WriteHalf;
 
 /// The most bytes per write, unless a single slice is longer. The peer must read this much within
 /// the send timeout.

@@ -6,14 +6,17 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use corelog_runtime::unix_millis;
+use corelog_types::TopicPartition;
+use futures_util::future::LocalBoxFuture;
+
 use super::partition::folder;
 use super::paths::{ASIDE_FOLDER, DATA_FOLDER};
-use super::{LogError, LogFailure, ShardLog, TopicPartition};
-use crate::runtime::unix_millis;
+use super::{LogError, LogFailure, ShardLog};
 
 /// Why a replica was quarantined. Determines the suffix of its directory's name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Aside {
+pub enum Aside {
     Damaged,
     Diverged,
 }
@@ -29,7 +32,7 @@ impl Aside {
 
 /// What to do with the directory of a replica that was quarantined as corrupt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum DamagedCopy {
+pub enum DamagedCopy {
     Wait,
     Remove,
     /// Rename it to `.diverged`, which only an operator removes.
@@ -43,7 +46,17 @@ impl ShardLog {
     /// The directory moves before a checkpoint declares the partition empty; otherwise recovery
     /// would delete its records. After a crash in between, startup finds the directory missing and
     /// quarantines the partition again.
-    pub(crate) async fn set_aside(
+    #[doc(hidden)]
+    pub fn set_aside<'a>(
+        &'a self,
+        id: TopicPartition,
+        folder: &'a str,
+        why: Aside,
+    ) -> LocalBoxFuture<'a, Result<PathBuf, LogError>> {
+        Box::pin(self.set_aside_unboxed(id, folder, why))
+    }
+
+    async fn set_aside_unboxed(
         &self,
         id: TopicPartition,
         folder: &str,
@@ -90,13 +103,15 @@ impl ShardLog {
     }
 
     /// Also true of a log for which [quarantining](Self::set_aside) failed.
-    pub(crate) fn is_open(&self, id: TopicPartition) -> bool {
+    #[doc(hidden)]
+    pub fn is_open(&self, id: TopicPartition) -> bool {
         self.logs().get(id).is_some()
     }
 
     /// Calls `decide` with the original directory name of each corrupt replica in quarantine, and
     /// carries out the result.
-    pub(crate) async fn dispose_of_damaged(
+    #[doc(hidden)]
+    pub async fn dispose_of_damaged(
         &self,
         mut decide: impl FnMut(&str) -> DamagedCopy,
     ) -> Result<(), LogError> {

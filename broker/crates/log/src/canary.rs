@@ -1,6 +1,6 @@
 //! Deliberate bugs that the crash tests must detect.
 
-use crate::canary::canaries;
+use corelog_runtime::canaries;
 
 canaries! {
     /// An idle log keeps its last chunk in the shard's pool.

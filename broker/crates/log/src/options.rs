@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use corelog_config::TopicConfig;
 use corelog_protocol::Durability;
 
 use super::partition::LARGEST_CHUNK;
 use super::{FlushPace, LogError};
-use crate::config::TopicConfig;
-use crate::runtime::BLOCK;
+use corelog_runtime::BLOCK;
 
 /// The smallest journal file: four groups, each with space for the largest append that does not
 /// bypass the journal.

@@ -1,11 +1,12 @@
 //! Entry points for the microbenchmarks in `benches/parts.rs`. Not used otherwise.
 
 use corelog_protocol::{Offset, PartitionIndex, TopicId};
+use corelog_types::TopicPartition;
 
+use super::Generation;
 use super::journal::format::{EntryHeader, EntryKind};
 use super::journal::{GroupBuilder, GroupStamp};
 use super::segments::SegmentIndex;
-use super::{Generation, TopicPartition};
 
 /// The sparse index of a segment of equal batches.
 pub struct Index(SegmentIndex);

@@ -9,19 +9,20 @@ use std::path::{Path, PathBuf};
 
 use corelog_protocol::Offset;
 use corelog_protocol::record::split_batches;
+use corelog_runtime::unix_millis;
+use futures_util::future::LocalBoxFuture;
 
 use super::partition::{PartitionLog, folder};
 use super::paths::ASIDE_FOLDER;
 use super::segments::log_file_name;
 use super::{LogError, ReadError, ShardLog};
-use crate::runtime::unix_millis;
 
 /// The size of one read, and so of one file of the copy, unless a single batch is larger.
 const FILE_BYTES: usize = 1 << 20;
 
 /// Why the end of a log was not copied.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum CopyError {
+pub enum CopyError {
     #[error("they are more than {0} bytes")]
     TooLarge(u64),
     #[error(transparent)]
@@ -36,7 +37,16 @@ impl PartitionLog {
     /// append may be running.
     ///
     /// After an error the directory is removed if possible. A crash may leave a partial copy.
-    pub(crate) async fn copy_to_quarantine(
+    #[doc(hidden)]
+    pub fn copy_to_quarantine(
+        &self,
+        from: Offset,
+        max_bytes: u64,
+    ) -> LocalBoxFuture<'_, Result<PathBuf, CopyError>> {
+        Box::pin(self.copy_to_quarantine_unboxed(from, max_bytes))
+    }
+
+    async fn copy_to_quarantine_unboxed(
         &self,
         from: Offset,
         max_bytes: u64,
@@ -91,7 +101,8 @@ impl PartitionLog {
 impl ShardLog {
     /// The sorted names of the quarantined directories, across all shards, that may hold the only
     /// copy of records.
-    pub(crate) async fn quarantined(&self) -> Result<Vec<String>, LogError> {
+    #[doc(hidden)]
+    pub async fn quarantined(&self) -> Result<Vec<String>, LogError> {
         let path = Path::new(ASIDE_FOLDER);
         let entries = match self.resources().storage.list(path).await {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
@@ -103,7 +114,7 @@ impl ShardLog {
 }
 
 /// The `quarantine` directory within `data_dir`.
-pub(crate) fn quarantine_in(data_dir: &Path) -> PathBuf {
+pub fn quarantine_in(data_dir: &Path) -> PathBuf {
     data_dir.join(ASIDE_FOLDER)
 }
 

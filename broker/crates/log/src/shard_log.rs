@@ -6,6 +6,10 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use corelog_protocol::{Offset, ShardId};
+use corelog_runtime::{BufferPool, Charge, FreeSpace, Permit, Storage, timeout};
+use corelog_telemetry::metrics::HistogramSnapshot;
+use corelog_types::TopicPartition;
+use futures_util::future::LocalBoxFuture;
 
 use super::canary::{Canary, is_planted};
 use super::checkpoint::Checkpointer;
@@ -15,9 +19,7 @@ use super::partition::{OpenLogs, PartitionLog, folder, write_out_large_tails};
 use super::paths::{DATA_FOLDER, JOURNAL_FOLDER};
 use super::resources::{Lending, LogStats, Resources, UnderWay, failure_mark};
 use super::segments::Segments;
-use super::{Generation, LogError, LogFailure, LogOptions, Room, TopicPartition};
-use crate::metrics::HistogramSnapshot;
-use crate::runtime::{BufferPool, Charge, FreeSpace, Permit, Storage, timeout};
+use super::{Generation, LogError, LogFailure, LogOptions, Room};
 
 /// How often a replica's removal checks whether its checkpoint is blocked on a full disk.
 const LOOK_FOR_ROOM: Duration = Duration::from_secs(1);
@@ -43,7 +45,19 @@ struct Parts {
 impl ShardLog {
     /// Opens this shard's journal and starts its tasks. `pool` holds the tails and the cache;
     /// `generation` is what [`super::recover`] returned for this start.
-    pub async fn start(
+    pub fn start(
+        storage: Storage,
+        pool: BufferPool,
+        options: LogOptions,
+        shard: ShardId,
+        generation: Generation,
+    ) -> LocalBoxFuture<'static, Result<ShardLog, LogError>> {
+        Box::pin(Self::start_unboxed(
+            storage, pool, options, shard, generation,
+        ))
+    }
+
+    async fn start_unboxed(
         storage: Storage,
         pool: BufferPool,
         options: LogOptions,
@@ -104,7 +118,11 @@ impl ShardLog {
 
     /// Deletes a partition: journals the deletion, then removes its files. During shutdown this is
     /// left to the next startup.
-    pub async fn delete_partition(&self, id: TopicPartition) -> Result<(), LogError> {
+    pub fn delete_partition(&self, id: TopicPartition) -> LocalBoxFuture<'_, Result<(), LogError>> {
+        Box::pin(self.delete_partition_unboxed(id))
+    }
+
+    async fn delete_partition_unboxed(&self, id: TopicPartition) -> Result<(), LogError> {
         let resources = self.resources();
         let Some(_under_way) = self.begin_deletion()? else {
             return Ok(());
@@ -125,13 +143,19 @@ impl ShardLog {
 
     /// Deletes the directory of a partition that could not be opened. Its topic id is recorded as
     /// deleted, so nothing in the journals brings it back.
-    pub async fn delete_unopened(&self, id: TopicPartition, folder: &str) -> Result<(), LogError> {
-        let resources = self.resources();
-        let Some(_under_way) = self.begin_deletion()? else {
-            return Ok(());
-        };
-        let path = Path::new(DATA_FOLDER).join(folder);
-        folder::remove_unopened(&resources.storage, id, &path).await
+    pub fn delete_unopened<'a>(
+        &'a self,
+        id: TopicPartition,
+        folder: &'a str,
+    ) -> LocalBoxFuture<'a, Result<(), LogError>> {
+        Box::pin(async move {
+            let resources = self.resources();
+            let Some(_under_way) = self.begin_deletion()? else {
+                return Ok(());
+            };
+            let path = Path::new(DATA_FOLDER).join(folder);
+            folder::remove_unopened(&resources.storage, id, &path).await
+        })
     }
 
     /// Removes a replica, opened or not, that was reassigned away from this broker.
@@ -139,21 +163,24 @@ impl ShardLog {
     /// It may return with the same id, so a checkpoint declares it empty before its files are
     /// removed. If the disk is too full for that, the files are removed first to free space; no
     /// append is accepted until the checkpoint is written.
-    pub(crate) async fn give_up_partition(
-        &self,
+    #[doc(hidden)]
+    pub fn give_up_partition<'a>(
+        &'a self,
         id: TopicPartition,
-        folder: &str,
-    ) -> Result<(), LogError> {
-        let Some(_under_way) = self.begin_deletion()? else {
-            return Ok(());
-        };
-        match self.declare_empty(id).await? {
-            Some(log) => folder::remove(&log).await,
-            None => {
-                let path = Path::new(DATA_FOLDER).join(folder);
-                folder::remove_unopened(&self.resources().storage, id, &path).await
+        folder: &'a str,
+    ) -> LocalBoxFuture<'a, Result<(), LogError>> {
+        Box::pin(async move {
+            let Some(_under_way) = self.begin_deletion()? else {
+                return Ok(());
+            };
+            match self.declare_empty(id).await? {
+                Some(log) => folder::remove(&log).await,
+                None => {
+                    let path = Path::new(DATA_FOLDER).join(folder);
+                    folder::remove_unopened(&self.resources().storage, id, &path).await
+                }
             }
-        }
+        })
     }
 
     /// Delays shutdown until the guard is dropped. Returns `None` if shutdown has begun.
@@ -213,40 +240,49 @@ impl ShardLog {
     }
 
     /// Why this shard's log directory stopped, if it did.
+    #[inline]
     pub fn failure(&self) -> Option<LogFailure> {
         self.resources().end.failure()
     }
 
     /// The age of the journal's oldest write or fsync in flight, or zero.
-    pub(crate) fn stalled_for(&self) -> Duration {
+    #[doc(hidden)]
+    pub fn stalled_for(&self) -> Duration {
         self.parts.commit.stalled_for()
     }
 
     /// Resolves when the log directory has stopped.
-    pub(crate) async fn failed(&self) -> LogFailure {
+    #[doc(hidden)]
+    pub async fn failed(&self) -> LogFailure {
         let end = &self.resources().end;
         end.comes().await;
         end.failure().unwrap_or_else(LogFailure::closed)
     }
 
     /// Serializes recompression of produced batches.
-    pub(crate) async fn rewrites(&self) -> Permit {
+    #[doc(hidden)]
+    pub async fn rewrites(&self) -> Permit {
         self.resources().rewriting.acquire(1).await
     }
 
     /// The limit for an append that grows after it is received. A larger one could wait for memory
     /// that it holds itself.
-    pub(crate) fn largest_append(&self) -> usize {
+    #[doc(hidden)]
+    #[inline]
+    pub fn largest_append(&self) -> usize {
         self.resources().memory.tails.budget() / 4
     }
 
     /// The most bytes that one append can ever get memory for.
-    pub(crate) fn largest_batches(&self) -> usize {
+    #[doc(hidden)]
+    #[inline]
+    pub fn largest_batches(&self) -> usize {
         self.resources().memory.largest_batches()
     }
 
     /// Whether memory pinned by fetches is blocking another fetch or an append.
-    pub(crate) fn is_lent_memory_awaited(&self) -> bool {
+    #[doc(hidden)]
+    pub fn is_lent_memory_awaited(&self) -> bool {
         let Resources {
             lending, memory, ..
         } = &**self.resources();
@@ -260,7 +296,8 @@ impl ShardLog {
 
     /// While appends are waiting for memory, the disk or the journal: a counter that changes
     /// whenever they make progress.
-    pub(crate) fn append_progress(&self) -> Option<u64> {
+    #[doc(hidden)]
+    pub fn append_progress(&self) -> Option<u64> {
         let Resources {
             commits, progress, ..
         } = &**self.resources();
@@ -272,13 +309,15 @@ impl ShardLog {
     }
 
     /// The shard's fetch memory limit.
+    #[inline]
     pub fn lending(&self) -> &Lending {
         &self.resources().lending
     }
 
     /// Acquires memory for a copy of fetched bytes. Returns `None` if the logs have stopped or the
     /// reader does not wait; then only its fetch permit bounds the copy.
-    pub(crate) async fn charge(&self, bytes: usize, room: Room) -> Option<Charge> {
+    #[doc(hidden)]
+    pub async fn charge(&self, bytes: usize, room: Room) -> Option<Charge> {
         let memory = &self.resources().memory;
         match room {
             Room::Awaited => memory.charge_read(bytes).await,
@@ -288,7 +327,8 @@ impl ShardLog {
 
     /// Enables segment manifests in checkpoints. Brokers below feature level 3 cannot read that
     /// format.
-    pub(crate) fn keep_manifests(&self) {
+    #[doc(hidden)]
+    pub fn keep_manifests(&self) {
         let checkpoints = &self.resources().checkpoints;
         if !checkpoints.keep_manifests.replace(true) && self.logs().len() > 0 {
             checkpoints.ask();
@@ -296,8 +336,8 @@ impl ShardLog {
     }
 
     /// Waits for a checkpoint that begins now: from then on nothing written before is replayed.
-    pub async fn checkpoint_now(&self) -> Result<(), LogError> {
-        Ok(self.resources().checkpoints.anew().await?)
+    pub fn checkpoint_now(&self) -> LocalBoxFuture<'_, Result<(), LogError>> {
+        Box::pin(async move { Ok(self.resources().checkpoints.anew().await?) })
     }
 
     pub(super) fn resources(&self) -> &Rc<Resources> {
@@ -341,7 +381,8 @@ impl ShardLog {
     }
 
     /// Bytes appended to the logs of the shard since its start.
-    pub(crate) fn appended_bytes(&self) -> u64 {
+    #[doc(hidden)]
+    pub fn appended_bytes(&self) -> u64 {
         let stats = self.resources().stats();
         stats.journal_bytes + stats.bypass_bytes
     }
@@ -362,12 +403,14 @@ impl ShardLog {
     }
 
     /// Whether there is space for a small file or a new segment.
-    pub(crate) async fn has_room(&self) -> bool {
+    #[doc(hidden)]
+    pub async fn has_room(&self) -> bool {
         self.resources().disk_room.has_some().await
     }
 
     /// Whether appends are, or would be, rejected for a full disk.
-    pub(crate) async fn is_disk_full(&self) -> bool {
+    #[doc(hidden)]
+    pub async fn is_disk_full(&self) -> bool {
         self.short_of_room_for().is_some() || !self.has_room().await
     }
 
@@ -383,6 +426,7 @@ impl ShardLog {
     }
 
     /// A clean shutdown has begun.
+    #[inline]
     pub fn is_closing(&self) -> bool {
         self.resources().end.is_closing()
     }
@@ -393,26 +437,28 @@ impl ShardLog {
     ///
     /// If the disk is too full for the checkpoint, this still succeeds, and the next startup
     /// replays the journal. A second call also succeeds.
-    pub async fn close(&self) -> Result<(), LogError> {
-        let resources = self.resources();
-        if resources.end.has_come() && resources.end.failure().is_none() {
-            return Ok(());
-        }
-        self.begin_close();
-        self.parts.compaction.stop().await;
-        self.parts.deletions.ended().await;
-        let closed = self.parts.checkpointer.write_last().await;
-        resources.end.close();
-        if !is_planted(Canary::CheckpointBehindTheLast) {
-            resources.tasks.ended().await;
-        }
-        for log in self.logs().take() {
-            log.close_files().await;
-        }
-        match closed {
-            Err(_) if resources.end.gave_up() => Ok(()),
-            closed => Ok(closed?),
-        }
+    pub fn close(&self) -> LocalBoxFuture<'_, Result<(), LogError>> {
+        Box::pin(async move {
+            let resources = self.resources();
+            if resources.end.has_come() && resources.end.failure().is_none() {
+                return Ok(());
+            }
+            self.begin_close();
+            self.parts.compaction.stop().await;
+            self.parts.deletions.ended().await;
+            let closed = self.parts.checkpointer.write_last().await;
+            resources.end.close();
+            if !is_planted(Canary::CheckpointBehindTheLast) {
+                resources.tasks.ended().await;
+            }
+            for log in self.logs().take() {
+                log.close_files().await;
+            }
+            match closed {
+                Err(_) if resources.end.gave_up() => Ok(()),
+                closed => Ok(closed?),
+            }
+        })
     }
 }
 

@@ -3,10 +3,10 @@
 
 use std::sync::Arc;
 
+use corelog_config::TopicConfigError;
 use corelog_protocol::{BrokerId, PartitionIndex, ProducerId, TopicId};
 
 use super::{MetadataImage, MetadataRecord, PartitionChange, SettingsOwner, TopicImage};
-use crate::config::TopicConfigError;
 
 /// A record that does not apply to the image: the log is corrupt, or was written by a more
 /// permissive version.

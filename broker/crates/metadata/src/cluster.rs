@@ -2,16 +2,16 @@
 
 use std::time::Duration;
 
+use corelog_config::ListenAddress;
 use corelog_protocol::{BrokerId, ErrorCode};
 use serde::{Deserialize, Serialize};
 
-use crate::config::ListenAddress;
-use crate::metadata::DirectoryId;
+use crate::DirectoryId;
 
 /// The quorum's status as the controller sees it or, without a controller, as the queried node
 /// does.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-pub(crate) struct ClusterView {
+pub struct ClusterView {
     /// The node that produced this view.
     pub seen_by: BrokerId,
     pub term: u64,
@@ -25,7 +25,7 @@ pub(crate) struct ClusterView {
 /// A node that holds the metadata log: a broker, or a dedicated controller, which has no
 /// registration.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-pub(crate) struct MemberView {
+pub struct MemberView {
     pub broker: BrokerId,
     pub directory: DirectoryId,
     pub is_voter: bool,
@@ -43,7 +43,7 @@ pub(crate) struct MemberView {
 
 /// Adds a member to the voters, or removes it from them.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-pub(crate) struct VoterChange {
+pub struct VoterChange {
     pub broker: BrokerId,
     /// If set, must match the member's directory id.
     pub directory: Option<DirectoryId>,
@@ -52,7 +52,7 @@ pub(crate) struct VoterChange {
 
 /// A failure of a whole command, as opposed to a per-topic error.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error, Serialize, Deserialize)]
-pub(crate) enum ControllerError {
+pub enum ControllerError {
     /// The outcome is unknown: the command may turn out to be applied after a restart.
     #[error("the metadata could not be written: {message}")]
     Storage { message: String },
@@ -74,11 +74,11 @@ pub(crate) enum ControllerError {
 }
 
 impl ControllerError {
-    pub(super) fn refused(code: ErrorCode, message: String) -> Self {
+    pub fn refused(code: ErrorCode, message: String) -> Self {
         Self::Refused { code, message }
     }
 
-    pub(crate) fn code(&self) -> ErrorCode {
+    pub fn code(&self) -> ErrorCode {
         match self {
             Self::Storage { .. } => ErrorCode::KafkaStorageError,
             Self::Stopping | Self::NoController => ErrorCode::NotController,

@@ -5,19 +5,19 @@ mod replicas;
 
 use std::collections::BTreeMap;
 
+use corelog_config::ConfigDescription;
 use corelog_protocol::{BrokerId, ErrorCode, LeaderEpoch, PartitionIndex, ProducerId, TopicId};
 use serde::{Deserialize, Serialize};
 
-pub(crate) use self::replicas::{
+pub use self::replicas::{
     Drain, Drained, Elected, Election, InSyncProposal, LogOfReplica, NamedPartition, Reassigned,
     Reassignment, SeenPartition,
 };
-use crate::config::ConfigDescription;
-use crate::metadata::{Incarnation, SettingsOwner, is_internal};
+use crate::{Incarnation, SettingsOwner, is_internal};
 
 /// A request to change the metadata. Both client protocols translate into this.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-pub(crate) enum Command {
+pub enum Command {
     CreateTopics {
         topics: Vec<NewTopic>,
         /// Validate and report what would be created, but change nothing.
@@ -115,7 +115,7 @@ pub(crate) enum Command {
 impl Command {
     /// A consumer fails if a broker does not yet know a user partition, whereas it retries a
     /// coordinator lookup.
-    pub(super) fn creates_user_partitions(&self) -> bool {
+    pub fn creates_user_partitions(&self) -> bool {
         match self {
             Self::CreateTopics { topics, .. } => topics.iter().any(|it| !is_internal(&it.name)),
             Self::CreatePartitions { .. } => true,
@@ -124,7 +124,7 @@ impl Command {
     }
 
     /// Whether the sender may contact any broker next and expects to see the effect there.
-    pub(super) fn concerns_other_brokers(&self) -> bool {
+    pub fn concerns_other_brokers(&self) -> bool {
         !matches!(
             self,
             Self::AllocateProducerIds
@@ -142,7 +142,7 @@ impl Command {
 
 /// A topic to be created.
 #[derive(Clone, Default, PartialEq, Debug, Serialize, Deserialize)]
-pub(crate) struct NewTopic {
+pub struct NewTopic {
     pub name: String,
     /// `None`: the broker's `num.partitions`.
     pub partitions: Option<i32>,
@@ -158,27 +158,27 @@ pub(crate) struct NewTopic {
 }
 
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-pub(crate) enum TopicSelector {
+pub enum TopicSelector {
     Name(String),
     Id(TopicId),
 }
 
 /// Changes to a topic's config overrides.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-pub(crate) struct AlterTopic {
+pub struct AlterTopic {
     pub name: String,
     pub changes: Vec<ConfigChange>,
 }
 
 /// Changes to the dynamic configs of a broker, a group or a client metrics subscription.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-pub(crate) struct AlterSettings {
+pub struct AlterSettings {
     pub owner: SettingsOwner,
     pub changes: Vec<ConfigChange>,
 }
 
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-pub(crate) struct ConfigChange {
+pub struct ConfigChange {
     pub name: String,
     /// `None` removes the override.
     pub value: Option<String>,
@@ -186,7 +186,7 @@ pub(crate) struct ConfigChange {
 
 /// More partitions for a topic.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-pub(crate) struct MorePartitions {
+pub struct MorePartitions {
     pub name: String,
     /// The new total number of partitions.
     pub count: i32,
@@ -196,7 +196,7 @@ pub(crate) struct MorePartitions {
 
 /// A command's result. Lists have one item per topic or partition, in request order.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-pub(crate) enum Outcome {
+pub enum Outcome {
     CreateTopics(Vec<Result<CreatedTopic, TopicError>>),
     DeleteTopics(Vec<Result<DeletedTopic, TopicError>>),
     /// The name of each topic altered.
@@ -233,7 +233,7 @@ pub(crate) enum Outcome {
 
 /// A range of producer ids that a broker assigns one by one.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct ProducerIdBlock {
+pub struct ProducerIdBlock {
     /// The next unused id.
     pub first: ProducerId,
     /// How many are left.
@@ -242,10 +242,10 @@ pub(crate) struct ProducerIdBlock {
 
 impl ProducerIdBlock {
     /// The block size, as in Kafka.
-    pub(crate) const IDS: u16 = 1000;
+    pub const IDS: u16 = 1000;
 
     /// Takes the next id; `None` when none is left.
-    pub(crate) fn take(&mut self) -> Option<ProducerId> {
+    pub fn take(&mut self) -> Option<ProducerId> {
         self.left = self.left.checked_sub(1)?;
         let id = self.first;
         self.first = ProducerId::new(id.get() + 1);
@@ -254,7 +254,7 @@ impl ProducerIdBlock {
 }
 
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-pub(crate) struct CreatedTopic {
+pub struct CreatedTopic {
     pub name: String,
     /// Zero when the command only validated.
     pub id: TopicId,
@@ -266,7 +266,7 @@ pub(crate) struct CreatedTopic {
 }
 
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-pub(crate) struct DeletedTopic {
+pub struct DeletedTopic {
     pub name: String,
     pub id: TopicId,
 }
@@ -274,7 +274,7 @@ pub(crate) struct DeletedTopic {
 /// The error for one topic or other resource of a command. That resource is unchanged.
 #[derive(Clone, PartialEq, Debug, thiserror::Error, Serialize, Deserialize)]
 #[error("{message}")]
-pub(crate) struct TopicError {
+pub struct TopicError {
     /// The name in the request, if any.
     pub name: Option<String>,
     pub id: Option<TopicId>,
@@ -284,7 +284,7 @@ pub(crate) struct TopicError {
 }
 
 impl TopicError {
-    pub(crate) fn named(name: &str, code: ErrorCode, message: String) -> Self {
+    pub fn named(name: &str, code: ErrorCode, message: String) -> Self {
         Self {
             name: Some(name.to_owned()),
             id: None,
@@ -299,9 +299,8 @@ impl TopicError {
 mod described {
     use std::collections::BTreeMap;
 
+    use corelog_config::{ConfigDescription, TopicConfig, ValueSource};
     use serde::{Deserialize, Deserializer, Serializer};
-
-    use crate::config::{ConfigDescription, TopicConfig, ValueSource};
 
     pub(super) fn serialize<S: Serializer>(
         settings: &[ConfigDescription],

@@ -4,12 +4,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use corelog_config::{
+    BrokerConfig, CompressionType, ConfigDescription, MIN_IN_SYNC, Settings, TopicConfig,
+};
 use corelog_protocol::BrokerId;
 
 use super::{ApplyError, MetadataImage, SettingsOwner, TopicImage, is_internal};
-use crate::config::{
-    BrokerConfig, CompressionType, ConfigDescription, MIN_IN_SYNC, Settings, TopicConfig,
-};
 
 /// If `min.insync.replicas` is not set anywhere, partitions with at least this many replicas use
 /// [`IMPLICIT_MIN_ISR`]. Otherwise one broker alone could acknowledge acks=all.
@@ -19,7 +19,7 @@ const _: () = assert!(SAFE_FACTOR > SAFE_MINIMUM as usize, "the implicit min ISR
 
 /// The topic defaults in this broker's static config.
 #[derive(Clone, PartialEq, Debug)]
-pub(crate) struct BrokerDefaults {
+pub struct BrokerDefaults {
     pub broker: BrokerId,
     pub topics: Arc<TopicConfig>,
 }
@@ -82,7 +82,7 @@ impl Default for BrokerDefaults {
 
 impl MetadataImage {
     /// The dynamic value of one of this broker's configs, if set.
-    pub(crate) fn changed(&self, name: &str) -> Option<&str> {
+    pub fn changed(&self, name: &str) -> Option<&str> {
         let own = SettingsOwner::Broker(self.started_with.broker);
         let mut owners = [&own, &SettingsOwner::AllBrokers].into_iter();
         owners.find_map(|owner| Some(self.settings(owner).get(name)?.as_str()))
@@ -90,13 +90,13 @@ impl MetadataImage {
 
     /// The topic defaults that override the brokers' static configs. `None` if there has only ever
     /// been one broker.
-    pub(crate) fn cluster_defaults(&self) -> Option<&Settings> {
+    pub fn cluster_defaults(&self) -> Option<&Settings> {
         self.cluster_defaults.as_ref()
     }
 
     /// This broker's static configs that the cluster-wide defaults override, as `name=value` with
     /// the effective value.
-    pub(crate) fn overruled_defaults(&self) -> Vec<String> {
+    pub fn overruled_defaults(&self) -> Vec<String> {
         let Some(cluster) = &self.cluster_defaults else {
             return Vec::new();
         };
@@ -108,7 +108,7 @@ impl MetadataImage {
     }
 
     /// The topic defaults that `broker` would have with the `changed` dynamic configs.
-    pub(crate) fn defaults_with(
+    pub fn defaults_with(
         &self,
         broker: BrokerId,
         changed: &BTreeMap<&SettingsOwner, Settings>,
@@ -134,7 +134,7 @@ impl MetadataImage {
 
     /// Describes every config, with its source, for a topic with these overrides and this
     /// replication factor.
-    pub(crate) fn describe_settings(
+    pub fn describe_settings(
         &self,
         configs: &Settings,
         replication_factor: usize,
@@ -152,7 +152,7 @@ impl MetadataImage {
     }
 
     /// As [`MetadataImage::describe_settings`], of a topic that exists.
-    pub(crate) fn describe_topic(&self, topic: &TopicImage) -> Vec<ConfigDescription> {
+    pub fn describe_topic(&self, topic: &TopicImage) -> Vec<ConfigDescription> {
         self.describe_settings(&topic.configs, topic.replication_factor())
     }
 
@@ -175,7 +175,7 @@ impl MetadataImage {
 }
 
 /// The topic defaults in `config` that differ from the built-in ones, by broker config name.
-pub(crate) fn topic_defaults_of(config: &BrokerConfig) -> Settings {
+pub fn topic_defaults_of(config: &BrokerConfig) -> Settings {
     let mut settings: Settings =
         differences(&config.topic_defaults, &TopicConfig::default()).collect();
     // An explicit value disables the implicit min ISR, even if it equals the built-in one.

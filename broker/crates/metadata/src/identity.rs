@@ -3,30 +3,29 @@
 use std::fmt;
 
 use corelog_protocol::Durability;
+use corelog_runtime::random_u64;
 use serde::{Deserialize, Serialize};
-
-use crate::runtime::random_u64;
 
 /// Identifies a data directory for its lifetime. A replacement disk gets a new id.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub(crate) struct DirectoryId([u8; 16]);
+pub struct DirectoryId([u8; 16]);
 
 impl DirectoryId {
     /// Used for version 1 registrations, which have none. Never generated.
-    pub(crate) const UNKNOWN: Self = Self([0; 16]);
+    pub const UNKNOWN: Self = Self([0; 16]);
 
     /// A random UUID (version 4).
-    pub(crate) fn draw() -> Self {
+    pub fn draw() -> Self {
         let random = (u128::from(random_u64()) << 64) | u128::from(random_u64());
         let uuid = uuid::Builder::from_random_bytes(random.to_be_bytes()).into_uuid();
         Self(uuid.into_bytes())
     }
 
-    pub(crate) const fn from_bytes(bytes: [u8; 16]) -> Self {
+    pub const fn from_bytes(bytes: [u8; 16]) -> Self {
         Self(bytes)
     }
 
-    pub(crate) const fn as_bytes(&self) -> &[u8; 16] {
+    pub const fn as_bytes(&self) -> &[u8; 16] {
         &self.0
     }
 }
@@ -47,21 +46,21 @@ impl fmt::Debug for DirectoryId {
 /// Identifies one run of a broker process. Unlike the broker epoch, it is known before
 /// registration.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
-pub(crate) struct Incarnation(u64);
+pub struct Incarnation(u64);
 
 impl Incarnation {
     /// Used for version 1 registrations, which have none. Never generated.
-    pub(crate) const UNKNOWN: Self = Self(0);
+    pub const UNKNOWN: Self = Self(0);
 
-    pub(crate) fn draw() -> Self {
+    pub fn draw() -> Self {
         Self(random_u64().max(1))
     }
 
-    pub(crate) const fn new(number: u64) -> Self {
+    pub const fn new(number: u64) -> Self {
         Self(number)
     }
 
-    pub(crate) const fn get(self) -> u64 {
+    pub const fn get(self) -> u64 {
         self.0
     }
 }
@@ -74,13 +73,13 @@ impl fmt::Display for Incarnation {
 
 /// A starting broker's record of its last registered incarnation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct LastRun {
+pub struct LastRun {
     pub incarnation: Incarnation,
     pub end: RunEnd,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) enum RunEnd {
+pub enum RunEnd {
     /// A clean shutdown: everything was fsynced.
     Stopped,
     /// The process died, but the kernel kept running.
@@ -91,7 +90,7 @@ pub(crate) enum RunEnd {
 
 impl RunEnd {
     /// Whether records written at `durability` survive this kind of shutdown.
-    pub(crate) fn keeps(self, durability: Durability) -> bool {
+    pub fn keeps(self, durability: Durability) -> bool {
         match durability {
             Durability::Sync => true,
             Durability::Written => self != Self::PowerLost,

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use corelog_config::{Settings, TopicConfig};
 use corelog_protocol::{BrokerId, ProducerId, TopicId};
 
 use super::defaults::{BrokerDefaults, TopicDefaults};
@@ -10,14 +11,13 @@ use super::{
     ApplyError, BrokerRegistration, COMPARISON_LEVEL, FIRST_LEVEL, MetadataRecord,
     REPLICATION_LEVEL, SettingsOwner, TopicImage,
 };
-use crate::config::{Settings, TopicConfig};
 
 /// The cluster's metadata at one offset. Immutable, and shared between shards through `Arc`.
 ///
 /// The next image shares everything that its records do not touch, and copies each changed topic
 /// once.
 #[derive(Clone, PartialEq, Debug)]
-pub(crate) struct MetadataImage {
+pub struct MetadataImage {
     /// The offset of the last record applied; -1 before the first.
     pub offset: i64,
     /// The epoch of the controller that wrote it.
@@ -45,7 +45,7 @@ pub(crate) struct MetadataImage {
 
 impl MetadataImage {
     /// The image before the first record.
-    pub(crate) fn empty(started_with: BrokerDefaults) -> Self {
+    pub fn empty(started_with: BrokerDefaults) -> Self {
         Self {
             offset: -1,
             epoch: 0,
@@ -65,50 +65,53 @@ impl MetadataImage {
     }
 
     /// The unfenced brokers, sorted by id.
-    pub(crate) fn live_brokers(&self) -> impl Iterator<Item = &BrokerRegistration> + Clone {
+    pub fn live_brokers(&self) -> impl Iterator<Item = &BrokerRegistration> + Clone {
         self.brokers.values().filter(|broker| !broker.fenced)
     }
 
     /// Whether the broker is registered and unfenced.
-    pub(crate) fn is_live(&self, broker: BrokerId) -> bool {
+    pub fn is_live(&self, broker: BrokerId) -> bool {
         self.brokers.get(&broker).is_some_and(|it| !it.fenced)
     }
 
     /// Whether a replica that caught up under `broker_epoch` may join an ISR (KIP-903).
-    pub(crate) fn may_join(&self, broker: BrokerId, broker_epoch: i64) -> bool {
+    pub fn may_join(&self, broker: BrokerId, broker_epoch: i64) -> bool {
         let broker = self.brokers.get(&broker);
         broker.is_some_and(|it| it.broker_epoch == broker_epoch && !it.fenced && !it.stopping)
     }
 
     /// Whether the feature level allows more than one replica per partition.
-    pub(crate) fn replicates(&self) -> bool {
+    pub fn replicates(&self) -> bool {
         self.feature_level >= REPLICATION_LEVEL
     }
 
     /// Whether the feature level allows elections by log comparison.
-    pub(crate) fn compares_logs(&self) -> bool {
+    pub fn compares_logs(&self) -> bool {
         self.feature_level >= COMPARISON_LEVEL
     }
 
-    pub(crate) fn topic(&self, name: &str) -> Option<&Arc<TopicImage>> {
+    #[inline]
+    pub fn topic(&self, name: &str) -> Option<&Arc<TopicImage>> {
         self.topics.get(self.topic_ids.get(name)?)
     }
 
-    pub(crate) fn topic_by_id(&self, id: TopicId) -> Option<&Arc<TopicImage>> {
+    #[inline]
+    pub fn topic_by_id(&self, id: TopicId) -> Option<&Arc<TopicImage>> {
         self.topics.get(&id)
     }
 
     /// All topics in order of their names.
-    pub(crate) fn topics(&self) -> impl ExactSizeIterator<Item = &Arc<TopicImage>> {
+    pub fn topics(&self) -> impl ExactSizeIterator<Item = &Arc<TopicImage>> {
         self.topic_ids.values().map(|id| &self.topics[id])
     }
 
     /// All topics sorted by id. Cheaper than `topics`, which does one lookup per topic.
-    pub(crate) fn topics_by_id(&self) -> impl Iterator<Item = &Arc<TopicImage>> {
+    pub fn topics_by_id(&self) -> impl Iterator<Item = &Arc<TopicImage>> {
         self.topics.values()
     }
 
-    pub(crate) fn partition(
+    #[inline]
+    pub fn partition(
         &self,
         topic_id: TopicId,
         partition: corelog_protocol::PartitionIndex,
@@ -118,38 +121,38 @@ impl MetadataImage {
     }
 
     /// Deleted topics that a journal may still reference.
-    pub(crate) fn deleted_topic_ids(&self) -> impl Iterator<Item = TopicId> {
+    pub fn deleted_topic_ids(&self) -> impl Iterator<Item = TopicId> {
         self.deleted_topics.keys().copied()
     }
 
     /// The offset of the oldest topic tombstone.
-    pub(crate) fn earliest_deletion(&self) -> Option<i64> {
+    pub fn earliest_deletion(&self) -> Option<i64> {
         self.deleted_topics.values().copied().min()
     }
 
     /// True when the topic is known to have been deleted.
-    pub(crate) fn is_deleted(&self, id: TopicId) -> bool {
+    pub fn is_deleted(&self, id: TopicId) -> bool {
         self.deleted_topics.contains_key(&id)
     }
 
     /// This broker's effective topic defaults.
-    pub(crate) fn topic_defaults(&self) -> &TopicConfig {
+    pub fn topic_defaults(&self) -> &TopicConfig {
         &self.topic_defaults.config
     }
 
     /// The dynamic configs set on `owner`, without inherited values.
-    pub(crate) fn settings(&self, owner: &SettingsOwner) -> &Settings {
+    pub fn settings(&self, owner: &SettingsOwner) -> &Settings {
         static NONE: Settings = Settings::new();
         self.settings.get(owner).unwrap_or(&NONE)
     }
 
     /// All resources with dynamic configs, except topics.
-    pub(crate) fn settings_owners(&self) -> impl Iterator<Item = (&SettingsOwner, &Settings)> {
+    pub fn settings_owners(&self) -> impl Iterator<Item = (&SettingsOwner, &Settings)> {
         self.settings.iter()
     }
 
     /// Returns the image after `records`, which start at the next offset.
-    pub(crate) fn apply<'a>(
+    pub fn apply<'a>(
         &self,
         records: impl IntoIterator<Item = &'a MetadataRecord>,
     ) -> Result<Self, ApplyError> {
@@ -161,7 +164,7 @@ impl MetadataImage {
     }
 
     /// Like [`MetadataImage::apply`], without a copy. After an error the image must be discarded.
-    pub(crate) fn apply_in_place(&mut self, record: &MetadataRecord) -> Result<(), ApplyError> {
+    pub fn apply_in_place(&mut self, record: &MetadataRecord) -> Result<(), ApplyError> {
         let offset = self.offset + 1;
         self.change(offset, record)?;
         self.offset = offset;
@@ -169,7 +172,7 @@ impl MetadataImage {
     }
 
     /// The records that rebuild this image from an empty one, except for its offset and epoch.
-    pub(crate) fn to_records(&self) -> Vec<MetadataRecord> {
+    pub fn to_records(&self) -> Vec<MetadataRecord> {
         let formed = MetadataRecord::ClusterFormed {
             cluster_id: self.cluster_id.to_string(),
         };
@@ -220,7 +223,7 @@ impl MetadataImage {
     }
 
     /// Rebuilds an image from [`MetadataImage::to_records`].
-    pub(crate) fn from_records<'a>(
+    pub fn from_records<'a>(
         offset: i64,
         epoch: i32,
         records: impl IntoIterator<Item = &'a MetadataRecord>,
@@ -237,8 +240,7 @@ impl MetadataImage {
 
     /// A checksum that is equal on all brokers at the same offset. Excludes values from the local
     /// configuration.
-    #[cfg(test)]
-    pub(crate) fn digest(&self) -> u32 {
+    pub fn digest(&self) -> u32 {
         let mut bytes = self.offset.to_le_bytes().to_vec();
         bytes.extend(self.epoch.to_le_bytes());
         for record in self.to_records() {

@@ -10,7 +10,7 @@ const EPOCHS_MAX: usize = 8;
 
 /// The report of one replica.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct LogReport {
+pub struct LogReport {
     pub broker: BrokerId,
     /// `None`: the log is corrupt or cannot be opened.
     pub log: Option<LogSummary>,
@@ -18,7 +18,7 @@ pub(crate) struct LogReport {
 
 /// The offsets and the newest leader epochs of a log.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct LogSummary {
+pub struct LogSummary {
     pub log_start_offset: Offset,
     pub log_end_offset: Offset,
     /// Ascending, each with its start offset. The last epoch is empty if this replica led it and
@@ -28,7 +28,7 @@ pub(crate) struct LogSummary {
 
 impl LogSummary {
     /// `epochs` is the log's full leader epoch history.
-    pub(crate) fn new(start: Offset, end: Offset, epochs: &[(LeaderEpoch, Offset)]) -> Self {
+    pub fn new(start: Offset, end: Offset, epochs: &[(LeaderEpoch, Offset)]) -> Self {
         Self {
             log_start_offset: start,
             log_end_offset: end,
@@ -48,7 +48,7 @@ impl LogSummary {
     /// Whether this log makes the better leader, given that both should have all committed records.
     /// If one is a prefix of the other, the longer wins. If they have diverged, the later leader
     /// epoch wins: its leader had everything committed before it.
-    pub(crate) fn is_ahead_of(&self, other: &Self) -> bool {
+    pub fn is_ahead_of(&self, other: &Self) -> bool {
         let rank = |log: &Self| (log.epochs.last().map(|it| it.0), log.log_end_offset);
         match (self.contains(other), other.contains(self)) {
             // The replica with the lower log start offset has missed a DeleteRecords.
@@ -60,7 +60,7 @@ impl LogSummary {
 
     /// Whether this log has all records of `other`, further ones, and none that `other` has
     /// deleted.
-    pub(crate) fn extends(&self, other: &Self) -> bool {
+    pub fn extends(&self, other: &Self) -> bool {
         self.contains(other)
             && self.log_end_offset > other.log_end_offset
             && self.log_start_offset >= other.log_start_offset

@@ -6,12 +6,12 @@ use smallvec::SmallVec;
 use super::LogReport;
 
 /// A list of brokers. Up to four are stored inline, so copying a topic does not allocate for them.
-pub(crate) type Replicas = SmallVec<[BrokerId; 4]>;
+pub type Replicas = SmallVec<[BrokerId; 4]>;
 
 /// One partition's state. Below feature level 2 it has one replica, and the fields after
 /// `partition_epoch` are unset. Below level 3 the fields after `is_leader_transferred` are unset.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct PartitionImage {
+pub struct PartitionImage {
     /// `None` while no electable replica is live.
     pub leader: Option<BrokerId>,
     pub leader_epoch: LeaderEpoch,
@@ -56,7 +56,7 @@ pub(crate) struct PartitionImage {
 
 /// A change to a partition; `None` leaves a field unchanged. Always bumps the partition epoch.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct PartitionChange {
+pub struct PartitionChange {
     pub partition: PartitionIndex,
     /// The new leader, or no leader. Bumps the leader epoch.
     pub leader: Option<Option<BrokerId>>,
@@ -80,7 +80,7 @@ pub(crate) struct PartitionChange {
 
 impl PartitionImage {
     /// A new partition: all replicas are in sync, and the first leads.
-    pub(crate) fn on(replicas: &[BrokerId]) -> Self {
+    pub fn on(replicas: &[BrokerId]) -> Self {
         Self {
             leader: replicas.first().copied(),
             leader_epoch: LeaderEpoch::ZERO,
@@ -102,33 +102,33 @@ impl PartitionImage {
     }
 
     /// The number of replicas, excluding those that a reassignment is adding.
-    pub(crate) fn replication_factor(&self) -> usize {
+    pub fn replication_factor(&self) -> usize {
         self.replicas.len().saturating_sub(self.adding.len())
     }
 
-    pub(crate) fn is_reassigned(&self) -> bool {
+    pub fn is_reassigned(&self) -> bool {
         !self.adding.is_empty() || !self.removing.is_empty()
     }
 
     /// The replicas after any reassignment completes.
-    pub(crate) fn target(&self) -> impl Iterator<Item = BrokerId> + Clone {
+    pub fn target(&self) -> impl Iterator<Item = BrokerId> + Clone {
         let replicas = self.replicas.iter().copied();
         replicas.filter(|it| !self.removing.contains(it))
     }
 
     /// The replicas that have all committed records.
-    pub(crate) fn holders(&self) -> impl Iterator<Item = BrokerId> + Clone {
+    pub fn holders(&self) -> impl Iterator<Item = BrokerId> + Clone {
         self.in_sync_replicas.iter().chain(&self.eligible).copied()
     }
 
     /// The replica's log report since the partition lost its leader.
-    pub(crate) fn report_of(&self, broker: BrokerId) -> Option<&LogReport> {
+    pub fn report_of(&self, broker: BrokerId) -> Option<&LogReport> {
         self.log_ends.iter().find(|it| it.broker == broker)
     }
 
     /// The replicas whose logs a comparison requires. Two ELR members are enough: one is complete
     /// unless two disks are faulty.
-    pub(crate) fn compared(&self) -> impl Iterator<Item = BrokerId> + Clone {
+    pub fn compared(&self) -> impl Iterator<Item = BrokerId> + Clone {
         let others = match self.eligible.len() {
             0 | 1 => &self.last_known_eligible[..],
             _ => &[],
@@ -141,7 +141,7 @@ impl PartitionImage {
 
     /// Those of the [compared](Self::compared) replicas that have not reported, if the partition
     /// has no leader.
-    pub(crate) fn awaited(&self) -> impl Iterator<Item = BrokerId> + Clone {
+    pub fn awaited(&self) -> impl Iterator<Item = BrokerId> + Clone {
         let compared = self.compared();
         compared.filter(|it| self.leader.is_none() && self.report_of(*it).is_none())
     }
@@ -197,8 +197,7 @@ impl PartitionImage {
 
 impl PartitionChange {
     /// A change that only bumps the partition epoch.
-    #[cfg(test)]
-    pub(crate) fn of(partition: PartitionIndex) -> Self {
+    pub fn of(partition: PartitionIndex) -> Self {
         Self {
             partition,
             leader: None,
@@ -220,11 +219,7 @@ impl PartitionChange {
 
     /// The change from `old` to `new`. A differing epoch is bumped by one, however large the
     /// difference.
-    pub(crate) fn between(
-        partition: PartitionIndex,
-        old: &PartitionImage,
-        new: &PartitionImage,
-    ) -> Self {
+    pub fn between(partition: PartitionIndex, old: &PartitionImage, new: &PartitionImage) -> Self {
         fn changed<T: Clone + PartialEq>(old: &T, new: &T) -> Option<T> {
             (old != new).then(|| new.clone())
         }

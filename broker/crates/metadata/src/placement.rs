@@ -7,7 +7,8 @@ use corelog_protocol::{PartitionIndex, ShardId, TopicId};
 /// Computed, never stored, so a broker can restart with a different number of cores. A topic's
 /// partitions are assigned round-robin, so even a few spread evenly. The first shard depends on the
 /// topic id.
-pub(crate) fn shard_of(topic_id: TopicId, partition: PartitionIndex, shards: u16) -> ShardId {
+#[inline]
+pub fn shard_of(topic_id: TopicId, partition: PartitionIndex, shards: u16) -> ShardId {
     assert!(shards > 0, "a broker has at least one shard");
     let start = u64::from(crc32c::crc32c(topic_id.as_bytes()));
     let position = start + u64::from(partition.get().unsigned_abs());

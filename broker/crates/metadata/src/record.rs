@@ -8,7 +8,7 @@ use super::{BrokerRegistration, PartitionChange, PartitionImage, SettingsOwner};
 
 /// A change to the metadata image.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) enum MetadataRecord {
+pub enum MetadataRecord {
     /// The first record of all.
     ClusterFormed { cluster_id: String },
     /// A controller took over: its epoch is above that of every controller before it.

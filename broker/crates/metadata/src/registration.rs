@@ -2,15 +2,15 @@
 
 use std::ops::Range;
 
+use corelog_config::{BrokerConfig, KAFKA_NODES_PER_BROKER, ListenAddress, Settings};
 use corelog_protocol::BrokerId;
 use serde::{Deserialize, Serialize};
 
 use super::{DirectoryId, FeatureLevels, Incarnation};
-use crate::config::{BrokerConfig, KAFKA_NODES_PER_BROKER, ListenAddress, Settings};
 
 /// What a broker's latest incarnation registered, and its fencing and drain state.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct BrokerRegistration {
+pub struct BrokerRegistration {
     pub id: BrokerId,
     /// The address advertised to clients.
     pub host: String,
@@ -47,7 +47,7 @@ pub(crate) struct BrokerRegistration {
 
 /// A broker's advertised Kafka listeners.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct KafkaPorts {
+pub struct KafkaPorts {
     pub host: String,
     /// One port per node that Kafka clients see. Never empty.
     pub ports: Vec<u16>,
@@ -58,7 +58,7 @@ pub(crate) struct KafkaPorts {
 impl BrokerRegistration {
     /// A registration with only the fields of record version 1: unfenced, and with the client
     /// address as inter-broker address.
-    pub(crate) fn new(id: BrokerId, host: &str, port: u16, shards: u16) -> Self {
+    pub fn new(id: BrokerId, host: &str, port: u16, shards: u16) -> Self {
         Self {
             id,
             host: host.to_owned(),
@@ -79,12 +79,12 @@ impl BrokerRegistration {
         }
     }
 
-    pub(crate) fn peer_address(&self) -> ListenAddress {
+    pub fn peer_address(&self) -> ListenAddress {
         ListenAddress::new(&*self.peer_host, self.peer_port)
     }
 
     /// The node ids under which Kafka clients see this broker.
-    pub(crate) fn kafka_node_ids(&self) -> Range<i64> {
+    pub fn kafka_node_ids(&self) -> Range<i64> {
         let id = i64::from(self.id.get());
         let kafka = self.kafka.as_ref();
         kafka.map_or(id..id + 1, |kafka| kafka.node_ids(self.id))
@@ -94,7 +94,7 @@ impl BrokerRegistration {
 impl KafkaPorts {
     /// The advertised listeners for the bound ports `listening`, one per node. `None` if there are
     /// none.
-    pub(crate) fn advertised(config: &BrokerConfig, listening: &[u16]) -> Option<Self> {
+    pub fn advertised(config: &BrokerConfig, listening: &[u16]) -> Option<Self> {
         let ports = match config.kafka_advertised_port {
             0 => listening.to_vec(),
             first => (first..=u16::MAX).take(listening.len()).collect(),
@@ -107,7 +107,7 @@ impl KafkaPorts {
     }
 
     /// The Kafka node ids of `broker`, one per port.
-    pub(crate) fn node_ids(&self, broker: BrokerId) -> Range<i64> {
+    pub fn node_ids(&self, broker: BrokerId) -> Range<i64> {
         let first = match self.per_shard {
             true => i64::from(broker.get()) * i64::from(KAFKA_NODES_PER_BROKER),
             false => i64::from(broker.get()),

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 /// A config resource other than a topic.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
-pub(crate) enum SettingsOwner {
+pub enum SettingsOwner {
     /// The cluster-wide default, which a per-broker config overrides.
     AllBrokers,
     Broker(BrokerId),

@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use corelog_config::TopicConfig;
 use corelog_protocol::{PartitionIndex, TopicId};
 
 use super::PartitionImage;
 use super::defaults::SAFE_FACTOR;
-use crate::config::TopicConfig;
 
 /// One topic.
 #[derive(Clone, PartialEq, Debug)]
-pub(crate) struct TopicImage {
+pub struct TopicImage {
     pub id: TopicId,
     pub name: Arc<str>,
     /// True for `__consumer_offsets` and `__transaction_state`.
@@ -29,19 +29,19 @@ pub(crate) struct TopicImage {
 
 impl TopicImage {
     /// Whether a client-supplied partition index exists.
-    pub(crate) fn has_partition(&self, index: i32) -> bool {
+    #[inline]
+    pub fn has_partition(&self, index: i32) -> bool {
         let index = PartitionIndex::from_sentinel(index);
         index.is_some_and(|index| self.partition(index).is_some())
     }
 
-    pub(crate) fn partition(&self, partition: PartitionIndex) -> Option<&PartitionImage> {
+    #[inline]
+    pub fn partition(&self, partition: PartitionIndex) -> Option<&PartitionImage> {
         self.partitions.get(partition.get() as usize)
     }
 
     /// Every partition with its index.
-    pub(crate) fn indexed_partitions(
-        &self,
-    ) -> impl Iterator<Item = (PartitionIndex, &PartitionImage)> {
+    pub fn indexed_partitions(&self) -> impl Iterator<Item = (PartitionIndex, &PartitionImage)> {
         let index = |index| PartitionIndex::new(i32::try_from(index).expect("counted in i32"));
         self.partitions
             .iter()
@@ -50,12 +50,12 @@ impl TopicImage {
     }
 
     /// The name of a partition's directory: `orders-3`, as Kafka names it.
-    pub(crate) fn partition_folder(&self, partition: PartitionIndex) -> String {
+    pub fn partition_folder(&self, partition: PartitionIndex) -> String {
         format!("{}-{partition}", self.name)
     }
 
     /// The highest replication factor among the partitions.
-    pub(crate) fn replication_factor(&self) -> usize {
+    pub fn replication_factor(&self) -> usize {
         let partitions = self.partitions.iter();
         let factors = partitions.map(PartitionImage::replication_factor);
         factors.max().unwrap_or(0)
@@ -63,13 +63,13 @@ impl TopicImage {
 
     /// The partition's effective min ISR, below which nothing is committed. A leader may require
     /// more but never fewer, because the ELR relies on it.
-    pub(crate) fn min_in_sync(&self, partition: &PartitionImage) -> usize {
+    pub fn min_in_sync(&self, partition: &PartitionImage) -> usize {
         self.min_in_sync_of(partition.replication_factor())
     }
 
     /// Whether min ISR equals a replication factor above 1, so that one stopped broker blocks all
     /// acks=all produces.
-    pub(crate) fn needs_all_of(&self, factor: usize) -> bool {
+    pub fn needs_all_of(&self, factor: usize) -> bool {
         factor > 1 && self.min_in_sync_of(factor) >= factor
     }
 

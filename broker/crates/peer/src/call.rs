@@ -1,17 +1,17 @@
 //! The request, response and error types of inter-broker RPCs.
 
 use bytes::Bytes;
+use corelog_config::ListenAddress;
 use corelog_protocol::native::ErrorResponse;
 use corelog_protocol::{ErrorCode, ShardId};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::wire::MAX_BODY_BYTES;
-use crate::config::ListenAddress;
 
 /// An RPC request. Requests and responses are MessagePack with field names, so a later version can
 /// add a field that has a default.
-pub(crate) trait Call: Serialize + DeserializeOwned {
+pub trait Call: Serialize + DeserializeOwned {
     /// The RPC's type id: 1 to 19 for the quorum, 20 to 39 for the controller, 40 to 59 for shards.
     const KIND: u16;
     type Answer: Serialize + DeserializeOwned;
@@ -19,11 +19,11 @@ pub(crate) trait Call: Serialize + DeserializeOwned {
 
 /// The kind of the `Identify` RPC, the only one allowed after a handshake that names no target
 /// node. Such a handshake is valid at any node, so it may have been relayed.
-pub(crate) const IDENTIFY: u16 = 20;
+pub const IDENTIFY: u16 = 20;
 
 /// The thread of a node that serves a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) enum Seat {
+pub enum Seat {
     Metadata,
     Shard(ShardId),
 }
@@ -39,7 +39,7 @@ impl Seat {
 
 /// Why an RPC got no response.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum LinkError {
+pub enum LinkError {
     /// The host is reachable, but nothing listens on the port.
     #[error("connection refused")]
     Refused(ListenAddress),
@@ -57,31 +57,28 @@ pub(crate) enum LinkError {
 
 impl LinkError {
     /// Whether the request may have been executed, or still may be.
-    pub(crate) fn may_have_arrived(&self) -> bool {
+    pub fn may_have_arrived(&self) -> bool {
         matches!(self, Self::Closed(_) | Self::TimedOut)
     }
 }
 
 /// An incoming request, not yet decoded.
 #[derive(Debug)]
-pub(crate) struct Request {
-    pub(crate) kind: u16,
+pub struct Request {
+    pub kind: u16,
     pub(super) body: Bytes,
 }
 
 /// The encoded response to a [`Request`].
 #[derive(Debug)]
-pub(crate) struct Reply(pub(super) Result<Vec<u8>, ErrorResponse>);
+pub struct Reply(pub(super) Result<Vec<u8>, ErrorResponse>);
 
 /// The only error code that means that the request was executed.
 pub(super) const ANSWER_LOST: ErrorCode = ErrorCode::UnknownServerError;
 
 impl Request {
     /// Decodes the request as `C`, runs the handler, and encodes its response.
-    pub(crate) async fn answer<C: Call>(
-        self,
-        carry_out: impl AsyncFnOnce(C) -> C::Answer,
-    ) -> Reply {
+    pub async fn answer<C: Call>(self, carry_out: impl AsyncFnOnce(C) -> C::Answer) -> Reply {
         assert_eq!(self.kind, C::KIND, "a request is read by its kind");
         let Self { kind, body } = self;
         let call = decode(&body);
@@ -99,12 +96,12 @@ impl Request {
     }
 
     /// Responds with BROKER_NOT_AVAILABLE.
-    pub(crate) fn too_early(self, why: &str) -> Reply {
+    pub fn too_early(self, why: &str) -> Reply {
         Reply::error(ErrorCode::BrokerNotAvailable, why.to_owned())
     }
 
     /// Responds with UNSUPPORTED_VERSION, for a kind that this endpoint does not serve.
-    pub(crate) fn unknown(self) -> Reply {
+    pub fn unknown(self) -> Reply {
         let words = format!(
             "calls of kind {} are unknown here: {SAME_VERSION}",
             self.kind
@@ -138,32 +135,3 @@ pub(super) fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, rmp_serde::d
     T::deserialize(&mut reader)
 }
 
-/// Checks a call's field and variant names against `broker/tests/fixtures/calls`, where each line
-/// is one value as JSON. Brokers of other versions depend on these names, so a rename in the code
-/// needs `#[serde(rename)]`.
-///
-/// Add a line for a new variant. `CORELOG_TEST_REGENERATE=1` adds new fields that have a default.
-#[cfg(test)]
-pub(crate) fn assert_matches_fixtures<C: Call>() {
-    assert_matches_fixture::<C>(C::KIND, "request");
-    assert_matches_fixture::<C::Answer>(C::KIND, "response");
-}
-
-#[cfg(test)]
-fn assert_matches_fixture<T: Serialize + DeserializeOwned>(kind: u16, direction: &str) {
-    let root = env!("CARGO_MANIFEST_DIR");
-    let path = format!("{root}/tests/fixtures/calls/{kind}-{direction}.jsonl");
-    let expected = std::fs::read_to_string(&path).expect(&path);
-    let mut actual = String::new();
-    for line in expected.lines() {
-        let sent: T = serde_json::from_str(line).expect(line);
-        let received: T = decode(&encode(&sent).expect(line)).expect(line);
-        actual.push_str(&serde_json::to_string(&received).expect(line));
-        actual.push('\n');
-    }
-    if std::env::var_os("CORELOG_TEST_REGENERATE").is_some() {
-        std::fs::write(&path, actual).expect(&path);
-    } else {
-        assert_eq!(actual, expected, "{path}");
-    }
-}

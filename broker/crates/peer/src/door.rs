@@ -10,14 +10,14 @@ use bytes::BytesMut;
 use corelog_protocol::ShardId;
 use corelog_protocol::native::peers::{PeerHello, PeerMessage};
 use corelog_protocol::native::{FRAME_HEADER_BYTES, FrameHeader};
-use futures_util::future::{Either, select};
+use corelog_runtime::{AcceptedSocket, Connection, Listener};
+use corelog_telemetry::log_limit::LogLimit;
+use futures_util::future::{Either, LocalBoxFuture, select};
 use tokio::sync::mpsc;
 
 use super::call::Seat;
 use super::waiting_room::WaitingRoom;
 use super::wire::GREETING;
-use crate::log_limit::LogLimit;
-use crate::runtime::{self, AcceptedSocket, Connection, Listener};
 
 /// Connections queued per endpoint. Further ones are closed, and the peer reconnects.
 const WAITING_FOR_A_SEAT: usize = 256;
@@ -31,32 +31,32 @@ const READ_BYTES: usize = 256;
 
 /// Sends connections to any endpoint of this node, from any thread.
 #[derive(Clone, Debug)]
-pub(crate) struct Door {
+pub struct Door {
     metadata: mpsc::Sender<Incoming>,
     shards: Arc<[mpsc::Sender<Incoming>]>,
 }
 
 /// The receiving ends of a [`PeerAcceptor`].
-pub(crate) struct Seats {
-    pub(crate) metadata: Arrivals,
-    pub(crate) shards: Vec<Arrivals>,
+pub struct Seats {
+    pub metadata: Arrivals,
+    pub shards: Vec<Arrivals>,
 }
 
 /// The queue of connections for one endpoint.
 #[derive(Debug)]
-pub(crate) struct Arrivals(mpsc::Receiver<Incoming>);
+pub struct Arrivals(mpsc::Receiver<Incoming>);
 
 /// A connection delivered to its endpoint. It is unauthenticated until [`serve`](super::serve)
 /// completes the handshake.
 #[derive(Debug)]
-pub(crate) struct Incoming {
+pub struct Incoming {
     pub(super) socket: AcceptedSocket,
     pub(super) bytes_read: BytesMut,
     pub(super) seat: Seat,
 }
 
 /// Creates the acceptor and the endpoint queues of a node with `shards` shards.
-pub(crate) fn door(shards: u16) -> (Door, Seats) {
+pub fn door(shards: u16) -> (Door, Seats) {
     let seat = || {
         let (sender, receiver) = mpsc::channel(WAITING_FOR_A_SEAT);
         (sender, Arrivals(receiver))
@@ -72,14 +72,14 @@ pub(crate) fn door(shards: u16) -> (Door, Seats) {
 
 impl Arrivals {
     /// `None` once all acceptors are dropped. Cancel safe.
-    pub(crate) async fn next(&mut self) -> Option<Incoming> {
+    pub async fn next(&mut self) -> Option<Incoming> {
         self.0.recv().await
     }
 }
 
 impl Door {
     /// Whether a first frame with this header starts a peer connection.
-    pub(crate) fn is_for(header: &FrameHeader) -> bool {
+    pub fn is_for(header: &FrameHeader) -> bool {
         header.api == PeerHello::API
             && header.metadata_length <= GREETING.max_metadata
             && header.payload_length == 0
@@ -87,7 +87,7 @@ impl Door {
 
     /// Routes a connection, with the bytes already read. One that names no valid endpoint goes to
     /// the metadata thread, which responds with the error.
-    pub(crate) fn pass(&self, socket: AcceptedSocket, bytes_read: BytesMut) {
+    pub fn pass(&self, socket: AcceptedSocket, bytes_read: BytesMut) {
         let to_shard = |shard: ShardId| {
             let sender = self.shards.get(usize::from(shard.get()))?;
             Some((Seat::Shard(shard), sender))
@@ -111,7 +111,7 @@ impl Door {
 
     /// Reads the first frame, until `give_up` resolves, and routes a peer connection. Returns any
     /// other open connection with the bytes read.
-    pub(crate) async fn sort(
+    pub async fn sort(
         &self,
         socket: AcceptedSocket,
         patience: impl Future,
@@ -170,23 +170,27 @@ async fn read_opening(socket: &mut Connection, bytes: &mut BytesMut) -> io::Resu
 }
 
 /// The accept loop of the dedicated inter-broker port.
-pub(crate) async fn accept(listener: Listener, door: Door) {
+pub fn accept(listener: Listener, door: Door) -> LocalBoxFuture<'static, ()> {
+    Box::pin(accept_unboxed(listener, door))
+}
+
+async fn accept_unboxed(listener: Listener, door: Door) {
     let room = WaitingRoom::default();
     let mut log_limit = LogLimit::default();
     loop {
         let socket = match listener.accept().await {
             Ok(socket) => socket,
             Err(error) => {
-                if let Some(suppressed) = log_limit.allow(runtime::now()) {
+                if let Some(suppressed) = log_limit.allow(corelog_runtime::now()) {
                     tracing::warn!(%error, suppressed, "cannot accept a node's connection");
                 }
-                runtime::sleep(ACCEPT_PAUSE).await;
+                corelog_runtime::sleep(ACCEPT_PAUSE).await;
                 continue;
             }
         };
         let (door, place) = (door.clone(), room.enter(SILENT));
         let sort = async move {
-            let patience = place.during(runtime::sleep(FIRST_FRAME_TIMEOUT));
+            let patience = place.during(corelog_runtime::sleep(FIRST_FRAME_TIMEOUT));
             if let Some((socket, bytes_read)) = door.sort(socket, patience).await
                 && matches!(opening(&bytes_read), Opening::Other)
             {
@@ -194,8 +198,8 @@ pub(crate) async fn accept(listener: Listener, door: Door) {
                 door.pass(socket, bytes_read);
             }
         };
-        runtime::spawn(sort).detach();
+        corelog_runtime::spawn(sort).detach();
         // Let an evicted connection close before accepting the next.
-        runtime::yield_now().await;
+        corelog_runtime::yield_now().await;
     }
 }

@@ -4,12 +4,12 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use corelog_config::{BrokerConfig, Secret};
 use corelog_protocol::BrokerId;
+use corelog_runtime::Instant;
+use corelog_telemetry::log_limit::LogLimit;
 
 use super::addresses::Addresses;
-use crate::config::{BrokerConfig, Secret};
-use crate::log_limit::LogLimit;
-use crate::runtime::{self, Instant};
 
 /// Identical warnings are logged once per interval, because a rejected node retries several times a
 /// second.
@@ -56,7 +56,7 @@ impl Node {
 
     /// Logs a warning, unless it was logged recently.
     pub(super) fn warn(&self, words: String) {
-        let now = runtime::now();
+        let now = corelog_runtime::now();
         let mut told = self.told.borrow_mut();
         told.retain(|_, at| now - *at < REPEAT_AFTER);
         if !told.contains_key(&words)

@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
+use corelog_config::{BrokerConfig, ListenAddress};
 use corelog_protocol::{BrokerId, ShardId};
+use futures_util::future::LocalBoxFuture;
 
 use super::call::{self, Call, LinkError, Seat};
 use super::dial::Callee;
@@ -13,10 +15,9 @@ use super::link::Link;
 use super::node::Node;
 use super::serve::Guests;
 use super::stream::Stream;
-use crate::config::{BrokerConfig, ListenAddress};
 
 /// One thread's links to other nodes, and its limits on their incoming connections.
-pub(crate) struct Peers {
+pub struct Peers {
     pub(super) node: Rc<Node>,
     pub(super) guests: Guests,
     links: RefCell<BTreeMap<(BrokerId, Seat), Rc<Link>>>,
@@ -24,7 +25,7 @@ pub(crate) struct Peers {
 
 impl Peers {
     /// Starts with the addresses in `cluster.nodes`, and connects lazily.
-    pub(crate) fn new(config: &BrokerConfig) -> Rc<Self> {
+    pub fn new(config: &BrokerConfig) -> Rc<Self> {
         Rc::new(Self {
             node: Rc::new(Node::new(config)),
             guests: Guests::default(),
@@ -33,26 +34,26 @@ impl Peers {
     }
 
     /// From now on, rejects nodes of other clusters, even on established connections.
-    pub(crate) fn set_cluster_id(&self, cluster_id: &str) {
+    pub fn set_cluster_id(&self, cluster_id: &str) {
         self.node.cluster_id.replace(Some(cluster_id.to_owned()));
     }
 
     /// Records a node's advertised address, which is tried before the one in `cluster.nodes`.
-    pub(crate) fn learn(&self, broker: BrokerId, address: ListenAddress) {
+    pub fn learn(&self, broker: BrokerId, address: ListenAddress) {
         self.set_address(broker, Some(address));
     }
 
     /// Forgets a node's advertised address. The one in `cluster.nodes` stays.
-    pub(crate) fn forget(&self, broker: BrokerId) {
+    pub fn forget(&self, broker: BrokerId) {
         self.set_address(broker, None);
     }
 
-    pub(crate) fn address(&self, broker: BrokerId) -> Option<ListenAddress> {
+    pub fn address(&self, broker: BrokerId) -> Option<ListenAddress> {
         self.node.addresses.of(broker).into_iter().next()
     }
 
     /// Sends a request to a node's endpoint. `timeout` includes the time to connect.
-    pub(crate) async fn call<C: Call>(
+    pub async fn call<C: Call>(
         &self,
         broker: BrokerId,
         seat: Seat,
@@ -65,7 +66,7 @@ impl Peers {
     /// Sends a request to the metadata thread at `address`, over a one-off connection. Without
     /// `broker`, any node may respond, only [`IDENTIFY`](super::IDENTIFY) is allowed, and the
     /// responder's identity is not authenticated.
-    pub(crate) async fn call_at<C: Call>(
+    pub async fn call_at<C: Call>(
         &self,
         broker: Option<BrokerId>,
         address: &ListenAddress,
@@ -83,13 +84,15 @@ impl Peers {
     }
 
     /// Opens a stream to a broker's shard. The caller must send the first frame.
-    pub(crate) async fn open_stream(
+    pub fn open_stream(
         &self,
         broker: BrokerId,
         shard: ShardId,
-    ) -> Result<Stream, LinkError> {
-        let halves = self.callee(broker, Seat::Shard(shard))?.dial().await?;
-        Ok(Stream::new(broker, halves, true))
+    ) -> LocalBoxFuture<'_, Result<Stream, LinkError>> {
+        Box::pin(async move {
+            let halves = self.callee(broker, Seat::Shard(shard))?.dial().await?;
+            Ok(Stream::new(broker, halves, true))
+        })
     }
 
     fn link(&self, broker: BrokerId, seat: Seat) -> Result<Rc<Link>, LinkError> {

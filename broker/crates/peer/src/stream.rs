@@ -12,9 +12,9 @@ use std::time::Duration;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use corelog_protocol::BrokerId;
 use corelog_protocol::native::{FRAME_HEADER_BYTES, FrameHeader, FrameKind, FrameLimits};
+use corelog_runtime::{ReadHalf, WriteHalf, sleep};
 
 use super::wire::{Broken, Reader};
-use crate::runtime::{ReadHalf, WriteHalf, sleep};
 
 /// The API id of every stream frame.
 pub(super) const STREAM_API: u16 = 1027;
@@ -34,14 +34,14 @@ const TRUSTED_BYTES: usize = 2 << 20;
 const SILENT_SECONDS: u32 = 5;
 
 /// An authenticated connection between two shards.
-pub(crate) struct Stream {
+pub struct Stream {
     /// The remote broker.
-    pub(crate) node: BrokerId,
-    pub(crate) reader: StreamReader,
-    pub(crate) writer: StreamWriter,
+    pub node: BrokerId,
+    pub reader: StreamReader,
+    pub writer: StreamWriter,
 }
 
-pub(crate) struct StreamReader {
+pub struct StreamReader {
     socket: ReadHalf,
     unread: BytesMut,
     /// The frame kind that the peer sends.
@@ -51,7 +51,7 @@ pub(crate) struct StreamReader {
     has_heard: Rc<Cell<bool>>,
 }
 
-pub(crate) struct StreamWriter {
+pub struct StreamWriter {
     socket: WriteHalf,
     kind: FrameKind,
 }
@@ -87,7 +87,7 @@ impl Stream {
 
 impl StreamReader {
     /// Reads the next frame's metadata. Fails unless the previous payload was consumed.
-    pub(crate) async fn next(&mut self) -> Result<Bytes, Broken> {
+    pub async fn next(&mut self) -> Result<Bytes, Broken> {
         if self.bytes_left > 0 {
             return Err(Broken::PayloadLength);
         }
@@ -107,7 +107,7 @@ impl StreamReader {
     }
 
     /// The next piece of the payload.
-    pub(crate) async fn take(&mut self, length: usize) -> Result<Bytes, Broken> {
+    pub async fn take(&mut self, length: usize) -> Result<Bytes, Broken> {
         if length == 0 {
             return Ok(Bytes::new());
         }
@@ -122,7 +122,7 @@ impl StreamReader {
     }
 
     /// Drops the next piece of the payload.
-    pub(crate) async fn skip(&mut self, length: usize) -> Result<(), Broken> {
+    pub async fn skip(&mut self, length: usize) -> Result<(), Broken> {
         for done in (0..length).step_by(READ_BYTES) {
             self.take(READ_BYTES.min(length - done)).await?;
         }
@@ -130,13 +130,13 @@ impl StreamReader {
     }
 
     /// Resets the [idle timer](Self::silence), for when this side is not reading.
-    pub(crate) fn excuse_silence(&self) {
+    pub fn excuse_silence(&self) {
         self.has_heard.set(true);
     }
 
     /// Fills `room` with the next piece of the payload: first from buffered bytes, then directly
     /// from the socket.
-    pub(crate) async fn fill(&mut self, mut room: impl BufMut) -> Result<(), Broken> {
+    pub async fn fill(&mut self, mut room: impl BufMut) -> Result<(), Broken> {
         self.count_off(room.remaining_mut())?;
         let early = self.unread.len().min(room.remaining_mut());
         room.put_slice(&self.unread[..early]);
@@ -150,10 +150,7 @@ impl StreamReader {
 
     /// Resolves after the idle timeout, and calls `each_second` until then. Time during which this
     /// process was paused does not count.
-    pub(crate) fn silence<F: FnMut()>(
-        &self,
-        mut each_second: F,
-    ) -> impl Future<Output = Broken> + use<F> {
+    pub fn silence<F: FnMut()>(&self, mut each_second: F) -> impl Future<Output = Broken> + use<F> {
         let has_heard = Rc::clone(&self.has_heard);
         async move {
             let mut silent = 0;
@@ -197,7 +194,7 @@ impl StreamReader {
 
 impl StreamWriter {
     /// Sends one frame with a vectored write, without copying. Has no timeout.
-    pub(crate) async fn send<'a>(
+    pub async fn send<'a>(
         &mut self,
         metadata: &[u8],
         payload: impl Iterator<Item = &'a [u8]> + Clone,

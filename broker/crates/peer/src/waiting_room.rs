@@ -5,20 +5,19 @@ use std::collections::BTreeMap;
 use std::pin::pin;
 use std::rc::Rc;
 
+use corelog_runtime::oneshot;
 use futures_util::future::{Either, select};
-
-use crate::runtime::oneshot;
 
 /// Evicts the oldest connection when full. A real node identifies itself at once, so silent
 /// connections cannot lock it out.
 #[derive(Default)]
-pub(crate) struct WaitingRoom {
+pub struct WaitingRoom {
     places: Rc<RefCell<BTreeMap<u64, oneshot::Sender<()>>>>,
     next: Cell<u64>,
 }
 
 /// A slot in [`PendingConnections`], released on drop.
-pub(crate) struct Place {
+pub struct Place {
     places: Rc<RefCell<BTreeMap<u64, oneshot::Sender<()>>>>,
     number: u64,
     lost: oneshot::Receiver<()>,
@@ -26,7 +25,7 @@ pub(crate) struct Place {
 
 impl WaitingRoom {
     /// Takes a slot, evicting the oldest ones beyond `size`.
-    pub(crate) fn enter(&self, size: usize) -> Place {
+    pub fn enter(&self, size: usize) -> Place {
         let number = self.next.replace(self.next.get() + 1);
         let (keep, lost) = oneshot::channel();
         let mut places = self.places.borrow_mut();
@@ -44,7 +43,7 @@ impl WaitingRoom {
 
 impl Place {
     /// Awaits `future`. Returns `None` if the slot is evicted first.
-    pub(crate) async fn during<T>(mut self, future: impl Future<Output = T>) -> Option<T> {
+    pub async fn during<T>(mut self, future: impl Future<Output = T>) -> Option<T> {
         match select(pin!(future), &mut self.lost).await {
             Either::Left((output, _)) => Some(output),
             Either::Right(_) => None,

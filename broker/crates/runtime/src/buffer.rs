@@ -107,7 +107,8 @@ impl BufferPool {
     }
 
     /// Converts a charge against this pool into a buffer of the same size.
-    pub(crate) fn aligned_from(&self, charge: Charge) -> AlignedBuffer {
+    #[doc(hidden)]
+    pub fn aligned_from(&self, charge: Charge) -> AlignedBuffer {
         self.make_aligned(charge.0)
     }
 
@@ -119,7 +120,8 @@ impl BufferPool {
 
     /// Like [`BufferPool::append_buffer`], but deducts the capacity from a charge against this
     /// pool.
-    pub(crate) fn append_buffer_from(&self, charge: &mut Charge, capacity: usize) -> AppendBuffer {
+    #[doc(hidden)]
+    pub fn append_buffer_from(&self, charge: &mut Charge, capacity: usize) -> AppendBuffer {
         self.make_append(Held {
             permit: charge.0.permit.split_off(capacity / BLOCK),
             in_share: Rc::clone(&charge.0.in_share),
@@ -128,6 +130,7 @@ impl BufferPool {
 
     /// Charges `bytes`, rounded up to blocks, for memory allocated elsewhere, such as read results
     /// and received frames.
+    #[inline]
     pub fn charge(&self, bytes: usize) -> Result<Charge, OutOfBudget> {
         Ok(self.make_charge(self.permit(bytes.next_multiple_of(BLOCK))?))
     }
@@ -141,7 +144,8 @@ impl BufferPool {
     }
 
     /// Whether any task is waiting for memory.
-    pub(crate) fn is_awaited(&self) -> bool {
+    #[doc(hidden)]
+    pub fn is_awaited(&self) -> bool {
         self.pool.blocks.has_line()
     }
 
@@ -320,10 +324,12 @@ pub struct AlignedBuffer {
 }
 
 impl AlignedBuffer {
+    #[inline]
     pub fn len(&self) -> usize {
         self.len
     }
 
+    #[inline]
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
@@ -345,12 +351,14 @@ impl AlignedBuffer {
 impl Deref for AlignedBuffer {
     type Target = [u8];
 
+    #[inline]
     fn deref(&self) -> &[u8] {
         self.lease.memory().slice(self.len)
     }
 }
 
 impl DerefMut for AlignedBuffer {
+    #[inline]
     fn deref_mut(&mut self) -> &mut [u8] {
         let len = self.len;
         self.lease.memory_mut().slice_mut(len)
@@ -379,7 +387,8 @@ pub struct AppendBuffer(Rc<Filled>);
 impl AppendBuffer {
     /// Allocates at most one block outside the budget, so it never waits. The caller must bound the
     /// number of such buffers.
-    pub(crate) fn unpooled(capacity: usize) -> Self {
+    #[doc(hidden)]
+    pub fn unpooled(capacity: usize) -> Self {
         assert!(capacity <= BLOCK, "larger buffers come from a pool");
         Self(Rc::new(Filled {
             len: Cell::new(0),
@@ -390,27 +399,33 @@ impl AppendBuffer {
         }))
     }
 
+    #[inline]
     pub fn capacity(&self) -> usize {
         self.0.lease.memory().len()
     }
 
+    #[inline]
     pub fn len(&self) -> usize {
         self.0.len.get()
     }
 
+    #[inline]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
+    #[inline]
     pub fn remaining(&self) -> usize {
         self.capacity() - self.len()
     }
 
+    #[inline]
     pub fn as_slice(&self) -> &[u8] {
         self.0.bytes(0, self.len())
     }
 
     /// Mutable access to the filled part; `None` while a slice exists or a write is in flight.
+    #[inline]
     pub fn as_mut_slice(&mut self) -> Option<&mut [u8]> {
         let Filled { len, lease } = Rc::get_mut(&mut self.0)?;
         let memory = lease.memory_mut();
@@ -420,6 +435,7 @@ impl AppendBuffer {
 
     /// Appends as many bytes as fit, and returns the count.
     #[expect(unsafe_code, reason = "writes beside slices that are lent out")]
+    #[inline]
     pub fn append(&mut self, bytes: &[u8]) -> usize {
         let start = self.len();
         let taken = bytes.len().min(self.remaining());
@@ -442,6 +458,7 @@ impl AppendBuffer {
     }
 
     /// Returns an immutable slice of the filled part.
+    #[inline]
     pub fn slice(&self, range: Range<usize>) -> BufferSlice {
         assert!(range.start <= range.end, "a range runs forward");
         assert!(
@@ -494,6 +511,7 @@ pub struct BufferSlice {
 
 impl BufferSlice {
     /// Returns a subslice. The range is relative to this slice.
+    #[inline]
     pub fn slice(&self, range: Range<usize>) -> BufferSlice {
         assert!(range.start <= range.end, "a range runs forward");
         assert!(range.end <= self.len(), "a part lies within the whole");
@@ -505,6 +523,7 @@ impl BufferSlice {
     }
 
     /// The memory that this slice keeps alive: its whole buffer.
+    #[inline]
     pub fn held_bytes(&self) -> usize {
         self.filled.lease.memory().len()
     }
@@ -518,12 +537,14 @@ impl BufferSlice {
 impl Deref for BufferSlice {
     type Target = [u8];
 
+    #[inline]
     fn deref(&self) -> &[u8] {
         self.filled.bytes(self.start, self.end)
     }
 }
 
 impl AsRef<[u8]> for BufferSlice {
+    #[inline]
     fn as_ref(&self) -> &[u8] {
         self
     }

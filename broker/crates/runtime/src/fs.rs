@@ -18,8 +18,10 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
+use futures_util::future::LocalBoxFuture;
+
 use self::reserve::Reserve;
-pub(crate) use self::reserve::{first_reserve, holder_of_reserve};
+pub use self::reserve::{first_reserve, holder_of_reserve};
 use super::buffer::{AlignedBuffer, AppendBuffer, BLOCK, BufferSlice};
 use super::read_buffer::ReadBuffer;
 use super::real;
@@ -86,9 +88,11 @@ enum Root {
 impl Storage {
     /// Opens a real directory, creating it if needed. Call this once per executor, before it opens
     /// any other file on the device: glommio chooses its read mode from the first file.
-    pub async fn real(root: PathBuf) -> io::Result<Self> {
-        let root = real::Directory::open(root).await?;
-        Ok(Self::new(Root::Real(Rc::new(root))))
+    pub fn real(root: PathBuf) -> LocalBoxFuture<'static, io::Result<Self>> {
+        Box::pin(async move {
+            let root = real::Directory::open(root).await?;
+            Ok(Self::new(Root::Real(Rc::new(root))))
+        })
     }
 
     pub fn simulated(disk: SimulatedDisk) -> Self {
@@ -100,18 +104,24 @@ impl Storage {
         Self { root, reserve }
     }
 
-    pub async fn open(&self, path: &Path, mode: OpenMode) -> io::Result<File> {
-        let inner = match &self.root {
-            Root::Real(root) => {
-                let open = || root.open_file(path, mode);
-                FileInner::Real(root.descriptors.patiently(open).await?)
-            }
-            Root::Simulated(disk) => {
-                let file = disk.open(path, mode).await;
-                FileInner::Simulated(file.map_err(|error| at("open", path, &error))?)
-            }
-        };
-        Ok(File(inner))
+    pub fn open<'a>(
+        &'a self,
+        path: &'a Path,
+        mode: OpenMode,
+    ) -> LocalBoxFuture<'a, io::Result<File>> {
+        Box::pin(async move {
+            let inner = match &self.root {
+                Root::Real(root) => {
+                    let open = || root.open_file(path, mode);
+                    FileInner::Real(root.descriptors.patiently(open).await?)
+                }
+                Root::Simulated(disk) => {
+                    let file = disk.open(path, mode).await;
+                    FileInner::Simulated(file.map_err(|error| at("open", path, &error))?)
+                }
+            };
+            Ok(File(inner))
+        })
     }
 
     /// Creates a directory and its ancestors. Each is durable once its parent is fsynced.
@@ -203,28 +213,40 @@ impl Storage {
     }
 
     /// Reads a whole small file. Fails if it is longer than `max_len`.
-    pub async fn read_file(&self, path: &Path, max_len: u64) -> io::Result<Vec<u8>> {
-        match &self.root {
-            Root::Real(root) => {
-                root.descriptors
-                    .patiently(|| root.read_file(path, max_len))
-                    .await
+    pub fn read_file<'a>(
+        &'a self,
+        path: &'a Path,
+        max_len: u64,
+    ) -> LocalBoxFuture<'a, io::Result<Vec<u8>>> {
+        Box::pin(async move {
+            match &self.root {
+                Root::Real(root) => {
+                    root.descriptors
+                        .patiently(|| root.read_file(path, max_len))
+                        .await
+                }
+                Root::Simulated(disk) => read_whole(disk, path, max_len).await,
             }
-            Root::Simulated(disk) => read_whole(disk, path, max_len).await,
-        }
-        .map_err(|error| at("read", path, &error))
+            .map_err(|error| at("read", path, &error))
+        })
     }
 
     /// Replaces a small file atomically and durably. On a full disk this draws on
     /// [`Storage::hold_reserve`], so use it only for files that are needed to free space.
-    pub async fn replace_file(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {
-        match self.replace_if_room(path, bytes).await {
-            Err(full) if is_full(&full) => match self.replace_from_reserve(path, bytes).await {
-                Ok(false) => Err(full),
-                replaced => replaced.map(drop),
-            },
-            replaced => replaced,
-        }
+    pub fn replace_file<'a>(
+        &'a self,
+        path: &'a Path,
+        bytes: &'a [u8],
+    ) -> LocalBoxFuture<'a, io::Result<()>> {
+        Box::pin(async move {
+            match self.replace_if_room(path, bytes).await {
+                Err(full) if is_full(&full) => match self.replace_from_reserve(path, bytes).await {
+                    Ok(false) => Err(full),
+                    replaced => replaced.map(drop),
+                },
+                replaced => replaced,
+            }
+        })
     }
 
     /// Makes later operations wait, instead of failing, when file descriptors run out. `unused`
@@ -274,7 +296,7 @@ impl Storage {
 }
 
 /// Whether the file system is full or the quota is exceeded.
-pub(crate) fn is_full(error: &io::Error) -> bool {
+pub fn is_full(error: &io::Error) -> bool {
     matches!(
         error.kind(),
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
@@ -282,12 +304,12 @@ pub(crate) fn is_full(error: &io::Error) -> bool {
 }
 
 /// The process, or the machine, has no file descriptor left.
-pub(crate) fn is_short_of_files(error: &io::Error) -> bool {
+pub fn is_short_of_files(error: &io::Error) -> bool {
     matches!(system_code(error), Some(libc::EMFILE | libc::ENFILE))
 }
 
 /// The device cannot read a sector, or the file system has found its own checksum or structure wrong.
-pub(crate) fn is_media_error(error: &io::Error) -> bool {
+pub fn is_media_error(error: &io::Error) -> bool {
     matches!(
         system_code(error),
         Some(libc::EIO | libc::ENODATA | libc::EILSEQ | libc::EBADMSG | libc::EUCLEAN)

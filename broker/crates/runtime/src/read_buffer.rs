@@ -22,7 +22,8 @@ enum Bytes {
 }
 
 impl ReadBuffer {
-    pub(crate) fn from_bytes(bytes: Rc<Vec<u8>>) -> Self {
+    #[doc(hidden)]
+    pub fn from_bytes(bytes: Rc<Vec<u8>>) -> Self {
         Self {
             part: 0..bytes.len(),
             bytes: Bytes::Shared(bytes),
@@ -45,12 +46,14 @@ impl ReadBuffer {
     }
 
     /// The memory that this buffer keeps alive: its charge, or its length if that is larger.
+    #[inline]
     pub fn held_bytes(&self) -> usize {
         let charged = self.charge.as_ref().map_or(0, |charge| charge.bytes());
         charged.max(self.len())
     }
 
     /// Returns a subslice. The range is relative to this buffer.
+    #[inline]
     pub fn slice(&self, range: Range<usize>) -> Self {
         assert!(range.start <= range.end, "a range runs forward");
         assert!(range.end <= self.len(), "a part lies within the whole");
@@ -64,6 +67,7 @@ impl ReadBuffer {
 impl Deref for ReadBuffer {
     type Target = [u8];
 
+    #[inline]
     fn deref(&self) -> &[u8] {
         match &self.bytes {
             Bytes::Direct(bytes) => &bytes[self.part.clone()],
@@ -73,6 +77,7 @@ impl Deref for ReadBuffer {
 }
 
 impl AsRef<[u8]> for ReadBuffer {
+    #[inline]
     fn as_ref(&self) -> &[u8] {
         self
     }

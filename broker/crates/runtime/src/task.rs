@@ -86,7 +86,7 @@ pub async fn beside<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static
 }
 
 /// Yields to the ready tasks. Unlike [`yield_now`], it does not wait for the next I/O poll.
-pub(crate) async fn pend_once() {
+pub async fn pend_once() {
     let mut pended = false;
     poll_fn(|context| {
         if pended {

@@ -1,6 +1,6 @@
 //! Injectable bugs that the cluster simulation must detect.
 
-use crate::canary::canaries;
+use corelog_runtime::canaries;
 
 canaries! {
     /// A partition's files are deleted when the broker loses its leadership.

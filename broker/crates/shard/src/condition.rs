@@ -5,17 +5,17 @@ use std::time::Duration;
 use super::state::ShardState;
 
 #[derive(Default, Debug)]
-pub(crate) struct ShardCondition {
+pub struct ShardCondition {
     /// A fault that disqualifies the shard from leading. A full disk is not one: it still serves
     /// reads and deletions.
-    pub(crate) trouble: Option<String>,
-    pub(crate) is_disk_full: bool,
+    pub trouble: Option<String>,
+    pub is_disk_full: bool,
     /// A follower has recently echoed a timestamp from this shard.
-    pub(crate) is_followed: bool,
+    pub is_followed: bool,
     /// Set while appends are pending: a counter that changes whenever one makes progress.
-    pub(crate) append_progress: Option<u64>,
+    pub append_progress: Option<u64>,
     /// A partition that it should lead and has not opened, while other replicas are in the ISR.
-    pub(crate) unserved: Option<String>,
+    pub unserved: Option<String>,
 }
 
 impl ShardState {

@@ -2,38 +2,38 @@
 
 use std::sync::Arc;
 
-use crate::runtime::{self, Instant};
+use corelog_runtime::Instant;
 
 /// Counts the connections of all shards. The accepting shard owns it; permits migrate with their
 /// connections and are released without a message.
 #[derive(Debug, Default)]
-pub(crate) struct ConnectionLimit(Arc<()>);
+pub struct ConnectionLimit(Arc<()>);
 
 /// One open connection, on any shard. Released on drop.
 #[derive(Debug)]
-pub(crate) struct ConnectionPermit {
+pub struct ConnectionPermit {
     _counted: Arc<()>,
     accepted: Instant,
 }
 
 impl ConnectionPermit {
     /// When the connection was accepted. Orders connections across shards.
-    pub(crate) fn accepted(&self) -> Instant {
+    pub fn accepted(&self) -> Instant {
         self.accepted
     }
 }
 
 impl ConnectionLimit {
     /// Issues the permit for a newly accepted connection.
-    pub(crate) fn permit(&self) -> ConnectionPermit {
+    pub fn permit(&self) -> ConnectionPermit {
         ConnectionPermit {
             _counted: Arc::clone(&self.0),
-            accepted: runtime::now(),
+            accepted: corelog_runtime::now(),
         }
     }
 
     /// The number of outstanding permits.
-    pub(crate) fn open(&self) -> usize {
+    pub fn open(&self) -> usize {
         Arc::strong_count(&self.0) - 1
     }
 }

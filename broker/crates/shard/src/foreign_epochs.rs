@@ -8,13 +8,14 @@ use std::collections::BTreeMap;
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
+use corelog_metadata::cluster::ControllerError;
+use corelog_metadata::command::Command;
 use corelog_protocol::{LeaderEpoch, PartitionIndex, TopicId};
+use corelog_replica::partition::Partition;
+use corelog_runtime::{sleep, spawn};
+use corelog_types::TopicPartition;
 
 use super::state::ShardState;
-use crate::controller::{Command, ControllerError};
-use crate::log::TopicPartition;
-use crate::partition::Partition;
-use crate::runtime::{sleep, spawn};
 
 /// Higher epochs are not adopted. No real cluster gets this far, and every broker restart needs a
 /// new one.

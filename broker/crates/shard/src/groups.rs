@@ -6,25 +6,24 @@ use std::collections::{BTreeMap, HashSet};
 use std::rc::Rc;
 use std::time::Duration;
 
+use corelog_config::BrokerConfig;
+use corelog_coordinator::group::consumer::Topics;
+use corelog_coordinator::group::coordinator::{Answer, Command, CoordinatorConfig, ListedGroup};
+use corelog_metadata::OFFSETS_TOPIC;
+use corelog_metadata::command::NewTopic;
 use corelog_protocol::{ErrorCode, RouteHint, ShardId, TopicId};
+use corelog_types::{GroupId, Refusal, TopicPartition};
+use futures_util::future::LocalBoxFuture;
 
 use super::coordinator::GroupCoordinator;
 use super::ledger::{CoordinatorPlace, Spread, compacted_topic};
 use super::message::ShardMessage;
 use super::router::Router;
 use super::state::ShardState;
-use crate::config::BrokerConfig;
-use crate::controller::NewTopic;
-use crate::group::GroupId;
-use crate::group::consumer::Topics;
-use crate::group::coordinator::{Answer, Command, CoordinatorConfig, ListedGroup};
-use crate::log::TopicPartition;
-use crate::metadata::OFFSETS_TOPIC;
-use crate::partition::Refusal;
 
 /// Settings for auto-creating `__consumer_offsets`.
 #[derive(Clone, Debug)]
-pub(crate) struct OffsetsTopicOptions {
+pub struct OffsetsTopicOptions {
     /// `offsets.topic.num.partitions`
     pub(crate) partitions: u32,
     /// `offsets.topic.segment.bytes`
@@ -41,7 +40,7 @@ impl From<&BrokerConfig> for OffsetsTopicOptions {
 }
 
 impl OffsetsTopicOptions {
-    pub(crate) fn new_topic(&self) -> NewTopic {
+    pub fn new_topic(&self) -> NewTopic {
         compacted_topic(OFFSETS_TOPIC, self.partitions, self.segment_bytes)
     }
 }
@@ -59,7 +58,7 @@ pub(super) struct Groups {
 
 /// The response to a group command.
 #[derive(Debug)]
-pub(crate) struct GroupOutcome {
+pub struct GroupOutcome {
     pub result: Result<Answer, Refusal>,
     /// Where to send the next command for this group: set when this one reached the wrong shard or broker.
     pub hint: Option<RouteHint>,
@@ -188,7 +187,16 @@ impl ShardState {
 impl Router {
     /// Routes a group command to its coordinator, and responds once the result is durable. A
     /// heartbeat whose coordinator is on this shard may be parked for up to `max_wait`.
-    pub(crate) async fn group(
+    pub fn group(
+        &self,
+        group_id: GroupId,
+        command: Command,
+        patience: Duration,
+    ) -> LocalBoxFuture<'_, GroupOutcome> {
+        Box::pin(self.group_unboxed(group_id, command, patience))
+    }
+
+    async fn group_unboxed(
         &self,
         group_id: GroupId,
         command: Command,
@@ -235,37 +243,41 @@ impl Router {
     }
 
     /// Finds a group's coordinator, creating `__consumer_offsets` on first use.
-    pub(crate) async fn coordinator(
-        &self,
-        group_id: &GroupId,
-    ) -> Result<CoordinatorPlace, Refusal> {
-        let topic = || self.shard.groups.topic.new_topic();
-        self.make_ledgers(OFFSETS_TOPIC, topic).await?;
-        let spread = match self.image().groups_lie_as_in_kafka {
-            true => Spread::AsInKafka,
-            false => Spread::Masked,
-        };
-        self.shard
-            .ledger_of(OFFSETS_TOPIC, group_id.as_str(), spread)
+    pub fn coordinator<'a>(
+        &'a self,
+        group_id: &'a GroupId,
+    ) -> LocalBoxFuture<'a, Result<CoordinatorPlace, Refusal>> {
+        Box::pin(async move {
+            let topic = || self.shard.groups.topic.new_topic();
+            self.make_ledgers(OFFSETS_TOPIC, topic).await?;
+            let spread = match self.image().groups_lie_as_in_kafka {
+                true => Spread::AsInKafka,
+                false => Spread::Masked,
+            };
+            self.shard
+                .ledger_of(OFFSETS_TOPIC, group_id.as_str(), spread)
+        })
     }
 
     /// Every group of this broker, in order of its name.
-    pub(crate) async fn list_groups(&self) -> Result<Vec<ListedGroup>, Refusal> {
-        let mut groups = Vec::new();
-        for shard in (0..self.shards()).map(ShardId::new) {
-            if shard == self.shard_id() {
-                groups.extend(self.shard.list_groups().await?);
-                continue;
+    pub fn list_groups(&self) -> LocalBoxFuture<'_, Result<Vec<ListedGroup>, Refusal>> {
+        Box::pin(async move {
+            let mut groups = Vec::new();
+            for shard in (0..self.shards()).map(ShardId::new) {
+                if shard == self.shard_id() {
+                    groups.extend(self.shard.list_groups().await?);
+                    continue;
+                }
+                let forwarder = self.shard.request_forwarder(shard);
+                forwarder.room().await;
+                let answer = forwarder.send(|reply| ShardMessage::ListGroups { reply });
+                groups.extend(answer.await.unwrap_or_else(|| Err(stopping()))?);
             }
-            let forwarder = self.shard.request_forwarder(shard);
-            forwarder.room().await;
-            let answer = forwarder.send(|reply| ShardMessage::ListGroups { reply });
-            groups.extend(answer.await.unwrap_or_else(|| Err(stopping()))?);
-        }
-        let mut seen = HashSet::new();
-        groups.retain(|group: &ListedGroup| seen.insert(group.group_id.clone()));
-        groups.sort_unstable_by(|a, b| a.group_id.cmp(&b.group_id));
-        Ok(groups)
+            let mut seen = HashSet::new();
+            groups.retain(|group: &ListedGroup| seen.insert(group.group_id.clone()));
+            groups.sort_unstable_by(|a, b| a.group_id.cmp(&b.group_id));
+            Ok(groups)
+        })
     }
 }
 

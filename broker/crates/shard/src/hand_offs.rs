@@ -3,8 +3,9 @@
 use std::cell::RefCell;
 use std::collections::VecDeque;
 
+use corelog_runtime::Notify;
+
 use super::message::{HandedOff, Listening};
-use crate::runtime::Notify;
 
 /// Queue limit per listener. Further connections are closed, and their clients reconnect.
 const MAX_WAITING: usize = 1024;

@@ -9,14 +9,15 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
+use corelog_metadata::cluster::ControllerError;
+use corelog_metadata::command::{Command, Outcome, SeenPartition};
 use corelog_protocol::BrokerId;
+use corelog_replica::partition::{Hold, Offer, Partition};
+use corelog_runtime::{Event, Notify, now, sleep, spawn, timeout};
+use corelog_telemetry::metrics::Histogram;
+use corelog_types::{LEASE, TopicPartition};
 
 use super::state::ShardState;
-use crate::controller::{Command, ControllerError, Outcome, SeenPartition};
-use crate::log::TopicPartition;
-use crate::metrics::Histogram;
-use crate::partition::{Hold, LEASE, Offer, Partition};
-use crate::runtime::{Event, Notify, now, sleep, spawn, timeout};
 
 /// Backoff after an attempt that did not pause produces. Doubles up to `BACKOFF`.
 const FIRST_PAUSE: Duration = Duration::from_millis(10);

@@ -5,17 +5,17 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use corelog_metadata::{MetadataImage, PartitionImage};
 use corelog_protocol::LeaderEpoch;
+use corelog_replica::partition::{Beginning, Partition, Terms};
+use corelog_runtime::{Instant, now};
+use corelog_types::{Freshness, TopicPartition};
 
 use super::hand_overs::HandOvers;
 use super::ownership::OwnedPartition;
 use super::partitions::Slot;
 use super::router::Router;
 use super::state::ShardState;
-use crate::log::TopicPartition;
-use crate::metadata::{MetadataImage, PartitionImage};
-use crate::partition::{Beginning, Freshness, Partition, Terms};
-use crate::runtime::{Instant, now};
 
 #[derive(Default)]
 pub(super) struct Leadership {
@@ -111,7 +111,7 @@ impl ShardState {
 impl Router {
     /// Whether the image names this broker as leader although it has most likely been replaced.
     /// Metadata responses then report no leader, or clients would keep coming back.
-    pub(crate) fn is_replaced_as_leader(&self, partition: &PartitionImage) -> bool {
+    pub fn is_replaced_as_leader(&self, partition: &PartitionImage) -> bool {
         partition.leader == Some(self.shard.broker_id)
             && partition.holders().nth(1).is_some()
             && self.shard.leadership.freshness.borrow().is_outdated(now)
@@ -119,7 +119,7 @@ impl Router {
 
     /// Like [`Router::image`], but includes an image that is still being applied. It names the new
     /// leader of a partition that has just rejected a request.
-    pub(crate) fn image_of_roles(&self) -> Arc<MetadataImage> {
+    pub fn image_of_roles(&self) -> Arc<MetadataImage> {
         self.shard.image_of_roles()
     }
 }

@@ -5,29 +5,29 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use corelog_coordinator::{group, transaction};
+use corelog_metadata::cluster::{ClusterView, ControllerError, VoterChange};
+use corelog_metadata::command;
 use corelog_protocol::TopicId;
+use corelog_replica::partition::{
+    DeleteRecordsCommand, DeleteRecordsOutcome, DescribeOutcome, DescribeProducersOutcome,
+    FetchCommand, Fetched, ListOffsetsCommand, ListOffsetsOutcome, Outcome, ProduceCommand,
+    ProduceOutcome, Source,
+};
+use corelog_runtime::{AcceptedSocket, Instant, remote};
+use corelog_telemetry::metrics::{ClusterSnapshot, Lags, ShardFigures, ShardSnapshot};
+use corelog_types::{GroupId, Marker, Refusal, Sender, TopicPartition, TransactionalId};
 
 use super::connection_limit::ConnectionPermit;
 use super::replica_logs::ReplicaLogs;
 use super::transactions::{Listing, Round};
-use crate::controller::{self, ControllerError};
-use crate::group::{self, GroupId};
-use crate::log::TopicPartition;
-use crate::metrics::{ClusterSnapshot, Lags, ShardFigures, ShardSnapshot};
-use crate::partition::{
-    DeleteRecordsCommand, DeleteRecordsOutcome, DescribeOutcome, DescribeProducersOutcome,
-    FetchCommand, Fetched, ListOffsetsCommand, ListOffsetsOutcome, Marker, Outcome, ProduceCommand,
-    ProduceOutcome, Refusal, Sender, Source, TransactionalId,
-};
-use crate::runtime::{AcceptedSocket, Instant, remote};
-use crate::transaction;
 
 /// The response to a forwarded fetch. The data is copied, because log buffers never leave their
 /// shard.
 pub(crate) type CopiedFetchOutcome = Outcome<Fetched<Bytes>>;
 
 #[derive(Debug)]
-pub(crate) enum ShardMessage {
+pub enum ShardMessage {
     Produce {
         command: ProduceCommand,
         sender: Option<Sender>,
@@ -92,12 +92,12 @@ pub(crate) enum ShardMessage {
     },
     /// To the metadata thread.
     Controller {
-        command: controller::Command,
-        reply: remote::ReplySender<Result<controller::Outcome, ControllerError>>,
+        command: command::Command,
+        reply: remote::ReplySender<Result<command::Outcome, ControllerError>>,
     },
     /// To the metadata thread.
     ViewCluster {
-        reply: remote::ReplySender<Result<controller::ClusterView, ControllerError>>,
+        reply: remote::ReplySender<Result<ClusterView, ControllerError>>,
     },
     /// To the metadata thread.
     HighestMetadataOffset {
@@ -105,7 +105,7 @@ pub(crate) enum ShardMessage {
     },
     /// To the metadata thread.
     ChangeVoters {
-        change: controller::VoterChange,
+        change: VoterChange,
         reply: remote::ReplySender<Result<(), ControllerError>>,
     },
     /// To the metadata thread: the sender has fully applied the image at `offset`.
@@ -155,14 +155,14 @@ pub(crate) enum ShardMessage {
 
 /// The wire protocol of a listener.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Listening {
+pub enum Listening {
     Native,
     Kafka,
 }
 
 /// A connection that is migrating to the shard that will serve it.
 #[derive(Debug)]
-pub(crate) struct HandedOff {
+pub struct HandedOff {
     pub listening: Listening,
     pub socket: AcceptedSocket,
     /// What the accepting shard read from the socket, a Hello included.
@@ -173,7 +173,7 @@ pub(crate) struct HandedOff {
 
 /// The phases of a controlled shutdown. Every shard finishes a phase before any starts the next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum StopPhase {
+pub enum StopPhase {
     /// The metadata thread transfers this broker's leaderships.
     Leaders,
     /// Stop accepting, notify the connections, complete their requests and close them.
@@ -185,4 +185,4 @@ pub(crate) enum StopPhase {
 }
 
 /// Reports that a thread has finished a shutdown phase, with any error.
-pub(crate) type StopReply = remote::ReplySender<Result<(), String>>;
+pub type StopReply = remote::ReplySender<Result<(), String>>;

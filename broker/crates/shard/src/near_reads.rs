@@ -7,21 +7,21 @@
 
 use std::rc::Rc;
 
+use corelog_metadata::{BrokerRegistration, shard_of};
 use corelog_protocol::{BrokerId, RouteHint};
+use corelog_replica::partition::{FetchCommand, FetchOutcome, Source};
+use corelog_runtime::now;
+use corelog_types::TopicPartition;
 
 use super::router::Router;
 use super::serve::fetch_local;
-use crate::log::TopicPartition;
-use crate::metadata::{BrokerRegistration, shard_of};
-use crate::partition::{FetchCommand, FetchOutcome, Source};
-use crate::runtime::now;
 
 /// Longer rack ids are ignored, which bounds the memory that a connection retains.
 const RACK_BYTES_MAX: usize = 1024;
 
 /// A consumer that has sent its rack id.
 #[derive(Clone, Debug)]
-pub(crate) struct Reader {
+pub struct Reader {
     rack: Rc<str>,
     /// It can only be sent to brokers that have a Kafka listener.
     is_kafkas: bool,
@@ -35,14 +35,14 @@ enum Near {
 
 impl Reader {
     /// `None` if the rack id is empty or too long.
-    pub(crate) fn native(rack: &str) -> Option<Self> {
+    pub fn native(rack: &str) -> Option<Self> {
         (1..=RACK_BYTES_MAX).contains(&rack.len()).then(|| Self {
             rack: rack.into(),
             is_kafkas: false,
         })
     }
 
-    pub(crate) fn of_kafka(rack: &str) -> Option<Self> {
+    pub fn of_kafka(rack: &str) -> Option<Self> {
         let is_kafkas = true;
         Self::native(rack).map(|it| Self { is_kafkas, ..it })
     }
@@ -56,11 +56,7 @@ impl Reader {
 
 impl Router {
     /// Like [`Router::fetch`], but may return a preferred read replica instead of records.
-    pub(crate) async fn fetch_for(
-        &self,
-        reader: Option<&Reader>,
-        command: FetchCommand,
-    ) -> FetchOutcome {
+    pub async fn fetch_for(&self, reader: Option<&Reader>, command: FetchCommand) -> FetchOutcome {
         match reader.and_then(|reader| self.near(reader, command.topic_partition)) {
             None => self.fetch(command).await,
             // Boxed, so that this path does not enlarge every fetch's future.
@@ -69,7 +65,7 @@ impl Router {
     }
 
     /// The broker that the consumer should fetch from next, if `outcome` redirects it.
-    pub(crate) fn nearer_replica(&self, outcome: &FetchOutcome) -> Option<BrokerId> {
+    pub fn nearer_replica(&self, outcome: &FetchOutcome) -> Option<BrokerId> {
         let hint = outcome.hint.filter(|_| outcome.result.is_ok())?;
         (hint.broker != self.broker_id()).then_some(hint.broker)
     }

@@ -7,14 +7,15 @@ use std::task::{Context, Poll};
 
 use corelog_protocol::ErrorCode;
 use corelog_protocol::RouteHint;
+use corelog_replica::partition::{CrowdedPartition, Outcome, ProduceOutcome, SubmittedProduce};
+use corelog_types::Refusal;
 
 use super::forwarder::{Forwarded, Forwarder};
-use crate::partition::{CrowdedPartition, Outcome, ProduceOutcome, Refusal, SubmittedProduce};
 
 /// Resolves to one partition's response. The produce's order was fixed when
 /// [`super::Router::produce`] returned; dropping this does not cancel it.
 #[must_use = "a connection has to answer, or at least to mind `room`"]
-pub(crate) struct PendingProduce(State);
+pub struct PendingProduce(State);
 
 enum State {
     Answered(Option<Box<ProduceOutcome>>),
@@ -45,7 +46,8 @@ impl PendingProduce {
     /// Returns `Some` if the partition's mailbox or the forwarder is full. The connection must then
     /// read no further request until [`Crowded::room`] resolves. This pushes back on the producer
     /// and bounds the memory of queued requests.
-    pub(crate) fn crowded(&self) -> Option<Crowded> {
+    #[inline]
+    pub fn crowded(&self) -> Option<Crowded> {
         match &self.0 {
             State::Here(produce) => produce.crowded().map(|full| Crowded(Full::Partition(full))),
             State::Forwarded { answer, .. } if answer.forwarder().is_full() => {
@@ -57,7 +59,7 @@ impl PendingProduce {
 }
 
 /// A full queue that a connection must wait for before reading more requests.
-pub(crate) struct Crowded(Full);
+pub struct Crowded(Full);
 
 enum Full {
     Partition(CrowdedPartition),
@@ -66,7 +68,7 @@ enum Full {
 
 impl Crowded {
     /// Waits until the queue has capacity again.
-    pub(crate) async fn room(&self) {
+    pub async fn room(&self) {
         match &self.0 {
             Full::Partition(partition) => partition.room().await,
             Full::Forwarder(forwarder) => forwarder.room().await,

@@ -10,13 +10,15 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
+use corelog_metadata::cluster::ControllerError;
+use corelog_metadata::command::{Command, Outcome, ProducerIdBlock};
 use corelog_protocol::{ErrorCode, ProducerEpoch, ProducerId};
+use corelog_runtime::{Notify, Semaphore, Task, sleep, spawn};
+use corelog_types::Refusal;
+use futures_util::future::LocalBoxFuture;
 
 use super::Router;
 use super::state::ShardState;
-use crate::controller::{Command, ControllerError, Outcome, ProducerIdBlock};
-use crate::partition::Refusal;
-use crate::runtime::{Notify, Semaphore, Task, sleep, spawn};
 
 /// The highest epoch given to a producer. The next one is reserved for fencing it, as in Kafka's
 /// `TransactionMetadata.isEpochExhausted`.
@@ -174,7 +176,14 @@ impl ShardState {
 impl Router {
     /// Returns a new producer id with epoch 0. Given a `current` id, bumps its epoch instead, which
     /// fences the old one, unless the epochs are exhausted.
-    pub(crate) async fn init_producer_id(
+    pub fn init_producer_id(
+        &self,
+        current: Option<(ProducerId, ProducerEpoch)>,
+    ) -> LocalBoxFuture<'_, Result<(ProducerId, ProducerEpoch), Refusal>> {
+        Box::pin(self.init_producer_id_unboxed(current))
+    }
+
+    async fn init_producer_id_unboxed(
         &self,
         current: Option<(ProducerId, ProducerEpoch)>,
     ) -> Result<(ProducerId, ProducerEpoch), Refusal> {

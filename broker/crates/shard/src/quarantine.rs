@@ -5,12 +5,13 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
+use corelog_log::quarantine_in;
 use corelog_protocol::native::messages::Quarantine;
+use corelog_runtime::{Notify, spawn, timeout};
+use futures_util::future::LocalBoxFuture;
 
 use super::Router;
 use super::state::ShardState;
-use crate::log::quarantine_in;
-use crate::runtime::{Notify, spawn, timeout};
 
 /// After this time the caller gets the previous listing: `/health` must not wait for a slow disk.
 const PATIENCE: Duration = Duration::from_millis(100);
@@ -56,15 +57,17 @@ impl ShardState {
 
 impl Router {
     /// Describes the quarantine; `None` if nothing in it needs an operator.
-    pub(crate) async fn quarantine(&self) -> Option<Quarantine> {
-        let shard = &self.shard;
-        shard.list_quarantine().await;
-        let folders = shard.quarantine.folders.borrow();
-        let mut quarantine = Quarantine::default();
-        let path = quarantine_in(&shard.data_dir);
-        quarantine.path = path.display().to_string();
-        quarantine.count = u32::try_from(folders.len()).unwrap_or(u32::MAX);
-        quarantine.folders = folders.iter().take(NAMED).cloned().collect();
-        (quarantine.count > 0).then_some(quarantine)
+    pub fn quarantine(&self) -> LocalBoxFuture<'_, Option<Quarantine>> {
+        Box::pin(async move {
+            let shard = &self.shard;
+            shard.list_quarantine().await;
+            let folders = shard.quarantine.folders.borrow();
+            let mut quarantine = Quarantine::default();
+            let path = quarantine_in(&shard.data_dir);
+            quarantine.path = path.display().to_string();
+            quarantine.count = u32::try_from(folders.len()).unwrap_or(u32::MAX);
+            quarantine.folders = folders.iter().take(NAMED).cloned().collect();
+            (quarantine.count > 0).then_some(quarantine)
+        })
     }
 }

@@ -6,27 +6,27 @@ use std::sync::Arc;
 
 use corelog_protocol::native::messages::ReplicaLog;
 use corelog_protocol::{ShardId, TopicId};
-use futures_util::future::join_all;
+use corelog_runtime::yield_now;
+use corelog_types::TopicPartition;
+use futures_util::future::{LocalBoxFuture, join_all};
 
 use super::Router;
 use super::message::ShardMessage;
 use super::partitions::Slot;
 use super::state::ShardState;
-use crate::log::TopicPartition;
-use crate::runtime::yield_now;
 
 /// Partitions visited before yielding to the shard's other tasks.
 const PARTITIONS_PER_TURN: usize = 256;
 
-pub(crate) type ReplicaLogs = BTreeMap<TopicPartition, OwnReplica>;
+pub type ReplicaLogs = BTreeMap<TopicPartition, OwnReplica>;
 
 /// The status of one local replica.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct OwnReplica {
+pub struct OwnReplica {
     /// Absent if it cannot be opened.
-    pub(crate) log: Option<ReplicaLog>,
+    pub log: Option<ReplicaLog>,
     /// Corruption was detected, and the replica is not being recopied yet.
-    pub(crate) is_damaged: bool,
+    pub is_damaged: bool,
 }
 
 impl ShardState {
@@ -76,18 +76,20 @@ impl ShardState {
 
 impl Router {
     /// The replicas of these topics on all shards. One that is being opened is left out.
-    pub(crate) async fn replica_logs(&self, topics: BTreeSet<TopicId>) -> ReplicaLogs {
-        let (shard, topics) = (&self.shard, Arc::new(topics));
-        let asking = (0..shard.shards).map(ShardId::new).map(async |owner| {
-            if owner == shard.id {
-                return shard.replica_logs(&topics).await;
-            }
-            let forwarder = shard.request_forwarder(owner);
-            forwarder.room().await;
-            let topics = Arc::clone(&topics);
-            let answer = forwarder.send(|reply| ShardMessage::ReplicaLogs { topics, reply });
-            answer.await.unwrap_or_default()
-        });
-        join_all(asking).await.into_iter().flatten().collect()
+    pub fn replica_logs(&self, topics: BTreeSet<TopicId>) -> LocalBoxFuture<'_, ReplicaLogs> {
+        Box::pin(async move {
+            let (shard, topics) = (&self.shard, Arc::new(topics));
+            let asking = (0..shard.shards).map(ShardId::new).map(async |owner| {
+                if owner == shard.id {
+                    return shard.replica_logs(&topics).await;
+                }
+                let forwarder = shard.request_forwarder(owner);
+                forwarder.room().await;
+                let topics = Arc::clone(&topics);
+                let answer = forwarder.send(|reply| ShardMessage::ReplicaLogs { topics, reply });
+                answer.await.unwrap_or_default()
+            });
+            join_all(asking).await.into_iter().flatten().collect()
+        })
     }
 }

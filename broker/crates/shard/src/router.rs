@@ -3,25 +3,27 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
+use corelog_log::{Berth, Lending, Loan, Room};
+use corelog_metadata::cluster::ControllerError;
+use corelog_metadata::command;
+use corelog_metadata::{MetadataImage, shard_of};
 use corelog_protocol::RouteHint;
 use corelog_protocol::{BrokerId, ErrorCode, ShardId};
+use corelog_replica::partition::{
+    Batches, CopiedData, DeleteRecordsCommand, DeleteRecordsOutcome, DescribeOutcome,
+    DescribeProducersOutcome, FetchCommand, FetchOutcome, Fetched, FetchedData, Leader,
+    ListOffsetsCommand, ListOffsetsOutcome, Outcome, Partition, ProduceCommand, Source, not_leader,
+};
+use corelog_runtime::{FreeSpace, Instant, now};
+use corelog_telemetry::metrics::ShardMetrics;
+use corelog_types::{Refusal, Sender, TopicPartition};
+use futures_util::future::LocalBoxFuture;
 
 use super::forwarder::{Forwarded, Forwarder};
 use super::message::{CopiedFetchOutcome, HandedOff, Listening, ShardMessage};
 use super::partitions::Slot;
 use super::pending_produce::{PendingProduce, hinted};
 use super::state::ShardState;
-use crate::controller::{self, ControllerError};
-use crate::log::{Berth, Lending, Loan, Room, TopicPartition};
-use crate::metadata::{MetadataImage, shard_of};
-use crate::metrics::ShardMetrics;
-use crate::partition::{
-    Batches, CopiedData, DeleteRecordsCommand, DeleteRecordsOutcome, DescribeOutcome,
-    DescribeProducersOutcome, FetchCommand, FetchOutcome, Fetched, FetchedData, Leader,
-    ListOffsetsCommand, ListOffsetsOutcome, Outcome, Partition, ProduceCommand, Refusal, Sender,
-    Source, not_leader,
-};
-use crate::runtime::{FreeSpace, Instant, now};
 
 /// A listener's handle to its shard. Cheap to clone, and not `Send`.
 ///
@@ -29,7 +31,7 @@ use crate::runtime::{FreeSpace, Instant, now};
 /// its response carries a routing hint. A request sent to the wrong broker is rejected with a
 /// leader hint.
 #[derive(Clone)]
-pub(crate) struct Router {
+pub struct Router {
     pub(super) shard: Rc<ShardState>,
 }
 
@@ -44,40 +46,43 @@ enum Place {
 
 impl Router {
     /// The metadata as this shard has applied it.
-    pub(crate) fn image(&self) -> Arc<MetadataImage> {
+    #[inline]
+    pub fn image(&self) -> Arc<MetadataImage> {
         self.shard.image()
     }
 
-    pub(crate) fn broker_id(&self) -> BrokerId {
+    pub fn broker_id(&self) -> BrokerId {
         self.shard.broker_id
     }
 
-    pub(crate) fn shard_id(&self) -> ShardId {
+    pub fn shard_id(&self) -> ShardId {
         self.shard.id
     }
 
     /// How many shards the broker has; their ids count from 0.
-    pub(crate) fn shards(&self) -> u16 {
+    pub fn shards(&self) -> u16 {
         self.shard.shards
     }
 
-    pub(crate) fn metrics(&self) -> &Rc<ShardMetrics> {
+    #[inline]
+    pub fn metrics(&self) -> &Rc<ShardMetrics> {
         &self.shard.metrics
     }
 
     /// Whether other work is waiting for memory that this shard's fetches hold.
-    pub(crate) fn is_lent_memory_awaited(&self) -> bool {
+    pub fn is_lent_memory_awaited(&self) -> bool {
         self.shard.log.is_lent_memory_awaited()
     }
 
     /// This shard's fetch memory accounting.
-    pub(crate) fn lending(&self) -> &Lending {
+    #[inline]
+    pub fn lending(&self) -> &Lending {
         self.shard.log.lending()
     }
 
     /// Reserves `length` bytes in a partition's log, if this shard leads it and memory is
     /// available.
-    pub(crate) fn berth(&self, topic_partition: TopicPartition, length: usize) -> Option<Berth> {
+    pub fn berth(&self, topic_partition: TopicPartition, length: usize) -> Option<Berth> {
         match self.shard.partitions.get(topic_partition)? {
             Slot::Open(partition) => partition.berth(length),
             Slot::Unusable(_) => None,
@@ -89,7 +94,7 @@ impl Router {
     /// Offsets are assigned in call order: the order is fixed when this returns, and the future
     /// only waits for the response. The caller must honour [`PendingProduce::crowded`]. `sender` is
     /// set if the request has a transactional id.
-    pub(crate) fn produce(
+    pub fn produce(
         &self,
         command: ProduceCommand<impl Into<Batches>>,
         sender: Option<Sender>,
@@ -126,7 +131,7 @@ impl Router {
 
     /// Reads from a partition, waiting until the deadline for `min_bytes`. Dropping the future
     /// ends the wait.
-    pub(crate) async fn fetch(&self, command: FetchCommand) -> FetchOutcome {
+    pub async fn fetch(&self, command: FetchCommand) -> FetchOutcome {
         match self.find(command.topic_partition) {
             Place::Here(partition) => partition.fetch(command).await,
             Place::Elsewhere(owner) => self.fetch_elsewhere(Source::Leader, command, owner).await,
@@ -187,7 +192,7 @@ impl Router {
 
     /// `asked` is the request's arrival time, so one later leadership confirmation serves all its
     /// partitions.
-    pub(crate) async fn list_offsets(
+    pub async fn list_offsets(
         &self,
         command: ListOffsetsCommand,
         asked: Instant,
@@ -212,31 +217,33 @@ impl Router {
     }
 
     /// Deletes the oldest records of a partition, and responds once that is durable.
-    pub(crate) async fn delete_records(
+    pub fn delete_records(
         &self,
         command: DeleteRecordsCommand,
-    ) -> DeleteRecordsOutcome {
-        match self.find(command.topic_partition) {
-            Place::Here(partition) => partition.delete_records(command).await,
-            Place::Elsewhere(owner) => {
-                let forwarder = self.shard.request_forwarder(owner);
-                forwarder.room().await;
-                let answer = self
-                    .forward(forwarder, |reply| ShardMessage::DeleteRecords {
-                        command,
-                        reply,
-                    })
-                    .await;
-                hinted(answer, self.hint(owner))
+    ) -> LocalBoxFuture<'_, DeleteRecordsOutcome> {
+        Box::pin(async move {
+            match self.find(command.topic_partition) {
+                Place::Here(partition) => partition.delete_records(command).await,
+                Place::Elsewhere(owner) => {
+                    let forwarder = self.shard.request_forwarder(owner);
+                    forwarder.room().await;
+                    let answer = self
+                        .forward(forwarder, |reply| ShardMessage::DeleteRecords {
+                            command,
+                            reply,
+                        })
+                        .await;
+                    hinted(answer, self.hint(owner))
+                }
+                Place::NotLed(leader) => not_led(leader),
+                Place::Nowhere(refusal) => Outcome::refused(refusal, None),
             }
-            Place::NotLed(leader) => not_led(leader),
-            Place::Nowhere(refusal) => Outcome::refused(refusal, None),
-        }
+        })
     }
 
     /// A partition's offsets and size. Topics are described as a whole, so forwarding is expected:
     /// it is not counted as a mesh hop and yields no shard hint.
-    pub(crate) async fn describe(&self, topic_partition: TopicPartition) -> DescribeOutcome {
+    pub async fn describe(&self, topic_partition: TopicPartition) -> DescribeOutcome {
         match self.find(topic_partition) {
             Place::Here(partition) => partition.describe(),
             Place::Elsewhere(owner) => {
@@ -258,7 +265,7 @@ impl Router {
     }
 
     /// The producer state on the partition's leader.
-    pub(crate) async fn describe_producers(
+    pub async fn describe_producers(
         &self,
         topic_partition: TopicPartition,
     ) -> DescribeProducersOutcome {
@@ -266,7 +273,7 @@ impl Router {
             .await
     }
 
-    pub(crate) async fn describe_producers_from(
+    pub async fn describe_producers_from(
         &self,
         source: Source,
         topic_partition: TopicPartition,
@@ -304,33 +311,33 @@ impl Router {
     }
 
     /// Executes a controller command. When this returns, every shard has applied the result.
-    pub(crate) async fn control(
+    pub async fn control(
         &self,
-        command: controller::Command,
-    ) -> Result<controller::Outcome, ControllerError> {
+        command: command::Command,
+    ) -> Result<command::Outcome, ControllerError> {
         self.shard.control(command).await
     }
 
     /// Free space on the data directory's file system, if it is reported.
-    pub(crate) fn free_space(&self) -> Option<FreeSpace> {
+    pub fn free_space(&self) -> Option<FreeSpace> {
         self.shard.log.free_space()
     }
 
     /// Migrates a connection to shard `to`. On failure the connection is closed.
-    pub(crate) async fn hand_off(&self, to: ShardId, connection: HandedOff) {
+    pub async fn hand_off(&self, to: ShardId, connection: HandedOff) {
         let message = ShardMessage::HandOff(connection);
         self.shard.mesh.send(usize::from(to.get()), message).await;
     }
 
     /// Waits for the next connection migrated to this shard for the given listener.
-    pub(crate) async fn next_handed_off(&self, listening: Listening) -> HandedOff {
+    pub async fn next_handed_off(&self, listening: Listening) -> HandedOff {
         self.shard.hand_offs.next(listening).await
     }
 
     pub(super) fn forward<T: Send + 'static>(
         &self,
         forwarder: &Rc<Forwarder>,
-        request: impl FnOnce(crate::runtime::remote::ReplySender<T>) -> ShardMessage,
+        request: impl FnOnce(corelog_runtime::remote::ReplySender<T>) -> ShardMessage,
     ) -> Forwarded<T> {
         self.shard.metrics.mesh_hops.increment();
         forwarder.send(request)

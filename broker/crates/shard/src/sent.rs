@@ -6,14 +6,14 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
+use corelog_metadata::MetadataImage;
 use corelog_protocol::Offset;
+use corelog_replica::partition::{FetchedData, next_offset};
+use corelog_telemetry::metrics::{Sent, SentOfPartition};
+use corelog_types::TopicPartition;
 
 use super::partitions::Slot;
 use super::router::Router;
-use crate::log::TopicPartition;
-use crate::metadata::MetadataImage;
-use crate::metrics::{Sent, SentOfPartition};
-use crate::partition::{FetchedData, next_offset};
 
 /// Totals for other shards' partitions, one entry each.
 #[derive(Default)]
@@ -37,7 +37,7 @@ impl SentElsewhere {
 
 impl Router {
     /// Counts `data`, fetched from offset `from`, as sent to a client.
-    pub(crate) fn count_sent(&self, id: TopicPartition, from: Offset, data: &FetchedData) {
+    pub fn count_sent(&self, id: TopicPartition, from: Offset, data: &FetchedData) {
         let Some(next_offset) = next_offset(data) else {
             return;
         };

@@ -5,24 +5,24 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use corelog_protocol::ErrorCode;
+use corelog_replica::partition::{
+    FetchCommand, FetchOutcome, FetchedData, Outcome, Partition, ProduceReply, Source,
+};
+use corelog_runtime::{queue, spawn};
+use corelog_types::{Refusal, TopicPartition};
 
 use super::message::{CopiedFetchOutcome, ShardMessage, StopPhase, StopReply};
 use super::partitions::Slot;
 use super::state::ShardState;
-use crate::log::TopicPartition;
-use crate::partition::{
-    FetchCommand, FetchOutcome, FetchedData, Outcome, Partition, ProduceReply, Refusal, Source,
-};
-use crate::runtime::{queue, spawn};
 
 /// Size limit of a forwarded fetch, because the copy is allocated outside both shards' buffer
 /// pools. A consumer that wants more should follow the routing hint.
 const MAX_COPIED_FETCH_BYTES: usize = 1 << 20;
 
 /// A shutdown phase to execute, and the channel for reporting its completion.
-pub(crate) struct StopRequest {
-    pub(crate) phase: StopPhase,
-    pub(crate) done: StopReply,
+pub struct StopRequest {
+    pub phase: StopPhase,
+    pub done: StopReply,
 }
 
 /// The receive loop. It never waits on a request, or one slow partition would block all. Slow

@@ -1,10 +1,10 @@
 //! A snapshot of one shard's metrics, for `/metrics` and `/health`.
 
 use corelog_protocol::ShardId;
+use corelog_runtime::thread_cpu_time;
+use corelog_telemetry::metrics::ShardSnapshot;
 
 use super::state::ShardState;
-use crate::metrics::ShardSnapshot;
-use crate::runtime::thread_cpu_time;
 
 impl ShardState {
     /// Combines the shard's own metrics with those of its log, buffer pool and coordinators.

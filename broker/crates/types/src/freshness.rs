@@ -5,26 +5,26 @@
 
 use std::collections::VecDeque;
 
-use crate::runtime::Instant;
+use corelog_runtime::Instant;
 
 /// Limit on confirmations waiting for the node to catch up. Dropping the oldest is safe: it only
 /// delays `as_of`.
 const WAITING_MAX: usize = 16;
 
 #[derive(Debug, Default)]
-pub(crate) struct Freshness {
+pub struct Freshness {
     reached: Option<i64>,
     as_of: Option<Instant>,
     waiting: VecDeque<(Instant, i64)>,
     /// Until this time the node reports a fault and asks to be fenced.
     troubled_until: Option<Instant>,
     /// Until this time the node may lose its leaderships without learning of it.
-    pub(crate) outdated_until: Option<Instant>,
+    pub outdated_until: Option<Instant>,
 }
 
 impl Freshness {
     /// Records that nothing beyond `end` was committed at time `at`.
-    pub(crate) fn vouch(&mut self, at: Instant, end: i64) {
+    pub fn vouch(&mut self, at: Instant, end: i64) {
         if Some(end) <= self.reached {
             self.as_of = self.as_of.max(Some(at));
             return;
@@ -37,7 +37,7 @@ impl Freshness {
     }
 
     /// Records that the node has applied the metadata log up to `point`.
-    pub(crate) fn reach(&mut self, point: i64) {
+    pub fn reach(&mut self, point: i64) {
         self.reached = Some(point);
         let met = self.waiting.iter().filter(|(_, end)| *end <= point);
         self.as_of = self.as_of.max(met.map(|(at, _)| *at).max());
@@ -46,22 +46,22 @@ impl Freshness {
 
     /// Suspends leases while the node's heartbeats report a fault. The controller replaces its
     /// leaders immediately, and the node may not learn of it.
-    pub(crate) fn note_trouble(&mut self, until: Instant) {
+    pub fn note_trouble(&mut self, until: Instant) {
         self.troubled_until = self.troubled_until.max(Some(until));
     }
 
     /// Calls `now` only if the node has ever been outdated, to save a clock read.
-    pub(crate) fn is_outdated(&self, now: impl FnOnce() -> Instant) -> bool {
+    pub fn is_outdated(&self, now: impl FnOnce() -> Instant) -> bool {
         self.outdated_until.is_some_and(|until| now() < until)
     }
 
     /// Whether confirmation of a probe sent at `asked` grants a lease.
-    pub(super) fn gives_lease(&self, asked: Instant) -> bool {
+    pub fn gives_lease(&self, asked: Instant) -> bool {
         self.troubled_until <= Some(asked)
     }
 
     /// The node has applied everything that was committed before this time.
-    pub(crate) fn as_of(&self) -> Option<Instant> {
+    pub fn as_of(&self) -> Option<Instant> {
         self.as_of
     }
 }
@@ -70,8 +70,9 @@ impl Freshness {
 mod tests {
     use std::time::Duration;
 
+    use corelog_runtime::now;
+
     use super::*;
-    use crate::runtime::now;
 
     #[test]
     fn a_voucher_counts_once_the_node_has_come_so_far() {

@@ -5,20 +5,20 @@ use std::fmt;
 use std::sync::Arc;
 
 use corelog_protocol::{ErrorCode, LeaderEpoch, ProducerEpoch, ProducerId, TransactionOutcome};
+use corelog_runtime::Instant;
 use serde::{Deserialize, Serialize};
 
-use super::request::Refusal;
-use crate::runtime::Instant;
+use crate::Refusal;
 
 /// Maximum length of a transactional id in bytes, the same as for a group id.
 const ID_BYTES_MAX: usize = 1024;
 
 /// A producer's `transactional.id`. Cheap to clone.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub(crate) struct TransactionalId(Arc<str>);
+pub struct TransactionalId(Arc<str>);
 
 impl TransactionalId {
-    pub(crate) fn as_str(&self) -> &str {
+    pub fn as_str(&self) -> &str {
         &self.0
     }
 }
@@ -48,7 +48,7 @@ impl fmt::Display for TransactionalId {
 
 /// A producer id and producer epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub(crate) struct Identity {
+pub struct Identity {
     pub id: ProducerId,
     pub epoch: ProducerEpoch,
 }
@@ -61,7 +61,7 @@ impl fmt::Display for Identity {
 
 /// The version of Kafka's transaction protocol that a producer uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Protocol {
+pub enum Protocol {
     /// KIP-98: the producer calls AddPartitionsToTxn itself, and keeps its epoch across
     /// transactions.
     V1,
@@ -71,7 +71,7 @@ pub(crate) enum Protocol {
 
 /// The client that sent transactional batches or offsets.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Sender {
+pub struct Sender {
     pub transactional_id: TransactionalId,
     pub protocol: Protocol,
     /// When its connection was accepted.
@@ -80,7 +80,7 @@ pub(crate) struct Sender {
 
 /// A commit or abort marker for one partition of a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Marker {
+pub struct Marker {
     /// The marker ends only a transaction with exactly this producer id and epoch.
     pub producer: Identity,
     /// The producer epoch after the marker: unchanged, or bumped by one.

@@ -3,9 +3,10 @@
 
 use std::path::Path;
 
+use corelog_runtime::{DirEntry, Storage};
+
 use super::{OF_KAFKA_ALONE, named, partition_of};
 use crate::data_dir::IMPORT;
-use crate::runtime::{DirEntry, Storage};
 
 /// Files in Kafka's log directories. Matched as prefixes, because copies may have numbered
 /// suffixes.

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use crate::group::consumer::Partitions;
+use super::Partitions;
 
 /// How unassigned partitions go to members that are below their quota.
 #[derive(Clone, Copy, PartialEq, Eq)]

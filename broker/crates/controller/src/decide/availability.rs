@@ -1,9 +1,8 @@
 //! Ranks brokers as candidates for leadership and new replicas, by their state after the current
 //! decision commits.
 
+use corelog_metadata::{BrokerRegistration, MetadataImage};
 use corelog_protocol::BrokerId;
-
-use crate::metadata::{BrokerRegistration, MetadataImage};
 
 /// Ordered from most to least available.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]

@@ -5,7 +5,7 @@
 //! corrupted, nor its data directory from a copy made earlier in the same run ("Protocol-Aware
 //! Recovery for Consensus-Based Storage", FAST 2018). The other replicas can. So while a partition
 //! has no leader, each replica reports its log, and the election waits for all live replicas and
-//! for the [compared](crate::metadata::PartitionImage::compared) ones. Reports are metadata
+//! for the [compared](corelog_metadata::PartitionImage::compared) ones. Reports are metadata
 //! records: they survive a controller failover, and expire with the leader epoch or when their
 //! broker restarts.
 //!
@@ -13,13 +13,13 @@
 //! wins and the partition is marked recovering. Only an operator or
 //! `unclean.leader.election.enable` ends the wait early.
 
+use corelog_metadata::command::{LogOfReplica, Outcome};
+use corelog_metadata::{Incarnation, LogReport, LogSummary, MetadataImage};
 use corelog_protocol::BrokerId;
 
 use super::Decision;
 use super::availability::Brokers;
 use super::revision::{Revision, Revisions};
-use crate::controller::command::{LogOfReplica, Outcome};
-use crate::metadata::{Incarnation, LogReport, LogSummary, MetadataImage};
 
 pub(super) fn report_logs(
     image: &MetadataImage,

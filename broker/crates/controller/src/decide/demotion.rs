@@ -4,11 +4,11 @@
 //! It is not fenced. It keeps leading its other partitions, to serve reads and the deletions that
 //! free disk space.
 
+use corelog_metadata::{MetadataImage, MetadataRecord, PartitionImage};
 use corelog_protocol::BrokerId;
 
 use super::availability::Brokers;
 use super::revision::revise_all;
-use crate::metadata::{MetadataImage, MetadataRecord, PartitionImage};
 
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct Demotion {

@@ -14,11 +14,11 @@
 //! such as 3 and 4, marks the partition *recovering*. Only then may followers truncate committed
 //! records.
 
+use corelog_metadata::{MetadataImage, MetadataRecord, PartitionImage};
 use corelog_protocol::{BrokerId, LeaderEpoch};
 
 use super::availability::{Availability, Brokers};
 use super::revision::{Revision, revise_all};
-use crate::metadata::{MetadataImage, MetadataRecord, PartitionImage};
 
 /// The changes to a broker's partitions when it enters `availability`.
 pub(super) fn settle_those_of(

@@ -1,10 +1,10 @@
 //! Feature level checks and upgrades.
 
+use corelog_metadata::command::{Outcome, TopicError};
+use corelog_metadata::{FeatureLevels, MetadataImage, MetadataRecord, REPLICATION_LEVEL};
 use corelog_protocol::{BrokerId, ErrorCode};
 
 use super::Decision;
-use crate::controller::command::{Outcome, TopicError};
-use crate::metadata::{FeatureLevels, MetadataImage, MetadataRecord, REPLICATION_LEVEL};
 
 /// Rejects `what`, naming the remedy, unless the feature level allows replication.
 pub(super) fn check_replication(image: &MetadataImage, what: &str) -> Result<(), String> {

@@ -6,13 +6,13 @@
 //! that leaves without joining the ELR stays in the last known ELR while the ISR has fewer than two
 //! members.
 
+use corelog_metadata::command::{InSyncProposal, Outcome, SeenPartition};
+use corelog_metadata::{Incarnation, MetadataImage, Replicas};
 use corelog_protocol::{BrokerId, ErrorCode, PartitionIndex, TopicId};
 
 use super::Decision;
 use super::availability::{Availability, Brokers};
 use super::revision::{Revision, Revisions};
-use crate::controller::command::{InSyncProposal, Outcome, SeenPartition};
-use crate::metadata::{Incarnation, MetadataImage, Replicas};
 
 pub(super) fn change_in_sync(image: &MetadataImage, proposals: &[InSyncProposal]) -> Decision {
     let (brokers, mut revisions) = (Brokers::of(image), Revisions::new(image));

@@ -3,14 +3,14 @@
 //! The controller does not depose a live leader here. It names a successor, and switches once the
 //! leader reports that the successor has its whole log, including acks=1 records.
 
+use corelog_metadata::command::{Elected, Election, Outcome, SeenPartition, TopicError};
+use corelog_metadata::{MetadataImage, MetadataRecord, PartitionImage};
 use corelog_protocol::{BrokerId, ErrorCode};
 
 use super::availability::Brokers;
 use super::in_sync::as_seen;
 use super::revision::{Revision, Revisions, revise_all};
 use super::{Decision, brokers_in_words};
-use crate::controller::command::{Elected, Election, Outcome, SeenPartition, TopicError};
-use crate::metadata::{MetadataImage, MetadataRecord, PartitionImage};
 
 pub(super) fn handed_over(image: &MetadataImage, partitions: &[SeenPartition]) -> Decision {
     let (brokers, mut revisions) = (Brokers::of(image), Revisions::new(image));

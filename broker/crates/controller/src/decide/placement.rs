@@ -9,17 +9,17 @@
 //! round-robin by index ([`shard_of`]). Assigned round-robin to three brokers with three shards
 //! each, all of a broker's leaders would land on one shard.
 //!
-//! [`shard_of`]: crate::metadata::shard_of
+//! [`shard_of`]: corelog_metadata::shard_of
 
 use std::collections::BTreeMap;
 
+use corelog_metadata::command::TopicError;
+use corelog_metadata::{BrokerRegistration, MetadataImage, PartitionImage, Replicas, TopicImage};
 use corelog_protocol::{BrokerId, ErrorCode, TopicId};
 
 use super::availability::Availability;
 use super::brokers_in_words;
 use super::features::check_replication;
-use crate::controller::command::TopicError;
-use crate::metadata::{BrokerRegistration, MetadataImage, PartitionImage, Replicas, TopicImage};
 
 /// Places the replicas of one command, tracking the load that it adds.
 pub(super) struct Placement<'a> {

@@ -2,6 +2,10 @@
 //! needed, then the old replicas are removed. All state is in the partition's metadata, so a
 //! reassignment survives any crash.
 
+use corelog_metadata::command::{Outcome, Reassigned, Reassignment, TopicError};
+use corelog_metadata::{
+    MetadataImage, MetadataRecord, OFFSETS_TOPIC, Replicas, TRANSACTIONS_TOPIC,
+};
 use corelog_protocol::{BrokerId, ErrorCode};
 
 use super::availability::{Availability, Brokers};
@@ -9,8 +13,6 @@ use super::features::check_replication;
 use super::placement::{Placement, check_replicas};
 use super::revision::{Revision, Revisions};
 use super::{Decision, Rules, brokers_in_words};
-use crate::controller::command::{Outcome, Reassigned, Reassignment, TopicError};
-use crate::metadata::{MetadataImage, MetadataRecord, OFFSETS_TOPIC, Replicas, TRANSACTIONS_TOPIC};
 
 pub(super) fn reassign(
     image: &MetadataImage,

@@ -5,11 +5,13 @@
 use std::collections::BTreeMap;
 use std::ops::{Deref, DerefMut};
 
+use corelog_metadata::command::{NamedPartition, TopicError, TopicSelector};
+use corelog_metadata::{
+    MetadataImage, MetadataRecord, PartitionChange, PartitionImage, TopicImage,
+};
 use corelog_protocol::{ErrorCode, PartitionIndex, TopicId};
 
 use super::find;
-use crate::controller::command::{NamedPartition, TopicError, TopicSelector};
-use crate::metadata::{MetadataImage, MetadataRecord, PartitionChange, PartitionImage, TopicImage};
 
 /// A mutable copy of a partition. Its transitions are in `elections`, `comparison`, `in_sync` and
 /// `reassignments`.

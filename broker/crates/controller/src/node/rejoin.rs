@@ -7,37 +7,41 @@
 
 use std::rc::Rc;
 
+use corelog_metadata::BrokerDefaults;
+use corelog_peer::Peers;
+use corelog_runtime::{Storage, now};
+use futures_util::future::LocalBoxFuture;
+
 use super::{EnterError, Node, Waiting};
-use crate::controller::catch_up::Membership;
-use crate::controller::forming::Asked;
-use crate::controller::member::Controller;
-use crate::controller::store::{EmptyStore, MetadataStore};
-use crate::metadata::BrokerDefaults;
-use crate::peer::Peers;
-use crate::runtime::{Storage, now};
+use crate::catch_up::Membership;
+use crate::forming::Asked;
+use crate::member::Controller;
+use crate::store::{EmptyStore, MetadataStore};
 
 impl Node {
     /// Call after [`Node::enter`]. Catches up with the controller's metadata, waiting indefinitely
     /// for a controller.
-    pub(crate) async fn catch_up(
-        self: &Rc<Self>,
-        storage: &Storage,
-    ) -> Result<Controller, EnterError> {
-        loop {
-            let controller = self.controller().expect("the node has entered");
-            self.opened.take();
-            if controller.catch_up().await? == Membership::Current {
-                return Ok(controller);
+    pub fn catch_up<'a>(
+        self: &'a Rc<Self>,
+        storage: &'a Storage,
+    ) -> LocalBoxFuture<'a, Result<Controller, EnterError>> {
+        Box::pin(async move {
+            loop {
+                let controller = self.controller().expect("the node has entered");
+                self.opened.take();
+                if controller.catch_up().await? == Membership::Current {
+                    return Ok(controller);
+                }
+                self.has_entered.clear();
+                self.controller.take();
+                controller.close().await?;
+                let empty = self.replacement(storage, "the cluster has replaced this copy of it");
+                let cluster_id = self.cluster_id.borrow().clone();
+                let asking = Peers::new(&self.own.config);
+                let store = self.form(&asking, empty, cluster_id).await?;
+                self.take_part(store, asking).await?;
             }
-            self.has_entered.clear();
-            self.controller.take();
-            controller.close().await?;
-            let empty = self.replacement(storage, "the cluster has replaced this copy of it");
-            let cluster_id = self.cluster_id.borrow().clone();
-            let asking = Peers::new(&self.own.config);
-            let store = self.form(&asking, empty, cluster_id).await?;
-            self.take_part(store, asking).await?;
-        }
+        })
     }
 
     /// Logs why the local metadata is discarded, and returns the empty store that replaces it.

@@ -2,10 +2,10 @@
 //! versions must interoperate whatever Raft library they use.
 
 use bytes::Bytes;
+use corelog_peer::Call;
 use serde::{Deserialize, Serialize};
 
-use crate::controller::store::{Entry, EntryId, NodeNumber, Vote};
-use crate::peer::Call;
+use crate::store::{Entry, EntryId, NodeNumber, Vote};
 
 /// The snapshot chunk size. Also limits an `AppendEntries`, unless a single entry is larger.
 pub(super) const PIECE_BYTES: usize = 1 << 20;
@@ -120,7 +120,7 @@ impl Call for HandOver {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::peer::assert_matches_fixtures;
+    use crate::call_fixtures::assert_matches_fixtures;
 
     #[test]
     fn field_and_variant_names_match_the_fixtures() {

@@ -9,12 +9,12 @@ use std::io;
 use std::rc::Rc;
 use std::time::Duration;
 
+use corelog_metadata::MetadataRecord;
+use corelog_runtime::{Instant, Notify};
 use openraft::rt::Mutex;
 
 use super::engine::{Held, Lock};
-use crate::controller::store::{Entry, EntryId, MetadataError, MetadataStore, State, Vote};
-use crate::metadata::MetadataRecord;
-use crate::runtime::{self, Instant, Notify};
+use crate::store::{Entry, EntryId, MetadataError, MetadataStore, State, Vote};
 
 const LOOK_FOR_ROOM_EVERY: Duration = Duration::from_millis(250);
 
@@ -160,7 +160,7 @@ impl Disk {
     async fn take(&self) -> Busy<'_> {
         let store = self.store.lock().await;
         assert!(self.busy_since.get().is_none(), "one operation at a time");
-        self.busy_since.set(Some(runtime::now()));
+        self.busy_since.set(Some(corelog_runtime::now()));
         Busy { store, disk: self }
     }
 
@@ -172,7 +172,7 @@ impl Disk {
             tracing::error!(%error, "metadata writes are stalled on this node until its disk has free space");
             self.stirred.notify_waiters();
         }
-        runtime::sleep(LOOK_FOR_ROOM_EVERY).await;
+        corelog_runtime::sleep(LOOK_FOR_ROOM_EVERY).await;
         Ok(())
     }
 }

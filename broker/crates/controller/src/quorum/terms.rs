@@ -1,9 +1,9 @@
 //! The types of the quorum's interface to the controller: roles, errors and status.
 
 use corelog_protocol::BrokerId;
+use corelog_runtime::Instant;
 
-use crate::controller::store::{EntryId, Member, MetadataError, NodeNumber};
-use crate::runtime::Instant;
+use crate::store::{EntryId, Member, MetadataError, NodeNumber};
 
 /// This node's Raft role.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -1,9 +1,8 @@
 //! Counts the offline, under-replicated and under-min-ISR partitions in an image.
 
+use corelog_metadata::{MetadataImage, PartitionImage, TopicImage};
 use corelog_protocol::BrokerId;
-
-use crate::metadata::{MetadataImage, PartitionImage, TopicImage};
-use crate::metrics::PartitionStates;
+use corelog_telemetry::metrics::PartitionStates;
 
 /// Partition counts for the whole cluster and for one broker.
 #[derive(Default)]

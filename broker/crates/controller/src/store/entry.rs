@@ -3,17 +3,17 @@
 use std::fmt;
 
 use bytes::Bytes;
+use corelog_metadata::{MetadataRecord, encode_record};
 use serde::{Deserialize, Serialize};
 
 use super::{Members, MetadataError, NodeNumber};
-use crate::metadata::{MetadataRecord, encode_record};
 
 /// The size limit for the records of one entry; enough for several hundred thousand partitions.
 pub(crate) const ENTRY_BYTES_MAX: usize = 16 << 20;
 
 /// Identifies an entry across nodes. Ids increase along a log.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
-pub(crate) struct EntryId {
+pub struct EntryId {
     pub term: u64,
     /// The leader that created the entry.
     pub leader: NodeNumber,

@@ -6,11 +6,12 @@ mod snapshot;
 
 use std::path::Path;
 
+use corelog_metadata::{BrokerDefaults, MetadataImage};
+use corelog_runtime::{File, OpenMode, Storage};
+
 use super::MetadataError;
 use super::folder::{SNAPSHOT, open_log};
 use super::snapshot::{LogStart, Snapshot};
-use crate::metadata::{BrokerDefaults, MetadataImage};
-use crate::runtime::{File, OpenMode, Storage};
 
 /// Returns the image after replay, the log file, and the end of its last complete entry.
 pub(super) async fn read(

@@ -3,10 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use corelog_metadata::DirectoryId;
 use corelog_protocol::BrokerId;
 use serde::{Deserialize, Serialize};
-
-use crate::metadata::DirectoryId;
 
 /// The Raft node id, which identifies one copy of the metadata. Assigned through the log and never
 /// reused: an empty disk under an old number could vote twice in a term.
@@ -14,7 +13,7 @@ use crate::metadata::DirectoryId;
     Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize,
 )]
 #[serde(transparent)]
-pub(crate) struct NodeNumber(pub u64);
+pub struct NodeNumber(pub u64);
 
 impl NodeNumber {
     /// Never assigned.
@@ -35,7 +34,7 @@ impl fmt::Display for NodeNumber {
 
 /// The broker and data directory behind a node number.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct Member {
+pub struct Member {
     pub broker: BrokerId,
     pub directory: DirectoryId,
     /// It is a voter, or becomes one when it has caught up.
@@ -44,7 +43,7 @@ pub(crate) struct Member {
 
 /// The membership at one log index.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct Members {
+pub struct Members {
     /// One set, or the old and the new set during joint consensus.
     pub voters: Vec<BTreeSet<NodeNumber>>,
     /// Voters and learners.

@@ -5,15 +5,16 @@
 //! may have acted on them. So every counter skips ahead, past any value that those entries can have
 //! used.
 
+use corelog_metadata::{BrokerDefaults, DirectoryId, MetadataImage, MetadataRecord};
 use corelog_protocol::{BrokerId, LeaderEpoch, ProducerId};
+use corelog_runtime::{OpenMode, Storage};
+use futures_util::future::LocalBoxFuture;
 
 use super::empty::{begin_alone, write_with_empty_log};
 use super::ledger::Ledger;
 use super::open::Found;
 use super::snapshot::{Identity, LogStart, Snapshot};
 use super::{EntryId, Member, MetadataError, NodeNumber, State};
-use crate::metadata::{BrokerDefaults, DirectoryId, MetadataImage, MetadataRecord};
-use crate::runtime::{OpenMode, Storage};
 
 /// Added to terms, indexes, node numbers, metadata offsets (and so broker epochs) and producer ids.
 pub(super) const LEAP: u32 = 1_000_000_000;
@@ -29,7 +30,7 @@ impl NodeNumber {
 }
 
 /// The metadata of a stopped broker's data directory.
-pub(crate) struct StoredCopy {
+pub struct StoredCopy {
     this: Member,
     identity: Identity,
     log_number: u64,
@@ -41,59 +42,69 @@ pub(crate) struct StoredCopy {
 
 impl StoredCopy {
     /// Read-only. Accepts metadata copied from another data directory.
-    pub(crate) async fn read(storage: &Storage, this: Member) -> Result<Self, MetadataError> {
-        let found = Found::read(storage, this, BrokerDefaults::default(), OpenMode::Read).await?;
-        found.log.close().await?;
-        let Snapshot {
-            identity,
-            ledger,
-            mut state,
-            log,
-        } = found.snapshot;
-        let (known, open) = ledger.entries().split_at(ledger.committed_entries().len());
-        known.iter().try_for_each(|entry| state.apply(entry))?;
-        let committed = state.clone();
-        open.iter().try_for_each(|entry| state.apply(entry))?;
-        let terms = [ledger.vote().map(|it| it.term), state.id.map(|it| it.term)];
-        Ok(Self {
-            this,
-            identity,
-            log_number: log.number,
-            term: terms.into_iter().flatten().max().unwrap_or(0),
-            node: ledger.node(),
-            committed,
-            last: state,
+    pub fn read(
+        storage: &Storage,
+        this: Member,
+    ) -> LocalBoxFuture<'_, Result<Self, MetadataError>> {
+        Box::pin(async move {
+            let found =
+                Found::read(storage, this, BrokerDefaults::default(), OpenMode::Read).await?;
+            found.log.close().await?;
+            let Snapshot {
+                identity,
+                ledger,
+                mut state,
+                log,
+            } = found.snapshot;
+            let (known, open) = ledger.entries().split_at(ledger.committed_entries().len());
+            known.iter().try_for_each(|entry| state.apply(entry))?;
+            let committed = state.clone();
+            open.iter().try_for_each(|entry| state.apply(entry))?;
+            let terms = [ledger.vote().map(|it| it.term), state.id.map(|it| it.term)];
+            Ok(Self {
+                this,
+                identity,
+                log_number: log.number,
+                term: terms.into_iter().flatten().max().unwrap_or(0),
+                node: ledger.node(),
+                committed,
+                last: state,
+            })
         })
     }
 
-    pub(crate) fn cluster_id(&self) -> &str {
+    pub fn cluster_id(&self) -> &str {
         &self.identity.cluster_id
     }
 
     /// The broker from which this metadata was copied; `None` if it belongs to this data directory.
-    pub(crate) fn copied_from(&self) -> Option<BrokerId> {
+    pub fn copied_from(&self) -> Option<BrokerId> {
         let own = (self.this.broker, self.this.directory);
         ((self.identity.broker, self.identity.folder) != own).then_some(self.identity.broker)
     }
 
     /// `None` if it waits to join.
-    pub(crate) fn node(&self) -> Option<NodeNumber> {
+    pub fn node(&self) -> Option<NodeNumber> {
         (self.node != NodeNumber::NONE).then_some(self.node)
     }
 
     /// As of the last entry that is known here to be committed.
-    pub(crate) fn committed(&self) -> &State {
+    pub fn committed(&self) -> &State {
         &self.committed
     }
 
     /// As of the last entry.
-    pub(crate) fn last(&self) -> &State {
+    pub fn last(&self) -> &State {
         &self.last
     }
 
     /// Makes this node the only member. Keeps all its entries, since the lost voters may have
     /// committed any of them.
-    pub(crate) async fn lead_alone(self, storage: &Storage) -> Result<(), MetadataError> {
+    pub fn lead_alone(self, storage: &Storage) -> LocalBoxFuture<'_, Result<(), MetadataError>> {
+        Box::pin(self.lead_alone_unboxed(storage))
+    }
+
+    async fn lead_alone_unboxed(self, storage: &Storage) -> Result<(), MetadataError> {
         let leap = u64::from(LEAP);
         let id = EntryId {
             term: self.term + leap,
@@ -108,7 +119,11 @@ impl StoredCopy {
 
     /// Ends the membership, so that the next startup joins as a new node. Keeps the committed image
     /// until then, because journal replay needs the topics.
-    pub(crate) async fn leave(self, storage: &Storage) -> Result<(), MetadataError> {
+    pub fn leave(self, storage: &Storage) -> LocalBoxFuture<'_, Result<(), MetadataError>> {
+        Box::pin(self.leave_unboxed(storage))
+    }
+
+    async fn leave_unboxed(self, storage: &Storage) -> Result<(), MetadataError> {
         let snapshot = Snapshot {
             identity: Identity {
                 copy: DirectoryId::draw(),

@@ -3,12 +3,12 @@
 
 use std::io;
 
+use corelog_metadata::MetadataRecord;
 use corelog_protocol::BrokerId;
+use corelog_runtime::{BLOCK, FreeSpace, Storage};
 
 use super::entry::encode_records;
 use super::log_file::LogFile;
-use crate::metadata::MetadataRecord;
-use crate::runtime::{BLOCK, FreeSpace, Storage};
 
 /// The minimum for a new partition: its directory and the file with its topic id.
 const PARTITION_BYTES: u64 = 2 * BLOCK as u64;

@@ -1,14 +1,14 @@
 //! The format of `metadata/snapshot`: the store's identity, a state, and the vote and later entries
 //! of the log that it replaced.
 
+use corelog_metadata::{BrokerDefaults, DirectoryId};
 use corelog_protocol::BrokerId;
+use corelog_types::FieldReader;
 
 use super::fields::{Field, get_bytes, in_order, put_bytes};
 use super::item::Item;
 use super::ledger::Ledger;
 use super::{MetadataError, NodeNumber, SnapshotError, State};
-use crate::field_reader::FieldReader;
-use crate::metadata::{BrokerDefaults, DirectoryId};
 
 /// The magic, version and header checksum have the same positions in all versions, so that an older
 /// broker can tell a newer snapshot from a corrupt one.
@@ -26,11 +26,11 @@ pub(super) struct Snapshot {
 
 /// Identifies the owner of this copy of the metadata.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Identity {
-    pub(crate) cluster_id: String,
+pub struct Identity {
+    pub cluster_id: String,
     /// The ids from `meta.properties`, to detect metadata copied into another data directory.
-    pub(crate) broker: BrokerId,
-    pub(crate) folder: DirectoryId,
+    pub broker: BrokerId,
+    pub folder: DirectoryId,
     /// The directory id in the quorum's membership. Equals the data directory's id until the node
     /// rejoins.
     pub(super) copy: DirectoryId,
@@ -40,7 +40,7 @@ in_order!(Identity: cluster_id, broker, folder, copy);
 
 impl Identity {
     /// Reads the identity from an intact snapshot of the current version.
-    pub(crate) fn read(bytes: &[u8]) -> Option<Self> {
+    pub fn read(bytes: &[u8]) -> Option<Self> {
         let (header, body) = bytes.split_first_chunk()?;
         let is_whole = version(bytes).ok()? == VERSION && is_whole(header, body);
         is_whole.then(|| Field::get(&mut FieldReader::new(body)))?

@@ -1,6 +1,6 @@
 //! Planted bugs that the randomized transaction tests must catch.
 
-use crate::canary::canaries;
+use corelog_runtime::canaries;
 
 canaries! {
     /// Markers are sent before the Prepare record is durable.

@@ -1,18 +1,16 @@
 //! The transaction coordinator's commands and responses.
 
 use corelog_protocol::{TransactionOutcome, TransactionState};
+use corelog_runtime::Instant;
+use corelog_types::{Identity, Protocol, TopicPartition, TransactionalId};
 use serde::{Deserialize, Serialize};
-
-use crate::log::TopicPartition;
-use crate::partition::{Identity, Protocol, TransactionalId};
-use crate::runtime::Instant;
 
 /// A command for one transactional id.
 ///
 /// `connected` is when the request's connection was accepted. It is used to detect stale
 /// [`Protocol::V1`] requests; stale V2 requests are fenced by their epoch.
 #[derive(Clone, Debug)]
-pub(crate) enum Command {
+pub enum Command {
     /// InitProducerId: takes over the id, or bumps its epoch (KIP-360). Returns
     /// [`Answer::Producer`].
     Init {
@@ -48,7 +46,7 @@ pub(crate) enum Command {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Answer {
+pub enum Answer {
     Producer(Identity),
     Done,
     Described(Description),
@@ -56,7 +54,7 @@ pub(crate) enum Answer {
 
 /// Which transactional ids a coordinator lists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Scope {
+pub enum Scope {
     All,
     /// Ids in Ongoing, PrepareCommit or PrepareAbort.
     Open,
@@ -64,7 +62,7 @@ pub(crate) enum Scope {
 
 /// The state of a transactional id, for DescribeTransactions and ListTransactions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Description {
+pub struct Description {
     pub transactional_id: TransactionalId,
     /// In Prepare, the producer id and epoch that the markers carry.
     pub producer: Identity,

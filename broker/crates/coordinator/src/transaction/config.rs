@@ -1,8 +1,7 @@
 use std::time::Duration;
 
+use corelog_config::BrokerConfig;
 use corelog_protocol::ProducerEpoch;
-
-use crate::config::BrokerConfig;
 
 /// A shard's transactional ids may use `shard.memory.bytes` divided by this.
 const ID_MEMORY_SHARE: usize = 8;
@@ -11,7 +10,7 @@ const LEAST_ID_MEMORY_BYTES: usize = 16 << 10;
 
 /// Transaction coordinator settings, under Kafka's keys where they exist.
 #[derive(Clone, Debug)]
-pub(crate) struct TransactionConfig {
+pub struct TransactionConfig {
     /// `transaction.state.log.num.partitions`
     pub topic_partitions: u32,
     /// `transaction.state.log.segment.bytes`
@@ -32,7 +31,7 @@ pub(crate) struct TransactionConfig {
 impl TransactionConfig {
     /// The settings for one of a shard's coordinators. Memory is split evenly, because ids are
     /// distributed by hash.
-    pub(crate) fn for_one_of(&self, coordinators: usize) -> Self {
+    pub fn for_one_of(&self, coordinators: usize) -> Self {
         let share = self.id_memory_bytes / coordinators.max(1);
         Self {
             id_memory_bytes: share.max(LEAST_ID_MEMORY_BYTES),

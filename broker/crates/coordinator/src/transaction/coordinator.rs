@@ -10,6 +10,8 @@ use std::time::Duration;
 
 use corelog_protocol::kafka::{TransactionRecord, TransactionValue};
 use corelog_protocol::{LeaderEpoch, ProducerId};
+use corelog_runtime::Instant;
+use corelog_types::{Marker, TopicPartition, TransactionalId};
 
 use super::entry::{Entry, Moment, NoSpareId, Phase, Step, Tally};
 use super::rules::{Halt, Wait, decide_unknown};
@@ -17,9 +19,6 @@ use super::schedule::Schedule;
 use super::unrecorded::Unrecorded;
 use super::waiting::{Waiter, Waiting};
 use super::{Answer, Command, Description, Scope, TransactionConfig, TransactionError};
-use crate::log::TopicPartition;
-use crate::partition::{Marker, TransactionalId};
-use crate::runtime::Instant;
 
 /// After a reload, deferrable records (expirations and Complete) do not start a batch for this
 /// long. The disk that failed the last append may still be full, and each failure costs a reload.
@@ -30,7 +29,7 @@ pub(super) const RESPITE: Duration = Duration::from_secs(60);
 pub(super) const GRACE: Duration = Duration::from_secs(10);
 
 /// The transaction state machine. `R` is the caller's handle for routing a response.
-pub(crate) struct Coordinator<R> {
+pub struct Coordinator<R> {
     config: TransactionConfig,
     epoch: LeaderEpoch,
     /// Boxed, because ascending ids leave each B-tree node half empty.
@@ -52,14 +51,14 @@ pub(crate) struct Coordinator<R> {
 
 /// A transaction in Prepare: the marker must be written to each of its partitions.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Ending {
+pub struct Ending {
     pub id: TransactionalId,
     pub marker: Marker,
     pub partitions: Vec<TopicPartition>,
 }
 
 /// The state from which a coordinator is built.
-pub(crate) struct Load {
+pub struct Load {
     pub config: TransactionConfig,
     /// The leader epoch of its partition.
     pub epoch: LeaderEpoch,
@@ -75,7 +74,7 @@ pub(crate) struct Load {
 
 impl<R> Coordinator<R> {
     /// Builds the coordinator. Transactions loaded in Prepare have their markers sent again.
-    pub(crate) fn new(load: Load, moment: Moment<'_>) -> Self {
+    pub fn new(load: Load, moment: Moment<'_>) -> Self {
         let respite_ends = load.is_reload.then(|| moment.now + RESPITE);
         let mut coordinator = Self {
             config: load.config,
@@ -111,13 +110,7 @@ impl<R> Coordinator<R> {
     }
 
     /// Handles a command. The response comes with this batch, or a later one within `MAX_DELAY`.
-    pub(crate) fn handle(
-        &mut self,
-        id: TransactionalId,
-        command: Command,
-        reply: R,
-        moment: Moment<'_>,
-    ) {
+    pub fn handle(&mut self, id: TransactionalId, command: Command, reply: R, moment: Moment<'_>) {
         let waiter = Waiter {
             id,
             command,
@@ -129,12 +122,7 @@ impl<R> Coordinator<R> {
 
     /// Reports that a transaction's marker is durable in `partition`, or that the partition was
     /// deleted.
-    pub(crate) fn marked(
-        &mut self,
-        id: &TransactionalId,
-        partition: TopicPartition,
-        moment: Moment<'_>,
-    ) {
+    pub fn marked(&mut self, id: &TransactionalId, partition: TopicPartition, moment: Moment<'_>) {
         if let Some(entry) = self.entries.get_mut(id).filter(|entry| entry.is_ending()) {
             entry.partitions.remove(partition);
             self.complete_if_marked(id, moment);
@@ -142,7 +130,7 @@ impl<R> Coordinator<R> {
     }
 
     /// Expires delayed commands, transactions and idle ids, until the batch is full.
-    pub(crate) fn tick(&mut self, moment: Moment<'_>) {
+    pub fn tick(&mut self, moment: Moment<'_>) {
         while let Some((waiter, wait)) = self.waiting.take_due(moment.now) {
             // Keep no state for an id that was never created.
             if !self.entries.contains_key(&waiter.id) && !self.waiting.has_some_of(&waiter.id) {
@@ -168,7 +156,7 @@ impl<R> Coordinator<R> {
     }
 
     /// When `tick` or `take_records` next has work to do.
-    pub(crate) fn next_deadline(&self) -> Option<Instant> {
+    pub fn next_deadline(&self) -> Option<Instant> {
         let excess = self.next_in_excess().map(|_| self.excess_due);
         let deadlines = [
             self.schedule.due(),
@@ -180,12 +168,12 @@ impl<R> Coordinator<R> {
     }
 
     /// True while something waits for [`Self::supply`].
-    pub(crate) fn wants_producer_id(&self) -> bool {
+    pub fn wants_producer_id(&self) -> bool {
         !self.starved.is_empty()
     }
 
     /// Provides an unused producer id. It is kept as a spare if it is no longer needed.
-    pub(crate) fn supply(&mut self, producer_id: ProducerId, moment: Moment<'_>) {
+    pub fn supply(&mut self, producer_id: ProducerId, moment: Moment<'_>) {
         self.spare_id = Some(producer_id);
         while self.spare_id.is_some()
             && let Some(id) = self.starved.pop_first()
@@ -196,12 +184,12 @@ impl<R> Coordinator<R> {
     }
 
     /// Whether the caller must take the records before it feeds in more events.
-    pub(crate) fn is_full(&self) -> bool {
+    pub fn is_full(&self) -> bool {
         self.unrecorded.is_full()
     }
 
     /// Takes the records of the batch that ends at `now`.
-    pub(crate) fn take_records(&mut self, now: Instant) -> Vec<TransactionRecord> {
+    pub fn take_records(&mut self, now: Instant) -> Vec<TransactionRecord> {
         let ids = self.unrecorded.take(now).into_iter();
         let records = ids.map(|id| TransactionRecord {
             transactional_id: id.as_str().to_owned(),
@@ -211,32 +199,30 @@ impl<R> Coordinator<R> {
     }
 
     /// Takes the records of the final batch, including lingering Complete records.
-    pub(crate) fn take_last_records(&mut self, now: Instant) -> Vec<TransactionRecord> {
+    pub fn take_last_records(&mut self, now: Instant) -> Vec<TransactionRecord> {
         self.take_records(now + Duration::MAX)
     }
 
-    pub(crate) fn take_answers(
-        &mut self,
-    ) -> impl Iterator<Item = (R, Result<Answer, TransactionError>)> {
+    pub fn take_answers(&mut self) -> impl Iterator<Item = (R, Result<Answer, TransactionError>)> {
         self.answers.drain(..)
     }
 
-    pub(crate) fn take_endings(&mut self) -> Vec<Ending> {
+    pub fn take_endings(&mut self) -> Vec<Ending> {
         std::mem::take(&mut self.endings)
     }
 
-    pub(crate) fn take_tally(&mut self) -> Tally {
+    pub fn take_tally(&mut self) -> Tally {
         std::mem::take(&mut self.tally)
     }
 
     /// Returns the reply handles of all commands whose response has not been taken.
-    pub(crate) fn into_replies(self) -> impl Iterator<Item = R> {
+    pub fn into_replies(self) -> impl Iterator<Item = R> {
         let answered = self.answers.into_iter().map(|(reply, _)| reply);
         answered.chain(self.waiting.into_replies())
     }
 
     /// Describes the ids in `scope`, sorted by id.
-    pub(crate) fn list(&self, scope: Scope) -> Vec<Description> {
+    pub fn list(&self, scope: Scope) -> Vec<Description> {
         let entries = self.entries.iter().filter(|(_, entry)| match scope {
             Scope::All => true,
             Scope::Open => entry.phase == Phase::Ongoing || entry.is_ending(),
@@ -244,17 +230,17 @@ impl<R> Coordinator<R> {
         entries.map(|(id, entry)| entry.describe(id)).collect()
     }
 
-    pub(crate) fn ids(&self) -> usize {
+    pub fn ids(&self) -> usize {
         self.entries.len()
     }
 
     /// The number of Ongoing transactions.
-    pub(crate) fn open_transactions(&self) -> usize {
+    pub fn open_transactions(&self) -> usize {
         self.schedule.ongoing
     }
 
     /// When the oldest transaction in Prepare entered that state.
-    pub(crate) fn ending_since(&self) -> Option<Instant> {
+    pub fn ending_since(&self) -> Option<Instant> {
         self.schedule.ending_since()
     }
 

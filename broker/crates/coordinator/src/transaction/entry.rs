@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
+use corelog_metadata::MetadataImage;
 use corelog_protocol::{ProducerEpoch, ProducerId, TransactionOutcome, TransactionState};
+use corelog_runtime::Instant;
+use corelog_types::{Identity, Protocol};
 
 use super::TransactionConfig;
 use super::canary::{Canary, is_planted};
 use super::partitions::Partitions;
-use crate::metadata::MetadataImage;
-use crate::partition::{Identity, Protocol};
-use crate::runtime::Instant;
 
 /// The highest epoch given to a producer. `i16::MAX` is reserved for its last marker.
 pub(super) const LAST_EPOCH: ProducerEpoch = ProducerEpoch::new(i16::MAX - 1);
@@ -49,7 +49,7 @@ pub(super) enum Phase {
 
 /// The time and metadata against which an event is handled.
 #[derive(Clone, Copy)]
-pub(crate) struct Moment<'a> {
+pub struct Moment<'a> {
     pub now: Instant,
     pub unix_millis: i64,
     pub image: &'a MetadataImage,
@@ -57,7 +57,7 @@ pub(crate) struct Moment<'a> {
 
 /// Counters for metrics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Tally {
+pub struct Tally {
     pub commits: u64,
     /// All aborts, including `timeouts` and `fenced`.
     pub aborts: u64,

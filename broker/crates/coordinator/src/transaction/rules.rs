@@ -16,13 +16,12 @@
 //! (decision 20), and a V2 producer gets an abortable error after a timeout.
 
 use corelog_protocol::TransactionOutcome;
+use corelog_runtime::Instant;
+use corelog_types::{Identity, Protocol, TopicPartition, TransactionalId};
 
 use super::canary::{Canary, is_planted};
 use super::entry::{Entry, NoSpareId, Phase, Step};
 use super::{Answer, Command, Description, TransactionConfig, TransactionError};
-use crate::log::TopicPartition;
-use crate::partition::{Identity, Protocol, TransactionalId};
-use crate::runtime::Instant;
 
 /// Why a command did not complete.
 #[derive(Debug)]

@@ -1,11 +1,11 @@
 //! Leader hints in Produce and Fetch responses (KIP-951), which save the client a metadata refresh.
 
+use corelog_metadata::MetadataImage;
 use corelog_protocol::kafka::messages::{FetchResponse, ProduceResponse, fetch, produce};
 use corelog_protocol::{ErrorCode, PartitionIndex, TopicId};
 
 use super::call::Call;
 use super::nodes::Node;
-use crate::metadata::MetadataImage;
 
 /// The first versions with `node_endpoints`.
 const FIRST_PRODUCE: i16 = 10;

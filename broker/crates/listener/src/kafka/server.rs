@@ -5,16 +5,17 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::BytesMut;
+use corelog_config::BrokerConfig;
 use corelog_protocol::ShardId;
+use corelog_runtime::{AcceptedSocket, Listener, Task};
+use corelog_shard::{ConnectionLimit, ConnectionPermit, HandedOff, Listening, Router};
+use futures_util::future::LocalBoxFuture;
 
 use super::connection::Connection;
 use super::nodes::Nodes;
-use crate::config::BrokerConfig;
-use crate::listener::ReceiveBudget;
-use crate::listener::options::ListenerOptions;
-use crate::listener::server::{self, Origin, adopt, sweep};
-use crate::runtime::{self, AcceptedSocket, Listener, Task};
-use crate::shard::{ConnectionLimit, ConnectionPermit, HandedOff, Listening, Router};
+use crate::ReceiveBudget;
+use crate::options::ListenerOptions;
+use crate::server::{self, Origin, adopt, sweep};
 
 /// State shared by a shard's Kafka connections.
 pub(super) type Server = server::Server<Connection>;
@@ -27,7 +28,7 @@ pub(super) struct Shared {
 
 /// A handle to one shard's Kafka listener. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct KafkaListener {
+pub struct KafkaListener {
     server: Rc<Server>,
     /// Cancelled when the last clone is dropped.
     _tasks: Rc<[Task<()>; 2]>,
@@ -35,7 +36,7 @@ pub(crate) struct KafkaListener {
 
 impl KafkaListener {
     /// Starts serving connections that migrate here from other shards.
-    pub(crate) fn start(
+    pub fn start(
         router: Router,
         options: ListenerOptions,
         config: Arc<BrokerConfig>,
@@ -48,8 +49,8 @@ impl KafkaListener {
         };
         let server = Rc::new(Server::new(router, options, config, receive_budget, shared));
         let tasks = [
-            runtime::spawn(sweep(Rc::clone(&server))),
-            runtime::spawn(adopt(Rc::clone(&server), Listening::Kafka)),
+            corelog_runtime::spawn(sweep(Rc::clone(&server))),
+            corelog_runtime::spawn(adopt(Rc::clone(&server), Listening::Kafka)),
         ];
         Self {
             server,
@@ -59,7 +60,16 @@ impl KafkaListener {
 
     /// Accepts a node's connections until [`KafkaListener::stop`], and distributes them round-robin
     /// over the node's shards. Runs on one shard. `limit` is shared by all listeners.
-    pub(crate) async fn accept(&self, node: usize, listener: Listener, limit: Rc<ConnectionLimit>) {
+    pub fn accept(
+        &self,
+        node: usize,
+        listener: Listener,
+        limit: Rc<ConnectionLimit>,
+    ) -> LocalBoxFuture<'_, ()> {
+        Box::pin(self.accept_unboxed(node, listener, limit))
+    }
+
+    async fn accept_unboxed(&self, node: usize, listener: Listener, limit: Rc<ConnectionLimit>) {
         let server = &self.server;
         let shards: Vec<_> = server
             .shared
@@ -72,7 +82,8 @@ impl KafkaListener {
                 let shard = turn.next().expect("a node has shards");
                 match refusal {
                     None if shard != server.router.shard_id() => {
-                        runtime::spawn(hand_off(Rc::clone(server), shard, socket, permit)).detach();
+                        corelog_runtime::spawn(hand_off(Rc::clone(server), shard, socket, permit))
+                            .detach();
                     }
                     refusal => {
                         server.serve(socket, BytesMut::new(), permit, Origin::Accepted, refusal);
@@ -84,8 +95,10 @@ impl KafkaListener {
     }
 
     /// Drains all connections and waits until they are closed.
-    pub(crate) async fn stop(&self) {
-        self.server.stop().await;
+    pub fn stop(&self) -> LocalBoxFuture<'_, ()> {
+        Box::pin(async move {
+            self.server.stop().await;
+        })
     }
 }
 

@@ -1,15 +1,15 @@
 //! AlterTopicConfigs, forwarded to the controller. Responds once every shard has applied the
 //! change.
 
+use corelog_metadata::command::{AlterTopic, Command, ConfigChange, Outcome, TopicError};
 use corelog_protocol::ErrorCode;
 use corelog_protocol::native::messages::{
     AlterTopicConfigsRequest, AlterTopicConfigsResponse, AlteredTopic,
 };
+use corelog_shard::Router;
+use corelog_types::Refusal;
 
-use crate::controller::{AlterTopic, Command, ConfigChange, Outcome, TopicError};
-use crate::listener::topics::wrong_outcome;
-use crate::partition::Refusal;
-use crate::shard::Router;
+use crate::topics::wrong_outcome;
 
 /// # Errors
 /// The whole command failed.

@@ -1,16 +1,16 @@
 //! DescribeConfigs for topics and for this broker.
 
+use corelog_config::{BrokerConfig, ConfigDescription, ValueType};
+use corelog_metadata::SettingsOwner;
 use corelog_protocol::ErrorCode;
 use corelog_protocol::native::messages::{
     self, ConfigResource, ConfigResourceDescription, ConfigResourceKind, ConfigType,
     DescribeConfigsRequest, DescribeConfigsResponse,
 };
+use corelog_shard::Router;
+use corelog_types::Refusal;
 
 use super::describe_topics::config_source;
-use crate::config::{BrokerConfig, ConfigDescription, ValueType};
-use crate::metadata::SettingsOwner;
-use crate::partition::Refusal;
-use crate::shard::Router;
 
 /// How many times one response includes the documentation of the broker's configs.
 const EXPLAINED_TIMES: usize = 8;

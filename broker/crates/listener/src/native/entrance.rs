@@ -13,16 +13,16 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::BytesMut;
+use corelog_peer::{Door, WaitingRoom};
 use corelog_protocol::ErrorCode;
 use corelog_protocol::native::{Encoder, ErrorResponse, FrameHeader, FrameLimits};
+use corelog_runtime::{AcceptedSocket, Event, Listener, Progress, Task};
+use corelog_shard::ConnectionLimit;
+use corelog_telemetry::log_limit::LogLimit;
 
 use super::server::Server;
-use crate::listener::options::{ListenerOptions, refused_politely};
-use crate::listener::server::{ACCEPT_PAUSE, Origin};
-use crate::log_limit::LogLimit;
-use crate::peer::{Door, WaitingRoom};
-use crate::runtime::{self, AcceptedSocket, Event, Listener, Progress, Task};
-use crate::shard::ConnectionLimit;
+use crate::options::{ListenerOptions, refused_politely};
+use crate::server::{ACCEPT_PAUSE, Origin};
 
 /// The most clients that may wait for startup; the same as the kernel's listen backlog.
 const WAITING_FOR_THE_START: usize = 1024;
@@ -34,7 +34,7 @@ const PATIENCE: Duration = Duration::from_millis(500);
 const START_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Accepts connections until dropped.
-pub(crate) struct Entrance {
+pub struct Entrance {
     porch: Rc<Porch>,
     _accepting: Task<()>,
 }
@@ -56,7 +56,7 @@ struct Clients {
 
 impl Entrance {
     /// Starts accepting inter-broker connections. Clients wait for `NativeListener::admit`.
-    pub(crate) fn open(
+    pub fn open(
         listener: Listener,
         door: Door,
         options: &ListenerOptions,
@@ -71,7 +71,7 @@ impl Entrance {
             serving: Event::new(),
         });
         Self {
-            _accepting: runtime::spawn(Rc::clone(&porch).accept(listener)),
+            _accepting: corelog_runtime::spawn(Rc::clone(&porch).accept(listener)),
             porch,
         }
     }
@@ -91,10 +91,10 @@ impl Porch {
             match listener.accept().await {
                 Ok(socket) => self.welcome(socket).await,
                 Err(error) => {
-                    if let Some(suppressed) = log_limit.allow(runtime::now()) {
+                    if let Some(suppressed) = log_limit.allow(corelog_runtime::now()) {
                         tracing::warn!(%error, suppressed, "cannot accept a connection");
                     }
-                    runtime::sleep(ACCEPT_PAUSE).await;
+                    corelog_runtime::sleep(ACCEPT_PAUSE).await;
                 }
             }
         }
@@ -108,10 +108,10 @@ impl Porch {
             Some(_) => {
                 let place = self.room.enter(beyond_the_limit);
                 let sort = async move {
-                    let patience = place.during(runtime::sleep(PATIENCE));
+                    let patience = place.during(corelog_runtime::sleep(PATIENCE));
                     porch.serve(porch.door.sort(socket, patience).await);
                 };
-                runtime::spawn(sort).detach();
+                corelog_runtime::spawn(sort).detach();
             }
             None => {
                 let places = WAITING_FOR_THE_START.min(self.max_connections + beyond_the_limit);
@@ -122,15 +122,15 @@ impl Porch {
                         porch.serve_after_start(socket, bytes_read).await;
                     }
                 };
-                runtime::spawn(place.during(wait)).detach();
+                corelog_runtime::spawn(place.during(wait)).detach();
             }
         }
         // Let an evicted connection close before accepting the next.
-        runtime::yield_now().await;
+        corelog_runtime::yield_now().await;
     }
 
     async fn serve_after_start(&self, socket: AcceptedSocket, bytes_read: BytesMut) {
-        while runtime::timeout(START_TIMEOUT, self.serving.wait())
+        while corelog_runtime::timeout(START_TIMEOUT, self.serving.wait())
             .await
             .is_err()
         {
@@ -188,5 +188,5 @@ async fn refuse(socket: AcceptedSocket, mut bytes: BytesMut, message: String) ->
             }
         }
     };
-    runtime::timeout(PATIENCE, answered).await.ok()?
+    corelog_runtime::timeout(PATIENCE, answered).await.ok()?
 }

@@ -5,12 +5,12 @@ use std::rc::Rc;
 use corelog_protocol::native::messages::{
     ListOffsetsPartitionResponse, ListOffsetsRequest, ListOffsetsResponse,
 };
+use corelog_replica::partition::{ListOffsetsCommand, ListOffsetsOutcome, OffsetQuestion};
+use corelog_runtime::now;
+use corelog_types::TopicPartition;
 use futures_util::{StreamExt, stream};
 
 use super::server::Server;
-use crate::log::TopicPartition;
-use crate::partition::{ListOffsetsCommand, ListOffsetsOutcome, OffsetQuestion};
-use crate::runtime::now;
 
 /// How many partitions of one request are queried concurrently. A timestamp lookup may read from
 /// disk.

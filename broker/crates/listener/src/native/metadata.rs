@@ -1,14 +1,14 @@
 //! Metadata: live brokers, topics, leaders and shards, from this shard's image.
 
+use corelog_metadata::{MetadataImage, PartitionImage, TopicImage, shard_of};
 use corelog_protocol::native::messages::{
     BrokerInfo, MetadataRequest, MetadataResponse, PartitionMetadata, TopicMetadata, TopicSelector,
 };
 use corelog_protocol::{BrokerId, Durability, ErrorCode, PartitionIndex, ShardId, TopicId};
+use corelog_shard::Router;
 
-use crate::listener::duplicates;
-use crate::listener::reached_by::ReachedBy;
-use crate::metadata::{MetadataImage, PartitionImage, TopicImage, shard_of};
-use crate::shard::Router;
+use crate::duplicates;
+use crate::reached_by::ReachedBy;
 
 pub(super) fn answer(
     router: &Router,

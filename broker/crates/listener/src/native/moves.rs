@@ -1,18 +1,18 @@
 //! ElectLeaders, Reassign and DrainBroker, forwarded to the controller. Each fails as a whole if
 //! the controller returns no result.
 
+use corelog_metadata::command::{
+    Command, Drain, Drained, Election, NamedPartition, Outcome, Reassignment, TopicError,
+};
 use corelog_protocol::ErrorCode;
 use corelog_protocol::native::messages::{
     DrainBrokerRequest, DrainBrokerResponse, ElectLeadersRequest, ElectLeadersResponse,
     MoveOutcome, ReassignRequest, ReassignResponse,
 };
+use corelog_shard::Router;
+use corelog_types::Refusal;
 
-use crate::controller::{
-    Command, Drain, Drained, Election, NamedPartition, Outcome, Reassignment, TopicError,
-};
-use crate::listener::topics::wrong_outcome;
-use crate::partition::Refusal;
-use crate::shard::Router;
+use crate::topics::wrong_outcome;
 
 /// The most partitions listed in a warning.
 const NAMED: usize = 8;

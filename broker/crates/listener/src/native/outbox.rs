@@ -20,10 +20,11 @@ use corelog_protocol::native::messages::{
     UnsubscribeResponse,
 };
 use corelog_protocol::native::{Encoder, FrameError, FrameKind};
+use corelog_replica::partition::FetchedData;
+use corelog_runtime::Notify;
+use corelog_types::Refusal;
 
-use crate::listener::flow::InFlight;
-use crate::partition::{FetchedData, Refusal};
-use crate::runtime::Notify;
+use crate::flow::InFlight;
 
 /// Subscriptions pause when this many push bytes are queued, or fewer as set by [`PUSH_SHARE`].
 /// However much credit a slow consumer grants, it pins only this much memory plus one push per

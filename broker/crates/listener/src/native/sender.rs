@@ -15,17 +15,17 @@ use bytes::BytesMut;
 use corelog_protocol::ErrorCode;
 use corelog_protocol::native::Encoder;
 use corelog_protocol::native::messages::ErrorResponse;
+use corelog_replica::partition::FetchedData;
+use corelog_runtime::WriteHalf;
 use futures_util::Stream;
 use futures_util::stream::FuturesUnordered;
 
 use super::connection::Connection;
 use super::outbox::{Outgoing, Reply};
 use super::request::Completion;
-use crate::listener::close::{Close, Ending};
-use crate::listener::server::Served;
-use crate::listener::vectored::{BATCH_BYTES, MAX_SLICES, send_slices};
-use crate::partition::FetchedData;
-use crate::runtime::WriteHalf;
+use crate::close::{Close, Ending};
+use crate::server::Served;
+use crate::vectored::{BATCH_BYTES, MAX_SLICES, send_slices};
 
 /// The table buffer is freed after a batch if it has grown beyond this.
 const KEPT_TABLE_BYTES: usize = 64 * 1024;
@@ -204,8 +204,8 @@ mod tests {
 
     use super::super::outbox::Outbox;
     use super::*;
-    use crate::log::Loan;
-    use crate::partition::CopiedData;
+    use corelog_log::Loan;
+    use corelog_replica::partition::CopiedData;
 
     #[test]
     fn a_push_replaced_by_an_error_releases_its_bytes() {

@@ -4,17 +4,18 @@ use std::cell::{OnceCell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 
+use corelog_config::BrokerConfig;
+use corelog_peer::Door;
 use corelog_protocol::native::Encoder;
+use corelog_runtime::Task;
+use corelog_shard::{ConnectionLimit, Listening, Router};
+use futures_util::future::LocalBoxFuture;
 
 use super::connection::Connection;
 use super::entrance::Entrance;
-use crate::config::BrokerConfig;
-use crate::listener::ReceiveBudget;
-use crate::listener::options::ListenerOptions;
-use crate::listener::server::{self, adopt, sweep};
-use crate::peer::Door;
-use crate::runtime::{self, Task};
-use crate::shard::{ConnectionLimit, Listening, Router};
+use crate::ReceiveBudget;
+use crate::options::ListenerOptions;
+use crate::server::{self, adopt, sweep};
 
 /// State shared by a shard's native connections.
 pub(super) type Server = server::Server<Connection>;
@@ -28,7 +29,7 @@ pub(super) struct Shared {
 
 /// A handle to one shard's native listener. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct NativeListener {
+pub struct NativeListener {
     server: Rc<Server>,
     /// Cancelled when the last clone is dropped.
     _tasks: Rc<[Task<()>; 2]>,
@@ -36,7 +37,7 @@ pub(crate) struct NativeListener {
 
 impl NativeListener {
     /// Starts serving connections that migrate here from other shards.
-    pub(crate) fn start(
+    pub fn start(
         router: Router,
         options: ListenerOptions,
         config: Arc<BrokerConfig>,
@@ -48,8 +49,8 @@ impl NativeListener {
         };
         let server = Rc::new(Server::new(router, options, config, receive_budget, shared));
         let tasks = [
-            runtime::spawn(sweep(Rc::clone(&server))),
-            runtime::spawn(adopt(Rc::clone(&server), Listening::Native)),
+            corelog_runtime::spawn(sweep(Rc::clone(&server))),
+            corelog_runtime::spawn(adopt(Rc::clone(&server), Listening::Native)),
         ];
         Self {
             server,
@@ -59,12 +60,14 @@ impl NativeListener {
 
     /// Serves the acceptor's waiting and future clients until [`NativeListener::stop`]. Called on
     /// one shard. `limit` is shared by all listeners.
-    pub(crate) fn admit(&self, entrance: &Entrance, limit: Rc<ConnectionLimit>) {
+    pub fn admit(&self, entrance: &Entrance, limit: Rc<ConnectionLimit>) {
         entrance.admit(Rc::clone(&self.server), limit);
     }
 
     /// Sends Goodbye on all connections, drains them and waits until they are closed.
-    pub(crate) async fn stop(&self) {
-        self.server.stop().await;
+    pub fn stop(&self) -> LocalBoxFuture<'_, ()> {
+        Box::pin(async move {
+            self.server.stop().await;
+        })
     }
 }

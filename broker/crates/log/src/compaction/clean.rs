@@ -5,6 +5,8 @@ use std::rc::Rc;
 
 use corelog_protocol::record::BatchView;
 use corelog_protocol::{Offset, Timestamp};
+use corelog_runtime::{Charge, unix_millis, yield_now};
+use futures_util::future::LocalBoxFuture;
 
 use super::Compaction;
 use super::cleaned::Output;
@@ -16,12 +18,11 @@ use super::scratch::Scratch;
 use super::source::Source;
 use super::stop::Stop;
 use super::swap::swap;
-use crate::log::canary::{Canary, is_planted};
-use crate::log::options::CompactionConfig;
-use crate::log::partition::{PartitionLog, first_dirty};
-use crate::log::producers::Run;
-use crate::log::segments::{FirstCrc, Segment};
-use crate::runtime::{Charge, unix_millis, yield_now};
+use crate::canary::{Canary, is_planted};
+use crate::options::CompactionConfig;
+use crate::partition::{PartitionLog, first_dirty};
+use crate::producers::Run;
+use crate::segments::{FirstCrc, Segment};
 
 /// Bytes of records processed before yielding to the shard's other tasks.
 const TURN_BYTES: usize = 64 << 10;
@@ -43,9 +44,13 @@ pub(super) struct Job<'a> {
     pub(super) cuts: u64,
 }
 
-impl Job<'_> {
+impl<'a> Job<'a> {
     /// Compacts up to where the offset map, built from the first dirty offset, is full.
-    pub(super) async fn run(self) -> Result<(), Stop> {
+    pub(super) fn run(self) -> LocalBoxFuture<'a, Result<(), Stop>> {
+        Box::pin(self.run_unboxed())
+    }
+
+    async fn run_unboxed(self) -> Result<(), Stop> {
         let end = self.closed.last().map_or(self.first_dirty, |last| last.end);
         let (map, _charge) = self.take_map(end).await?;
         let now = Timestamp::new(unix_millis());

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use corelog_protocol::Offset;
 
-use crate::log::options::CompactionConfig;
+use crate::options::CompactionConfig;
 
 /// What planning needs to know about a closed segment.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -4,11 +4,11 @@
 //! needs more, and shrinks again after each read.
 
 use corelog_protocol::record::{BatchView, CompressionError, FilterError, ReadBatchError};
+use corelog_runtime::Charge;
 
 use super::rewrite::Round;
 use super::stop::Stop;
-use crate::log::resources::Memory;
-use crate::runtime::Charge;
+use crate::resources::Memory;
 
 /// The limit for a decompressed batch, further capped at an eighth of the memory budget. A larger
 /// batch makes its log uncleanable.

@@ -1,11 +1,11 @@
 //! Sequential reading of a closed segment in whole batches, with read-ahead.
 
 use corelog_protocol::record::{BATCH_HEADER_BYTES, BATCH_PREFIX_BYTES};
+use corelog_runtime::{Charge, ReadBuffer, Task, is_media_error, spawn};
 
 use super::Compaction;
 use super::stop::Stop;
-use crate::log::segments::{FileInUse, Segment};
-use crate::runtime::{Charge, ReadBuffer, Task, is_media_error, spawn};
+use crate::segments::{FileInUse, Segment};
 
 /// Consecutive whole batches.
 pub(super) struct Run {

@@ -7,14 +7,14 @@
 use std::ops::{Deref, RangeInclusive};
 
 use bytes::BufMut;
+use corelog_runtime::{AppendBuffer, BLOCK, Permit};
 
 use super::PartitionLog;
 use super::tail::{LARGE_APPEND, LARGEST_CHUNK};
-use crate::runtime::{AppendBuffer, BLOCK, Permit};
 
 /// A buffer for incoming batches. Dereferences to the bytes received so far.
 #[derive(Debug)]
-pub(crate) struct Berth {
+pub struct Berth {
     buffer: AppendBuffer,
     /// Bytes of padding before the batches.
     lead: usize,
@@ -26,10 +26,10 @@ pub(crate) struct Berth {
 impl Berth {
     /// The sizes that get a reservation. For smaller appends, a copy is cheaper than a separate
     /// socket read.
-    pub(crate) const LENGTHS: RangeInclusive<usize> = LARGE_APPEND..=LARGEST_CHUNK;
+    pub const LENGTHS: RangeInclusive<usize> = LARGE_APPEND..=LARGEST_CHUNK;
 
     /// The unfilled part of the buffer.
-    pub(crate) fn room(&mut self) -> impl BufMut {
+    pub fn room(&mut self) -> impl BufMut {
         let missing = self.end - self.buffer.len();
         (&mut self.buffer).limit(missing)
     }
@@ -62,7 +62,8 @@ impl PartitionLog {
     /// Reserves memory for `length` bytes that will be appended after `ahead` other bytes. Never
     /// waits: returns `None` under memory pressure, or for a size outside
     /// [`AppendReservation::LENGTHS`].
-    pub(crate) fn berth(&self, ahead: usize, length: usize) -> Option<Berth> {
+    #[doc(hidden)]
+    pub fn berth(&self, ahead: usize, length: usize) -> Option<Berth> {
         if !Berth::LENGTHS.contains(&length) || length > self.resources.options.largest_chunk() {
             return None;
         }

@@ -9,14 +9,16 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use corelog_protocol::{LeaderEpoch, Offset, TopicId};
+use corelog_runtime::{PartRead, Storage};
+use corelog_types::TopicPartition;
+use futures_util::future::LocalBoxFuture;
 
 use super::PartitionLog;
-use crate::log::paths::DATA_FOLDER;
-use crate::log::segments::{COMPANIONS, base_offset_of};
-use crate::log::{LogError, TopicPartition};
-use crate::runtime::{PartRead, Storage};
+use crate::LogError;
+use crate::paths::DATA_FOLDER;
+use crate::segments::{COMPANIONS, base_offset_of};
 
-pub(crate) const PARTITION_METADATA: &str = "partition.metadata";
+pub const PARTITION_METADATA: &str = "partition.metadata";
 pub(crate) const EPOCH_CHECKPOINT: &str = "leader-epoch-checkpoint";
 pub(crate) const LARGEST_SMALL_FILE: usize = 1 << 20;
 
@@ -42,7 +44,7 @@ pub(crate) fn owner_in(folder: &Path, metadata: PartRead) -> Result<Option<Strin
 }
 
 /// The topic id in the text of a `partition.metadata`; empty when there is none.
-pub(crate) fn owner_named_in(metadata: &str) -> &str {
+pub fn owner_named_in(metadata: &str) -> &str {
     let mut lines = metadata.lines();
     let found = lines.find_map(|line| line.strip_prefix("topic_id: "));
     found.unwrap_or_default().trim()
@@ -112,32 +114,34 @@ pub(crate) async fn claim(
 /// Removes directories of deleted topics that a crash or an error left behind. Must run before
 /// those topic ids are dropped: a directory with an unknown id is never removed, and blocks its
 /// name for later topics.
-pub(crate) async fn remove_deleted_topics(
-    storage: &Storage,
-    deleted: &BTreeSet<TopicId>,
-) -> Result<(), LogError> {
-    if deleted.is_empty() {
-        return Ok(());
-    }
-    let deleted: BTreeSet<String> = deleted.iter().map(TopicId::to_string).collect();
-    let data = Path::new(DATA_FOLDER);
-    let entries = storage
-        .list(data)
-        .await
-        .map_err(LogError::io("list", data))?;
-    let folders = entries.into_iter().filter(|entry| entry.is_dir);
-    let folders: Vec<PathBuf> = folders.map(|entry| data.join(entry.name)).collect();
-    let metadata = folders.iter();
-    let metadata = metadata.map(|it| (it.join(PARTITION_METADATA), 0, LARGEST_SMALL_FILE));
-    let read = storage.read_parts(metadata.collect()).await;
-    for (folder, read) in folders.into_iter().zip(read) {
-        let owner = owner_in(&folder, read)?;
-        if owner.is_some_and(|id| deleted.contains(&id)) {
-            tracing::info!(path = %folder.display(), "removing what is left of a deleted topic");
-            remove_folder(storage, &folder, None).await?;
+pub fn remove_deleted_topics<'a>(
+    storage: &'a Storage,
+    deleted: &'a BTreeSet<TopicId>,
+) -> LocalBoxFuture<'a, Result<(), LogError>> {
+    Box::pin(async move {
+        if deleted.is_empty() {
+            return Ok(());
         }
-    }
-    Ok(())
+        let deleted: BTreeSet<String> = deleted.iter().map(TopicId::to_string).collect();
+        let data = Path::new(DATA_FOLDER);
+        let entries = storage
+            .list(data)
+            .await
+            .map_err(LogError::io("list", data))?;
+        let folders = entries.into_iter().filter(|entry| entry.is_dir);
+        let folders: Vec<PathBuf> = folders.map(|entry| data.join(entry.name)).collect();
+        let metadata = folders.iter();
+        let metadata = metadata.map(|it| (it.join(PARTITION_METADATA), 0, LARGEST_SMALL_FILE));
+        let read = storage.read_parts(metadata.collect()).await;
+        for (folder, read) in folders.into_iter().zip(read) {
+            let owner = owner_in(&folder, read)?;
+            if owner.is_some_and(|id| deleted.contains(&id)) {
+                tracing::info!(path = %folder.display(), "removing what is left of a deleted topic");
+                remove_folder(storage, &folder, None).await?;
+            }
+        }
+        Ok(())
+    })
 }
 
 /// Removes a deleted partition's directory. The deletion was recorded before.

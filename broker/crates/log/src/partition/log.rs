@@ -5,15 +5,16 @@ use std::path::{Path, PathBuf};
 use std::rc::{Rc, Weak};
 
 use corelog_protocol::{Durability, Offset};
+use corelog_runtime::{Notify, Semaphore};
+use corelog_types::TopicPartition;
 
 use super::OpenLogs;
 use super::compaction_state::CompactionState;
 use super::state::{LogState, Opened, Standing};
-use crate::log::producers::Producers;
-use crate::log::resources::Resources;
-use crate::log::segments::{ReadAheads, Segment, Segments};
-use crate::log::{LogConfig, LogFailure, TopicPartition};
-use crate::runtime::{Notify, Semaphore};
+use crate::producers::Producers;
+use crate::resources::Resources;
+use crate::segments::{ReadAheads, Segment, Segments};
+use crate::{LogConfig, LogFailure};
 
 /// The log of one partition.
 pub struct PartitionLog {
@@ -75,16 +76,20 @@ impl PartitionLog {
     }
 
     /// Which partition this is.
+    #[inline]
     pub fn id(&self) -> TopicPartition {
         self.id
     }
 
-    pub(crate) fn folder(&self) -> &Path {
+    #[doc(hidden)]
+    pub fn folder(&self) -> &Path {
         &self.folder
     }
 
     /// Never held across an `.await`.
-    pub(crate) fn state(&self) -> Ref<'_, LogState> {
+    #[doc(hidden)]
+    #[inline]
+    pub fn state(&self) -> Ref<'_, LogState> {
         self.state.borrow()
     }
 
@@ -94,16 +99,19 @@ impl PartitionLog {
     }
 
     /// The log start offset.
+    #[inline]
     pub fn log_start_offset(&self) -> Offset {
         self.state().log_start()
     }
 
     /// The offset after the last record appended.
+    #[inline]
     pub fn log_end_offset(&self) -> Offset {
         self.state().log_end()
     }
 
     /// All offsets below have reached `level`.
+    #[inline]
     pub fn end_offset_at(&self, level: Durability) -> Offset {
         self.state().end_at(level)
     }
@@ -136,7 +144,8 @@ impl PartitionLog {
 
     /// Whether this shard is rejecting appends for lack of disk space, or the disk has too little
     /// for one.
-    pub(crate) async fn is_disk_full(&self) -> bool {
+    #[doc(hidden)]
+    pub async fn is_disk_full(&self) -> bool {
         let room = &self.resources.disk_room;
         room.missing_for().is_some() || !room.has_some().await
     }
@@ -148,7 +157,8 @@ impl PartitionLog {
     }
 
     /// Calls `look` with the log's producer state.
-    pub(crate) fn with_producers<T>(&self, look: impl FnOnce(&mut Producers) -> T) -> T {
+    #[doc(hidden)]
+    pub fn with_producers<T>(&self, look: impl FnOnce(&mut Producers) -> T) -> T {
         look(self.state_mut().producers_mut())
     }
 
@@ -164,7 +174,8 @@ impl PartitionLog {
 
     /// Requests an fsync of everything appended so far, regardless of the topic's durability.
     /// `changed()` resolves when it completes.
-    pub(crate) fn ask_for_flush(&self) {
+    #[doc(hidden)]
+    pub fn ask_for_flush(&self) {
         self.flush_asked_until.set(self.log_end_offset());
         self.resources.commits.ask_for_flush();
     }

@@ -3,9 +3,10 @@
 
 use std::time::Duration;
 
+use corelog_runtime::unix_millis;
+
 use super::{OpenLogs, PartitionLog};
-use crate::log::resources::Resources;
-use crate::runtime::unix_millis;
+use crate::resources::Resources;
 
 impl OpenLogs {
     /// Evicts the longest idle producers across all partitions, to get below the limit.
@@ -62,7 +63,8 @@ impl PartitionLog {
     }
 
     /// Evicts producers that have been idle for longer than `producer.id.expiration.ms`.
-    pub(crate) fn expire_producers(&self) {
+    #[doc(hidden)]
+    pub fn expire_producers(&self) {
         let since = active_since(self.resources.options.producer_expiration);
         self.forget_idle_producers(since, 0);
     }

@@ -7,12 +7,13 @@
 use std::rc::Rc;
 
 use corelog_protocol::Offset;
+use corelog_runtime::unix_millis;
+use futures_util::future::LocalBoxFuture;
 
 use super::PartitionLog;
-use crate::log::RearrangeError;
-use crate::log::canary::{Canary, is_planted};
-use crate::log::segments::Segment;
-use crate::runtime::unix_millis;
+use crate::RearrangeError;
+use crate::canary::{Canary, is_planted};
+use crate::segments::Segment;
 
 /// A summary of one segment, for retention and compaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -59,22 +60,27 @@ impl PartitionLog {
     /// # Errors
     /// The log directory has stopped, the partition was deleted, or `to` is beyond the log end
     /// offset.
-    pub async fn advance_log_start(&self, to: Offset) -> Result<Offset, RearrangeError> {
-        let _permit = self.rearranging.acquire(1).await;
-        self.resources.check()?;
-        let (log_start, log_end) = (self.log_start_offset(), self.log_end_offset());
-        if to > log_end {
-            return Err(RearrangeError::OutOfRange {
-                asked: to,
-                log_start,
-                log_end,
-            });
-        }
-        let to = to.min(self.state().removable_end());
-        if to == log_end {
-            self.roll_idle();
-        }
-        self.move_log_start(to).await
+    pub fn advance_log_start(
+        &self,
+        to: Offset,
+    ) -> LocalBoxFuture<'_, Result<Offset, RearrangeError>> {
+        Box::pin(async move {
+            let _permit = self.rearranging.acquire(1).await;
+            self.resources.check()?;
+            let (log_start, log_end) = (self.log_start_offset(), self.log_end_offset());
+            if to > log_end {
+                return Err(RearrangeError::OutOfRange {
+                    asked: to,
+                    log_start,
+                    log_end,
+                });
+            }
+            let to = to.min(self.state().removable_end());
+            if to == log_end {
+                self.roll_idle();
+            }
+            self.move_log_start(to).await
+        })
     }
 
     /// Advances the log start offset regardless of the high watermark. The caller holds
@@ -114,13 +120,15 @@ impl PartitionLog {
 
     /// Rolls the active segment if it is older than `segment.ms` and no append is running. Returns
     /// whether it rolled.
-    pub async fn roll_if_due(&self) -> bool {
-        let active = self.active_segment();
-        if active.has_unknown_age() {
-            active.first_timestamp(&self.resources.storage).await;
-        }
-        let is_due = self.state().active_is_too_old(unix_millis());
-        is_due && self.roll_idle()
+    pub fn roll_if_due(&self) -> LocalBoxFuture<'_, bool> {
+        Box::pin(async move {
+            let active = self.active_segment();
+            if active.has_unknown_age() {
+                active.first_timestamp(&self.resources.storage).await;
+            }
+            let is_due = self.state().active_is_too_old(unix_millis());
+            is_due && self.roll_idle()
+        })
     }
 
     /// Closes the active segment, if it holds anything and nothing is being appended.

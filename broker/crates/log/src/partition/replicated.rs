@@ -7,7 +7,7 @@ use corelog_protocol::{LeaderEpoch, Offset};
 
 use super::PartitionLog;
 use super::folder::{EPOCH_CHECKPOINT, encode_epochs};
-use crate::log::canary::{Canary, is_planted};
+use crate::canary::{Canary, is_planted};
 
 impl PartitionLog {
     /// Calls `look` with the leader epochs and their start offsets, in order. The last epoch may
@@ -33,12 +33,14 @@ impl PartitionLog {
 
     /// The high watermark, between the log start and end offsets. It survives a clean shutdown.
     /// After a crash it is that of the last checkpoint, which may be lower.
+    #[inline]
     pub fn high_watermark(&self) -> Offset {
         self.state().high_watermark()
     }
 
     /// Raises the high watermark, capped at the log end offset. Only truncation lowers it. After
     /// the first call, nothing at or above it is deleted or compacted.
+    #[inline]
     pub fn set_high_watermark(&self, to: Offset) {
         self.state_mut().raise_high_watermark(to);
     }

@@ -6,10 +6,10 @@
 
 use std::time::Duration;
 
+use corelog_config::TopicConfig;
 use corelog_protocol::{Offset, Timestamp};
 
 use super::SegmentOverview;
-use crate::config::TopicConfig;
 
 /// A topic's retention settings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -8,7 +8,7 @@ use std::rc::Rc;
 use corelog_protocol::Offset;
 
 use super::{LogState, PartitionLog};
-use crate::log::LogFailure;
+use crate::LogFailure;
 
 impl PartitionLog {
     /// Durably moves the log end offset to `offset`, atomically with `change`. It may move

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use corelog_protocol::{LeaderEpoch, Offset};
 
 use super::Manifest;
-use crate::log::transactions::Checkpointed;
+use crate::transactions::Checkpointed;
 
 /// The state of a log, as far as its segments hold it.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -1,10 +1,10 @@
 //! The encoding of producer state in a checkpoint. See `broker/docs/journal.md`.
 
 use corelog_protocol::{ProducerEpoch, ProducerId, Sequence, Timestamp};
+use corelog_types::FieldReader;
 
 use super::producer::NONE;
 use super::{Producer, REMEMBERED_RUNS, Run};
-use crate::field_reader::FieldReader;
 
 /// Producer id, last activity, epoch, count of runs.
 #[cfg(test)]

@@ -26,14 +26,14 @@ use bytes::Bytes;
 use corelog_protocol::record::{Attributes, BatchHeader, EndMarker};
 use corelog_protocol::{Offset, ProducerEpoch, ProducerId};
 
-use crate::log::canary::{Canary, is_planted};
-use crate::log::transactions::{Aborted, Ended, OpenTransactions, ending};
+use crate::canary::{Canary, is_planted};
+use crate::transactions::{Aborted, Ended, OpenTransactions, ending};
 pub(crate) use encoding::is_coherent;
 #[cfg(test)]
 pub(crate) use encoding::{PRODUCER_BYTES, RUN_BYTES};
-pub(crate) use producer::Producer;
+pub use producer::Producer;
 use producer::Pushed;
-pub(crate) use run::Run;
+pub use run::Run;
 #[cfg(test)]
 pub(crate) use tests::{example_producers, example_producers_in_transactions};
 
@@ -75,7 +75,7 @@ pub(crate) struct BeforeCut {
 
 /// The producer state of one log. Allocates nothing while empty.
 #[derive(Debug, Default)]
-pub(crate) struct Producers {
+pub struct Producers {
     producers: Vec<Producer>,
     /// Each producer's index in `producers`.
     places: HashMap<ProducerId, usize>,
@@ -91,7 +91,7 @@ impl Producers {
         self.producers.len()
     }
 
-    pub(crate) fn get(&mut self, id: ProducerId) -> Option<&Producer> {
+    pub fn get(&mut self, id: ProducerId) -> Option<&Producer> {
         self.place(id).map(|place| &self.producers[place])
     }
 
@@ -110,7 +110,7 @@ impl Producers {
 
     /// Records a data batch appended at `base_offset`, whose sequence was validated. Returns
     /// whether the producer is new.
-    pub(crate) fn note(&mut self, header: &BatchHeader, base_offset: Offset, now_ms: i64) -> bool {
+    pub fn note(&mut self, header: &BatchHeader, base_offset: Offset, now_ms: i64) -> bool {
         let attributes = Attributes::from_bits(header.attributes.get());
         let id = ProducerId::from_sentinel(header.producer_id.get());
         let epoch = ProducerEpoch::from_sentinel(header.producer_epoch.get());
@@ -356,7 +356,7 @@ impl Producers {
         self.producers.into_iter()
     }
 
-    pub(crate) fn iter(&self) -> impl Iterator<Item = &Producer> {
+    pub fn iter(&self) -> impl Iterator<Item = &Producer> {
         self.producers.iter()
     }
 

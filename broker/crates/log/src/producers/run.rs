@@ -11,8 +11,8 @@ const _: () = assert!(MOST_RECORDS < i32::MAX / super::REMEMBERED_RUNS as i32);
 /// A producer's records with consecutive sequences and offsets. Enough to detect a retry of any of
 /// them and respond with its original offset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Run {
-    pub(crate) base_offset: Offset,
+pub struct Run {
+    pub base_offset: Offset,
     pub(crate) base_sequence: Sequence,
     /// Offset, and sequence, of the last record minus that of the first.
     pub(crate) last_offset_delta: i32,
@@ -43,7 +43,7 @@ impl Run {
         })
     }
 
-    pub(crate) fn last_offset(&self) -> Offset {
+    pub fn last_offset(&self) -> Offset {
         Offset::new(self.base_offset.get() + i64::from(self.last_offset_delta))
     }
 
@@ -55,12 +55,12 @@ impl Run {
     }
 
     /// The log append time, if the leader assigned one.
-    pub(crate) fn append_time(&self) -> Option<Timestamp> {
+    pub fn append_time(&self) -> Option<Timestamp> {
         (self.append_time != Timestamp::NONE).then_some(self.append_time)
     }
 
     /// The part with these sequences, if the run holds all of it.
-    pub(crate) fn part(&self, base_sequence: Sequence, last_offset_delta: i32) -> Option<Run> {
+    pub fn part(&self, base_sequence: Sequence, last_offset_delta: i32) -> Option<Run> {
         let before = base_sequence.distance_from(self.base_sequence);
         let is_within = last_offset_delta <= self.last_offset_delta - before;
         is_within.then(|| Run {

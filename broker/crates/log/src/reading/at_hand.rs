@@ -3,13 +3,14 @@
 use corelog_protocol::Offset;
 
 use super::{Bounds, ReadBatches, read_tail, tail_position};
-use crate::log::PartitionLog;
+use crate::PartitionLog;
 
 impl PartitionLog {
     /// Reads whole batches from the tail, up to `max_bytes` but at least one. The result is empty
     /// at the log end, and `None` if the tail does not hold `from`. Takes no fetch permit: the
     /// caller limits how much it [holds](ReadBatches::held_bytes).
-    pub(crate) fn read_at_hand(&self, from: Offset, max_bytes: usize) -> Option<ReadBatches> {
+    #[doc(hidden)]
+    pub fn read_at_hand(&self, from: Offset, max_bytes: usize) -> Option<ReadBatches> {
         let state = self.state();
         let mut read = ReadBatches {
             next_offset: from,
@@ -34,7 +35,8 @@ impl PartitionLog {
 
     /// The log's size from offset `from` on. Outside the tail this is an estimate that assumes
     /// equally sized records within a segment.
-    pub(crate) fn bytes_from(&self, from: Offset) -> u64 {
+    #[doc(hidden)]
+    pub fn bytes_from(&self, from: Offset) -> u64 {
         let state = self.state();
         if let Some(index) = tail_position(&state, from) {
             return state.tail().end() - state.tail().batches[index].start;

@@ -2,7 +2,7 @@
 //!
 //! A batch's CRC does not cover its base offset, length, leader epoch or magic. A wrong length
 //! still fails the CRC. The epoch is checked against the leader epoch cache, and the base offset
-//! against the adjacent batches and the allowed [gaps](crate::log::partition::Gaps). A segment's
+//! against the adjacent batches and the allowed [gaps](crate::partition::Gaps). A segment's
 //! first batch must also have the recorded CRC. Batches in the tail were validated on append and
 //! are not checked again.
 
@@ -12,9 +12,9 @@ use corelog_protocol::record::{BATCH_HEADER_BYTES, BATCH_PREFIX_BYTES, BatchHead
 use corelog_protocol::record::{BatchError, CRC_COVERS_FROM};
 use corelog_protocol::{LeaderEpoch, Offset};
 
-use crate::log::canary::{Canary, is_planted};
-use crate::log::partition::{LogState, PartitionLog};
-use crate::log::segments::Pieces;
+use crate::canary::{Canary, is_planted};
+use crate::partition::{LogState, PartitionLog};
+use crate::segments::Pieces;
 
 /// The header bytes up to and including the last offset delta.
 pub(super) const HOP_BYTES: usize = 27;
@@ -132,18 +132,21 @@ impl LogState {
 impl PartitionLog {
     /// Whether the log is known to have no offset gaps from `from` on. Always false until manifests
     /// are enabled, because followers below that feature level cannot decode the flag.
-    pub(crate) fn is_gapless_from(&self, from: Offset) -> bool {
+    #[doc(hidden)]
+    pub fn is_gapless_from(&self, from: Offset) -> bool {
         self.resources.checkpoints.keep_manifests.get() && from >= self.state().gaps().end
     }
 
     /// Records corruption and wakes the replica to handle it.
-    pub(crate) fn note_damage(&self, reason: String) {
+    #[doc(hidden)]
+    pub fn note_damage(&self, reason: String) {
         self.damage.set(Some(reason));
         self.announce_change();
     }
 
     /// Takes the corruption reported since the last call.
-    pub(crate) fn take_damage(&self) -> Option<String> {
+    #[doc(hidden)]
+    pub fn take_damage(&self) -> Option<String> {
         self.damage.take()
     }
 }

@@ -6,9 +6,9 @@ use corelog_protocol::Offset;
 use corelog_protocol::native::AbortedTransaction;
 
 use super::{Portion, ReadBatches};
-use crate::log::ReadError;
-use crate::log::partition::PartitionLog;
-use crate::log::transactions::{Aborted, AbortedList};
+use crate::ReadError;
+use crate::partition::PartitionLog;
+use crate::transactions::{Aborted, AbortedList};
 
 impl PartitionLog {
     /// Like [`PartitionLog::read_portion`], and also returns the overlapping aborted transactions

@@ -5,9 +5,9 @@ use std::rc::Rc;
 
 use corelog_protocol::{Durability, Offset};
 
-use crate::log::ReadError;
-use crate::log::partition::{PartitionLog, file_lists};
-use crate::log::transactions::{Aborted, AbortedList, Scan, Summary};
+use crate::ReadError;
+use crate::partition::{PartitionLog, file_lists};
+use crate::transactions::{Aborted, AbortedList, Scan, Summary};
 
 /// The scan position of a rebuild, from which the next index can continue.
 #[derive(Default)]

@@ -21,11 +21,11 @@ use std::ops::Deref;
 
 use bytes::Bytes;
 use corelog_protocol::Offset;
+use corelog_runtime::{BLOCK, BufferSlice, ReadBuffer, now};
 
 use super::ReadError;
 use super::partition::{LogState, PartitionLog};
 use super::resources::Loan;
-use crate::runtime::{BLOCK, BufferSlice, ReadBuffer, now};
 use from_segments::Found;
 
 /// A piece of the log: memory of the tail, or bytes read from a segment.
@@ -99,6 +99,7 @@ pub struct Portion {
 
 impl ReadBatches {
     /// Whether no batch was read.
+    #[inline]
     pub fn is_empty(&self) -> bool {
         self.bytes == 0
     }
@@ -109,7 +110,9 @@ impl ReadBatches {
     }
 
     /// The memory that the slices pin.
-    pub(crate) fn held_bytes(&self) -> usize {
+    #[doc(hidden)]
+    #[inline]
+    pub fn held_bytes(&self) -> usize {
         self.slices.iter().map(LogSlice::held_bytes).sum()
     }
 

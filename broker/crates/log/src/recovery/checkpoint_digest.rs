@@ -6,16 +6,18 @@
 use std::fmt;
 use std::path::Path;
 
+use corelog_runtime::Storage;
+use futures_util::future::LocalBoxFuture;
+
 use crc32c::crc32c_append;
 
-use crate::log::ShardFile;
-use crate::log::checkpoint::format::{HEADER_BYTES, header, start_checkpoint_path};
-use crate::log::paths::JOURNAL_FOLDER;
-use crate::runtime::Storage;
+use crate::ShardFile;
+use crate::checkpoint::format::{HEADER_BYTES, header, start_checkpoint_path};
+use crate::paths::JOURNAL_FOLDER;
 
 /// A digest of all checkpoint headers, each of which contains its file's CRC.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct CheckpointDigest {
+pub struct CheckpointDigest {
     /// The highest generation in any header, or 0.
     generation: u64,
     crc: u32,
@@ -23,35 +25,37 @@ pub(crate) struct CheckpointDigest {
 
 impl CheckpointDigest {
     /// A checkpoint that cannot be read counts as missing.
-    pub(crate) async fn read(storage: &Storage) -> Self {
-        let folder = Path::new(JOURNAL_FOLDER);
-        let entries = storage.list(folder).await.unwrap_or_default();
-        let mut paths: Vec<_> = entries.iter().map(|it| folder.join(&it.name)).collect();
-        paths.retain(|it| matches!(ShardFile::of(it), Some((_, ShardFile::Checkpoint))));
-        paths.sort();
-        let (mut generation, mut crc) = (0, 0);
-        for paths in [vec![start_checkpoint_path()], paths] {
-            let parts = paths.into_iter().map(|path| (path, 0, HEADER_BYTES));
-            for (bytes, _) in storage
-                .read_parts(parts.collect())
-                .await
-                .into_iter()
-                .flatten()
-            {
-                generation = generation.max(header(&bytes).map_or(0, |(_, it)| it.number));
-                crc = crc32c_append(crc, &bytes);
+    pub fn read(storage: &Storage) -> LocalBoxFuture<'_, Self> {
+        Box::pin(async move {
+            let folder = Path::new(JOURNAL_FOLDER);
+            let entries = storage.list(folder).await.unwrap_or_default();
+            let mut paths: Vec<_> = entries.iter().map(|it| folder.join(&it.name)).collect();
+            paths.retain(|it| matches!(ShardFile::of(it), Some((_, ShardFile::Checkpoint))));
+            paths.sort();
+            let (mut generation, mut crc) = (0, 0);
+            for paths in [vec![start_checkpoint_path()], paths] {
+                let parts = paths.into_iter().map(|path| (path, 0, HEADER_BYTES));
+                for (bytes, _) in storage
+                    .read_parts(parts.collect())
+                    .await
+                    .into_iter()
+                    .flatten()
+                {
+                    generation = generation.max(header(&bytes).map_or(0, |(_, it)| it.number));
+                    crc = crc32c_append(crc, &bytes);
+                }
             }
-        }
-        Self { generation, crc }
+            Self { generation, crc }
+        })
     }
 
     /// Whether the digests differ, and a later generation does not explain it.
-    pub(crate) fn contradicts(self, other: Self) -> bool {
+    pub fn contradicts(self, other: Self) -> bool {
         self != other && !(1..other.generation).contains(&self.generation)
     }
 
     /// The inverse of [`fmt::Display`].
-    pub(crate) fn parse(text: &str) -> Option<Self> {
+    pub fn parse(text: &str) -> Option<Self> {
         let (generation, crc) = text.split_once(':')?;
         Some(Self {
             generation: u64::from_str_radix(generation, 16).ok()?,

@@ -8,16 +8,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use corelog_protocol::TopicId;
+use corelog_runtime::{DirEntry, Storage, unix_millis};
+use corelog_types::TopicPartition;
+use futures_util::future::LocalBoxFuture;
 
 use super::{KnownTopics, Recovered};
-use crate::log::partition::folder;
-use crate::log::paths::{ASIDE_FOLDER, DATA_FOLDER};
-use crate::log::{LogError, RecoveryError, TopicPartition};
-use crate::runtime::{DirEntry, Storage, unix_millis};
+use crate::partition::folder;
+use crate::paths::{ASIDE_FOLDER, DATA_FOLDER};
+use crate::{LogError, RecoveryError};
 
 /// Why the metadata does not assign a partition to this broker.
 #[derive(Debug)]
-pub(crate) enum Absence {
+pub enum Absence {
     /// It is assigned to other brokers, with no proof that they have its records.
     Elsewhere { folder: String },
     /// The topic has fewer partitions: either cluster recovery dropped it, or the metadata was
@@ -77,7 +79,16 @@ fn has_gone(id: TopicPartition, removed: Result<(), LogError>) -> bool {
 impl Recovered {
     /// Quarantines directories that belong to none of `topics`, since they would block their names
     /// for later topics. The metadata must be known to be current.
-    pub(crate) async fn set_aside_unplaced(
+    #[doc(hidden)]
+    pub fn set_aside_unplaced<'a>(
+        &'a self,
+        storage: &'a Storage,
+        topics: &'a KnownTopics,
+    ) -> LocalBoxFuture<'a, Result<(), LogError>> {
+        Box::pin(self.set_aside_unplaced_unboxed(storage, topics))
+    }
+
+    async fn set_aside_unplaced_unboxed(
         &self,
         storage: &Storage,
         topics: &KnownTopics,

@@ -25,6 +25,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use corelog_protocol::TopicId;
+use corelog_runtime::{Progress, Storage};
+use corelog_types::TopicPartition;
+use futures_util::future::LocalBoxFuture;
 use futures_util::{StreamExt, TryStreamExt, stream};
 
 use super::canary::{Canary, is_planted};
@@ -32,20 +35,19 @@ use super::checkpoint::format::{Checkpoint, start_checkpoint_path};
 use super::journal::scan_shard_journals;
 use super::paths::{DATA_FOLDER, JOURNAL_FOLDER};
 use super::resources::failure_mark;
-use super::{Generation, PartitionStart, RecoveryError, TopicPartition};
-use crate::runtime::{Progress, Storage};
-pub(crate) use checkpoint_digest::CheckpointDigest;
-pub(crate) use departed::Absence;
+use super::{Generation, PartitionStart, RecoveryError};
+pub use checkpoint_digest::CheckpointDigest;
+pub use departed::Absence;
 use departed::finish_departures;
 use doubt::may_name;
 use last_run::{LastRun, LastShard, set_aside_folder};
 use left_out::find_left_out;
-pub(crate) use log_start_checkpoint::{
+pub use log_start_checkpoint::{
     LOG_START_CHECKPOINT, LogStarts, encode_log_start, read_log_starts,
 };
 use lost_checkpoints::{note_generation, without_checkpoint};
 use replay::{Replay, ShardJournal};
-pub(crate) use rules::RecoveryRules;
+pub use rules::RecoveryRules;
 use segment_rewrite::Disk;
 
 /// Shards whose journals are read at the same time.
@@ -85,7 +87,8 @@ pub struct Recovered {
 
 impl Recovered {
     /// Whether the partition was recovered or is suspect.
-    pub(crate) fn knows(&self, id: TopicPartition) -> bool {
+    #[doc(hidden)]
+    pub fn knows(&self, id: TopicPartition) -> bool {
         let is_suspect = |suspect: &Suspect| suspect.topic_partition == id;
         self.partitions.contains_key(&id) || self.suspects.iter().any(is_suspect)
     }
@@ -108,18 +111,20 @@ pub async fn recover_telling(
 /// Like [`recover_telling`], and drops the partitions that have left this broker. `absence` is
 /// called for each partition of the last run that is not in `topics`, and returns `None` if it
 /// cannot explain why.
-pub(crate) async fn recover_with_rules(
-    storage: &Storage,
-    topics: &KnownTopics,
-    absence: &dyn Fn(TopicPartition) -> Option<Absence>,
-    progress: &Progress,
+pub fn recover_with_rules<'a>(
+    storage: &'a Storage,
+    topics: &'a KnownTopics,
+    absence: &'a dyn Fn(TopicPartition) -> Option<Absence>,
+    progress: &'a Progress,
     rules: RecoveryRules,
-) -> Result<Recovered, RecoveryError> {
-    let recovered = replay_journals(storage, topics, absence, progress, rules).await;
-    if let Err(RecoveryError::Io { .. }) = &recovered {
-        failure_mark::leave(storage).await;
-    }
-    recovered
+) -> LocalBoxFuture<'a, Result<Recovered, RecoveryError>> {
+    Box::pin(async move {
+        let recovered = replay_journals(storage, topics, absence, progress, rules).await;
+        if let Err(RecoveryError::Io { .. }) = &recovered {
+            failure_mark::leave(storage).await;
+        }
+        recovered
+    })
 }
 
 async fn replay_journals(

@@ -1,12 +1,12 @@
 //! Recovery options that depend on the cluster.
 
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct RecoveryRules {
+pub struct RecoveryRules {
     /// Checkpoints have format 6, which a broker below the feature level cannot read.
-    pub(crate) keeps_manifests: bool,
+    pub keeps_manifests: bool,
     /// Other brokers have replicas of this broker's partitions, or it has none. A lost checkpoint
     /// then makes partitions suspect, to be replicated again, instead of failing startup.
-    pub(crate) has_replicas: bool,
+    pub has_replicas: bool,
 }
 
 impl RecoveryRules {

@@ -14,17 +14,17 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use corelog_protocol::ShardId;
+use corelog_runtime::{BLOCK, FreeSpace, Notify, Storage, sleep};
 use futures_util::future::select;
 
 use super::{End, UnderWay};
-use crate::log::LogFailure;
-use crate::log::canary::{Canary, is_planted};
-use crate::runtime::{BLOCK, FreeSpace, Notify, Storage, sleep};
+use crate::LogFailure;
+use crate::canary::{Canary, is_planted};
 
 /// The minimum reserve for each of a checkpoint's files.
 const LEAST_RESERVE: u64 = 64 << 10;
 /// A shard's minimum total reserve, across its four reserve files.
-pub(crate) const LEAST_HELD_BACK: u64 = 4 * LEAST_RESERVE;
+pub const LEAST_HELD_BACK: u64 = 4 * LEAST_RESERVE;
 /// The reserve per partition: for its saved partial block, and for its checkpoint entry.
 const RESERVE_PER_PARTITION: [u64; 2] = [BLOCK as u64 + 64, 160];
 /// The reserve grows in multiples of this.

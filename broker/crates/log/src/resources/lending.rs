@@ -10,7 +10,7 @@
 
 use std::rc::Rc;
 
-use crate::runtime::{Permit, Semaphore};
+use corelog_runtime::{Permit, Semaphore};
 
 /// A shard's fetch memory limit. Clones share the same state.
 #[derive(Debug, Clone)]
@@ -56,7 +56,8 @@ impl Lending {
     }
 
     /// Waits for a permit for `bytes`, capped at the limit.
-    pub(crate) async fn lend(&self, bytes: usize) -> Loan {
+    #[doc(hidden)]
+    pub async fn lend(&self, bytes: usize) -> Loan {
         Loan(Some(self.free.acquire(bytes.min(self.limit)).await))
     }
 
@@ -68,7 +69,8 @@ impl Lending {
 
     /// Resizes a permit to the bytes actually read. Returns `None` if it cannot grow; the caller
     /// must then drop what it read before waiting.
-    pub(crate) fn fit(&self, mut loan: Loan, bytes: usize) -> Option<Loan> {
+    #[doc(hidden)]
+    pub fn fit(&self, mut loan: Loan, bytes: usize) -> Option<Loan> {
         let bytes = bytes.min(self.limit);
         match &mut loan.0 {
             _ if bytes == 0 => Some(Loan::default()),

@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::future::Future;
 use std::rc::Rc;
 
-use crate::runtime::{Notify, spawn};
+use corelog_runtime::{Notify, spawn};
 
 /// Counts running tasks and calls. Clones share the count.
 #[derive(Clone, Default)]

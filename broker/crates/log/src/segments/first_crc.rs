@@ -1,8 +1,9 @@
 //! The CRC of a segment's first batch, stored in the manifest. Batches do not identify their
 //! partition, so only this detects another partition's segment with the same offsets.
 
-use crate::field_reader::FieldReader;
-use crate::log::canary::{Canary, is_planted};
+use corelog_types::FieldReader;
+
+use crate::canary::{Canary, is_planted};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct FirstCrc {

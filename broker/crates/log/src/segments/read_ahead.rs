@@ -11,10 +11,10 @@ use std::ops::Range;
 use std::rc::{Rc, Weak};
 
 use corelog_protocol::Offset;
+use corelog_runtime::{BLOCK, ReadBuffer, Task, spawn};
 
 use super::segment::Segment;
-use crate::log::resources::Resources;
-use crate::runtime::{BLOCK, ReadBuffer, Task, spawn};
+use crate::resources::Resources;
 
 /// The number of reader positions tracked per partition.
 const READERS: usize = 4;

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use corelog_protocol::Offset;
+use corelog_types::FieldReader;
 
 use super::Summary;
-use crate::field_reader::FieldReader;
 
 /// Checkpointed transaction state. Open transactions are stored with their producers instead.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

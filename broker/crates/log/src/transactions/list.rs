@@ -14,9 +14,9 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use corelog_protocol::Offset;
+use corelog_runtime::{Permit, Semaphore};
 
 use super::{Aborted, EXTENSION, Summary};
-use crate::runtime::{Permit, Semaphore};
 
 /// The transaction index of one segment.
 pub(crate) struct AbortedList {

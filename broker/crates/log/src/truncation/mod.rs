@@ -12,12 +12,13 @@ use std::path::Path;
 use std::rc::Rc;
 
 use corelog_protocol::Offset;
+use corelog_runtime::{AppendBuffer, BLOCK, now};
+use futures_util::future::LocalBoxFuture;
 
 use super::partition::{Cut, CutPlace, LogState, PartitionLog, first_dirty};
 use super::segments::{COMPANIONS, Segment};
 use super::transactions::Aborted;
 use super::{LogFailure, ReadError, RearrangeError};
-use crate::runtime::{AppendBuffer, BLOCK, now};
 
 impl PartitionLog {
     /// Truncates the log to `to`, or to the start of the batch that contains it. No append may be
@@ -30,13 +31,15 @@ impl PartitionLog {
     /// # Errors
     /// The log directory has stopped, the partition was deleted, `to` is below the log start
     /// offset, or the truncation point could not be read.
-    pub async fn truncate(&self, to: Offset) -> Result<Offset, RearrangeError> {
-        let _permit = self.rearranging.acquire(1).await;
-        self.state_mut().set_appending(true);
-        let cut = self.cut_back(to).await;
-        self.state_mut().set_appending(false);
-        self.limit_asked_flush();
-        cut
+    pub fn truncate(&self, to: Offset) -> LocalBoxFuture<'_, Result<Offset, RearrangeError>> {
+        Box::pin(async move {
+            let _permit = self.rearranging.acquire(1).await;
+            self.state_mut().set_appending(true);
+            let cut = self.cut_back(to).await;
+            self.state_mut().set_appending(false);
+            self.limit_asked_flush();
+            cut
+        })
     }
 
     /// Rewrites `leader-epoch-checkpoint`. Best effort, since the file is only a cache.

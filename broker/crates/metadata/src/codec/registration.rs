@@ -1,8 +1,8 @@
 //! Encodes broker registrations. Each version appends fields to the previous one.
 
 use super::RecordError;
-use crate::metadata::fields::{Reader, Writer};
-use crate::metadata::{BrokerRegistration, DirectoryId, FeatureLevels, Incarnation, KafkaPorts};
+use crate::fields::{Reader, Writer};
+use crate::{BrokerRegistration, DirectoryId, FeatureLevels, Incarnation, KafkaPorts};
 
 /// The oldest version that can encode `broker`, so a version 1 record is rewritten as version 1.
 pub(super) fn version(broker: &BrokerRegistration) -> u8 {

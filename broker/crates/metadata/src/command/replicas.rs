@@ -3,12 +3,12 @@
 use corelog_protocol::{BrokerId, LeaderEpoch, PartitionIndex, TopicId};
 use serde::{Deserialize, Serialize};
 
-use crate::metadata::{Incarnation, LogSummary};
+use crate::{Incarnation, LogSummary};
 
 /// A partition and the epochs that its leader last saw. A request with stale epochs is rejected,
 /// which makes retries and late delivery safe.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct SeenPartition {
+pub struct SeenPartition {
     pub topic_id: TopicId,
     pub partition: PartitionIndex,
     pub leader_epoch: LeaderEpoch,
@@ -17,7 +17,7 @@ pub(crate) struct SeenPartition {
 
 /// An ISR change proposed by a partition leader.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct InSyncProposal {
+pub struct InSyncProposal {
     pub seen: SeenPartition,
     /// Each with the broker epoch under which it caught up (KIP-903).
     pub joining: Vec<(BrokerId, i64)>,
@@ -27,7 +27,7 @@ pub(crate) struct InSyncProposal {
 /// A replica's log report, sent while the partition has no leader, or by a leader that cannot open
 /// its log.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct LogOfReplica {
+pub struct LogOfReplica {
     pub topic_id: TopicId,
     pub partition: PartitionIndex,
     pub leader_epoch: LeaderEpoch,
@@ -37,20 +37,20 @@ pub(crate) struct LogOfReplica {
 
 /// A partition identified by topic name.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
-pub(crate) struct NamedPartition {
+pub struct NamedPartition {
     pub topic: String,
     pub partition: PartitionIndex,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct Election {
+pub struct Election {
     pub partition: NamedPartition,
     /// In an unclean election, the replica that is to lead. `None`: the controller chooses.
     pub leader: Option<BrokerId>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct Elected {
+pub struct Elected {
     /// After an unclean election, the new leader. After a preferred election, the partition's
     /// `successor`, which leads once the leader transfer completes.
     pub leader: BrokerId,
@@ -59,14 +59,14 @@ pub(crate) struct Elected {
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct Reassignment {
+pub struct Reassignment {
     pub partition: NamedPartition,
     /// The target replicas, preferred leader first. `None` cancels the reassignment in progress.
     pub replicas: Option<Vec<BrokerId>>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct Reassigned {
+pub struct Reassigned {
     /// Replicas that must copy the log.
     pub adding: Vec<BrokerId>,
     /// Replicas that delete their log, now or when the reassignment completes.
@@ -77,7 +77,7 @@ pub(crate) struct Reassigned {
 
 /// What to move off a broker.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) enum Drain {
+pub enum Drain {
     /// Ends the drain: the broker may lead and gets new partitions again. Reassignments in progress
     /// continue.
     Undo,
@@ -91,7 +91,7 @@ pub(crate) enum Drain {
 }
 
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct Drained {
+pub struct Drained {
     /// How many of the partitions that it leads have a successor.
     pub leaders: usize,
     /// How many of its replicas move to other brokers.

@@ -8,8 +8,8 @@
 
 use corelog_protocol::record::{BatchError, BatchView, RecordError, split_batches};
 use corelog_protocol::{Compression, ErrorCode, Timestamp, TimestampType};
+use corelog_types::{RecordRefusal, Refusal};
 
-use super::request::{RecordRefusal, Refusal};
 use super::rewriting::{Codec, Rewriting};
 
 /// Maximum number of per-record errors reported for a rejected batch.

@@ -1,8 +1,7 @@
 //! A partition's leader, ISR and replica set, as the cluster metadata gives them to one replica.
 
 use corelog_protocol::{BrokerId, ErrorCode, LeaderEpoch, RouteHint};
-
-use super::request::Refusal;
+use corelog_types::Refusal;
 
 /// The replicas, ISR and leader of a partition.
 ///
@@ -65,7 +64,7 @@ impl Leader {
 }
 
 /// Builds the NOT_LEADER_OR_FOLLOWER error, naming the leader if there is one.
-pub(crate) fn not_leader(leader: Option<RouteHint>) -> Refusal {
+pub fn not_leader(leader: Option<RouteHint>) -> Refusal {
     let code = ErrorCode::NotLeaderOrFollower;
     match leader {
         Some(RouteHint { broker, .. }) => {

@@ -12,20 +12,20 @@ const _: () = assert!(HEAD_BYTES == LAST_OFFSET_DELTA_POSITION + size_of::<i32>(
 
 /// The end of a sequence of batches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct BatchEnd {
+pub struct BatchEnd {
     /// The offset after the last record.
-    pub(crate) next_offset: Offset,
+    pub next_offset: Offset,
     /// The epoch of the last batch.
-    pub(crate) leader_epoch: Option<LeaderEpoch>,
+    pub leader_epoch: Option<LeaderEpoch>,
 }
 
 /// The end of the last batch; `None` if the data is empty or malformed.
-pub(crate) fn batch_end(data: &FetchedData) -> Option<BatchEnd> {
+pub fn batch_end(data: &FetchedData) -> Option<BatchEnd> {
     batch_end_of(data.slices())
 }
 
 /// The offset to fetch next after `data`; `None` if it has no batches.
-pub(crate) fn next_offset(data: &FetchedData) -> Option<Offset> {
+pub fn next_offset(data: &FetchedData) -> Option<Offset> {
     match data {
         FetchedData::Empty => None,
         FetchedData::Local(read) => (!read.is_empty()).then_some(read.next_offset),

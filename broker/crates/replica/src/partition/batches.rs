@@ -3,12 +3,11 @@
 use std::ops::Deref;
 
 use bytes::Bytes;
-
-use crate::log::Berth;
+use corelog_log::Berth;
 
 /// Whole record batches, as they arrived.
 #[derive(Debug)]
-pub(crate) enum Batches {
+pub enum Batches {
     /// In the request frame's buffer.
     Received(Bytes),
     /// In an append reservation of the partition's log.
@@ -17,7 +16,7 @@ pub(crate) enum Batches {
 
 impl Batches {
     /// Converts to bytes that can be sent to another thread. An append reservation is copied.
-    pub(crate) fn into_bytes(self) -> Bytes {
+    pub fn into_bytes(self) -> Bytes {
         match self {
             Self::Received(bytes) => bytes,
             Self::Berthed(berth) => Bytes::copy_from_slice(&berth),

@@ -1,6 +1,6 @@
 //! Injectable bugs that the idempotence, transaction and replication tests must detect.
 
-use crate::canary::canaries;
+use corelog_runtime::canaries;
 
 canaries! {
     /// A gap in a producer's sequence numbers is accepted.

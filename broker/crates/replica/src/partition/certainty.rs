@@ -23,18 +23,18 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use corelog_protocol::{BrokerId, ErrorCode, OffsetQuery};
+use corelog_runtime::{Instant, now, sleep, sleep_until, spawn, timeout};
+use corelog_types::{Freshness, LEASE, Refusal};
+use futures_util::future::LocalBoxFuture;
 
 use super::canary::{Canary, is_planted};
 use super::echo::Echo;
-use super::freshness::Freshness;
 use super::in_sync::InSync;
 use super::replica::Tenure;
 use super::reply::ProduceReply;
-use super::request::{ListOffsetsCommand, ListOffsetsOutcome, OffsetQuestion, Refusal};
+use super::request::{ListOffsetsCommand, ListOffsetsOutcome, OffsetQuestion};
 use super::{Partition, PartitionAnswers, Shared, send};
-use crate::runtime::{Instant, now, sleep, sleep_until, spawn, timeout};
 
-pub(crate) const LEASE: Duration = Duration::from_secs(1);
 /// Long enough to outlast a lease when one clock runs 5 % slow and the other 5 % fast.
 const QUIET: Duration = Duration::from_millis(1110);
 const _: () = assert!(QUIET.as_millis() * 95 >= LEASE.as_millis() * 105);
@@ -47,18 +47,18 @@ const GRACE: Duration = Duration::from_millis(500);
 const LOOK_AGAIN: Duration = Duration::from_millis(20);
 
 /// The metadata that a replicated partition's lease depends on.
-pub(crate) struct Terms<'a> {
+pub struct Terms<'a> {
     /// Shared by all partitions of the shard.
-    pub(crate) freshness: &'a Rc<RefCell<Freshness>>,
-    pub(crate) partition_epoch: i32,
+    pub freshness: &'a Rc<RefCell<Freshness>>,
+    pub partition_epoch: i32,
     /// The other replicas that could be elected.
-    pub(crate) rivals: Vec<BrokerId>,
-    pub(crate) beginning: Beginning,
+    pub rivals: Vec<BrokerId>,
+    pub beginning: Beginning,
 }
 
 /// How the replica became leader, which determines whether the lease wait applies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Beginning {
+pub enum Beginning {
     /// It was already the leader.
     Earlier,
     /// No previous leader can hold a lease: leadership was transferred, or this is the first epoch.
@@ -122,7 +122,8 @@ impl Certainty {
 impl Partition {
     /// Must be called with every [assignment](Partition::assign), without yielding in between.
     /// `None` means a single replica, which needs no lease.
-    pub(crate) fn take_terms(&self, terms: Option<Terms<'_>>) {
+    #[doc(hidden)]
+    pub fn take_terms(&self, terms: Option<Terms<'_>>) {
         let mut certainty = self.shared.certainty.borrow_mut();
         let before = certainty.take();
         *certainty = terms.map(|terms| {
@@ -144,37 +145,41 @@ impl Partition {
     }
 
     /// Fails if the lease has expired.
-    pub(crate) fn check_certain(&self) -> Result<(), Refusal> {
+    #[doc(hidden)]
+    pub fn check_certain(&self) -> Result<(), Refusal> {
         self.shared.check_certain()
     }
 
     /// Like [`Partition::check_certain`], but waits for a renewal during the grace period.
-    pub(crate) async fn certain(&self) -> Result<(), Refusal> {
+    #[doc(hidden)]
+    pub async fn certain(&self) -> Result<(), Refusal> {
         self.shared.certain().await
     }
 
-    /// Like [`Partition::list_offsets`], for a request that arrived at `asked`. A result that
-    /// depends on the end of the log is returned only once leadership is confirmed as of that time,
-    /// so it is never below an offset acknowledged before the request.
-    pub(crate) async fn list_confirmed_offsets(
+    /// As `Partition::list_offsets`, for a request that came at `asked`. An answer that depends on where the log ends
+    /// is given only if no later leader had begun by then: it is never below what was acknowledged before the request.
+    #[doc(hidden)]
+    pub fn list_confirmed_offsets(
         &self,
         command: ListOffsetsCommand,
         asked: Instant,
-    ) -> ListOffsetsOutcome {
-        let depends_on_the_end = !matches!(
-            command.query,
-            OffsetQuestion::EpochEnd(_) | OffsetQuestion::Listed(OffsetQuery::Earliest)
-        );
-        let tenure = self.shared.replica.borrow().tenure();
-        let outcome = self.list_offsets(command).await;
-        if depends_on_the_end
-            && outcome.result.is_ok()
-            && !is_planted(Canary::EndNotConfirmed)
-            && let Err(refusal) = self.shared.confirm(tenure, asked).await
-        {
-            return self.shared.refused(refusal);
-        }
-        outcome
+    ) -> LocalBoxFuture<'_, ListOffsetsOutcome> {
+        Box::pin(async move {
+            let depends_on_the_end = !matches!(
+                command.query,
+                OffsetQuestion::EpochEnd(_) | OffsetQuestion::Listed(OffsetQuery::Earliest)
+            );
+            let tenure = self.shared.replica.borrow().tenure();
+            let outcome = self.list_offsets(command).await;
+            if depends_on_the_end
+                && outcome.result.is_ok()
+                && !is_planted(Canary::EndNotConfirmed)
+                && let Err(refusal) = self.shared.confirm(tenure, asked).await
+            {
+                return self.shared.refused(refusal);
+            }
+            outcome
+        })
     }
 
     /// Fails pending produces if this leader has probably been replaced. On an isolated leader,
@@ -188,7 +193,8 @@ impl Partition {
     }
 
     /// Waits until the previous leader's lease has expired.
-    pub(crate) async fn quiet_is_over(&self) {
+    #[doc(hidden)]
+    pub async fn quiet_is_over(&self) {
         if let Some(until) = self.shared.quiet_until() {
             sleep_until(until).await;
         }

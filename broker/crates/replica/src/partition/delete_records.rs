@@ -3,21 +3,27 @@
 use std::pin::pin;
 use std::rc::Rc;
 
+use corelog_log::RearrangeError;
 use corelog_protocol::{ErrorCode, Offset};
-use futures_util::future::{Either, select};
+use corelog_runtime::{Elapsed, now, oneshot, spawn, timeout};
+use corelog_types::Refusal;
+use futures_util::future::{Either, LocalBoxFuture, select};
 
-use super::request::{DeleteRecordsCommand, DeleteRecordsOutcome, Outcome, Refusal};
+use super::request::{DeleteRecordsCommand, DeleteRecordsOutcome, Outcome};
 use super::{Partition, Shared, stopping};
-use crate::log::RearrangeError;
-use crate::runtime::{Elapsed, now, oneshot, spawn, timeout};
 
 impl Partition {
     /// Deletes the records before an offset. Responds once the new log start offset is durable on
     /// the whole ISR.
-    pub(crate) async fn delete_records(
+    #[doc(hidden)]
+    pub fn delete_records(
         &self,
         command: DeleteRecordsCommand,
-    ) -> DeleteRecordsOutcome {
+    ) -> LocalBoxFuture<'_, DeleteRecordsOutcome> {
+        Box::pin(self.delete_records_unboxed(command))
+    }
+
+    async fn delete_records_unboxed(&self, command: DeleteRecordsCommand) -> DeleteRecordsOutcome {
         let (checked, marks, is_alone) = {
             let replica = self.shared.replica.borrow();
             let checked = replica.check_deletion(command.leader_epoch, command.until);

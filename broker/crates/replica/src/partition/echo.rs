@@ -6,8 +6,9 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
+use corelog_runtime::{Instant, Notified, Notify};
+
 use super::news::Changed;
-use crate::runtime::{Instant, Notified, Notify};
 
 /// Shared by all partitions on one stream.
 pub(crate) type Echo = Rc<StreamEcho>;

@@ -8,17 +8,17 @@
 use std::cell::RefCell;
 use std::rc::{Rc, Weak};
 
+use corelog_log::Producer;
 use corelog_protocol::record::{BatchView, split_batches};
 use corelog_protocol::{Acks, ErrorCode, Offset, Sequence};
+use corelog_runtime::{Notify, oneshot};
+use corelog_types::{Identity, Marker, Protocol, Refusal, Sender, TopicPartition};
 
 use super::canary::{Canary, is_planted};
 use super::mailbox::{Origin, QueuedProduce};
 use super::producers::{Held, judge};
-use super::request::{Outcome, Refusal};
-use super::transaction_request::{Identity, Marker, Protocol, Sender};
+use super::request::Outcome;
 use super::{Partition, Shared, stopping};
-use crate::log::{Producer, TopicPartition};
-use crate::runtime::{Notify, oneshot};
 
 /// A caller that waits for verification without a produce in the mailbox, such as TxnOffsetCommit.
 pub(super) type Caller = oneshot::Sender<Result<(), Refusal>>;
@@ -26,14 +26,14 @@ pub(super) type Caller = oneshot::Sender<Result<(), Refusal>>;
 /// Verifications that the shard's partitions have requested. Bounded by the number of pending
 /// produces and offset commits, each of which adds at most one.
 #[derive(Default)]
-pub(crate) struct Questions {
+pub struct Questions {
     waiting: RefCell<Vec<Question>>,
     asked: Notify,
 }
 
 impl Questions {
     /// Waits until the queue is non-empty, then drains it.
-    pub(crate) async fn take(&self) -> Vec<Question> {
+    pub async fn take(&self) -> Vec<Question> {
         while self.waiting.borrow().is_empty() {
             self.asked.notified().await;
         }
@@ -43,23 +43,23 @@ impl Questions {
 
 /// A request to the transaction coordinator to verify that a partition is in the producer's
 /// transaction (V1), or to add it (V2).
-pub(crate) struct Question {
-    pub(crate) topic_partition: TopicPartition,
-    pub(crate) producer: Identity,
-    pub(crate) sender: Sender,
+pub struct Question {
+    pub topic_partition: TopicPartition,
+    pub producer: Identity,
+    pub sender: Sender,
     number: u64,
     partition: Weak<Shared>,
 }
 
 /// The sender of transactional batches, and the queue through which to verify them.
-pub(crate) struct Claim {
-    pub(crate) sender: Sender,
-    pub(crate) questions: Rc<Questions>,
+pub struct Claim {
+    pub sender: Sender,
+    pub questions: Rc<Questions>,
 }
 
 impl Question {
     /// Delivers the coordinator's response, which resumes or rejects the parked produces.
-    pub(crate) fn answer(self, answer: &Result<(), Refusal>) {
+    pub fn answer(self, answer: &Result<(), Refusal>) {
         let Some(shared) = self.partition.upgrade() else {
             return;
         };
@@ -88,13 +88,15 @@ impl Question {
 impl Partition {
     /// Whether the producer's transaction is open in this partition, or is verified and may be
     /// opened.
-    pub(crate) fn is_enlisted(&self, producer: Identity) -> bool {
+    #[doc(hidden)]
+    pub fn is_enlisted(&self, producer: Identity) -> bool {
         self.shared.is_enlisted(producer) && self.shared.check_opening(producer).is_ok()
     }
 
     /// The open transactions whose producers have not written since `before_ms`, each with its
     /// first offset. Empty on a follower.
-    pub(crate) fn transactions_idle_since(&self, before_ms: i64) -> Vec<(Identity, Offset)> {
+    #[doc(hidden)]
+    pub fn transactions_idle_since(&self, before_ms: i64) -> Vec<(Identity, Offset)> {
         let log = &self.shared.log;
         if log.first_unstable_offset().is_none() || self.leads_in().is_none() {
             return Vec::new();
@@ -109,7 +111,8 @@ impl Partition {
 
     /// Waits until the partition is part of the producer's transaction, or returns the
     /// coordinator's error.
-    pub(crate) async fn enlist(&self, producer: Identity, claim: &Claim) -> Result<(), Refusal> {
+    #[doc(hidden)]
+    pub async fn enlist(&self, producer: Identity, claim: &Claim) -> Result<(), Refusal> {
         let shared = &self.shared;
         let tenure = shared.replica.borrow().tenure();
         shared.replica.borrow().check_leads()?;

@@ -15,12 +15,12 @@ use std::ops::Deref;
 
 use corelog_protocol::record::split_batches;
 use corelog_protocol::{ErrorCode, LeaderEpoch, Offset, RouteHint};
+use corelog_types::Refusal;
 
 use super::assignment::Assignment;
 use super::canary::{Canary, is_planted};
 use super::leader_epochs::LeaderEpochs;
 use super::replication::{Finding, Position, Share, Verdict};
-use super::request::Refusal;
 
 /// A follower's state for one leader epoch.
 #[derive(Debug)]

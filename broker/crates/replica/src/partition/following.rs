@@ -1,7 +1,10 @@
 //! The follower's side of replication. Commands go through the mailbox to the partition's task,
 //! which executes the decisions of [`follower`](super::follower).
 
+use corelog_log::{AppendError, Berth, RearrangeError};
 use corelog_protocol::{Durability, ErrorCode, Offset};
+use corelog_runtime::{Permit, oneshot};
+use corelog_types::Refusal;
 
 use super::appending::refuse_append;
 use super::batches::Batches;
@@ -12,10 +15,7 @@ use super::leader_epochs::LeaderEpochs;
 use super::mailbox::QueuedStep;
 use super::replica::Tenure;
 use super::replication::{Position, Reached, Share, Step, Verdict};
-use super::request::Refusal;
 use super::{Partition, Shared, log_marks, stopping};
-use crate::log::{AppendError, Berth, RearrangeError};
-use crate::runtime::{Permit, oneshot};
 
 /// Memory permits that a replica batch holds until it is appended: one from its leader's quota and
 /// one from the shard's total.

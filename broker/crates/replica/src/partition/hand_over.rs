@@ -10,18 +10,18 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use corelog_protocol::{BrokerId, LeaderEpoch};
+use corelog_runtime::{Instant, now, timeout};
+use corelog_types::LEASE;
 
 use super::canary::{Canary, is_planted};
-use super::certainty::LEASE;
 use super::replica::Tenure;
 use super::{Partition, Shared};
-use crate::runtime::{Instant, now, timeout};
 
 /// How long produces are paused for the successor to catch up.
 const CATCH_UP: Duration = Duration::from_millis(500);
 
 /// Pauses appends until it is dropped.
-pub(crate) struct Hold {
+pub struct Hold {
     shared: Rc<Shared>,
     tenure: Tenure,
     successor: BrokerId,
@@ -30,16 +30,17 @@ pub(crate) struct Hold {
 
 /// An offer to transfer leadership. The controller accepts it only at these epochs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Offer {
-    pub(crate) leader_epoch: LeaderEpoch,
-    pub(crate) partition_epoch: i32,
+pub struct Offer {
+    pub leader_epoch: LeaderEpoch,
+    pub partition_epoch: i32,
 }
 
 impl Partition {
     /// Pauses produces and waits, up to a timeout, until the successor has the whole log and all
     /// pending produces are acknowledged. Returns `None`, without pausing, if a transfer cannot
     /// succeed now.
-    pub(crate) async fn hold_for(&self, successor: BrokerId) -> Option<Hold> {
+    #[doc(hidden)]
+    pub async fn hold_for(&self, successor: BrokerId) -> Option<Hold> {
         let shared = &self.shared;
         // The successor skips the lease wait, so this leader must have finished its own.
         shared.check_not_quiet().ok()?;
@@ -66,7 +67,8 @@ impl Partition {
     }
 
     /// Withdraws an offer that the controller rejected. No duplicate of it may still be in flight.
-    pub(crate) fn offer_refused(&self, offer: Offer) {
+    #[doc(hidden)]
+    pub fn offer_refused(&self, offer: Offer) {
         if let Some(certainty) = &mut *self.shared.certainty.borrow_mut()
             && certainty.partition_epoch == offer.partition_epoch
         {
@@ -76,14 +78,14 @@ impl Partition {
 }
 
 impl Hold {
-    pub(crate) fn since(&self) -> Instant {
+    pub fn since(&self) -> Instant {
         self.since
     }
 
     /// Makes an offer, and suspends the lease while the controller may accept it. Returns `None` if
     /// the successor is behind or is no longer the `requested` one. The offer names no broker: the
     /// controller uses the successor recorded at that partition epoch.
-    pub(crate) fn offer(&self, wished: BrokerId) -> Option<Offer> {
+    pub fn offer(&self, wished: BrokerId) -> Option<Offer> {
         (wished == self.successor).then_some(())?;
         let replica = self.shared.replica.borrow();
         replica.check_tenure(self.tenure).ok()?;

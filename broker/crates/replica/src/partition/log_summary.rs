@@ -1,19 +1,20 @@
 //! A replica's log end offset and epoch history, for elections that compare logs.
 
 use corelog_protocol::{LeaderEpoch, Offset};
+use corelog_types::Refusal;
+use futures_util::future::LocalBoxFuture;
 
 use super::Partition;
-use super::request::Refusal;
 
 /// A snapshot of a log, taken while no write is in progress.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct LogSummary {
+pub struct LogSummary {
     /// The replica's current leader epoch. The log accepts no more writes from earlier epochs.
-    pub(crate) leader_epoch: LeaderEpoch,
-    pub(crate) log_end_offset: Offset,
+    pub leader_epoch: LeaderEpoch,
+    pub log_end_offset: Offset,
     /// Epochs in order, with their start offsets. The last is empty if it starts at the log end
     /// offset, which means that this replica led in it. A restart may forget such an epoch.
-    pub(crate) epochs: Vec<(LeaderEpoch, Offset)>,
+    pub epochs: Vec<(LeaderEpoch, Offset)>,
 }
 
 impl Partition {
@@ -22,16 +23,19 @@ impl Partition {
     ///
     /// # Errors
     /// The role changed, the partition was closed, or its log failed during the wait.
-    pub(crate) async fn log_summary(&self) -> Result<LogSummary, Refusal> {
-        let shared = &self.shared;
-        let tenure = shared.replica.borrow().tenure();
-        shared
-            .wait_until(tenure, || !shared.is_writing.get())
-            .await?;
-        Ok(shared.with_leader_epochs(|log| LogSummary {
-            leader_epoch: log.current,
-            log_end_offset: log.log_end,
-            epochs: log.written.to_vec(),
-        }))
+    #[doc(hidden)]
+    pub fn log_summary(&self) -> LocalBoxFuture<'_, Result<LogSummary, Refusal>> {
+        Box::pin(async move {
+            let shared = &self.shared;
+            let tenure = shared.replica.borrow().tenure();
+            shared
+                .wait_until(tenure, || !shared.is_writing.get())
+                .await?;
+            Ok(shared.with_leader_epochs(|log| LogSummary {
+                leader_epoch: log.current,
+                log_end_offset: log.log_end,
+                epochs: log.written.to_vec(),
+            }))
+        })
     }
 }

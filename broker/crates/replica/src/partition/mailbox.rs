@@ -14,13 +14,14 @@
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 
+use corelog_runtime::{Instant, Notify, oneshot};
+use corelog_types::{Identity, Marker, Refusal};
+
 use super::batches::Batches;
 use super::enlisting::Claim;
 use super::replication::{Position, Step};
 use super::reply::ProduceReply;
-use super::request::{ProduceCommand, Refusal};
-use super::transaction_request::{Identity, Marker};
-use crate::runtime::{Instant, Notify, oneshot};
+use super::request::ProduceCommand;
 
 /// The mailbox is also full at this many bytes: a few large requests are as much work as many small
 /// ones.
@@ -42,7 +43,7 @@ pub(crate) struct QueuedStep {
 }
 
 /// The source of a queued produce.
-pub(crate) enum Origin {
+pub enum Origin {
     /// A client request without a transactional id.
     Client,
     Transaction(Box<Claim>),

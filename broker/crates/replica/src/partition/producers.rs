@@ -8,13 +8,14 @@
 //! This module only validates; the log updates the producer state on append. A produce is validated
 //! as a whole before any of it is appended, each batch against the log and the preceding batches.
 
+use corelog_log::{Producer, Producers, Run};
 use corelog_protocol::record::BatchView;
 use corelog_protocol::{ErrorCode, ProducerEpoch, ProducerId, Sequence};
+use corelog_types::Refusal;
 
 use super::append_rules::refuse_batch;
 use super::canary::{Canary, is_planted};
-use super::request::{Produced, Refusal};
-use crate::log::{Producer, Producers, Run};
+use super::request::Produced;
 
 /// Which batches of a produce are already in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

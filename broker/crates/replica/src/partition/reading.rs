@@ -3,18 +3,19 @@
 
 use std::time::Duration;
 
+use corelog_log::{Portion, ReadBatches, ReadError};
 use corelog_protocol::native::AbortedTransaction;
 use corelog_protocol::{ErrorCode, IsolationLevel, Offset, OffsetQuery, Timestamp};
+use corelog_runtime::now;
+use corelog_types::Refusal;
 
 use super::certainty::Confidence;
 use super::replica::{ReadDecision, ReadRequest};
 use super::request::{
     FetchCommand, FetchOutcome, Fetched, FetchedData, ListOffsetsCommand, ListOffsetsOutcome,
-    ListedOffset, OffsetQuestion, Outcome, Refusal,
+    ListedOffset, OffsetQuestion, Outcome,
 };
 use super::{Partition, Shared, next_offset, waiting_fetch};
-use crate::log::{Portion, ReadBatches, ReadError};
-use crate::runtime::now;
 
 /// Minimum interval between a partition's logged read errors, since consumers retry without
 /// backoff.
@@ -22,7 +23,7 @@ const READ_ERROR_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Which replicas may serve a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Source {
+pub enum Source {
     Leader,
     AnyReplica,
 }
@@ -33,7 +34,8 @@ impl Partition {
         self.fetch_from(Source::Leader, command).await
     }
 
-    pub(crate) async fn fetch_from(&self, source: Source, command: FetchCommand) -> FetchOutcome {
+    #[doc(hidden)]
+    pub async fn fetch_from(&self, source: Source, command: FetchCommand) -> FetchOutcome {
         let shared = &self.shared;
         shared.metrics.fetch_requests.add(1);
         let mut waited = false;
@@ -245,7 +247,7 @@ impl Shared {
 
 /// Whether the data ends before `until` because the next batch did not fit. Waiting for `min_bytes`
 /// would then be pointless.
-pub(crate) fn has_more(data: &FetchedData, until: Offset) -> bool {
+pub fn has_more(data: &FetchedData, until: Offset) -> bool {
     next_offset(data).is_some_and(|next| next < until)
 }
 

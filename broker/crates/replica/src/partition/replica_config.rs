@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use corelog_config::{CompressionType, TopicConfig};
 use corelog_protocol::Compression;
 
 use super::append_rules::AppendRules;
 use super::replica::ReplicaConfig;
 use super::rewriting::Codec;
-use crate::config::{CompressionType, TopicConfig};
 
 /// Hard cap, whatever the topic allows. A small batch can declare any decompressed size, and the
 /// memory is allocated before that can be verified.

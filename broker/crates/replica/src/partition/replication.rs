@@ -116,7 +116,8 @@ impl<B> Share<B> {
     }
 
     /// The fields whose change is sent to followers without delay.
-    pub(crate) fn urgent_marks(&self) -> UrgentMarks {
+    #[doc(hidden)]
+    pub fn urgent_marks(&self) -> UrgentMarks {
         (
             self.log_start_offset,
             self.settled_start_offset,

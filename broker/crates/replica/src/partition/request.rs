@@ -3,18 +3,16 @@
 //! The listeners build these from either wire protocol. A request that arrived on the wrong shard
 //! is forwarded over the mesh, so requests are `Send` and own or share their bytes.
 
-use std::borrow::Cow;
-
 use bytes::Bytes;
+use corelog_log::{Loan, ReadBatches, Room};
 use corelog_protocol::native::AbortedTransaction;
 use corelog_protocol::{
     Acks, Durability, ErrorCode, IsolationLevel, LeaderEpoch, Offset, ProducerEpoch, ProducerId,
     Sequence, Timestamp,
 };
 use corelog_protocol::{DeleteUntil, OffsetQuery, RouteHint};
-
-use crate::log::{Loan, ReadBatches, Room, TopicPartition};
-use crate::runtime::{Charge, Instant};
+use corelog_runtime::{Charge, Instant};
+use corelog_types::{Refusal, TopicPartition};
 
 /// Record batches for one partition.
 #[derive(Clone, Debug)]
@@ -31,7 +29,8 @@ pub struct ProduceCommand<B = Bytes> {
 
 impl<B> ProduceCommand<B> {
     /// Converts the payload, keeping the other fields.
-    pub(crate) fn map<C>(self, change: impl FnOnce(B) -> C) -> ProduceCommand<C> {
+    #[doc(hidden)]
+    pub fn map<C>(self, change: impl FnOnce(B) -> C) -> ProduceCommand<C> {
         ProduceCommand {
             topic_partition: self.topic_partition,
             leader_epoch: self.leader_epoch,
@@ -104,48 +103,7 @@ pub struct Marks {
     pub durability: Durability,
 }
 
-/// A protocol error code with a human-readable message.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Refusal {
-    pub code: ErrorCode,
-    pub message: Cow<'static, str>,
-    /// The offending records, if the error concerns specific records of a batch.
-    pub records: Option<Box<[RecordRefusal]>>,
-}
-
-/// Why one record, and so its whole batch, was rejected.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RecordRefusal {
-    /// Which record, counted from 0.
-    pub index: i32,
-    /// What is wrong with it.
-    pub reason: String,
-}
-
-impl Refusal {
-    pub fn new(code: ErrorCode, message: impl Into<Cow<'static, str>>) -> Self {
-        Self {
-            code,
-            message: message.into(),
-            records: None,
-        }
-    }
-
-    /// An error caused by specific records. The message describes the first.
-    pub(crate) fn of_records(code: ErrorCode, records: Vec<RecordRefusal>) -> Self {
-        debug_assert!(!records.is_empty(), "at least one record is invalid");
-        let message = match records.first() {
-            Some(first) => format!("record {}: {}", first.index, first.reason),
-            None => String::new(),
-        };
-        Self {
-            records: Some(records.into()),
-            ..Self::new(code, message)
-        }
-    }
-}
-
-/// The response for one partition.
+/// An answer about one partition.
 #[derive(Clone, Debug)]
 pub struct Outcome<T> {
     pub result: Result<T, Refusal>,
@@ -164,7 +122,8 @@ impl<T> Outcome<T> {
         }
     }
 
-    pub(crate) fn refused(refusal: Refusal, marks: Option<Marks>) -> Self {
+    #[doc(hidden)]
+    pub fn refused(refusal: Refusal, marks: Option<Marks>) -> Self {
         Self {
             result: Err(refusal),
             marks,
@@ -180,7 +139,8 @@ impl<T> Outcome<T> {
         }
     }
 
-    pub(crate) fn map<U>(self, change: impl FnOnce(T) -> U) -> Outcome<U> {
+    #[doc(hidden)]
+    pub fn map<U>(self, change: impl FnOnce(T) -> U) -> Outcome<U> {
         Outcome {
             result: self.result.map(change),
             marks: self.marks,
@@ -213,7 +173,8 @@ pub struct Fetched<D = FetchedData> {
 
 impl<D> Fetched<D> {
     /// Converts the data, keeping the other fields.
-    pub(crate) fn map<E>(self, change: impl FnOnce(D) -> E) -> Fetched<E> {
+    #[doc(hidden)]
+    pub fn map<E>(self, change: impl FnOnce(D) -> E) -> Fetched<E> {
         Fetched {
             data: change(self.data),
             diverging_epoch: self.diverging_epoch,
@@ -245,7 +206,8 @@ pub struct CopiedData {
 }
 
 impl CopiedData {
-    pub(crate) fn new(bytes: Bytes, loan: Loan, charge: Option<Charge>) -> Self {
+    #[doc(hidden)]
+    pub fn new(bytes: Bytes, loan: Loan, charge: Option<Charge>) -> Self {
         Self {
             bytes,
             _loan: loan,

@@ -1,14 +1,17 @@
 //! Retention and producer expiration for one partition, run by the shard's housekeeping.
 
+use corelog_log::{LogExtent, Retained};
 use corelog_protocol::Timestamp;
+use corelog_runtime::unix_millis;
+use corelog_types::Refusal;
+use futures_util::future::LocalBoxFuture;
 
-use super::{Partition, Refusal};
-use crate::log::{LogExtent, Retained};
-use crate::runtime::unix_millis;
+use super::Partition;
 
 impl Partition {
     /// Forgets the idempotent producers that were idle for longer than `producer.id.expiration.ms`.
-    pub(crate) fn forget_idle_producers(&self) {
+    #[doc(hidden)]
+    pub fn forget_idle_producers(&self) {
         self.shared.log.expire_producers();
     }
 
@@ -19,20 +22,23 @@ impl Partition {
     /// A follower normally takes its log start offset from the leader. On a full disk every replica
     /// deletes independently, because electing a leader or recovering a follower may need free
     /// space.
-    pub(crate) async fn enforce_retention(&self) -> Result<bool, Refusal> {
-        let shared = &self.shared;
-        let log = &shared.log;
-        log.roll_if_due().await;
-        let is_alone = shared.replica.borrow().is_alone();
-        let is_pressed = !is_alone && log.is_disk_full().await;
-        if is_pressed || shared.replica.borrow().decides_log_start() {
-            self.delete_old_segments(is_pressed).await?;
-        }
-        let start = log.log_start_offset();
-        let segments = log.segments();
-        Ok(segments
-            .first()
-            .is_some_and(|oldest| oldest.is_closed && oldest.end_offset <= start))
+    #[doc(hidden)]
+    pub fn enforce_retention(&self) -> LocalBoxFuture<'_, Result<bool, Refusal>> {
+        Box::pin(async move {
+            let shared = &self.shared;
+            let log = &shared.log;
+            log.roll_if_due().await;
+            let is_alone = shared.replica.borrow().is_alone();
+            let is_pressed = !is_alone && log.is_disk_full().await;
+            if is_pressed || shared.replica.borrow().decides_log_start() {
+                self.delete_old_segments(is_pressed).await?;
+            }
+            let start = log.log_start_offset();
+            let segments = log.segments();
+            Ok(segments
+                .first()
+                .is_some_and(|oldest| oldest.is_closed && oldest.end_offset <= start))
+        })
     }
 
     async fn delete_old_segments(&self, is_pressed: bool) -> Result<(), Refusal> {

@@ -3,13 +3,13 @@
 //! The role changes immediately, whatever the partition's task is doing. A leader's epoch starts at
 //! the log end offset, so it begins only once any append or truncation in progress has finished.
 
+use corelog_config::TopicConfig;
+use corelog_log::{LogConfig, RetentionRules};
 use corelog_protocol::{Durability, LeaderEpoch};
+use corelog_types::Refusal;
 
 use super::replica::{Change, ReplicaConfig, Tenure};
-use super::request::Refusal;
 use super::{Assignment, Partition, PartitionAnswers, Shared, log_marks, refuse_failed, send};
-use crate::config::TopicConfig;
-use crate::log::{LogConfig, RetentionRules};
 
 impl Partition {
     /// Applies the partition's assignment and topic configuration, with immediate effect. A role
@@ -47,18 +47,21 @@ impl Partition {
     }
 
     /// Marks the partition as a coordinator's log, whose writes are tied to one leader epoch.
-    pub(crate) fn become_ledger(&self) {
+    #[doc(hidden)]
+    pub fn become_ledger(&self) {
         self.shared.replica.borrow_mut().become_ledger();
     }
 
     /// The epoch in which this replica leads, if it does.
-    pub(crate) fn leads_in(&self) -> Option<LeaderEpoch> {
+    #[doc(hidden)]
+    pub fn leads_in(&self) -> Option<LeaderEpoch> {
         let replica = self.shared.replica.borrow();
         replica.leads().then(|| replica.leader_epoch())
     }
 
     /// The highest epoch that the log knows.
-    pub(crate) fn latest_epoch_in_log(&self) -> Option<LeaderEpoch> {
+    #[doc(hidden)]
+    pub fn latest_epoch_in_log(&self) -> Option<LeaderEpoch> {
         let latest = |epochs: &[(LeaderEpoch, _)]| epochs.last().map(|(epoch, _)| *epoch);
         self.shared.log.with_epochs(latest)
     }
@@ -66,7 +69,8 @@ impl Partition {
     /// Waits until the high watermark reaches the leader's current log end offset. A reader then
     /// sees everything that was acknowledged and nothing that can be truncated. Returns early if a
     /// single replica's log has failed, since nothing more will be committed.
-    pub(crate) async fn all_committed(&self) -> Result<(), Refusal> {
+    #[doc(hidden)]
+    pub async fn all_committed(&self) -> Result<(), Refusal> {
         let shared = &self.shared;
         let replica = || shared.replica.borrow();
         replica().check_leads()?;

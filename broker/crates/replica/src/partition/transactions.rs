@@ -11,8 +11,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use corelog_protocol::{ProducerEpoch, Sequence};
-
-use super::transaction_request::Identity;
+use corelog_types::Identity;
 
 /// Limit on unknown producers whose lowest sequence is tracked. Nothing else removes the entry of a
 /// producer that leaves after all its batches were rejected.

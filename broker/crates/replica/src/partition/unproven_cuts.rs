@@ -6,10 +6,10 @@
 //! truncating them.
 
 use corelog_protocol::{LeaderEpoch, Offset};
+use corelog_types::Refusal;
 
 use super::follower::Mending;
 use super::leader_epochs::LeaderEpochs;
-use super::request::Refusal;
 use super::{Partition, Shared};
 
 /// Above this size the replica's whole directory is moved instead, which is instant and needs no
@@ -19,7 +19,8 @@ const COPIED_BYTES_MAX: u64 = 64 << 20;
 impl Partition {
     /// Records that the leader may lack committed records from before `epoch`. Must be called with
     /// every [assignment](Partition::assign), without yielding in between.
-    pub(crate) fn set_unproven_before(&self, epoch: Option<LeaderEpoch>) {
+    #[doc(hidden)]
+    pub fn set_unproven_before(&self, epoch: Option<LeaderEpoch>) {
         self.shared.unproven_before.set(epoch);
     }
 }

@@ -1,8 +1,9 @@
 //! A fetch that waits for `min_bytes`.
 
+use corelog_runtime::{Instant, oneshot};
+
 use super::Shared;
 use super::replica::{More, WaitTicket};
-use crate::runtime::{Instant, oneshot};
 
 /// Waits until `more` is satisfied, the deadline passes or the partition closes. Returns
 /// immediately at the limit on delayed fetches. Cancel-safe.

@@ -6,14 +6,15 @@
 
 use std::rc::Rc;
 
+use corelog_log::{Pace, ReadBatches};
 use corelog_protocol::{BrokerId, ErrorCode, Offset};
+use corelog_runtime::{Semaphore, sleep};
+use corelog_types::Refusal;
 
 use super::leading::{Leading, Led};
 use super::messages::Lane;
 use super::throttle::Side;
-use crate::log::{Pace, ReadBatches};
-use crate::partition::{Refusal, Share};
-use crate::runtime::{Semaphore, sleep};
+use crate::partition::Share;
 
 /// Payload limit of one replica batch, unless a single record batch is larger.
 pub(super) const SHARE_BYTES: usize = 1 << 20;

@@ -5,12 +5,11 @@
 //! partition, and a session belongs to one leader epoch. Both sides therefore ignore messages still
 //! in flight from earlier sessions.
 
+use corelog_peer::Broken;
 use corelog_protocol::{LeaderEpoch, Offset};
+use corelog_types::{FieldReader, TopicPartition};
 
-use crate::field_reader::FieldReader;
-use crate::log::TopicPartition;
 use crate::partition::{Finding, Position, Reached, Share, Verdict};
-use crate::peer::Broken;
 
 /// The only supported version.
 const VERSION: u16 = 1;

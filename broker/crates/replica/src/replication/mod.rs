@@ -46,27 +46,29 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use corelog_config::BrokerConfig;
+use corelog_log::ShardLog;
+use corelog_metadata::MetadataImage;
+use corelog_peer::{Peers, Stream};
 use corelog_protocol::{BrokerId, LeaderEpoch, RouteHint};
+use corelog_runtime::{Instant, ShutdownSignal, now};
+use corelog_telemetry::log_limit::LogLimit;
+use corelog_telemetry::metrics::{Lags, ShardMetrics};
+use corelog_types::TopicPartition;
+use futures_util::future::LocalBoxFuture;
 
-pub(crate) use damaged::{Damaged, Harm};
-pub(crate) use lost_leaders::SUCCESSION;
-pub(crate) use throttle::Throttles;
+pub use damaged::{Damaged, Harm};
+pub use lost_leaders::SUCCESSION;
+pub use throttle::Throttles;
 
-use crate::config::BrokerConfig;
-use crate::log::{ShardLog, TopicPartition};
-use crate::log_limit::LogLimit;
-use crate::metadata::MetadataImage;
-use crate::metrics::{Lags, ShardMetrics};
 use crate::partition::{InSyncChange, Partition};
-use crate::peer::{Peers, Stream};
-use crate::runtime::{Instant, ShutdownSignal, now};
 use following::Following;
 use leading::Leading;
 use lost_leaders::LostLeaders;
 
 /// One shard's replication service. Inert until it is started.
 #[derive(Default)]
-pub(crate) struct Replication(OnceCell<Started>);
+pub struct Replication(OnceCell<Started>);
 
 struct Started {
     home: Rc<Home>,
@@ -75,21 +77,21 @@ struct Started {
 }
 
 /// The shard's resources and settings that replication uses.
-pub(crate) struct ReplicationParts {
-    pub(crate) broker: BrokerId,
-    pub(crate) peers: Rc<Peers>,
-    pub(crate) log: ShardLog,
-    pub(crate) metrics: Rc<ShardMetrics>,
-    pub(crate) damaged: Rc<Damaged>,
-    pub(crate) throttles: Arc<Throttles>,
+pub struct ReplicationParts {
+    pub broker: BrokerId,
+    pub peers: Rc<Peers>,
+    pub log: ShardLog,
+    pub metrics: Rc<ShardMetrics>,
+    pub damaged: Rc<Damaged>,
+    pub throttles: Arc<Throttles>,
     /// `replica.lag.time.max.ms`
-    pub(crate) lag_max: Duration,
+    pub lag_max: Duration,
     /// See [`share_budget_of`].
-    pub(crate) share_budget: usize,
+    pub share_budget: usize,
 }
 
 /// The part of `shard.memory.bytes` for what a follower has received and not appended yet.
-pub(crate) fn share_budget_of(config: &BrokerConfig) -> usize {
+pub fn share_budget_of(config: &BrokerConfig) -> usize {
     config.shard_memory_bytes.as_usize() / 8
 }
 
@@ -104,7 +106,7 @@ struct Home {
 
 /// A replica's role in replication.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Duty {
+pub enum Duty {
     /// Serve followers in this epoch.
     Feed(LeaderEpoch),
     Follow(RouteHint, LeaderEpoch),
@@ -112,7 +114,7 @@ pub(crate) enum Duty {
 
 impl Replication {
     /// Must be called once, before any partition is assigned a role.
-    pub(crate) fn start(&self, parts: ReplicationParts, image: Arc<MetadataImage>) {
+    pub fn start(&self, parts: ReplicationParts, image: Arc<MetadataImage>) {
         assert!(self.0.get().is_none(), "replication is started once");
         let home = Rc::new(Home {
             parts,
@@ -129,7 +131,7 @@ impl Replication {
     }
 
     /// Sets the metadata image that subsequent role assignments come from.
-    pub(crate) fn set_image(&self, image: &Arc<MetadataImage>) {
+    pub fn set_image(&self, image: &Arc<MetadataImage>) {
         let Some(started) = self.running() else {
             return;
         };
@@ -143,7 +145,7 @@ impl Replication {
 
     /// Must be called when the partition changes role, without yielding in between. Otherwise a
     /// stream could still confirm the old epoch and renew a deposed leader's lease.
-    pub(crate) fn assign(&self, id: TopicPartition, partition: &Rc<Partition>, duty: Option<Duty>) {
+    pub fn assign(&self, id: TopicPartition, partition: &Rc<Partition>, duty: Option<Duty>) {
         let Some(started) = self.running() else {
             return;
         };
@@ -163,7 +165,7 @@ impl Replication {
     }
 
     /// Stops replicating a partition.
-    pub(crate) fn remove(&self, id: TopicPartition) {
+    pub fn remove(&self, id: TopicPartition) {
         if let Some(started) = self.running() {
             started.leading.remove(id);
             started.following.remove(id);
@@ -171,7 +173,7 @@ impl Replication {
     }
 
     /// Stops following and schedules the replica's quarantine, after a read found its log corrupt.
-    pub(crate) fn give_up(&self, id: TopicPartition, reason: &str) {
+    pub fn give_up(&self, id: TopicPartition, reason: &str) {
         if let Some(started) = self.running() {
             started.following.remove(id);
             started.home.note_damaged(id, reason);
@@ -179,7 +181,11 @@ impl Replication {
     }
 
     /// Serves a follower's stream until it ends.
-    pub(crate) async fn feed(&self, stream: Stream) {
+    pub fn feed(&self, stream: Stream) -> LocalBoxFuture<'_, ()> {
+        Box::pin(self.feed_unboxed(stream))
+    }
+
+    async fn feed_unboxed(&self, stream: Stream) {
         if let Some(started) = self.running() {
             let fed = feeder::feed(Rc::clone(&started.leading), stream);
             started.home.until_closing(fed).await;
@@ -188,35 +194,32 @@ impl Replication {
 
     /// Waits for proposed ISR changes and takes up to `most`. A proposal recurs until an image
     /// resolves it. Returns `None` once the shard closes.
-    pub(crate) async fn proposals(
-        &self,
-        most: usize,
-    ) -> Option<Vec<(TopicPartition, InSyncChange)>> {
+    pub async fn proposals(&self, most: usize) -> Option<Vec<(TopicPartition, InSyncChange)>> {
         let started = self.running()?;
         let proposals = started.leading.proposals(most);
         started.home.until_closing(proposals).await
     }
 
     /// For each follower broker: its total lag in bytes and its maximum lag in time.
-    pub(crate) fn lags(&self) -> Lags {
+    pub fn lags(&self) -> Lags {
         let lags = self.running().map(|started| started.leading.lags());
         lags.unwrap_or_default()
     }
 
     /// Whether `matters` holds for any leader whose stream failed within [`SUCCESSION`] and has not
     /// reconnected.
-    pub(crate) fn has_just_lost(&self, matters: impl FnMut(BrokerId) -> bool) -> bool {
+    pub fn has_just_lost(&self, matters: impl FnMut(BrokerId) -> bool) -> bool {
         self.running()
             .is_some_and(|it| it.home.lost_leaders.borrow().at(now()).any(matters))
     }
 
     /// Send time of the latest timestamp that any follower has echoed.
-    pub(crate) fn last_echo(&self) -> Option<Instant> {
+    pub fn last_echo(&self) -> Option<Instant> {
         self.running()?.leading.last_echo.get()
     }
 
     /// Closes all streams permanently.
-    pub(crate) fn close(&self) {
+    pub fn close(&self) {
         if let Some(started) = self.running() {
             started.home.closing.trigger();
             started.following.close();

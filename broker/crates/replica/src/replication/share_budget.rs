@@ -10,10 +10,10 @@ use std::pin::pin;
 use std::time::Duration;
 
 use corelog_protocol::BrokerId;
+use corelog_runtime::{Semaphore, timeout};
 use futures_util::FutureExt;
 
 use crate::partition::ShareCharge;
-use crate::runtime::{Semaphore, timeout};
 
 /// If no budget is released for this long, the batch is discarded and later resent. This breaks a
 /// deadlock: an unread batch pins its leader's memory, and that broker may be waiting for this one
@@ -72,10 +72,10 @@ impl ShareBudget {
 
 #[cfg(test)]
 mod tests {
+    use corelog_runtime::{Simulator, sleep};
     use futures_util::future::join_all;
 
     use super::*;
-    use crate::runtime::{Simulator, sleep};
 
     #[test]
     fn a_leader_that_stalls_holds_up_no_other_and_no_wait_is_endless() {

@@ -4,7 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use super::{OpenMode, Root, Storage, temporary};
-use crate::runtime::sim::SimulatedDisk;
+use crate::sim::SimulatedDisk;
 
 impl Storage {
     /// Replaces the files in order, without fsync. Readers see the old or the new contents, but a

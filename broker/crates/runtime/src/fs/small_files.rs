@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use futures_util::future::join_all;
 
 use super::{BLOCK, DirEntry, OpenMode, Root, Storage, at, is_full, temporary};
-use crate::runtime::sim::SimulatedDisk;
+use crate::sim::SimulatedDisk;
 
 /// A path, and the bytes to write at position 0.
 pub type SmallFile = (PathBuf, Vec<u8>);

@@ -32,11 +32,13 @@ impl Progress {
 
     /// Marks the operation as waiting, possibly forever, until the next step. The text says for
     /// what.
-    pub(crate) fn wait(&self, words: String) {
+    #[doc(hidden)]
+    pub fn wait(&self, words: String) {
         self.state().waiting = Some(words);
     }
 
-    pub(crate) fn is_waiting(&self) -> bool {
+    #[doc(hidden)]
+    pub fn is_waiting(&self) -> bool {
         self.state().waiting.is_some()
     }
 

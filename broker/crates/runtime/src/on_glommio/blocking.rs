@@ -17,7 +17,7 @@ thread_local! {
 }
 
 /// Runs a blocking call. Dropping the future does not cancel it.
-pub(in crate::runtime) async fn blocking<T: Send + 'static>(
+pub(crate) async fn blocking<T: Send + 'static>(
     call: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
     counted(gated(glommio::executor().spawn_blocking(call))).await
@@ -40,7 +40,7 @@ pub(super) async fn counted<F: Future>(operation: F) -> F::Output {
 ///
 /// The single thread runs calls in order, so a no-op acts as a barrier. The counter reveals calls
 /// made in the meantime.
-pub(in crate::runtime) async fn settle() {
+pub(crate) async fn settle() {
     for _ in 0..LAST_CALLS {
         gated(glommio::executor().spawn_blocking(|| ())).await;
         if UNDER_WAY.get() == 0 {

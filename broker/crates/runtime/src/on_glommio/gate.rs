@@ -28,7 +28,7 @@ impl Wake for Gate {
 /// Polls `io` only after it was woken. A pending glommio operation stores another waker on every
 /// poll, and panics at 32,768. A task that selects over an fsync and a message queue would reach
 /// that during a disk stall.
-pub(in crate::runtime) async fn gated<F: Future>(io: F) -> F::Output {
+pub(crate) async fn gated<F: Future>(io: F) -> F::Output {
     let mut io = pin!(io);
     let gate = Arc::new(Gate {
         woken: AtomicBool::new(true),

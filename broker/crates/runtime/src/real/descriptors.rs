@@ -19,7 +19,7 @@ const TOLD_EVERY: Duration = Duration::from_secs(10);
 type Unused = Rc<dyn Fn() -> Vec<File>>;
 
 #[derive(Default)]
-pub(in crate::runtime) struct Descriptors {
+pub(crate) struct Descriptors {
     /// Returns idle files to close. While it is unset, operations fail at once, because during
     /// startup nothing would release a descriptor.
     unused: RefCell<Option<Unused>>,
@@ -27,15 +27,12 @@ pub(in crate::runtime) struct Descriptors {
 }
 
 impl Descriptors {
-    pub(in crate::runtime) fn wait_from_now_on(&self, unused: Unused) {
+    pub(crate) fn wait_from_now_on(&self, unused: Unused) {
         *self.unused.borrow_mut() = Some(unused);
     }
 
     /// Retries `attempt` for as long as it fails for lack of descriptors.
-    pub(in crate::runtime) async fn patiently<T, F>(
-        &self,
-        mut attempt: impl FnMut() -> F,
-    ) -> io::Result<T>
+    pub(crate) async fn patiently<T, F>(&self, mut attempt: impl FnMut() -> F) -> io::Result<T>
     where
         F: Future<Output = io::Result<T>>,
     {

@@ -10,7 +10,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
-use crate::runtime::sync::Semaphore;
+use crate::sync::Semaphore;
 
 /// The directories with an fsync in progress or a failed one.
 #[derive(Default)]
@@ -102,7 +102,7 @@ mod tests {
         let (syncs, count) = (FolderSyncs::default(), Cell::new(0));
         let path = Path::new("data");
         let asked = (0..100).map(|_| syncs.sync(path, || counted(&count)));
-        let results = crate::runtime::Simulator::new(1).run(join_all(asked));
+        let results = crate::Simulator::new(1).run(join_all(asked));
         assert!(results.iter().all(Result::is_ok));
         assert_eq!(count.get(), 2, "the first began before the others asked");
         assert!(syncs.0.borrow().is_empty());

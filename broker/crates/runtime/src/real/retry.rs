@@ -39,7 +39,7 @@ fn is_transient(error: &io::Error) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::runtime::{Simulator, now};
+    use crate::{Simulator, now};
 
     /// Runs an operation that fails with `codes` and then succeeds. Returns the final error, the
     /// attempts and the elapsed time.

@@ -21,10 +21,10 @@ use super::super::fs::OpenMode;
 use super::operations::{Holds, Operation};
 use super::{Buffer, blocking};
 
-pub(in crate::runtime) struct File(Arc<OwnedFd>);
+pub(crate) struct File(Arc<OwnedFd>);
 
 impl File {
-    pub(in crate::runtime) async fn open(path: &Path, mode: OpenMode) -> io::Result<Self> {
+    pub(crate) async fn open(path: &Path, mode: OpenMode) -> io::Result<Self> {
         let flags = match mode {
             OpenMode::Read => libc::O_RDONLY,
             OpenMode::ReadWrite => libc::O_RDWR,
@@ -46,7 +46,7 @@ impl File {
     }
 
     /// Writes part of a buffer, which must not change meanwhile. Returns the bytes written.
-    pub(in crate::runtime) async fn write(
+    pub(crate) async fn write(
         &self,
         buffer: Rc<Buffer>,
         part: Range<usize>,
@@ -61,11 +61,7 @@ impl File {
     }
 
     /// Reads whole blocks, at least one.
-    pub(in crate::runtime) async fn read(
-        &self,
-        position: u64,
-        len: usize,
-    ) -> io::Result<ReadBytes> {
+    pub(crate) async fn read(&self, position: u64, len: usize) -> io::Result<ReadBytes> {
         debug_assert!(len.is_multiple_of(BLOCK), "a direct read has whole blocks");
         let buffer = Rc::new(Buffer::new(len));
         let read = opcode::Read::new(self.fd(), buffer.start().as_ptr(), length(len));
@@ -75,18 +71,14 @@ impl File {
         Ok(ReadBytes { buffer, len })
     }
 
-    pub(in crate::runtime) async fn sync_data(&self) -> io::Result<()> {
+    pub(crate) async fn sync_data(&self) -> io::Result<()> {
         let sync = opcode::Fsync::new(self.fd()).flags(FsyncFlags::DATASYNC);
         // SAFETY: the entry refers only to this file.
         unsafe { self.change(sync.build()) }.await
     }
 
     /// Reserves space from the file's start up to `end`.
-    pub(in crate::runtime) async fn allocate(
-        &self,
-        end: u64,
-        keeps_length: bool,
-    ) -> io::Result<()> {
+    pub(crate) async fn allocate(&self, end: u64, keeps_length: bool) -> io::Result<()> {
         let mode = if keeps_length {
             libc::FALLOC_FL_KEEP_SIZE
         } else {
@@ -98,12 +90,12 @@ impl File {
     }
 
     /// Uses the blocking thread, because io_uring has no ftruncate before Linux 6.9.
-    pub(in crate::runtime) async fn truncate(&self, len: u64) -> io::Result<()> {
+    pub(crate) async fn truncate(&self, len: u64) -> io::Result<()> {
         let file = Arc::clone(&self.0);
         blocking(move || Ok(rustix::fs::ftruncate(file, len)?)).await
     }
 
-    pub(in crate::runtime) async fn close(self) -> io::Result<()> {
+    pub(crate) async fn close(self) -> io::Result<()> {
         let Some(file) = Arc::into_inner(self.0) else {
             return Ok(()); // it is closed when the last abandoned operation ends
         };
@@ -140,7 +132,7 @@ fn length(bytes: usize) -> u32 {
 
 /// The result of one read.
 #[derive(Clone)]
-pub(in crate::runtime) struct ReadBytes {
+pub(crate) struct ReadBytes {
     buffer: Rc<Buffer>,
     len: usize,
 }

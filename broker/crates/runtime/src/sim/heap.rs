@@ -87,7 +87,7 @@ pub(super) fn metered<T>(machine: usize, run: impl FnOnce() -> T) -> T {
 }
 
 /// For allocations that stand for a disk, a socket buffer or the test's own records.
-pub(crate) fn unmetered<T>(run: impl FnOnce() -> T) -> T {
+pub fn unmetered<T>(run: impl FnOnce() -> T) -> T {
     metered(UNMETERED.into(), run)
 }
 

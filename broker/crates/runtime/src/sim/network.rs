@@ -103,10 +103,10 @@ impl Network {
 /// A connection that belongs to no executor. It is `Send`, like its real counterpart, and closes on
 /// drop.
 #[derive(Debug)]
-pub(in crate::runtime) struct SimulatedSocket(u64);
+pub(crate) struct SimulatedSocket(u64);
 
 impl SimulatedSocket {
-    pub(in crate::runtime) fn into_stream(self) -> io::Result<SimulatedStream> {
+    pub(crate) fn into_stream(self) -> io::Result<SimulatedStream> {
         self.take().ok_or(io::ErrorKind::NotConnected.into())
     }
 
@@ -125,7 +125,7 @@ impl Drop for SimulatedSocket {
 }
 
 /// One end of a connection.
-pub(in crate::runtime) struct SimulatedStream {
+pub(crate) struct SimulatedStream {
     core: Rc<Core>,
     link: Rc<Link>,
     /// 0 for the connecting end, 1 for the accepting end.
@@ -141,10 +141,7 @@ impl std::fmt::Debug for SimulatedStream {
 }
 
 impl SimulatedStream {
-    pub(in crate::runtime) async fn connect(
-        core: &Rc<Core>,
-        address: SocketAddr,
-    ) -> io::Result<Self> {
+    pub(crate) async fn connect(core: &Rc<Core>, address: SocketAddr) -> io::Result<Self> {
         let network = core.network();
         let weather = network.weather.get();
         let delay = core.random_below(weather.delay.as_micros() as u64 + 1);
@@ -175,7 +172,7 @@ impl SimulatedStream {
     }
 
     /// Takes the connection off its executor.
-    pub(in crate::runtime) fn into_socket(self) -> SimulatedSocket {
+    pub(crate) fn into_socket(self) -> SimulatedSocket {
         let core = Rc::clone(&self.core);
         let network = core.network();
         let id = network.next_id.get();
@@ -200,7 +197,7 @@ impl SimulatedStream {
         }
     }
 
-    pub(in crate::runtime) fn poll_read(
+    pub(crate) fn poll_read(
         &self,
         context: &mut Context<'_>,
         buffer: &mut impl BufMut,
@@ -228,7 +225,7 @@ impl SimulatedStream {
         Poll::Ready(Ok(count))
     }
 
-    pub(in crate::runtime) fn poll_write(
+    pub(crate) fn poll_write(
         &self,
         context: &mut Context<'_>,
         parts: &[IoSlice<'_>],
@@ -263,11 +260,11 @@ impl SimulatedStream {
         Poll::Ready(Ok(count))
     }
 
-    pub(in crate::runtime) fn bytes_unread_by_peer(&self) -> usize {
+    pub(in crate) fn bytes_unread_by_peer(&self) -> usize {
         self.outgoing().borrow().taken
     }
 
-    pub(in crate::runtime) fn shutdown_write(&self) {
+    pub(crate) fn shutdown_write(&self) {
         let had_ended = std::mem::replace(&mut self.outgoing().borrow_mut().ended, true);
         if !had_ended {
             self.link.send(self.end, Piece::End);
@@ -275,7 +272,7 @@ impl SimulatedStream {
     }
 
     /// Shuts down both directions.
-    pub(in crate::runtime) fn shutdown(&self) {
+    pub(crate) fn shutdown(&self) {
         self.shutdown_write();
         self.incoming().borrow_mut().end_arrived = true;
         Pipe::wake(self.incoming());
@@ -283,16 +280,16 @@ impl SimulatedStream {
 
     /// Enables keepalive, which fails the connection if the peer stays unreachable for several
     /// `idle` periods.
-    pub(in crate::runtime) fn set_keepalive(&self, idle: Duration) {
+    pub(crate) fn set_keepalive(&self, idle: Duration) {
         self.link.probe(self.end, idle, 0);
     }
 
-    pub(in crate::runtime) fn peer_addr(&self) -> SocketAddr {
+    pub(crate) fn peer_addr(&self) -> SocketAddr {
         self.peer_addr
     }
 
     /// `None` on a machine that has every address.
-    pub(in crate::runtime) fn local_addr(&self) -> Option<SocketAddr> {
+    pub(crate) fn local_addr(&self) -> Option<SocketAddr> {
         self.host().address.map(|_| self.local_addr)
     }
 }

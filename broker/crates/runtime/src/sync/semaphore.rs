@@ -41,16 +41,19 @@ impl Semaphore {
     }
 
     /// Permits that can be taken now.
+    #[inline]
     pub fn available(&self) -> usize {
         self.0.available.get()
     }
 
     /// Whether any task is waiting for permits.
+    #[inline]
     pub fn has_line(&self) -> bool {
         !self.0.line.borrow().is_empty()
     }
 
     /// Acquires permits if they are available and no task is waiting.
+    #[inline]
     pub fn try_acquire(&self, permits: usize) -> Option<Permit> {
         if !self.0.line.borrow().is_empty() {
             return None;
@@ -65,6 +68,7 @@ impl Semaphore {
 
     /// Waits for permits in FIFO order. Never completes if `permits` exceeds the total; the caller
     /// must rule that out.
+    #[inline]
     pub fn acquire(&self, permits: usize) -> Acquire {
         Acquire {
             state: Rc::clone(&self.0),
@@ -204,7 +208,8 @@ impl Permit {
     }
 
     /// Grows to `permits` if enough are available and no task is waiting.
-    pub(crate) fn try_grow_to(&mut self, permits: usize) -> bool {
+    #[doc(hidden)]
+    pub fn try_grow_to(&mut self, permits: usize) -> bool {
         let more = permits.saturating_sub(self.permits);
         let taken = Semaphore(Rc::clone(&self.state)).try_acquire(more);
         self.permits += taken.as_ref().map_or(0, Permit::permits);

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 /// Seeds `0..usual`, unless overridden by `CORELOG_TEST_SEEDS` and `CORELOG_TEST_FIRST_SEED`.
 /// Prints the current seed if the loop panics.
-pub(crate) fn seeds(usual: u64) -> Seeds {
+pub fn seeds(usual: u64) -> Seeds {
     let first = variable("CORELOG_TEST_FIRST_SEED").unwrap_or(0);
     let count = variable("CORELOG_TEST_SEEDS").unwrap_or(usual);
     Seeds {
@@ -14,7 +14,7 @@ pub(crate) fn seeds(usual: u64) -> Seeds {
 }
 
 /// Enough seeds, at `of_seed` steps each, for a total of `usual` steps or `CORELOG_TEST_STEPS`.
-pub(crate) fn seeds_for_steps(usual: u64, of_seed: u64) -> Seeds {
+pub fn seeds_for_steps(usual: u64, of_seed: u64) -> Seeds {
     let steps = variable("CORELOG_TEST_STEPS").unwrap_or(usual);
     seeds(steps.div_ceil(of_seed))
 }
@@ -25,14 +25,14 @@ fn variable(name: &str) -> Option<u64> {
     Some(number.unwrap_or_else(|_| panic!("{name} is not a number: {text}")))
 }
 
-pub(crate) struct Seeds {
+pub struct Seeds {
     left: Range<u64>,
     at: Option<u64>,
 }
 
 impl Seeds {
     /// Extends the run by one seed.
-    pub(crate) fn add_one(&mut self) {
+    pub fn add_one(&mut self) {
         self.left.end += 1;
     }
 }

@@ -3,15 +3,14 @@
 use std::cell::Cell;
 
 use corelog_protocol::kafka::GroupRecord;
-
-use crate::metrics::ShardMetrics;
+use corelog_telemetry::metrics::ShardMetrics;
 
 /// The coordinator's gauges.
 #[derive(Debug, Default)]
-pub(in crate::shard) struct Present {
-    pub(in crate::shard) groups: Cell<usize>,
+pub(crate) struct Present {
+    pub(crate) groups: Cell<usize>,
     /// Parked (long-polling) heartbeats.
-    pub(in crate::shard) waiting_heartbeats: Cell<usize>,
+    pub(crate) waiting_heartbeats: Cell<usize>,
 }
 
 /// Whether records result from a request or from a timer.

@@ -1,7 +1,7 @@
 //! The group coordinator for one `__consumer_offsets` partition and one leader epoch, on the shard
 //! that leads it.
 //!
-//! A single task feeds commands to the pure state machine in [`crate::group::coordinator`]. The
+//! A single task feeds commands to the pure state machine in [`corelog_coordinator::group::coordinator`]. The
 //! shard's `coordinator_log` module defines when responses are released and how a failed append is
 //! handled.
 //!
@@ -29,17 +29,18 @@ use std::cell::RefCell;
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
+use corelog_coordinator::group::coordinator::{
+    AllCommitted, Answer, Command, CoordinatorConfig, ListedGroup,
+};
 use corelog_protocol::LeaderEpoch;
+use corelog_replica::partition::Partition;
+use corelog_telemetry::metrics::ShardMetrics;
+use corelog_types::{GroupId, Marker, Refusal, TopicPartition};
 
 pub(super) use counts::Present;
 
 use super::ledger::{Line, not_certain};
 use super::state::ShardState;
-use crate::group::GroupId;
-use crate::group::coordinator::{AllCommitted, Answer, Command, CoordinatorConfig, ListedGroup};
-use crate::log::TopicPartition;
-use crate::metrics::ShardMetrics;
-use crate::partition::{Marker, Partition, Refusal};
 use late::NewestConnections;
 use request::Request;
 

@@ -8,12 +8,11 @@ use std::task::Poll;
 use std::time::Duration;
 
 use corelog_protocol::ErrorCode;
+use corelog_runtime::{Event, Task, oneshot, queue, spawn, timeout};
+use corelog_types::{Refusal, TopicPartition};
 use futures_util::future::{Either, select};
 
 use super::{LoadError, Refusable, unavailable};
-use crate::log::TopicPartition;
-use crate::partition::Refusal;
-use crate::runtime::{Event, Task, oneshot, queue, spawn, timeout};
 
 /// Queue capacity. Callers wait while it is full.
 const WAITING_REQUESTS: usize = 1024;
@@ -23,7 +22,7 @@ const LOAD_BACKOFF: Duration = Duration::from_secs(1);
 const RELOAD_BACKOFF: Duration = Duration::from_millis(200);
 
 /// The sending side of a coordinator's queue. Owns the task.
-pub(in crate::shard) struct Line<R> {
+pub(crate) struct Line<R> {
     requests: queue::Sender<R>,
     closing: Rc<Event>,
     finished: Rc<Event>,
@@ -32,13 +31,13 @@ pub(in crate::shard) struct Line<R> {
 }
 
 /// The task's side of the queue.
-pub(in crate::shard) struct Requests<R> {
+pub(crate) struct Requests<R> {
     received: queue::Receiver<R>,
     closing: Rc<Event>,
 }
 
 /// Why a coordinator's event loop returned.
-pub(in crate::shard) enum End {
+pub(crate) enum End {
     Closed,
     /// An append failed, so the state machine is ahead of the log.
     Broken,
@@ -46,7 +45,7 @@ pub(in crate::shard) enum End {
 
 impl<R: 'static> Line<R> {
     /// Spawns the task, which normally runs [`Requests::serve`].
-    pub(in crate::shard) fn start<F>(task: impl FnOnce(Requests<R>) -> F) -> Self
+    pub(crate) fn start<F>(task: impl FnOnce(Requests<R>) -> F) -> Self
     where
         F: Future<Output = ()> + 'static,
     {
@@ -69,7 +68,7 @@ impl<R: 'static> Line<R> {
 
     /// Enqueues a request and waits for its response. Requests stay queued while the coordinator
     /// loads.
-    pub(in crate::shard) async fn ask<T>(
+    pub(crate) async fn ask<T>(
         &self,
         request: impl FnOnce(oneshot::Sender<Result<T, Refusal>>) -> R,
     ) -> Result<T, Refusal> {
@@ -81,7 +80,7 @@ impl<R: 'static> Line<R> {
     }
 
     /// Stops accepting requests and waits for the processed ones to complete.
-    pub(in crate::shard) async fn close(&self) {
+    pub(crate) async fn close(&self) {
         self.closing.set();
         self.finished.wait().await;
     }
@@ -90,7 +89,7 @@ impl<R: 'static> Line<R> {
 impl<R: Refusable> Requests<R> {
     /// Loads the state machine and serves requests, reloading after each failure, until the queue
     /// is closed. `what` names the state in messages, for example "groups".
-    pub(in crate::shard) async fn serve<M>(
+    pub(crate) async fn serve<M>(
         mut self,
         id: TopicPartition,
         what: &str,
@@ -126,7 +125,7 @@ impl<R: Refusable> Requests<R> {
     }
 
     /// The next request, or `None` once the queue is closed. Cancel-safe.
-    pub(in crate::shard) async fn next(&mut self) -> Option<R> {
+    pub(crate) async fn next(&mut self) -> Option<R> {
         let mut closes = pin!(self.closing.wait());
         let mut request = pin!(self.received.recv());
         poll_fn(|context| match closes.as_mut().poll(context) {
@@ -137,12 +136,12 @@ impl<R: Refusable> Requests<R> {
     }
 
     /// The next request, if one is already queued.
-    pub(in crate::shard) fn try_next(&mut self) -> Option<R> {
+    pub(crate) fn try_next(&mut self) -> Option<R> {
         self.received.try_recv()
     }
 
     /// Whether the event loop should stop.
-    pub(in crate::shard) fn is_closed(&self) -> bool {
+    pub(crate) fn is_closed(&self) -> bool {
         self.closing.is_set()
     }
 }

@@ -32,16 +32,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use corelog_protocol::{Acks, ErrorCode, LeaderEpoch};
+use corelog_replica::partition::{Partition, ProduceCommand};
+use corelog_runtime::now;
+use corelog_types::{Refusal, TopicPartition};
 
 pub(super) use batch::Batch;
 pub(super) use line::{End, Line, Requests};
 pub(crate) use place::CoordinatorPlace;
 pub(super) use place::{Spread, compacted_topic};
 pub(super) use read::{Entry, LoadError, read_back};
-
-use crate::log::TopicPartition;
-use crate::partition::{Partition, ProduceCommand, Refusal};
-use crate::runtime::now;
 
 /// A pending request that can be failed.
 pub(super) trait Refusable {

@@ -1,22 +1,21 @@
 //! FindCoordinator: maps a group id or transactional id to a partition of its internal topic, and
 //! so to a broker and shard.
 
+use corelog_metadata::command::{self, NewTopic};
 use corelog_protocol::{BrokerId, ErrorCode, PartitionIndex, RouteHint, ShardId};
+use corelog_types::{Refusal, TopicPartition};
 
 use super::unavailable;
-use crate::controller::{self, NewTopic};
-use crate::log::TopicPartition;
-use crate::partition::Refusal;
-use crate::shard::Router;
-use crate::shard::partitions::Slot;
-use crate::shard::state::ShardState;
+use crate::Router;
+use crate::partitions::Slot;
+use crate::state::ShardState;
 
 /// `max.message.bytes` of the internal topics. One change to a large group must fit in a batch.
 const MAX_DECISION_BYTES: usize = 16 << 20;
 
 /// Where a group or a transactional id is coordinated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct CoordinatorPlace {
+pub struct CoordinatorPlace {
     pub broker: BrokerId,
     pub shard: ShardId,
     /// The coordinator's log.
@@ -24,7 +23,7 @@ pub(crate) struct CoordinatorPlace {
 }
 
 impl CoordinatorPlace {
-    pub(in crate::shard) fn route(self) -> RouteHint {
+    pub(crate) fn route(self) -> RouteHint {
         RouteHint {
             broker: self.broker,
             shard: self.shard,
@@ -32,7 +31,7 @@ impl CoordinatorPlace {
     }
 
     /// The NOT_COORDINATOR error for a request sent to the wrong broker.
-    pub(in crate::shard) fn not_here(self) -> Refusal {
+    pub(crate) fn not_here(self) -> Refusal {
         let words = format!("the coordinator is on broker {}: ask there", self.broker);
         Refusal::new(ErrorCode::NotCoordinator, words)
     }
@@ -40,7 +39,7 @@ impl CoordinatorPlace {
 
 /// How a key's Java `hashCode` is made non-negative.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::shard) enum Spread {
+pub(crate) enum Spread {
     /// By its absolute value, as in Kafka.
     AsInKafka,
     /// By clearing the sign bit: see `MetadataImage::groups_lie_as_in_kafka`.
@@ -48,11 +47,7 @@ pub(in crate::shard) enum Spread {
 }
 
 /// The definition of a coordinator's internal topic.
-pub(in crate::shard) fn compacted_topic(
-    name: &str,
-    partitions: u32,
-    segment_bytes: u64,
-) -> NewTopic {
+pub(crate) fn compacted_topic(name: &str, partitions: u32, segment_bytes: u64) -> NewTopic {
     let config = |name: &str, value: String| (name.to_owned(), value);
     NewTopic {
         name: name.to_owned(),
@@ -70,7 +65,7 @@ pub(in crate::shard) fn compacted_topic(
 
 impl ShardState {
     /// Locates the coordinator of `key` in the internal topic `name`, using the current image.
-    pub(in crate::shard) fn ledger_of(
+    pub(crate) fn ledger_of(
         &self,
         name: &str,
         key: &str,
@@ -96,7 +91,7 @@ impl ShardState {
     }
 
     /// The error for a request routed to a partition that has no coordinator on this shard.
-    pub(in crate::shard) fn no_coordinator(&self, ledger: TopicPartition) -> Refusal {
+    pub(crate) fn no_coordinator(&self, ledger: TopicPartition) -> Refusal {
         match self.partitions.get(ledger) {
             Some(Slot::Unusable(refusal)) => Refusal::new(
                 ErrorCode::CoordinatorNotAvailable,
@@ -115,7 +110,7 @@ impl ShardState {
 
 impl Router {
     /// Creates the internal topic `name` unless it exists.
-    pub(in crate::shard) async fn make_ledgers(
+    pub(crate) async fn make_ledgers(
         &self,
         name: &str,
         topic: impl FnOnce() -> NewTopic,
@@ -123,7 +118,7 @@ impl Router {
         if self.image().topic(name).is_some() {
             return Ok(());
         }
-        let command = controller::Command::CreateTopics {
+        let command = command::Command::CreateTopics {
             topics: vec![topic()],
             validate_only: false,
         };
@@ -134,7 +129,7 @@ impl Router {
             )
         };
         match self.control(command).await {
-            Ok(controller::Outcome::CreateTopics(created)) => match created.into_iter().next() {
+            Ok(command::Outcome::CreateTopics(created)) => match created.into_iter().next() {
                 // Another shard or broker was faster.
                 Some(Err(error)) if error.code == ErrorCode::TopicAlreadyExists => Ok(()),
                 Some(Err(error)) => Err(refuse(error.message)),

@@ -7,16 +7,17 @@
 
 use std::time::Duration;
 
+use corelog_coordinator::transaction::Description;
+use corelog_metadata::shard_of;
 use corelog_protocol::{ErrorCode, Offset, TransactionOutcome, TransactionState};
+use corelog_replica::partition::Partition;
+use corelog_runtime::unix_millis;
+use corelog_types::{Identity, Marker, Refusal, TopicPartition};
+use futures_util::future::LocalBoxFuture;
 
 use super::Listing;
 use super::calls::Wish;
-use crate::log::TopicPartition;
-use crate::metadata::shard_of;
-use crate::partition::{Identity, Marker, Partition, Refusal};
-use crate::runtime::unix_millis;
-use crate::shard::router::Router;
-use crate::transaction::Description;
+use crate::router::Router;
 
 /// Time beyond the maximum transaction timeout before a transaction is suspected, as for Kafka's
 /// late transactions.
@@ -25,33 +26,35 @@ const PATIENCE: Duration = Duration::from_secs(5 * 60);
 impl Router {
     /// Aborts a producer's open transaction in a partition, at an operator's request. If its
     /// coordinator knows it, the whole transaction is aborted, to preserve atomicity.
-    pub(crate) async fn abort_transaction(
+    pub fn abort_transaction(
         &self,
         partition: TopicPartition,
         producer: Identity,
-    ) -> Result<(), Refusal> {
-        let since = self.open_since(partition, producer).await?;
-        let known = self.open_in(partition).await;
-        match owner(&known, producer)? {
-            None => self.abort_hanging(partition, producer, since).await,
-            Some(owner) if owner.state == TransactionState::Ongoing => {
-                let id = owner.transactional_id.clone();
-                self.ask_coordinator(id, producer, Wish::Abort).await
-            }
-            Some(owner) => Err(Refusal::new(
-                ErrorCode::ConcurrentTransactions,
-                format!(
-                    "the transaction of {} is decided ({}), and its coordinator is writing the \
+    ) -> LocalBoxFuture<'_, Result<(), Refusal>> {
+        Box::pin(async move {
+            let since = self.open_since(partition, producer).await?;
+            let known = self.open_in(partition).await;
+            match owner(&known, producer)? {
+                None => self.abort_hanging(partition, producer, since).await,
+                Some(owner) if owner.state == TransactionState::Ongoing => {
+                    let id = owner.transactional_id.clone();
+                    self.ask_coordinator(id, producer, Wish::Abort).await
+                }
+                Some(owner) => Err(Refusal::new(
+                    ErrorCode::ConcurrentTransactions,
+                    format!(
+                        "the transaction of {} is decided ({}), and its coordinator is writing the \
                      markers: there is nothing to abort",
-                    owner.transactional_id, owner.state
-                ),
-            )),
-        }
+                        owner.transactional_id, owner.state
+                    ),
+                )),
+            }
+        })
     }
 
     /// Aborts a partition's transactions that have been idle beyond the maximum timeout and that no
     /// coordinator knows.
-    pub(in crate::shard) async fn abort_hanging_transactions(
+    pub(crate) async fn abort_hanging_transactions(
         &self,
         id: TopicPartition,
         partition: &Partition,

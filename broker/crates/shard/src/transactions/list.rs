@@ -3,28 +3,27 @@
 
 use std::collections::BTreeSet;
 
+use corelog_coordinator::transaction::{Description, Scope};
+use corelog_metadata::TRANSACTIONS_TOPIC;
 use corelog_protocol::{RouteHint, ShardId};
+use corelog_runtime::yield_now;
+use corelog_types::{Refusal, TopicPartition};
 use futures_util::future::join_all;
 
 use super::calls::OpenIn;
 use super::serve::Request;
 use super::stopping;
-use crate::log::TopicPartition;
-use crate::metadata::TRANSACTIONS_TOPIC;
-use crate::partition::Refusal;
-use crate::runtime::yield_now;
-use crate::shard::ledger::{not_certain, unavailable};
-use crate::shard::message::ShardMessage;
-use crate::shard::router::Router;
-use crate::shard::state::ShardState;
-use crate::transaction::{Description, Scope};
+use crate::ledger::{not_certain, unavailable};
+use crate::message::ShardMessage;
+use crate::router::Router;
+use crate::state::ShardState;
 
 /// Ids filtered before yielding, since a client's pattern may be slow.
 const IDS_PER_TURN: u64 = 256;
 
 /// The merged responses of several coordinators.
 #[derive(Debug, Default)]
-pub(crate) struct Listing {
+pub struct Listing {
     pub(super) ids: Vec<Description>,
     /// The `__transaction_state` partitions whose coordinators responded.
     pub(super) ledgers: Vec<TopicPartition>,
@@ -34,7 +33,7 @@ pub(crate) struct Listing {
 
 impl ShardState {
     /// The transactional ids that are coordinated on this shard.
-    pub(in crate::shard) async fn list_transactions(&self, scope: Scope) -> Listing {
+    pub(crate) async fn list_transactions(&self, scope: Scope) -> Listing {
         let mut listing = Listing::default();
         for ledger in self.transaction_ledgers(&self.image()) {
             let request = |reply| Request::List(scope, reply);
@@ -58,7 +57,7 @@ impl ShardState {
 impl Router {
     /// This broker's transactional ids that match `passes`, sorted by name. Fails rather than
     /// return a partial list.
-    pub(crate) async fn list_transactions(
+    pub async fn list_transactions(
         &self,
         passes: impl Fn(&Description) -> bool,
     ) -> Result<Vec<Description>, Refusal> {

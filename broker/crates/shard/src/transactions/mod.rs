@@ -1,7 +1,7 @@
 //! The shard's transaction coordinators, and the routing of requests to them.
 //!
 //! Each `__transaction_state` partition has a coordinator on the shard that leads it: a task that
-//! runs the pure state machine in [`crate::transaction`] and persists its changes through
+//! runs the pure state machine in [`corelog_coordinator::transaction`] and persists its changes through
 //! `coordinator_log`. No response or marker is sent before the record it depends on is durable.
 //!
 //! | file | contents |
@@ -34,7 +34,14 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::{Rc, Weak};
 
+use corelog_coordinator::transaction::{Answer, Command, Moment, TransactionConfig};
+use corelog_metadata::command::NewTopic;
+use corelog_metadata::{MetadataImage, TRANSACTIONS_TOPIC};
 use corelog_protocol::{LeaderEpoch, RouteHint, TopicId};
+use corelog_replica::partition::Partition;
+use corelog_runtime::{Instant, Semaphore, now, unix_millis};
+use corelog_types::{Refusal, TopicPartition, TransactionalId};
+use futures_util::future::LocalBoxFuture;
 
 pub(super) use calls::answer_call;
 pub(super) use enlist::answer_questions;
@@ -45,12 +52,6 @@ use super::ledger::{CoordinatorPlace, Line, Spread, compacted_topic, not_certain
 use super::message::ShardMessage;
 use super::router::Router;
 use super::state::ShardState;
-use crate::controller::NewTopic;
-use crate::log::TopicPartition;
-use crate::metadata::{MetadataImage, TRANSACTIONS_TOPIC};
-use crate::partition::{Partition, Refusal, TransactionalId};
-use crate::runtime::{Instant, Semaphore, now, unix_millis};
-use crate::transaction::{Answer, Command, Moment, TransactionConfig};
 use id_limit_log::IdLimitLog;
 use rounds::Rounds;
 use serve::Request;
@@ -71,7 +72,7 @@ pub(super) struct Transactions {
 
 /// The response to a transaction command.
 #[derive(Debug)]
-pub(crate) struct TransactionReply {
+pub struct TransactionReply {
     pub result: Result<Answer, Refusal>,
     /// Where to send the next command for this id: set when this one reached the wrong shard or broker.
     pub hint: Option<RouteHint>,
@@ -244,20 +245,22 @@ impl ShardState {
 impl Router {
     /// Executes a client's command if its coordinator is on this broker. Responds once the result
     /// is durable.
-    pub(crate) async fn transaction(
+    pub fn transaction(
         &self,
         id: TransactionalId,
         command: Command,
-    ) -> TransactionReply {
-        let (refusal, hint) = match self.transaction_coordinator(&id).await {
-            Ok(place) if place.broker == self.broker_id() => {
-                return self.transaction_at(place, id, command).await;
-            }
-            Ok(place) => (place.not_here(), Some(place.route())),
-            Err(refusal) => (refusal, None),
-        };
-        let result = Err(refusal);
-        TransactionReply { result, hint }
+    ) -> LocalBoxFuture<'_, TransactionReply> {
+        Box::pin(async move {
+            let (refusal, hint) = match self.transaction_coordinator(&id).await {
+                Ok(place) if place.broker == self.broker_id() => {
+                    return self.transaction_at(place, id, command).await;
+                }
+                Ok(place) => (place.not_here(), Some(place.route())),
+                Err(refusal) => (refusal, None),
+            };
+            let result = Err(refusal);
+            TransactionReply { result, hint }
+        })
     }
 
     /// `location` must be on this broker.
@@ -291,7 +294,14 @@ impl Router {
     }
 
     /// Finds a transactional id's coordinator, creating `__transaction_state` on first use.
-    pub(crate) async fn transaction_coordinator(
+    pub fn transaction_coordinator<'a>(
+        &'a self,
+        id: &'a TransactionalId,
+    ) -> LocalBoxFuture<'a, Result<CoordinatorPlace, Refusal>> {
+        Box::pin(self.transaction_coordinator_unboxed(id))
+    }
+
+    async fn transaction_coordinator_unboxed(
         &self,
         id: &TransactionalId,
     ) -> Result<CoordinatorPlace, Refusal> {

@@ -18,17 +18,15 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use corelog_coordinator::transaction::canary::{Canary, is_planted};
+use corelog_metadata::{MetadataImage, PartitionImage};
 use corelog_protocol::{ErrorCode, LeaderEpoch};
+use corelog_types::{Refusal, TopicPartition};
 use serde::{Deserialize, Serialize};
-
-use crate::log::TopicPartition;
-use crate::metadata::{MetadataImage, PartitionImage};
-use crate::partition::Refusal;
-use crate::transaction::canary::{Canary, is_planted};
 
 /// A fencing token for markers, ordered by epoch and then by number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct Round {
+pub struct Round {
     /// The coordinator epoch.
     epoch: LeaderEpoch,
     number: u64,

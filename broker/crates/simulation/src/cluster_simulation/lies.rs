@@ -1,6 +1,6 @@
 //! Silent disk corruption: the disk reports no error, but returns data other than what was written.
 //!
-//! **Fault model.** Beyond what a [healthy disk](crate::runtime::sim::SimulatedDisk) may do, a
+//! **Fault model.** Beyond what a [healthy disk](corelog_runtime::sim::SimulatedDisk) may do, a
 //! *bad* one may
 //!
 //! | at any time | |
@@ -35,14 +35,14 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::Duration;
 
+use corelog_metadata::DirectoryId;
 use corelog_protocol::record::split_batches;
+use corelog_runtime::sim::{FolderCopy, SimulatedDisk};
+use corelog_runtime::{BLOCK, Event};
 
 use super::chance::{any, draw, once_in, pick};
 use super::cluster::Cluster;
 use super::plan::Node;
-use crate::metadata::DirectoryId;
-use crate::runtime::sim::{FolderCopy, SimulatedDisk};
-use crate::runtime::{BLOCK, Event};
 
 /// The fields that a batch's CRC does not cover: base offset, length, leader epoch and magic.
 const UNCHECKED_BYTES: u64 = 17;

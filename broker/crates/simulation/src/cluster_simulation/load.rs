@@ -2,7 +2,7 @@
 
 use super::chance::{draw, pick};
 use super::plan::Plan;
-use crate::config::BrokerConfig;
+use corelog_config::BrokerConfig;
 
 /// An upper bound for the bytes of a batch beside the value of its one record.
 pub(super) const BATCH_OVERHEAD: usize = 200;

@@ -11,6 +11,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use corelog_protocol::{Acks, PartitionIndex, TopicId};
+use corelog_runtime::{BLOCK, timeout};
 use futures_util::future::join_all;
 
 use super::chance::{any, draw, once_in, pause, pick};
@@ -21,7 +22,6 @@ use super::cluster::Cluster;
 use super::load::{BATCH_OVERHEAD, Load};
 use super::plan::{Node, id_of};
 use super::scenes::within;
-use crate::runtime::{BLOCK, timeout};
 
 const TOPIC: &str = "lasting-sync";
 /// `controlled.shutdown.timeout.ms`, and time for the steps behind it.

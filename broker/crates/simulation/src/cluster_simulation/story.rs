@@ -7,6 +7,8 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
+use corelog_runtime::sim::{World, unmetered};
+use corelog_runtime::timeout;
 use futures_util::future::select;
 
 use super::chance::{once_in, pause};
@@ -16,8 +18,6 @@ use super::diary::Diary;
 use super::model::Counts;
 use super::plan::{Plan, id_of};
 use super::{bad_disks, faults, progress};
-use crate::runtime::sim::{World, unmetered};
-use crate::runtime::timeout;
 use crate::witness;
 
 /// Virtual time allowed for the cluster to form, and to recover after healing.

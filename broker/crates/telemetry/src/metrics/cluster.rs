@@ -8,7 +8,7 @@ use prometheus_client::metrics::MetricType;
 
 /// The cluster as this node sees it at one moment.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct ClusterSnapshot {
+pub struct ClusterSnapshot {
     /// Local failures that persist until this node restarts.
     pub failures: Vec<String>,
     /// Problems that a restart of this node would not fix.
@@ -27,7 +27,7 @@ pub(crate) struct ClusterSnapshot {
 
 /// Partition counts by state. A partition may be in several states.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct PartitionStates {
+pub struct PartitionStates {
     pub offline: u64,
     pub under_min_in_sync: u64,
     pub under_replicated: u64,
@@ -37,7 +37,7 @@ pub(crate) struct PartitionStates {
 
 /// Counts this node's decisions as the controller since startup.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Decided {
+pub struct Decided {
     pub hand_overs: u64,
     pub clean_elections: u64,
     pub unclean_elections: u64,

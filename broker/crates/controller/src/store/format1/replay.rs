@@ -1,10 +1,11 @@
 //! Replays a format 1 log: applies complete entries, ignores a torn last write, and fails on
 //! corruption.
 
+use corelog_metadata::{MetadataImage, MetadataRecord};
+use corelog_runtime::{BLOCK, File};
+
 use super::super::MetadataError;
 use super::entry::{EntryError, EntryHeader, HEADER_BYTES, decode_records};
-use crate::metadata::{MetadataImage, MetadataRecord};
-use crate::runtime::{BLOCK, File};
 
 /// Applies every entry of the log; returns where the next one goes.
 pub(super) async fn replay(

@@ -1,9 +1,10 @@
 //! Decodes a format 1 snapshot.
 
+use corelog_metadata::{BrokerDefaults, MetadataImage};
+
 use super::super::SnapshotError;
 use super::super::snapshot::field;
 use super::super::state::decode_records;
-use crate::metadata::{BrokerDefaults, MetadataImage};
 
 /// Returns the image and the number of the log that follows it. The caller has validated the
 /// header.

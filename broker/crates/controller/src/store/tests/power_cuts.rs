@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 
 use super::*;
-use crate::controller::canary::{Canary, plant};
+use crate::canary::{Canary, plant};
 
 /// The state that a node has acknowledged.
 #[derive(Clone, PartialEq, Debug)]

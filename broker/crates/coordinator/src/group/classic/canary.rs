@@ -1,6 +1,6 @@
 //! Planted bugs that the randomized classic group tests must catch.
 
-use crate::canary::canaries;
+use corelog_runtime::canaries;
 
 canaries! {
     /// Assignments are accepted from any member and generation.

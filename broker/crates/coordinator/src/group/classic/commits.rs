@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use corelog_runtime::Instant;
+use corelog_types::MemberId;
+
 use super::error::ClassicError;
 use super::group::{ClassicGroup, Phase};
-use crate::group::MemberId;
-use crate::runtime::Instant;
 
 /// The protocol type of consumer groups.
-pub(crate) const CONSUMER: &str = "consumer";
+pub const CONSUMER: &str = "consumer";
 
 /// The member that an offset commit claims to come from.
 #[derive(Clone, Debug, PartialEq, Eq)]

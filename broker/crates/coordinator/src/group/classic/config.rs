@@ -1,11 +1,12 @@
 use std::time::Duration;
 
+use corelog_config::ByteSize;
+
 use super::error::ClassicError;
-use crate::config::ByteSize;
 
 /// Classic group limits. Defaults match Kafka's. `max_metadata` is not configurable yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct ClassicConfig {
+pub struct ClassicConfig {
     /// `group.min.session.timeout.ms`
     pub min_session_timeout: Duration,
     /// `group.max.session.timeout.ms`

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use corelog_types::MemberId;
 use uuid::Uuid;
 
 use super::error::ClassicError;
@@ -9,7 +10,6 @@ use super::group::{ClassicGroup, Phase};
 use super::member::Member;
 use super::reply::{Joined, Outcome, Reply};
 use super::request::{JoinRequest, Moment, Token};
-use crate::group::MemberId;
 
 /// How long a new member's JoinGroup may stay parked. It cannot heartbeat yet, so only this timeout
 /// removes a client that died, or retried under another member id. A constant in Kafka too.

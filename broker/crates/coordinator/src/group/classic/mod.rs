@@ -43,16 +43,18 @@ mod takeover;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use commits::{CONSUMER, CommitClaim, OffsetExpiry};
-pub(crate) use config::ClassicConfig;
-pub(crate) use describe::{GroupDescription, GroupState, MemberDescription};
+pub use commits::CONSUMER;
+pub(crate) use commits::{CommitClaim, OffsetExpiry};
+pub use config::ClassicConfig;
+pub use describe::{GroupDescription, GroupState, MemberDescription};
 pub(crate) use error::ClassicError;
 pub(crate) use group::ClassicGroup;
 pub(in crate::group) use member::{copied, metadata_bytes, shared_names};
 pub(crate) use record::{GroupMetadata, GroupRecord, MemberMetadata};
-pub(crate) use reply::{Joined, Left, Outcome, Reply, Synced};
-pub(crate) use request::{
-    Assignment, HeartbeatRequest, JoinRequest, LeaveRequest, Leaving, Moment, Protocol,
-    SyncRequest, Token,
+pub use reply::{Joined, Left, Synced};
+pub(crate) use reply::{Outcome, Reply};
+pub(crate) use request::Moment;
+pub use request::{
+    Assignment, HeartbeatRequest, JoinRequest, LeaveRequest, Leaving, Protocol, SyncRequest, Token,
 };
 pub(crate) use takeover::{MovingMember, MovingMembers};

@@ -1,9 +1,9 @@
 use bytes::Bytes;
+use corelog_types::MemberId;
 
 use super::error::ClassicError;
 use super::record::GroupRecord;
 use super::request::Token;
-use crate::group::MemberId;
 
 /// The records and responses produced by one event.
 #[derive(Debug, Default, PartialEq)]
@@ -30,7 +30,7 @@ pub(crate) enum Reply {
 
 /// A successful JoinGroup response.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Joined {
+pub struct Joined {
     pub member_id: MemberId,
     pub generation: i32,
     pub protocol_type: Option<String>,
@@ -43,7 +43,7 @@ pub(crate) struct Joined {
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct JoinedMember {
+pub struct JoinedMember {
     pub member_id: MemberId,
     pub instance_id: Option<String>,
     /// The member's metadata for the selected protocol.
@@ -51,7 +51,7 @@ pub(crate) struct JoinedMember {
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Synced {
+pub struct Synced {
     pub protocol_type: Option<String>,
     pub protocol: Option<String>,
     /// Empty when the leader assigned nothing to the member.
@@ -60,7 +60,7 @@ pub(crate) struct Synced {
 
 /// One member's LeaveGroup result.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Left {
+pub struct Left {
     pub member_id: Option<MemberId>,
     pub instance_id: Option<String>,
     pub result: Result<(), ClassicError>,

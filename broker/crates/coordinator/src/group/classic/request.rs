@@ -3,13 +3,12 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-
-use crate::group::MemberId;
-use crate::runtime::Instant;
+use corelog_runtime::Instant;
+use corelog_types::MemberId;
 
 /// Identifies a request until its response is sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) struct Token(pub u64);
+pub struct Token(pub u64);
 
 /// The current time: monotonic for deadlines, wall clock for records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,14 +19,14 @@ pub(crate) struct Moment {
 
 /// An assignor that a member supports, and the member's metadata for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Protocol {
+pub struct Protocol {
     pub name: String,
     /// A subscription, when the group's type is `consumer`.
     pub metadata: Bytes,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct JoinRequest {
+pub struct JoinRequest {
     /// `None` on the first join.
     pub member_id: Option<MemberId>,
     /// `group.instance.id`: a static member (KIP-345).
@@ -49,7 +48,7 @@ pub(crate) struct JoinRequest {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct SyncRequest {
+pub struct SyncRequest {
     pub member_id: MemberId,
     pub instance_id: Option<String>,
     pub generation: i32,
@@ -61,26 +60,26 @@ pub(crate) struct SyncRequest {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Assignment {
+pub struct Assignment {
     pub member_id: MemberId,
     pub assignment: Bytes,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct HeartbeatRequest {
+pub struct HeartbeatRequest {
     pub member_id: MemberId,
     pub instance_id: Option<String>,
     pub generation: i32,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct LeaveRequest {
+pub struct LeaveRequest {
     pub members: Vec<Leaving>,
 }
 
 /// A member in LeaveGroup. An admin client may identify a static member by instance id alone.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Leaving {
+pub struct Leaving {
     pub member_id: Option<MemberId>,
     pub instance_id: Option<String>,
     /// Only logged.

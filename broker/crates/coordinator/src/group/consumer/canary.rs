@@ -1,6 +1,6 @@
 //! Planted bugs that the randomized consumer group tests must catch.
 
-use crate::canary::canaries;
+use corelog_runtime::canaries;
 
 canaries! {
     /// A member gets a partition that another has not revoked.

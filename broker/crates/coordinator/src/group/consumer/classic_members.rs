@@ -6,6 +6,8 @@
 use std::time::Duration;
 
 use corelog_protocol::kafka::{ConsumerAssignment, ConsumerSubscription, TopicPartitionNames};
+use corelog_runtime::Instant;
+use corelog_types::MemberId;
 use uuid::Uuid;
 
 use super::group::Records;
@@ -15,12 +17,10 @@ use super::{
     ClassicMember, ConsumerGroup, GroupError, Heartbeat, HeartbeatEpoch, MemberState, Partitions,
     TopicPartition, Topics,
 };
-use crate::group::MemberId;
 use crate::group::classic::{
     self, CONSUMER, ClassicConfig, ClassicError, HeartbeatRequest, JoinRequest, Joined, Protocol,
     SyncRequest, Synced,
 };
-use crate::runtime::Instant;
 
 /// All assignment versions have the same layout, and every client reads version 0.
 const ASSIGNMENT_VERSION: i16 = 0;

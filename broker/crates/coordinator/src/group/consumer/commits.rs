@@ -1,7 +1,8 @@
 //! OffsetCommit and OffsetFetch validation for consumer groups.
 
+use corelog_types::MemberId;
+
 use super::{ConsumerGroup, GroupError};
-use crate::group::MemberId;
 use crate::group::classic::ClassicError;
 
 impl ConsumerGroup {

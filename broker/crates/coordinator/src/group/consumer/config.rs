@@ -4,7 +4,7 @@ use super::Assignors;
 
 /// The settings of consumer groups, under Kafka's keys where Kafka has them.
 #[derive(Clone, PartialEq, Debug)]
-pub(crate) struct ConsumerGroupConfig {
+pub struct ConsumerGroupConfig {
     /// `group.consumer.session.timeout.ms`
     pub session_timeout: Duration,
     /// `group.consumer.heartbeat.interval.ms`

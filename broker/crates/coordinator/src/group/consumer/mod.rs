@@ -24,7 +24,6 @@
 //! Client-side assignors are not supported. Racks are recorded and described, but do not affect
 //! assignment.
 
-mod assignor;
 mod canary;
 mod classic_members;
 mod commits;
@@ -35,7 +34,6 @@ mod describe;
 mod error;
 mod group;
 mod heartbeat;
-mod partitions;
 mod pattern;
 mod reconcile;
 mod records;
@@ -47,17 +45,19 @@ mod topics;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use crate::config::{Assignor, Assignors};
-pub(crate) use assignor::Subscriber;
-pub(crate) use config::ConsumerGroupConfig;
-pub(crate) use describe::{GroupDescription, GroupState, MemberDescription};
+pub use config::ConsumerGroupConfig;
+pub(crate) use corelog_config::assignor::Subscriber;
+pub use corelog_config::assignor::{Partitions, TopicPartition};
+pub(crate) use corelog_config::{Assignor, Assignors};
+pub use describe::{GroupDescription, GroupState, MemberDescription};
 pub(crate) use error::GroupError;
 pub(crate) use group::ConsumerGroup;
-pub(crate) use partitions::{Partitions, TopicPartition};
-pub(crate) use pattern::compile as compile_pattern;
+pub use pattern::compile as compile_pattern;
 pub(crate) use records::{
     Change, ClassicMember, CurrentAssignment, GroupMetadata, MemberMetadata, MemberState, Record,
     ResolvedPattern, STATIC_MEMBER_AWAY, TargetAssignmentMetadata,
 };
-pub(crate) use request::{Heartbeat, HeartbeatEpoch, HeartbeatReply, Outcome};
-pub(crate) use topics::{Topic, Topics};
+pub(crate) use request::Outcome;
+pub use request::{Heartbeat, HeartbeatEpoch, HeartbeatReply};
+pub(crate) use topics::Topic;
+pub use topics::Topics;

@@ -6,9 +6,10 @@
 
 use std::collections::BTreeSet;
 
+use corelog_types::{GroupId, MemberId};
+
 use super::Partitions;
 use crate::group::classic::Protocol;
-use crate::group::{GroupId, MemberId};
 
 /// The member epoch of a static member that is away and may come back under another member id.
 pub(crate) const STATIC_MEMBER_AWAY: i32 = -2;
@@ -69,7 +70,7 @@ pub(crate) struct GroupMetadata {
 }
 
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
-pub(crate) struct MemberMetadata {
+pub struct MemberMetadata {
     /// Set for static members.
     pub instance_id: Option<String>,
     pub rack_id: Option<String>,
@@ -85,7 +86,7 @@ pub(crate) struct MemberMetadata {
 
 /// The additional metadata of a classic member.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct ClassicMember {
+pub struct ClassicMember {
     pub session_timeout_ms: i32,
     /// In order of preference.
     pub protocols: Vec<Protocol>,
@@ -99,7 +100,7 @@ pub(crate) struct TargetAssignmentMetadata {
 
 /// A member's progress towards its target assignment.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
-pub(crate) struct CurrentAssignment {
+pub struct CurrentAssignment {
     /// The epoch expected in the next heartbeat; [`STATIC_MEMBER_AWAY`] after a temporary leave.
     pub member_epoch: i32,
     /// Also accepted, in case the response that bumped the epoch was lost.
@@ -112,7 +113,7 @@ pub(crate) struct CurrentAssignment {
 
 /// Kafka's `MemberState`.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
-pub(crate) enum MemberState {
+pub enum MemberState {
     /// Owns its full assignment for its epoch.
     #[default]
     Stable,

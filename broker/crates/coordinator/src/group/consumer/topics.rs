@@ -1,15 +1,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use corelog_config::Settings;
+use corelog_metadata::{MetadataImage, SettingsOwner};
 use corelog_protocol::TopicId;
-
-use crate::config::Settings;
-use crate::group::GroupId;
-use crate::metadata::{MetadataImage, SettingsOwner};
+use corelog_types::GroupId;
 
 /// An immutable snapshot of topic metadata and group configs, shared by a shard's groups.
 #[derive(Clone, PartialEq, Debug)]
-pub(crate) struct Topics {
+pub struct Topics {
     version: i64,
     by_name: BTreeMap<Arc<str>, Topic>,
     names: BTreeMap<TopicId, Arc<str>>,
@@ -46,7 +45,7 @@ impl Topics {
         }
     }
 
-    pub(crate) fn version(&self) -> i64 {
+    pub fn version(&self) -> i64 {
         self.version
     }
 
@@ -64,7 +63,7 @@ impl Topics {
     }
 
     /// Whether a topic in `before` has been deleted or recreated.
-    pub(crate) fn lack_some_of(&self, before: &Self) -> bool {
+    pub fn lack_some_of(&self, before: &Self) -> bool {
         let mut before = before.by_name.iter();
         before.any(|(name, topic)| self.get(name).is_none_or(|found| found.id != topic.id))
     }

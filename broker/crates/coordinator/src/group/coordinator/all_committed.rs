@@ -1,9 +1,9 @@
 //! The committed offsets of all groups, for metrics.
 
 use corelog_protocol::PartitionIndex;
+use corelog_types::GroupId;
 
 use super::Coordinator;
-use crate::group::GroupId;
 use crate::group::consumer::Topics;
 
 /// A group's offsets, by topic and partition.
@@ -11,7 +11,7 @@ type OffsetsOfGroup = (GroupId, Vec<(String, PartitionIndex, i64)>);
 
 /// Committed offsets, sorted by group id. A group is included in full or not at all.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct AllCommitted {
+pub struct AllCommitted {
     pub groups: Vec<OffsetsOfGroup>,
     /// The number of offsets omitted because of the limit.
     pub left_out: usize,
@@ -19,7 +19,7 @@ pub(crate) struct AllCommitted {
 
 impl Coordinator {
     /// Collects the offsets of existing topics, group by group, up to `most` offsets in total.
-    pub(crate) fn all_committed(&self, topics: &Topics, most: usize) -> AllCommitted {
+    pub fn all_committed(&self, topics: &Topics, most: usize) -> AllCommitted {
         let mut all = AllCommitted::default();
         let mut room = most;
         for (group_id, group) in &self.groups {

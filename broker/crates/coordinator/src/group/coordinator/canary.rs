@@ -1,6 +1,6 @@
 //! Planted bugs that the transactional offset tests must catch.
 
-use crate::canary::canaries;
+use corelog_runtime::canaries;
 
 canaries! {
     /// An offset is read back while its transaction is open.

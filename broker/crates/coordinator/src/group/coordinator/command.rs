@@ -4,18 +4,18 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use corelog_protocol::{LeaderEpoch, PartitionIndex, TopicId};
+use corelog_runtime::Instant;
+use corelog_types::{GroupId, Identity, MemberId, Sender};
 use uuid::Uuid;
 
 use super::CoordinatorError;
 use super::offsets::Committed;
 use crate::group::consumer::{Heartbeat, HeartbeatReply, Topics};
-use crate::group::{GroupId, MemberId, classic, consumer};
-use crate::partition::{Identity, Sender};
-use crate::runtime::Instant;
+use crate::group::{classic, consumer};
 
 /// The time and metadata against which a command is handled.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Moment<'a> {
+pub struct Moment<'a> {
     pub now: Instant,
     /// For records: milliseconds since 1970.
     pub unix_millis: i64,
@@ -24,7 +24,7 @@ pub(crate) struct Moment<'a> {
 
 /// A command for one group. The topics and partitions in it exist, or once did.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Command {
+pub enum Command {
     /// ConsumerGroupHeartbeat (KIP-848).
     Heartbeat(Heartbeat),
     /// JoinGroup. The UUID is the suffix for a new member id.
@@ -62,7 +62,7 @@ pub(crate) enum Command {
 
 /// The member that an offset request claims to come from.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Claim {
+pub struct Claim {
     /// `None` for an admin client or a consumer with manually assigned partitions.
     pub member_id: Option<MemberId>,
     pub instance_id: Option<String>,
@@ -77,7 +77,7 @@ impl Claim {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Commit {
+pub struct Commit {
     pub topic: String,
     /// Detects a commit for a topic that has since been deleted and recreated.
     pub topic_id: TopicId,
@@ -92,7 +92,7 @@ pub(crate) struct Commit {
 
 /// The response to a [`Command`].
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Answer {
+pub enum Answer {
     Heartbeat(HeartbeatReply),
     /// The request is parked. `take_released` returns its response later, under this token.
     Later(classic::Token),
@@ -115,7 +115,7 @@ pub(crate) enum Answer {
 
 /// One topic's committed offsets; `None` for partitions without a commit.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct CommittedTopic {
+pub struct CommittedTopic {
     pub topic: String,
     pub partitions: Vec<(PartitionIndex, Option<Committed>)>,
     /// Partitions that get UNSTABLE_OFFSET_COMMIT: `require_stable` is set and a transactional
@@ -124,7 +124,7 @@ pub(crate) struct CommittedTopic {
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Description {
+pub enum Description {
     Consumer(consumer::GroupDescription),
     Classic(classic::GroupDescription),
     /// The group has offsets but never had members.
@@ -133,14 +133,14 @@ pub(crate) enum Description {
 
 /// Which protocol the members of a group speak.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum GroupKind {
+pub enum GroupKind {
     Consumer,
     /// Also the kind of groups that only have offsets, as in Kafka.
     Classic,
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct ListedGroup {
+pub struct ListedGroup {
     pub group_id: GroupId,
     pub kind: GroupKind,
     pub state: GroupState,
@@ -150,14 +150,14 @@ pub(crate) struct ListedGroup {
 
 /// The states of groups of both kinds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum GroupState {
+pub enum GroupState {
     Consumer(consumer::GroupState),
     Classic(classic::GroupState),
 }
 
 impl Command {
     /// Whether the response may wait for other members or for the transaction coordinator.
-    pub(crate) fn waits_for_others(&self) -> bool {
+    pub fn waits_for_others(&self) -> bool {
         matches!(
             self,
             Self::Join(..) | Self::Sync(_) | Self::CommitInTransaction { .. }
@@ -165,7 +165,7 @@ impl Command {
     }
 
     /// The producer of a transactional commit.
-    pub(crate) fn producer(&self) -> Option<Identity> {
+    pub fn producer(&self) -> Option<Identity> {
         match self {
             Self::CommitInTransaction { producer, .. } => Some(*producer),
             _ => None,
@@ -173,7 +173,7 @@ impl Command {
     }
 
     /// Whether the command may change other members' heartbeat responses.
-    pub(crate) fn moves_members(&self) -> bool {
+    pub fn moves_members(&self) -> bool {
         matches!(self, Self::Heartbeat(_) | Self::Join(..) | Self::Leave(_))
     }
 

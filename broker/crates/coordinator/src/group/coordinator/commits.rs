@@ -1,12 +1,13 @@
 //! OffsetCommit and TxnOffsetCommit, and validation for OffsetFetch.
 
+use corelog_runtime::Instant;
+use corelog_types::{GroupId, MemberId};
+
 use super::CoordinatorError;
 use super::command::{Answer, Claim, Commit};
 use super::group::{Group, Members, Turn, unknown_member};
 use crate::group::classic::{self, CommitClaim};
 use crate::group::consumer::{GroupError, Topics};
-use crate::group::{GroupId, MemberId};
-use crate::runtime::Instant;
 
 /// The epoch that non-members send.
 const NO_EPOCH: i32 = -1;

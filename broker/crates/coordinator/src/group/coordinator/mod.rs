@@ -22,7 +22,7 @@
 //! | `records` | conversion to and from Kafka's records |
 
 mod all_committed;
-pub(crate) mod canary;
+pub mod canary;
 mod changing_over;
 mod command;
 mod commits;
@@ -36,30 +36,30 @@ mod records;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use all_committed::AllCommitted;
-pub(crate) use command::{
+pub use all_committed::AllCommitted;
+pub use command::{
     Answer, Claim, Command, Commit, CommittedTopic, Description, GroupKind, GroupState,
     ListedGroup, Moment,
 };
-pub(crate) use config::CoordinatorConfig;
-pub(crate) use error::CoordinatorError;
-pub(crate) use offsets::Committed;
-pub(crate) use records::group_of;
+pub use config::CoordinatorConfig;
+pub use error::CoordinatorError;
+pub use offsets::Committed;
+pub use records::group_of;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 use corelog_protocol::kafka::GroupRecord;
+use corelog_runtime::Instant;
+use corelog_types::{GroupId, MemberId};
 
 use crate::group::classic::Token;
-use crate::group::{GroupId, MemberId};
-use crate::runtime::Instant;
 use group::{Group, Turn};
 use pending::OpenTransactions;
 
 /// The records to append, already applied in memory, and the result to send once they are durable.
 #[derive(Debug)]
-pub(crate) struct Decision {
+pub struct Decision {
     pub records: Vec<GroupRecord>,
     /// Appended after `records`, in the transaction of the command's producer.
     pub in_transaction: Vec<GroupRecord>,
@@ -67,11 +67,11 @@ pub(crate) struct Decision {
 }
 
 /// The response to a parked request.
-pub(crate) type Released = (Token, Result<Answer, CoordinatorError>);
+pub type Released = (Token, Result<Answer, CoordinatorError>);
 
 /// The groups of one partition of `__consumer_offsets`.
 #[derive(Debug)]
-pub(crate) struct Coordinator {
+pub struct Coordinator {
     config: CoordinatorConfig,
     next_token: Token,
     /// Responses to parked requests, completed since the last [`Coordinator::take_released`].
@@ -103,7 +103,7 @@ const RECORDS_OF_A_TICK: usize = 4096;
 
 impl Coordinator {
     /// Creates an empty coordinator. [`Coordinator::apply`] loads it.
-    pub(crate) fn new(config: CoordinatorConfig) -> Self {
+    pub fn new(config: CoordinatorConfig) -> Self {
         Self {
             config,
             next_token: Token(0),
@@ -118,7 +118,7 @@ impl Coordinator {
     }
 
     /// Replays a record from the coordinator's log.
-    pub(crate) fn apply(&mut self, record: &GroupRecord) {
+    pub fn apply(&mut self, record: &GroupRecord) {
         let Some(group_id) = group_of(record) else {
             return;
         };
@@ -131,7 +131,7 @@ impl Coordinator {
     }
 
     /// Starts the groups' timers once replay is complete.
-    pub(crate) fn loaded(&mut self, now: Instant) {
+    pub fn loaded(&mut self, now: Instant) {
         self.groups.retain(|_, group| !group.is_gone());
         let mut alarms = Vec::new();
         for (group_id, group) in &mut self.groups {
@@ -145,12 +145,12 @@ impl Coordinator {
         }
     }
 
-    pub(crate) fn groups(&self) -> usize {
+    pub fn groups(&self) -> usize {
         self.groups.len()
     }
 
     /// Handles one command.
-    pub(crate) fn handle(
+    pub fn handle(
         &mut self,
         group_id: &GroupId,
         command: Command,
@@ -216,7 +216,7 @@ impl Coordinator {
 
     /// Takes the responses to parked requests. They may be sent once the records produced with them
     /// are durable.
-    pub(crate) fn take_released(&mut self) -> Vec<Released> {
+    pub fn take_released(&mut self) -> Vec<Released> {
         std::mem::take(&mut self.released)
     }
 
@@ -243,13 +243,13 @@ impl Coordinator {
     }
 
     /// Whether a consumer group member's next heartbeat response may differ from the last.
-    pub(crate) fn has_news(&self, group_id: &GroupId, member_id: &MemberId) -> bool {
+    pub fn has_news(&self, group_id: &GroupId, member_id: &MemberId) -> bool {
         let group = self.groups.get(group_id);
         group.is_none_or(|group| group.has_news(member_id))
     }
 
     /// When [`Coordinator::tick`] has something to do, unless a command comes before.
-    pub(crate) fn next_deadline(&self) -> Option<Instant> {
+    pub fn next_deadline(&self) -> Option<Instant> {
         let alarm = self.alarms.first().map(|(at, _)| *at);
         let pass = self.pass.as_ref().map(|pass| pass.begun);
         let times = [alarm, self.next_expiry, self.gone_since, pass];
@@ -258,7 +258,7 @@ impl Coordinator {
 
     /// Fences timed-out members, and deletes offsets that expired or whose topic was deleted. No
     /// response waits for the records. Their number is bounded; remaining work is due immediately.
-    pub(crate) fn tick(&mut self, moment: &Moment<'_>) -> Vec<GroupRecord> {
+    pub fn tick(&mut self, moment: &Moment<'_>) -> Vec<GroupRecord> {
         let mut records = Vec::new();
         self.ring_alarms(moment, &mut records);
         self.look_through_offsets(moment, &mut records);
@@ -334,12 +334,12 @@ impl Coordinator {
 
     /// Schedules the removal of deleted topics' offsets. They are already hidden, even if the topic
     /// was recreated.
-    pub(crate) fn topics_gone(&mut self, now: Instant) {
+    pub fn topics_gone(&mut self, now: Instant) {
         self.gone_since = Some(now);
     }
 
     /// Lists all groups, sorted by id.
-    pub(crate) fn list(&self) -> Vec<ListedGroup> {
+    pub fn list(&self) -> Vec<ListedGroup> {
         let listed = self.groups.iter().map(|(group_id, group)| {
             let (kind, state) = group.kind_and_state();
             ListedGroup {

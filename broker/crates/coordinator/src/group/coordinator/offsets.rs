@@ -6,16 +6,16 @@ use corelog_protocol::kafka::{GroupRecord, OffsetCommit};
 use corelog_protocol::{
     LeaderEpoch, PartitionIndex, ProducerId, Timestamp, TopicId, TransactionOutcome,
 };
+use corelog_types::GroupId;
 
 use super::canary::{Canary, is_planted};
 use super::command::{Commit, CommittedTopic};
 use super::pending::Pending;
-use crate::group::GroupId;
 use crate::group::consumer::{Topic, Topics};
 
 /// A committed offset and its metadata.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Committed {
+pub struct Committed {
     /// Stored as sent, even if negative.
     pub offset: i64,
     pub leader_epoch: Option<LeaderEpoch>,

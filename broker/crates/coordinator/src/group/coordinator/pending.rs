@@ -8,12 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use corelog_protocol::kafka::GroupRecord;
 use corelog_protocol::{PartitionIndex, ProducerEpoch, ProducerId, TransactionOutcome};
+use corelog_types::{GroupId, Identity, Marker};
 
 use super::group::Group;
 use super::offsets::Committed;
 use super::{Coordinator, group_of};
-use crate::group::GroupId;
-use crate::partition::{Identity, Marker};
 
 /// One group's pending offsets for one topic. Each partition's list is non-empty, in log order, and
 /// newer than the committed offset.
@@ -98,7 +97,7 @@ impl OpenTransactions {
 impl Coordinator {
     /// Applies a new or replayed transactional record. Only offset commits wait for the marker; no
     /// other record is written transactionally.
-    pub(crate) fn apply_in_transaction(&mut self, by: Identity, record: &GroupRecord) {
+    pub fn apply_in_transaction(&mut self, by: Identity, record: &GroupRecord) {
         let GroupRecord::OffsetCommit {
             topic,
             partition,
@@ -118,7 +117,7 @@ impl Coordinator {
     }
 
     /// Applies a marker from the log. Returns the affected groups.
-    pub(crate) fn apply_marker(
+    pub fn apply_marker(
         &mut self,
         producer: ProducerId,
         outcome: TransactionOutcome,
@@ -142,7 +141,7 @@ impl Coordinator {
 
     /// Applies a marker that has just become durable. As in the partition, it only ends a
     /// transaction with exactly its epoch.
-    pub(crate) fn end_transaction(&mut self, marker: &Marker) {
+    pub fn end_transaction(&mut self, marker: &Marker) {
         if self.has_offsets_of(marker.producer) {
             for group_id in self.apply_marker(marker.producer.id, marker.outcome) {
                 self.settle(&group_id);
@@ -151,7 +150,7 @@ impl Coordinator {
     }
 
     /// Whether the producer's open transaction has committed offsets here.
-    pub(crate) fn has_offsets_of(&self, producer: Identity) -> bool {
+    pub fn has_offsets_of(&self, producer: Identity) -> bool {
         let open = self.open.by_producer.get(&producer.id);
         open.is_some_and(|open| open.epoch == producer.epoch)
     }

@@ -9,9 +9,10 @@ use corelog_protocol::kafka::{
     RegularExpression, TargetAssignmentMetadata, TopicPartitions,
 };
 use corelog_protocol::{PartitionIndex, Timestamp, TopicId};
+use corelog_types::{GroupId, MemberId};
 
+use crate::group::classic;
 use crate::group::consumer::{self, Change, Partitions, TopicPartition};
-use crate::group::{GroupId, MemberId, classic};
 
 /// A replayed record, by the part of the group that it updates.
 pub(super) enum Loaded<'a> {
@@ -25,7 +26,7 @@ pub(super) enum Loaded<'a> {
 }
 
 /// The record's group; `None` if its id is too long.
-pub(crate) fn group_of(record: &GroupRecord) -> Option<GroupId> {
+pub fn group_of(record: &GroupRecord) -> Option<GroupId> {
     let (GroupRecord::OffsetCommit { group_id, .. }
     | GroupRecord::GroupMetadata { group_id, .. }
     | GroupRecord::ConsumerGroupMetadata { group_id, .. }

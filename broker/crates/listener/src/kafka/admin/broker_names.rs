@@ -1,8 +1,9 @@
 //! Broker configs that Kafka's tools expect. Each is derived from a Corelog setting or is constant.
 
-use crate::config::{Allowed, ConfigDescription, MIN_IN_SYNC, ValueSource};
-use crate::listener::kafka::call::Call;
-use crate::metadata::{MetadataImage, TRANSACTIONS_TOPIC};
+use corelog_config::{Allowed, ConfigDescription, MIN_IN_SYNC, ValueSource};
+use corelog_metadata::{MetadataImage, TRANSACTIONS_TOPIC};
+
+use crate::kafka::call::Call;
 
 const OF: &[&str] = &["As Kafka calls it; follows from Corelog's own settings."];
 const ALWAYS: &[&str] = &["Always so here."];

@@ -50,11 +50,10 @@ pub(super) use unregister_broker::answer as unregister_broker;
 
 use std::collections::BTreeSet;
 
+use corelog_metadata::TopicImage;
+use corelog_metadata::command::{NamedPartition, TopicError};
 use corelog_protocol::{ErrorCode, PartitionIndex, TopicId};
-
-use crate::controller::{NamedPartition, TopicError};
-use crate::metadata::TopicImage;
-use crate::partition::Refusal;
+use corelog_types::Refusal;
 
 /// Executes the valid items as one command. Returns a result for every item, in the original order.
 async fn in_place<W, T>(

@@ -1,13 +1,13 @@
 //! Config resources, sources and types in the Kafka protocol.
 
-use corelog_protocol::{BrokerId, ErrorCode};
-
-use crate::config::{
+use corelog_config::{
     BrokerConfig, ConfigDescription, Settings, TopicConfig, ValueSource, ValueType,
 };
-use crate::listener::kafka::call::Call;
-use crate::metadata::{MetadataImage, SettingsOwner, TopicImage};
-use crate::partition::Refusal;
+use corelog_metadata::{MetadataImage, SettingsOwner, TopicImage};
+use corelog_protocol::{BrokerId, ErrorCode};
+use corelog_types::Refusal;
+
+use crate::kafka::call::Call;
 
 /// Kafka's `ConfigResource`.
 #[derive(Clone, Copy)]

@@ -5,10 +5,10 @@
 use corelog_protocol::ErrorCode;
 use corelog_protocol::kafka::KafkaApi;
 
-use crate::listener::kafka::call::Call;
+use crate::kafka::call::Call;
 
 /// Maps the error for the request's version, counts it, and returns its wire code.
-pub(in crate::listener::kafka) fn known_code(call: &Call, error: ErrorCode) -> i16 {
+pub(in crate::kafka) fn known_code(call: &Call, error: ErrorCode) -> i16 {
     call.code(in_version(call.api, call.version, error))
 }
 

@@ -7,7 +7,7 @@ use std::rc::Rc;
 
 use corelog_protocol::{Durability, Offset};
 
-use crate::log::segments::Segment;
+use crate::segments::Segment;
 
 /// A log's state as recorded by the journal up to one group.
 #[derive(Clone)]

@@ -6,7 +6,7 @@ use std::time::Duration;
 use corelog_protocol::Offset;
 
 use super::LogState;
-use crate::log::segments::Segment;
+use crate::segments::Segment;
 
 impl LogState {
     /// Whether the active segment is older than `segment.ms`. `now_ms` is wall-clock time.

@@ -5,13 +5,13 @@
 //! The canaries' scenarios: a replay that is unaware of gaps treats a compacted log as corrupt. A
 //! high watermark that survives a truncation marks the replacement records as committed.
 
+use corelog_runtime::testing::seeds;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use super::model::{Model, State, Step, WIDE_GAP};
 use super::*;
-use crate::log::tests::rig::start_any;
-use crate::log::tests::workload::seeds;
+use crate::testing::rig::start_any;
 
 const SEEDS: u64 = 30;
 

@@ -2,12 +2,13 @@
 //! produce purgatory).
 
 use corelog_protocol::{Acks, Durability, ErrorCode, LeaderEpoch, Offset, Timestamp};
+use corelog_runtime::Instant;
+use corelog_types::Refusal;
 
 use super::{Answers, Replica};
 use crate::partition::append_rules::{CheckedBatches, Writer};
 use crate::partition::canary::{Canary, is_planted};
-use crate::partition::request::{Outcome, ProduceOutcome, Produced, Refusal};
-use crate::runtime::Instant;
+use crate::partition::request::{Outcome, ProduceOutcome, Produced};
 
 /// Limit per partition on duplicates waiting for their originals to become durable. Further ones
 /// get REQUEST_TIMED_OUT, as they would after a long wait.

@@ -1,13 +1,13 @@
 //! Checks for Fetch, ListOffsets and DeleteRecords, and delayed fetches (Kafka's fetch purgatory).
 
 use corelog_protocol::{DeleteUntil, ErrorCode, IsolationLevel, LeaderEpoch, Offset};
+use corelog_runtime::Instant;
+use corelog_types::Refusal;
 
 use super::role::Role;
 use super::{Answers, Replica};
 use crate::partition::assignment::not_leader;
 use crate::partition::canary::{Canary, is_planted};
-use crate::partition::request::Refusal;
-use crate::runtime::Instant;
 
 /// Limit on delayed fetches per partition. Further ones return immediately with the available data,
 /// which the protocol allows.

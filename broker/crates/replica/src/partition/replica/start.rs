@@ -6,9 +6,9 @@
 //! rarely has to wait.
 
 use corelog_protocol::{ErrorCode, Offset};
+use corelog_types::Refusal;
 
 use super::Replica;
-use crate::partition::request::Refusal;
 
 impl<P, F> Replica<P, F> {
     /// A lower bound on the log start offset of every future leader.

@@ -6,9 +6,9 @@
 use std::collections::VecDeque;
 
 use corelog_protocol::Offset;
+use corelog_runtime::Instant;
 
 use crate::partition::request::Produced;
-use crate::runtime::Instant;
 
 /// Capacity that the empty queue retains.
 const KEPT: usize = 16;

@@ -1,6 +1,7 @@
 //! Builds the leader's outgoing frames.
 
-use crate::log::ReadBatches;
+use corelog_log::ReadBatches;
+
 use crate::partition::Share;
 use crate::replication::far::SHARE_BYTES;
 use crate::replication::messages::{ITEMS_PER_FRAME, Push};

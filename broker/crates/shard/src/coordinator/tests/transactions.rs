@@ -1,11 +1,11 @@
 //! Transactional offset commits. The tests act as the transaction coordinator.
 
 use corelog_protocol::{ProducerEpoch, ProducerId, TransactionOutcome};
+use corelog_runtime::{Instant, spawn};
+use corelog_types::{Identity, Marker, Protocol, Sender};
 use futures_util::future::join;
 
 use super::*;
-use crate::partition::{Identity, Marker, Protocol, Sender};
-use crate::runtime::{Instant, spawn};
 
 /// Starts a broker on which every transaction verification succeeds.
 async fn start(storage: Storage) -> Router {

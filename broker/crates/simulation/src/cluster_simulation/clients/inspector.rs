@@ -6,6 +6,8 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use corelog_log::PartitionLog;
+use corelog_metadata::{MetadataImage, OFFSETS_TOPIC, PartitionImage};
 use corelog_protocol::record::split_batches;
 use corelog_protocol::{BrokerId, IsolationLevel, Offset};
 
@@ -16,8 +18,6 @@ use super::super::plan::{Node, id_of, node_of};
 use super::client::{Client, FOR_EVER, Target};
 use super::log::Log;
 use super::{committer, moves, producer, reader, scrubber, transactions};
-use crate::log::PartitionLog;
-use crate::metadata::{MetadataImage, OFFSETS_TOPIC, PartitionImage};
 
 /// Keeps a description of the current wait in `waits_for`, to be reported on a timeout.
 pub(in super::super) async fn inspect(cluster: &Rc<Cluster>, waits_for: &RefCell<String>) {

@@ -20,10 +20,11 @@ mod wire;
 
 use std::rc::Rc;
 
+use corelog_runtime::{Task, spawn, timeout};
+
 use super::chance::once_in;
 use super::cluster::Cluster;
 use super::story::PATIENCE;
-use crate::runtime::{Task, spawn, timeout};
 use client::Client;
 
 /// Starts the clients, which run until dropped. The seed omits some of them.

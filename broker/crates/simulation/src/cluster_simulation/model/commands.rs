@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use corelog_metadata::MetadataImage;
 use corelog_protocol::{ProducerId, TopicId};
 
 use super::{Model, ensure};
-use crate::metadata::MetadataImage;
 
 /// A command's effect on a topic. Topic names are never reused.
 #[derive(Clone, Debug)]

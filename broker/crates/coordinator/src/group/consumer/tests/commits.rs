@@ -1,9 +1,9 @@
 //! OffsetCommit and OffsetFetch validation.
 
 use corelog_protocol::ErrorCode;
+use corelog_types::MemberId;
 
 use super::rig::{Rig, as_instance, join, saying};
-use crate::group::MemberId;
 use crate::group::consumer::{GroupError, HeartbeatEpoch};
 
 fn code(checked: Result<(), GroupError>) -> Option<ErrorCode> {

@@ -2,9 +2,10 @@
 //! cases such as a lost revocation, followed by a crash and a rejoin under a new id during
 //! coordinator failover. Canaries prove that the checks can fail.
 
+use corelog_runtime::testing::seeds_for_steps;
+
 use super::simulation::{Fault, Simulation};
 use crate::group::consumer::canary::{Canary, plant};
-use crate::runtime::sim::seeds_for_steps;
 
 /// Random steps in all, unless `CORELOG_TEST_STEPS` says how many.
 const STEPS: u64 = 60_000;
