@@ -10,7 +10,7 @@ use corelog_broker::broker::Broker;
 use corelog_broker::config::{BrokerConfig, ByteSize, ConfigLayers, Cores, ListenAddress};
 
 use crate::broker_metrics::Samples;
-use crate::report::BrokerFigures;
+use crate::report::BrokerStats;
 
 /// Batches of at least this size bypass the journal and go straight to the segment. The bare loop
 /// uses only this threshold. The broker may also bypass for several small batches in one group, and
@@ -122,10 +122,10 @@ impl Embedded {
     }
 
     /// Reads the broker's stats from its metrics.
-    pub(crate) fn figures(&self) -> Result<BrokerFigures> {
+    pub(crate) fn figures(&self) -> Result<BrokerStats> {
         let samples = Samples::fetch(self.http).context("cannot read the broker's metrics")?;
         let bytes = samples.by_shard("corelog_produce_bytes_total");
-        Ok(BrokerFigures {
+        Ok(BrokerStats {
             mesh_hops: samples.sum("corelog_mesh_hops_total").round() as u64,
             bytes_by_shard: bytes.iter().map(|bytes| bytes.round() as u64).collect(),
         })

@@ -47,7 +47,7 @@ use scratch::Scratch;
 use servers::{Against, Servers};
 use suite::Suite;
 use verify::VerifyPlan;
-use workload::ledger::RecordsLost;
+use workload::tracker::RecordsLost;
 
 /// The broker's allocator, so that an embedded broker performs like a standalone one.
 #[global_allocator]
@@ -136,7 +136,7 @@ fn compare(reports: &[PathBuf], html: Option<&Path>) -> Result<()> {
     };
     let runs = reports.iter().map(read).collect::<Result<Vec<_>>>()?;
     let comparison = Comparison::new(runs.into_iter().flatten().collect())?;
-    let html = Extra::create(html)?;
+    let html = OutputFile::create(html)?;
     print!("{}", comparison.to_text());
     html.write(|out| Ok(out.write_all(comparison.to_html().as_bytes())?))
 }
@@ -193,7 +193,7 @@ fn show_report(args: &Args, report: &(impl Display + Serialize)) -> Result<()> {
 fn run_against(args: &Args, against: &Against) -> Result<()> {
     // Validate the arguments before creating any file.
     Plan::new(args, &cores::available())?;
-    let html = Extra::create(args.html.as_deref())?;
+    let html = OutputFile::create(args.html.as_deref())?;
     interrupt::watch()?;
     let measured = match side_by_side::run(args, against) {
         Ok(measured) => measured,
@@ -213,8 +213,8 @@ fn run_against(args: &Args, against: &Against) -> Result<()> {
 
 fn run(args: &Args) -> Result<Report> {
     let plan = Plan::new(args, &cores::available())?;
-    let html = Extra::create(args.html.as_deref())?;
-    let histograms = Extra::create(args.histograms.as_deref())?;
+    let html = OutputFile::create(args.html.as_deref())?;
+    let histograms = OutputFile::create(args.histograms.as_deref())?;
     interrupt::watch()?;
     let measured = match &plan.brokers {
         Some(brokers) => Suite::new(&plan, brokers.clone(), None).run(),
@@ -255,9 +255,9 @@ fn run_embedded(plan: &Plan) -> Result<Report> {
 
 /// An additional output file. It is opened before the run to fail early, and truncated only once
 /// there is new content.
-struct Extra<'a>(Option<(&'a Path, File)>);
+struct OutputFile<'a>(Option<(&'a Path, File)>);
 
-impl<'a> Extra<'a> {
+impl<'a> OutputFile<'a> {
     fn create(path: Option<&'a Path>) -> Result<Self> {
         let create = |path: &'a Path| {
             let file = File::options()

@@ -16,13 +16,13 @@ const BLOCKS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█
 
 /// Throughput and disk flush time per step.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Course {
+pub(crate) struct Timelines {
     pub(crate) mb_per_s: Timeline,
     /// Seconds of the disk's flushes that ended in each step; empty if they are not known.
     pub(crate) flushed_s: Timeline,
 }
 
-impl Course {
+impl Timelines {
     /// Runs `work` while sampling the byte counter and the disk.
     pub(crate) fn of<T>(
         bytes: &AtomicU64,
@@ -103,8 +103,8 @@ impl Timeline {
 
 /// Samples until the sender of `done` is dropped. The final partial step is discarded as
 /// inaccurate.
-fn watch(bytes: &AtomicU64, disk: Option<&DiskFlushes>, done: &mpsc::Receiver<()>) -> Course {
-    let mut course = Course::default();
+fn watch(bytes: &AtomicU64, disk: Option<&DiskFlushes>, done: &mpsc::Receiver<()>) -> Timelines {
+    let mut course = Timelines::default();
     let flushed = || disk.and_then(DiskFlushes::so_far);
     let mut flushed_before = flushed();
     let mut moved = bytes.load(Ordering::Relaxed);
@@ -148,7 +148,7 @@ mod tests {
     fn what_is_moved_in_a_step_is_its_rate() {
         let bytes = AtomicU64::new(500);
         let began = Instant::now();
-        let (told, course) = Course::of(&bytes, None, || {
+        let (told, course) = Timelines::of(&bytes, None, || {
             while began.elapsed() < 3 * STEP {
                 bytes.fetch_add(1_000, Ordering::Relaxed);
                 thread::yield_now();

@@ -40,13 +40,13 @@
 //! 5. **Stop the HTTP thread,** remove `ports.json`, and unlock the data directory.
 
 // The hidden modules are public for `corelog-simulation` alone, and may change.
+mod health_probes;
 mod import;
 mod last_runs;
 #[doc(hidden)]
 pub mod metadata_thread;
 #[doc(hidden)]
 pub mod node;
-mod pulses;
 mod recovery_time;
 #[doc(hidden)]
 pub mod resources;
@@ -67,12 +67,12 @@ use corelog_runtime::{
     Finding, ListeningSocket, MeshSender, Progress, Severity, probe_machine,
     raise_open_files_limit, remote,
 };
-use corelog_shard::{ShardMessage, metadata_seat};
-use corelog_telemetry::metrics::{ClusterSnapshot, Lags, ShardFigures, ShardSnapshot};
+use corelog_shard::{ShardMessage, metadata_mesh_index};
+use corelog_telemetry::metrics::{ClusterSnapshot, FollowerLags, ShardSnapshot, ShardStats};
 
-use crate::control::{AskShards, Control};
 use crate::data_dir::{DataDir, DataDirError, Ports, read_properties};
-use node::Parts;
+use crate::http::{Control, StatsSource};
+use node::NodeParts;
 #[doc(inline)]
 pub use resources::ResourceError;
 use resources::Resources;
@@ -102,7 +102,7 @@ pub struct Addresses {
 
 struct Running {
     threads: Threads,
-    control: Control,
+    http: Control,
     data_dir: DataDir,
 }
 
@@ -147,10 +147,10 @@ impl Broker {
     /// returns true, shuts down what has started and returns `None`.
     pub fn start_unless(
         mut config: BrokerConfig,
-        is_unwanted: impl Fn() -> bool,
+        should_cancel: impl Fn() -> bool,
     ) -> Result<Option<Self>, StartError> {
         config.validate()?;
-        let Resources { mut cpus, files } = Resources::of_this_machine(&mut config)?;
+        let Resources { mut cpus, files } = Resources::for_this_machine(&mut config)?;
         if !config.is_broker() {
             cpus.clear();
         }
@@ -176,7 +176,7 @@ impl Broker {
         let (config, progress) = (Arc::new(config), Progress::default());
         progress.begin("starting the shards", 0);
         let named = Some(data_dir.cluster_id()).filter(|id| !id.is_empty());
-        let parts = Parts {
+        let parts = NodeParts {
             config: Arc::clone(&config),
             shards,
             files,
@@ -190,23 +190,23 @@ impl Broker {
             progress: progress.clone(),
         };
         let node = parts.assemble().map_err(listen_error(&config.listen))?;
-        let ask = ByMesh {
-            mesh: node.conductor.mesh(),
-            metadata_seat: metadata_seat(shards),
+        let ask = MeshStatsSource {
+            mesh: node.lifecycle.mesh(),
+            metadata_mesh_index: metadata_mesh_index(shards),
         };
         let series_max = config.metrics_series_max;
-        let control = Control::start(http, shards.into(), series_max, progress.clone(), ask);
-        let control = control.map_err(StartError::Control)?;
+        let http = Control::start(http, shards.into(), series_max, progress.clone(), ask);
+        let http = http.map_err(StartError::Control)?;
         tracing::info!(
             "starting: http://{}/health shows the progress",
             addresses.http
         );
         let mut running = Running {
             threads: Threads::launch(node, &config, data_dir.path(), cpus)?,
-            control,
+            http,
             data_dir,
         };
-        match running.threads.start(&progress, is_unwanted) {
+        match running.threads.start(&progress, should_cancel) {
             Ok(true) => {}
             not_started => {
                 running.abandon();
@@ -239,7 +239,7 @@ impl Broker {
     /// Returns `config` unchanged if the machine's resources do not suffice.
     pub fn settings_in_force(config: BrokerConfig) -> BrokerConfig {
         let mut fitted = config.clone();
-        match Resources::of_this_machine(&mut fitted) {
+        match Resources::for_this_machine(&mut fitted) {
             Ok(_) => fitted,
             Err(_) => config,
         }
@@ -288,12 +288,12 @@ impl Drop for Broker {
 }
 
 /// Queries the shards and the metadata thread over the mesh, for the HTTP thread.
-struct ByMesh {
+struct MeshStatsSource {
     mesh: MeshSender<ShardMessage>,
-    metadata_seat: usize,
+    metadata_mesh_index: usize,
 }
 
-impl ByMesh {
+impl MeshStatsSource {
     fn ask<T: Send>(
         &self,
         seat: usize,
@@ -305,7 +305,7 @@ impl ByMesh {
     }
 }
 
-impl AskShards for ByMesh {
+impl StatsSource for MeshStatsSource {
     fn snapshot(&self, shard: ShardId) -> Option<remote::ReplyReceiver<ShardSnapshot>> {
         self.ask(shard.get().into(), |reply| ShardMessage::Snapshot { reply })
     }
@@ -314,25 +314,27 @@ impl AskShards for ByMesh {
         &self,
         shard: ShardId,
         offsets_max: usize,
-    ) -> Option<remote::ReplyReceiver<ShardFigures>> {
-        let question = |reply| ShardMessage::Figures { offsets_max, reply };
+    ) -> Option<remote::ReplyReceiver<ShardStats>> {
+        let question = |reply| ShardMessage::Stats { offsets_max, reply };
         self.ask(shard.get().into(), question)
     }
 
-    fn lags(&self, shard: ShardId) -> Option<remote::ReplyReceiver<Lags>> {
-        self.ask(shard.get().into(), |reply| ShardMessage::Lags { reply })
+    fn lags(&self, shard: ShardId) -> Option<remote::ReplyReceiver<FollowerLags>> {
+        self.ask(shard.get().into(), |reply| ShardMessage::FollowerLags {
+            reply,
+        })
     }
 
     fn cluster(&self) -> Option<remote::ReplyReceiver<ClusterSnapshot>> {
         let question = |reply| ShardMessage::ClusterSnapshot { reply };
-        self.ask(self.metadata_seat, question)
+        self.ask(self.metadata_mesh_index, question)
     }
 }
 
 impl Running {
     fn stop(self) -> Result<(), StopError> {
         let mut errors = self.threads.stop();
-        self.control.stop();
+        self.http.stop();
         if let Err(error) = self.data_dir.close() {
             errors.push(error.to_string());
         }

@@ -1,6 +1,6 @@
 //! The commit that `/metrics` names. Only this crate reads it, so a new commit recompiles no other.
 
-use corelog_telemetry::metrics::{Lags, Page, encode_with_cluster};
+use corelog_telemetry::metrics::{FollowerLags, Page, encode_with_cluster};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// The version, and what it was built from in parentheses.
@@ -9,7 +9,7 @@ const BUILT_VERSION: &str = env!("BUILT_VERSION");
 /// The text that `/metrics` serves. Most metrics have the label `shard`; of the shards that are silent it
 /// only says so.
 pub fn encode(page: Page) -> String {
-    encode_with_cluster(page, None, Lags::default(), revision())
+    encode_with_cluster(page, None, FollowerLags::default(), revision())
 }
 
 /// The commit and its day; empty where nothing was known of it.

@@ -14,7 +14,7 @@
 //! ```
 
 mod error;
-mod journal_room;
+mod journal_size;
 mod properties;
 mod restore;
 
@@ -35,16 +35,16 @@ use rustix::fs::{FlockOperation, fcntl_lock};
 use serde::Serialize;
 
 pub use self::error::DataDirError;
-use self::properties::{Properties, Unusable};
+use self::properties::{Properties, PropertiesError};
 
 const LOCK: &str = ".lock";
 const PORTS: &str = "ports.json";
 /// Keeps the disk space of `ports.json` allocated while no broker serves.
-const NO_PORTS: &str = "ports.json.tmp";
+const PORTS_PLACEHOLDER: &str = "ports.json.tmp";
 
 const DATA: &str = "data";
 /// The subdirectories whose contents show that a broker has stored state.
-const KEPT: [&str; 3] = ["metadata", "journal", DATA];
+const STATE_DIRS: [&str; 3] = ["metadata", "journal", DATA];
 /// Holds another broker's partition directories until they are imported.
 pub(crate) const IMPORT: &str = "import";
 
@@ -75,7 +75,9 @@ impl DataDir {
         let path = &config.data_dir;
         fs::create_dir_all(path).map_err(failed("create", path))?;
         let path = fs::canonicalize(path).map_err(failed("find", path))?;
-        if read_bounded(&path.join(META))?.is_some_and(|text| properties::are_kafkas(&text)) {
+        if read_bounded(&path.join(META))?
+            .is_some_and(|text| properties::is_written_by_kafka(&text))
+        {
             return Err(DataDirError::Kafkas {
                 path: path.display().to_string(),
             });
@@ -87,7 +89,7 @@ impl DataDir {
             None => found(&path, config)?,
         };
         properties.check(&path, config)?;
-        refuse_kafka_at_work(&path.join(IMPORT))?;
+        reject_running_kafka(&path.join(IMPORT))?;
         // An aborted first startup must not determine whether this one bootstraps a standalone
         // cluster.
         let has_others = !config.cluster_nodes.is_empty();
@@ -95,9 +97,9 @@ impl DataDir {
             properties.cluster_id = Properties::draw(config).cluster_id;
             replace(&path, META, properties.to_text().as_bytes())?;
         }
-        raise_format(&path, &properties)?;
+        upgrade_format(&path, &properties)?;
         // A killed broker leaves `ports.json` behind.
-        take_ports_away(&path)?;
+        unpublish_ports(&path)?;
         Ok(Self {
             path,
             properties,
@@ -135,7 +137,7 @@ impl DataDir {
 
     /// Removes `ports.json` and releases the lock.
     pub fn close(self) -> Result<(), DataDirError> {
-        take_ports_away(&self.path)
+        unpublish_ports(&self.path)
     }
 }
 
@@ -181,13 +183,13 @@ fn lock(folder: &Path) -> Result<File, DataDirError> {
         Err(TryLockError::Error(error)) => return Err(failed("lock", &path)(error)),
     }
     let pid = std::process::id().to_string();
-    write_over(&mut file, pid.as_bytes()).map_err(failed("write", &path))?;
+    overwrite(&mut file, pid.as_bytes()).map_err(failed("write", &path))?;
     Ok(file)
 }
 
 /// Overwrites a file in place. Truncating first would free blocks that a full disk may not give
 /// back.
-fn write_over(file: &mut File, bytes: &[u8]) -> io::Result<()> {
+fn overwrite(file: &mut File, bytes: &[u8]) -> io::Result<()> {
     file.rewind()?;
     file.write_all(bytes)?;
     file.set_len(bytes.len() as u64)
@@ -198,12 +200,12 @@ pub(crate) fn read_properties(folder: &Path) -> Result<Option<Properties>, DataD
     let text = read_bounded(&folder.join(META))?;
     let parsed = text.as_deref().map(Properties::parse).transpose();
     parsed.map_err(|unusable| match unusable {
-        Unusable::NewerFormat { found } => DataDirError::NewerFormat {
+        PropertiesError::NewerFormat { found } => DataDirError::NewerFormat {
             path: folder.display().to_string(),
             found,
             newest: FORMAT_VERSION,
         },
-        Unusable::Damaged(reason) => DataDirError::Meta {
+        PropertiesError::Damaged(reason) => DataDirError::Meta {
             path: folder.join(META).display().to_string(),
             reason,
         },
@@ -212,7 +214,7 @@ pub(crate) fn read_properties(folder: &Path) -> Result<Option<Properties>, DataD
 
 /// Raises the format version, to lock out older builds before anything is written that they cannot
 /// read.
-pub(crate) fn raise_format(folder: &Path, properties: &Properties) -> Result<(), DataDirError> {
+pub(crate) fn upgrade_format(folder: &Path, properties: &Properties) -> Result<(), DataDirError> {
     if properties.format == FORMAT_VERSION {
         return Ok(());
     }
@@ -230,7 +232,7 @@ pub(crate) fn raise_format(folder: &Path, properties: &Properties) -> Result<(),
         .write(true)
         .open(&path)
         .and_then(|mut file| {
-            write_over(&mut file, text.as_bytes())?;
+            overwrite(&mut file, text.as_bytes())?;
             file.sync_all()
         });
     raised.map_err(failed("write", &path))
@@ -245,7 +247,7 @@ fn is_unused(folder: &Path, properties: &Properties) -> Result<bool, DataDirErro
 /// The existing [`STATE_DIRS`], each with whether it has entries.
 fn kept(folder: &Path) -> Result<Vec<(&'static str, bool)>, DataDirError> {
     let mut kept = Vec::new();
-    for name in KEPT {
+    for name in STATE_DIRS {
         let path = folder.join(name);
         match fs::read_dir(&path) {
             Ok(mut entries) => kept.push((name, entries.next().is_some())),
@@ -264,12 +266,12 @@ fn found(folder: &Path, config: &BrokerConfig) -> Result<Properties, DataDirErro
         // there.
         ([(DATA, true)], _) => {
             let (data, import) = (folder.join(DATA), folder.join(IMPORT));
-            if is_corelogs(folder, &data).map_err(failed("look into", &data))? {
+            if is_written_by_corelog(folder, &data).map_err(failed("look into", &data))? {
                 return Err(DataDirError::OnlyData {
                     path: data.display().to_string(),
                 });
             }
-            refuse_kafka_at_work(&data)?;
+            reject_running_kafka(&data)?;
             fs::rename(&data, &import).map_err(failed("move to `import`", &data))?;
         }
         (_, Some((found, _))) => {
@@ -292,8 +294,8 @@ fn found(folder: &Path, config: &BrokerConfig) -> Result<Properties, DataDirErro
 /// Whether Corelog wrote the partitions in `data`, in which case the missing journal may hold
 /// records that they lack. Looks for what Kafka never leaves: a ports file, segment checksum files,
 /// or a segment without an index.
-fn is_corelogs(folder: &Path, data: &Path) -> io::Result<bool> {
-    if folder.join(PORTS).exists() || folder.join(NO_PORTS).exists() {
+fn is_written_by_corelog(folder: &Path, data: &Path) -> io::Result<bool> {
+    if folder.join(PORTS).exists() || folder.join(PORTS_PLACEHOLDER).exists() {
         return Ok(true);
     }
     for partition in fs::read_dir(data)? {
@@ -317,7 +319,7 @@ fn is_corelogs(folder: &Path, data: &Path) -> io::Result<bool> {
 }
 
 /// A running Kafka holds an `fcntl`(2) lock in its log directory.
-fn refuse_kafka_at_work(folder: &Path) -> Result<(), DataDirError> {
+fn reject_running_kafka(folder: &Path) -> Result<(), DataDirError> {
     let path = folder.join(LOCK);
     // The file may belong to another user. Read access is enough for a shared lock.
     let file = match File::open(&path) {
@@ -342,7 +344,7 @@ fn replace(folder: &Path, name: &str, bytes: &[u8]) -> Result<(), DataDirError> 
         .truncate(false)
         .open(&temporary)
         .map_err(failed("create", &temporary))?;
-    write_over(&mut file, bytes)
+    overwrite(&mut file, bytes)
         .and_then(|()| file.sync_all())
         .map_err(failed("write", &temporary))?;
     fs::rename(&temporary, &path).map_err(failed("replace", &path))?;
@@ -355,9 +357,9 @@ fn sync(folder: &Path) -> Result<(), DataDirError> {
         .map_err(failed("sync", folder))
 }
 
-fn take_ports_away(folder: &Path) -> Result<(), DataDirError> {
+fn unpublish_ports(folder: &Path) -> Result<(), DataDirError> {
     let path = folder.join(PORTS);
-    match fs::rename(&path, folder.join(NO_PORTS)) {
+    match fs::rename(&path, folder.join(PORTS_PLACEHOLDER)) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => {
             Err(failed("rename", &path)(error))
         }

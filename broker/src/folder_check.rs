@@ -8,7 +8,7 @@ use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use corelog_controller::{Member, MetadataError, StoredCopy};
+use corelog_controller::{Member, MetadataError, OfflineStore};
 use corelog_log::inspect::{DATA_FOLDER, JOURNAL_FOLDER};
 use corelog_metadata::{MetadataImage, cluster_id};
 use corelog_protocol::{BrokerId, TopicId};
@@ -107,7 +107,7 @@ async fn read(
         let found = found.to_owned();
         return Err(MetadataError::SnapshotMissing { found });
     }
-    let stored = StoredCopy::read(storage, this).await?;
+    let stored = OfflineStore::read(storage, this).await?;
     if let Some(expected) = named.id.filter(|id| id != stored.cluster_id()) {
         let found = stored.cluster_id().to_owned();
         return Err(MetadataError::OtherCluster { expected, found });

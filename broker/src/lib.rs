@@ -1,7 +1,8 @@
 //! Corelog's broker: one shard per core over io_uring and direct I/O.
 //!
 //! This crate starts and stops the broker, serves HTTP and owns the data folder. The rest lies in
-//! the crates under `broker/crates`. They are internal: only what is named here is public.
+//! the crates under `broker/crates`. They are internal: only what is named here is public. A type
+//! that is re-exported under two names keeps the second for compatibility.
 
 // An `async fn` is compiled in every crate that awaits it, with all that it awaits. So the crates'
 // cold entry points return a `LocalBoxFuture`, which keeps their code in their own crate. Produce
@@ -9,9 +10,9 @@
 
 pub mod broker;
 mod build_info;
-mod control;
 pub mod data_dir;
 pub mod folder_check;
+mod http;
 pub mod metadata_copy;
 
 /// The broker's and the topics' configuration, each as one declarative table.
@@ -28,12 +29,13 @@ pub mod config {
 /// One core's logs: the files of its partitions and the commit journal they share.
 pub mod log {
     pub use corelog_log::{
-        AppendError, AppendInfo, CompactionConfig, CompactionOptions, CreatedLogs, FlushPace,
-        Generation, JournalOptions, KnownTopics, Lending, Loan, LogConfig, LogError, LogExtent,
-        LogFailure, LogOptions, LogSlice, LogStats, NewPartition, PartitionLog, PartitionStart,
-        Portion, ReadBatches, ReadError, RearrangeError, Recovered, RecoveryError, Retained,
-        RetentionRules, Room, SegmentOverview, ShardFile, ShardLog, Suspect, View, recover,
-        recover_telling,
+        AppendError, AppendInfo, CompactionConfig, CompactionOptions, CreatedLogs, DirSnapshot,
+        DirSnapshot as View, FetchMemory, FetchMemory as Lending, FetchPermit, FetchPermit as Loan,
+        FlushPace, Generation, JournalOptions, KnownTopics, LogConfig, LogError, LogExtent,
+        LogFailure, LogOptions, LogSlice, LogStats, MemoryWait, MemoryWait as Room, NewPartition,
+        PartitionLog, PartitionStart, ReadBatches, ReadError, ReadLimits, ReadLimits as Portion,
+        RearrangeError, Recovered, RecoveryError, Retained, RetentionRules, SegmentOverview,
+        ShardFile, ShardLog, Suspect, recover, recover_telling,
     };
     pub use corelog_types::TopicPartition;
 
@@ -67,9 +69,10 @@ pub mod logging {
 /// What a shard counts, and how the counts become Prometheus text.
 pub mod metrics {
     pub use corelog_telemetry::metrics::{
-        CommittedOffset, Counter, Gauge, Histogram, HistogramSnapshot, LabeledCounter,
-        LabeledSnapshot, Page, PartitionFigures, RequestKind, RequestTimes, Sent, SentOfPartition,
-        ShardFigures, ShardMetrics, ShardSnapshot, Times,
+        CommittedOffset, Counter, ForwardedFetchStats, ForwardedFetchStats as SentOfPartition,
+        Gauge, Histogram, HistogramSnapshot, LabeledCounter, LabeledSnapshot, Page, PartitionStats,
+        PartitionStats as PartitionFigures, RequestKind, RequestTimes, Sent, ShardMetrics,
+        ShardSnapshot, ShardStats, ShardStats as ShardFigures, Times,
     };
 
     pub use crate::build_info::encode;
@@ -79,30 +82,37 @@ pub mod metrics {
 pub mod partition {
     #[doc(hidden)]
     pub use corelog_replica::partition::{
-        Assignment, Finding, InSyncChange, Leader, Position, Reached, Share, Step, Verdict,
+        Assignment, Divergence, Divergence as Finding, DivergenceCheck, DivergenceCheck as Verdict,
+        FollowerCommand, FollowerCommand as Step, FollowerOffsets, FollowerOffsets as Reached,
+        FollowerPosition, FollowerPosition as Position, IsrChange, IsrChange as InSyncChange,
+        Leader, ReplicaBatch, ReplicaBatch as Share,
     };
     pub use corelog_replica::partition::{
         CopiedData, DeleteRecordsCommand, DeleteRecordsOutcome, DescribeOutcome,
         DescribeProducersOutcome, FetchCommand, FetchOutcome, Fetched, FetchedData,
-        ListOffsetsCommand, ListOffsetsOutcome, ListedOffset, Marks, OffsetQuestion, Outcome,
-        Partition, PartitionSize, ProduceCommand, ProduceOutcome, Produced, ProducerDescription,
-        SubmittedProduce,
+        ListOffsetsCommand, ListOffsetsOutcome, ListedOffset, OffsetSpec,
+        OffsetSpec as OffsetQuestion, Outcome, Partition, PartitionOffsets,
+        PartitionOffsets as Marks, PartitionSize, ProduceCommand, ProduceOutcome, Produced,
+        ProducerDescription, SubmittedProduce,
     };
-    pub use corelog_types::{RecordRefusal, Refusal};
+    pub use corelog_types::{
+        ApiError, ApiError as Refusal, RecordRejection, RecordRejection as RecordRefusal,
+    };
 }
 
 /// The machine, as the rest of the broker sees it: executors, clock, tasks, sockets, direct files,
 /// buffers, and the mesh between cores.
 pub mod runtime {
     pub use corelog_runtime::{
-        AcceptedSocket, Alarm, AlignedBuffer, Allowance, AppendBuffer, BLOCK, Behind, BufferPool,
-        BufferSlice, CachedFile, Charge, Closed, Connection, Device, DirEntry, Elapsed, Event,
-        ExecutorOptions, File, FileEnd, Finding, FreeSpace, Instant, Listener, ListeningSocket,
-        MAX_IO, MachineReport, Notified, Notify, OpenMode, OutOfBudget, Part, PartRead, Permit,
-        ReadBuffer, ReadHalf, Semaphore, Severity, ShardThread, ShutdownSignal, SmallFile, Storage,
-        Task, WaitFor, WriteHalf, available_cpus, beside, launch_shard, now, open_descriptors,
-        probe_machine, raise_open_files_limit, random_u64, sleep, sleep_until, spawn,
-        thread_cpu_time, timeout, unix_millis, use_small_pages, yield_now,
+        AcceptedSocket, Alarm, AlignedBuffer, AppendBuffer, BLOCK, BufferPool, BufferSlice,
+        CachedFile, Charge, Closed, Connection, Device, DirEntry, Elapsed, Event, ExecutorOptions,
+        File, FileEnd, Finding, FreeSpace, Instant, Listener, ListeningSocket, MAX_IO,
+        MachineReport, Notified, Notify, OpenMode, OutOfBudget, Part, PartRead, Permit, ReadBuffer,
+        ReadHalf, ResourceLimits, ResourceLimits as Allowance, Semaphore, Severity, ShardThread,
+        ShutdownSignal, SmallFile, Storage, Task, TrailingBytes, TrailingBytes as Behind, WaitFor,
+        WriteHalf, available_cpus, beside, launch_shard, now, open_descriptors, probe_machine,
+        raise_open_files_limit, random_u64, sleep, sleep_until, spawn, thread_cpu_time, timeout,
+        unix_millis, use_small_pages, yield_now,
     };
     pub use mesh::{Mesh, MeshFull, MeshPort, MeshSender, Progress, latest, remote};
     pub use sim::{SimulatedDisk, Simulator};
@@ -126,8 +136,9 @@ pub mod runtime {
     /// fail.
     pub mod sim {
         pub use corelog_runtime::sim::{
-            DiskCounters, Fault, FolderCopy, Machine, Operation, SimulatedDisk, SimulatedNetwork,
-            Simulator, Weather, World,
+            DirectorySnapshot, DirectorySnapshot as FolderCopy, DiskCounters, Fault, Machine,
+            NetworkFaults, NetworkFaults as Weather, Operation, SimulatedDisk, SimulatedNetwork,
+            Simulator, World,
         };
     }
 

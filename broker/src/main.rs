@@ -27,25 +27,25 @@ use crate::arguments::Arguments;
 #[global_allocator]
 static ALLOCATOR: MiMalloc = MiMalloc;
 
-const FAILED: u8 = 1;
-const MISUSED: u8 = 2;
+const EXIT_FAILURE: u8 = 1;
+const EXIT_USAGE: u8 = 2;
 
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
     let config = match arguments.configuration(std::env::vars_os()) {
         Ok(config) => config,
-        Err(error) => return complain(&error, MISUSED),
+        Err(error) => return report_error(&error, EXIT_USAGE),
     };
     if arguments.print_config {
         let config = Broker::settings_in_force(config);
         return match io::stdout().write_all(config.to_toml().as_bytes()) {
             Ok(()) => ExitCode::SUCCESS,
-            Err(error) => complain(&error.into(), FAILED),
+            Err(error) => report_error(&error.into(), EXIT_FAILURE),
         };
     }
     match run(config) {
         Ok(()) => ExitCode::SUCCESS,
-        Err(error) => complain(&error, FAILED),
+        Err(error) => report_error(&error, EXIT_FAILURE),
     }
 }
 
@@ -112,7 +112,7 @@ fn listen_for_signals() -> Result<mpsc::Receiver<&'static str>> {
             let _ = arrived.try_send(first);
             next_signal(&mut terminate, &mut interrupt).await;
             eprintln!("corelog-broker: second signal, ending without a clean stop");
-            std::process::exit(FAILED.into());
+            std::process::exit(EXIT_FAILURE.into());
         });
     };
     std::thread::Builder::new()
@@ -128,7 +128,7 @@ async fn next_signal(terminate: &mut Signal, interrupt: &mut Signal) -> &'static
     }
 }
 
-fn complain(error: &anyhow::Error, code: u8) -> ExitCode {
+fn report_error(error: &anyhow::Error, code: u8) -> ExitCode {
     // Each error's message already includes its causes.
     eprintln!("corelog-broker: {error}");
     ExitCode::from(code)

@@ -8,24 +8,24 @@ use std::future::Future;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use corelog_controller::{Member, MetadataError, StoredCopy};
+use corelog_controller::{Member, MetadataError, OfflineStore};
 use corelog_protocol::BrokerId;
 use corelog_runtime::{ExecutorOptions, Storage, launch_shard};
 
-use crate::data_dir::{DataDirError, FolderLock, raise_format, read_properties};
+use crate::data_dir::{DataDirError, FolderLock, read_properties, upgrade_format};
 
 /// One node's copy of the metadata. Holds the data directory's lock until dropped.
 pub struct MetadataCopy {
     folder: PathBuf,
-    stored: StoredCopy,
-    reach: Reach,
+    stored: OfflineStore,
+    reach: CopyStatus,
     _lock: FolderLock,
 }
 
 /// The log position and membership of a metadata copy.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
-pub struct Reach {
+pub struct CopyStatus {
     pub cluster_id: String,
     /// The broker that owns the data directory.
     pub broker: BrokerId,
@@ -85,7 +85,7 @@ impl MetadataCopy {
             wants_vote: true,
         };
         let stored = with_storage(folder, move |storage| async move {
-            let stored = StoredCopy::read(&storage, this).await?;
+            let stored = OfflineStore::read(&storage, this).await?;
             let expected = properties.cluster_id;
             if !expected.is_empty() && expected != stored.cluster_id() {
                 let found = stored.cluster_id().to_owned();
@@ -95,7 +95,7 @@ impl MetadataCopy {
         })?;
         Ok(Self {
             folder: folder.to_owned(),
-            reach: Reach::of(&stored, this.broker),
+            reach: CopyStatus::of(&stored, this.broker),
             stored,
             _lock: lock,
         })
@@ -105,7 +105,7 @@ impl MetadataCopy {
         &self.folder
     }
 
-    pub fn reach(&self) -> &Reach {
+    pub fn reach(&self) -> &CopyStatus {
         &self.reach
     }
 
@@ -117,7 +117,7 @@ impl MetadataCopy {
             let path = self.folder.display().to_string();
             return Err(CopyError::NoEntries { path });
         }
-        self.rewrite(|stored, storage| async move { stored.lead_alone(&storage).await })
+        self.rewrite(|stored, storage| async move { stored.force_single_voter(&storage).await })
     }
 
     /// Ends this node's membership and keeps its partitions. At its next startup it joins as a new
@@ -128,18 +128,18 @@ impl MetadataCopy {
 
     fn rewrite<F: Future<Output = Result<(), MetadataError>> + 'static>(
         self,
-        rewrite: fn(StoredCopy, Storage) -> F,
+        rewrite: fn(OfflineStore, Storage) -> F,
     ) -> Result<(), CopyError> {
         if let Some(properties) = read_properties(&self.folder)? {
-            raise_format(&self.folder, &properties)?;
+            upgrade_format(&self.folder, &properties)?;
         }
         let stored = self.stored;
         with_storage(&self.folder, move |storage| rewrite(stored, storage))
     }
 }
 
-impl Reach {
-    fn of(stored: &StoredCopy, broker: BrokerId) -> Self {
+impl CopyStatus {
+    fn of(stored: &OfflineStore, broker: BrokerId) -> Self {
         let last = stored.last();
         let brokers = |only_voters: bool| {
             let votes = |node| last.members.voters.iter().any(|set| set.contains(node));
@@ -188,3 +188,5 @@ where
         source: Box::new(error),
     })
 }
+
+pub use CopyStatus as Reach;

@@ -11,7 +11,7 @@ use corelog_protocol::{Acks, ErrorCode, Offset, PartitionIndex, TopicId};
 use tempfile::TempDir;
 
 use crate::harness::{
-    BrokerProcess, Connection, NewTopicBuilder, Stranger, batch_of, frame, hello, raw_frame, until,
+    BrokerProcess, Connection, NewTopicBuilder, RawClient, batch_of, frame, hello, raw_frame, until,
 };
 
 /// Where the fields stand in a frame's header.
@@ -120,7 +120,8 @@ fn bytes_that_are_no_frame_get_an_error_and_a_close() {
     let folder = TempDir::new().unwrap();
     let broker = BrokerProcess::start(folder.path(), 1);
     let mut bystander = Bystander::new(&broker);
-    let peers: [fn(std::net::SocketAddr) -> Stranger; 2] = [Stranger::connect, Stranger::greeted];
+    let peers: [fn(std::net::SocketAddr) -> RawClient; 2] =
+        [RawClient::connect, RawClient::greeted];
     for connect in peers {
         for (bytes, code, reason) in broken_frames() {
             let before = bad_frames(&broker, reason);
@@ -141,7 +142,7 @@ fn bytes_that_are_no_frame_get_an_error_and_a_close() {
 fn an_error_names_what_was_found_and_what_is_allowed() {
     let folder = TempDir::new().unwrap();
     let broker = BrokerProcess::start(folder.path(), 1);
-    let mut stranger = Stranger::greeted(broker.native());
+    let mut stranger = RawClient::greeted(broker.native());
     stranger.send(&altered(0, &(200_u32 << 20).to_le_bytes()));
     let (error, _) = stranger.error();
     assert!(error.message.contains("104857600"), "{}", error.message);
@@ -155,7 +156,7 @@ fn a_frame_cut_short_is_counted_and_closed() {
     let whole = frame(7, &MetadataRequest { topics: None }, &[]);
     for cut in [1, 23, 24, whole.len() - 1] {
         let before = bad_frames(&broker, "truncated");
-        let mut stranger = Stranger::greeted(broker.native());
+        let mut stranger = RawClient::greeted(broker.native());
         stranger.send(&whole[..cut]);
         bystander.assert_unharmed();
         stranger.finish();
@@ -174,7 +175,7 @@ fn a_frame_cut_short_is_counted_and_closed() {
 fn a_first_frame_other_than_hello_is_refused() {
     let folder = TempDir::new().unwrap();
     let broker = BrokerProcess::start(folder.path(), 1);
-    let mut stranger = Stranger::connect(broker.native());
+    let mut stranger = RawClient::connect(broker.native());
     stranger.send(&frame(7, &MetadataRequest { topics: None }, &[]));
     let (error, id) = stranger.error();
     assert_eq!((error.code, id), (ErrorCode::InvalidRequest, 7));
@@ -187,7 +188,7 @@ fn a_first_frame_other_than_hello_is_refused() {
 fn an_unknown_api_is_refused_and_the_connection_goes_on() {
     let folder = TempDir::new().unwrap();
     let broker = BrokerProcess::start(folder.path(), 1);
-    let mut stranger = Stranger::greeted(broker.native());
+    let mut stranger = RawClient::greeted(broker.native());
     stranger.send(&raw_frame(FrameKind::Request, 999, 31, &[]));
     let (error, id) = stranger.error();
     assert_eq!((error.code, id), (ErrorCode::UnsupportedVersion, 31));
@@ -205,7 +206,7 @@ fn an_unknown_api_is_refused_and_the_connection_goes_on() {
 fn every_api_has_a_handler() {
     let folder = TempDir::new().unwrap();
     let broker = BrokerProcess::start(folder.path(), 1);
-    let mut stranger = Stranger::greeted(broker.native());
+    let mut stranger = RawClient::greeted(broker.native());
     for api in ApiKey::ALL {
         stranger.send(&raw_frame(FrameKind::Request, api.code(), 5, &[]));
         let (error, _) = stranger.error();
@@ -217,7 +218,7 @@ fn every_api_has_a_handler() {
 fn metadata_that_is_no_table_is_refused_and_the_connection_goes_on() {
     let folder = TempDir::new().unwrap();
     let broker = BrokerProcess::start(folder.path(), 1);
-    let mut stranger = Stranger::greeted(broker.native());
+    let mut stranger = RawClient::greeted(broker.native());
     stranger.send(&frame(4, &ApiVersionsRequest {}, &[]));
     let answer = stranger.receive().expect("an answer");
     let listed = ApiVersionsResponse::decode(&answer.metadata).unwrap().apis;
@@ -233,7 +234,7 @@ fn metadata_that_is_no_table_is_refused_and_the_connection_goes_on() {
     assert!(broker.stop().success());
 }
 
-fn assert_still_answered(stranger: &mut Stranger) {
+fn assert_still_answered(stranger: &mut RawClient) {
     stranger.send(&frame(99, &MetadataRequest { topics: None }, &[]));
     let answer = stranger.receive().expect("the connection goes on");
     assert_eq!(answer.header.kind, FrameKind::Response);
@@ -246,7 +247,7 @@ fn payload_lengths_that_do_not_add_up_are_refused_and_append_nothing() {
     let folder = TempDir::new().unwrap();
     let broker = BrokerProcess::start(folder.path(), 1);
     let mut bystander = Bystander::new(&broker);
-    let mut stranger = Stranger::greeted(broker.native());
+    let mut stranger = RawClient::greeted(broker.native());
     let batch = batch_of(["never"]);
     let length = u32::try_from(batch.len()).unwrap();
     for lengths in [
@@ -467,9 +468,9 @@ fn a_silent_connection_is_told_and_closed() {
     let broker =
         BrokerProcess::start_with(folder.path(), 1, "connection.hello.timeout.ms = 1000\n");
     let mut bystander = Bystander::new(&broker);
-    let mut silent = Stranger::connect(broker.native());
+    let mut silent = RawClient::connect(broker.native());
     // Bytes that never make a Hello do not count as one.
-    let mut dawdler = Stranger::connect(broker.native());
+    let mut dawdler = RawClient::connect(broker.native());
     dawdler.send(&frame(1, &hello(), &[])[..30]);
     for stranger in [&mut silent, &mut dawdler] {
         let (error, _) = stranger.error();
@@ -490,7 +491,7 @@ fn a_frame_that_stands_still_is_told_and_closed() {
     let broker =
         BrokerProcess::start_with(folder.path(), 1, "connection.stall.timeout.ms = 1000\n");
     let mut bystander = Bystander::new(&broker);
-    let mut stranger = Stranger::greeted(broker.native());
+    let mut stranger = RawClient::greeted(broker.native());
     stranger.send(&frame(7, &MetadataRequest { topics: None }, &[])[..30]);
     let (error, _) = stranger.error();
     assert_eq!(error.code, ErrorCode::RequestTimedOut);
@@ -504,7 +505,7 @@ fn a_frame_that_trickles_is_told_and_closed() {
     let folder = TempDir::new().unwrap();
     let settings = "connection.stall.timeout.ms = 200\n";
     let broker = BrokerProcess::start_with(folder.path(), 1, settings);
-    let mut stranger = Stranger::greeted(broker.native());
+    let mut stranger = RawClient::greeted(broker.native());
     let whole = frame(7, &MetadataRequest { topics: None }, &[0; 10_000]);
     let mut sent = 0;
     until(|| {
@@ -539,7 +540,7 @@ fn a_thousand_promises_of_100_mib_cost_nothing_and_keep_nobody_waiting() {
         encode_frame(FrameKind::Request, 1, &request, 32 << 20).unwrap()
     };
     let mut liars: Vec<_> = (0..1000)
-        .map(|_| Stranger::greeted(broker.native()))
+        .map(|_| RawClient::greeted(broker.native()))
         .collect();
     let before = broker.resident_bytes();
     for liar in &mut liars {
@@ -565,7 +566,7 @@ fn a_connection_that_asks_for_nothing_is_closed_and_one_that_waits_is_not() {
     let broker = BrokerProcess::start_with(folder.path(), 1, "connections.max.idle.ms = 1000\n");
     let mut waiting = broker.connect();
     let topic_id = waiting.create_topic(NewTopicBuilder::new("quiet", 1));
-    let mut idle = Stranger::greeted(broker.native());
+    let mut idle = RawClient::greeted(broker.native());
     // Twice as long as a connection may be idle.
     let wait = std::time::Duration::from_secs(2);
     let (answer, _) = waiting.fetch(topic_id, 0, Offset::ZERO, wait);

@@ -16,7 +16,7 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tempfile::TempDir;
 
-use crate::harness::{BrokerProcess, NewTopicBuilder, Stranger, batch_of, frame, until};
+use crate::harness::{BrokerProcess, NewTopicBuilder, RawClient, batch_of, frame, until};
 
 const CONNECTIONS: usize = 300;
 const REQUESTS_PER_CONNECTION: usize = 20;
@@ -218,7 +218,7 @@ fn thousands_of_damaged_requests_harm_nobody() {
             _ => bystander.create_topic(NewTopicBuilder::new("victim", 1)),
         };
         let good = good_requests(victim);
-        let mut attacker = Stranger::greeted(broker.native());
+        let mut attacker = RawClient::greeted(broker.native());
         let requests: Vec<u8> = (0..REQUESTS_PER_CONNECTION)
             .flat_map(|_| damaged(&good[random.random_range(0..good.len())], &mut random))
             .collect();

@@ -9,7 +9,7 @@ use corelog_protocol::native::{
 use corelog_protocol::{BrokerId, ErrorCode, Offset, ShardId};
 use tempfile::TempDir;
 
-use crate::harness::{BrokerProcess, NewTopicBuilder, Stranger, frame, hello};
+use crate::harness::{BrokerProcess, NewTopicBuilder, RawClient, frame, hello};
 
 #[test]
 fn a_client_that_means_another_broker_or_speaks_another_version_is_told() {
@@ -49,7 +49,7 @@ fn a_client_that_means_another_broker_or_speaks_another_version_is_told() {
     ];
     let count = cases.len() as f64;
     for (request, code) in cases {
-        let mut stranger = Stranger::connect(broker.native());
+        let mut stranger = RawClient::connect(broker.native());
         stranger.send(&frame(12, &request, &[]));
         let (error, id) = stranger.error();
         assert_eq!((error.code, id), (code, 12), "{}", error.message);
@@ -61,7 +61,7 @@ fn a_client_that_means_another_broker_or_speaks_another_version_is_told() {
         .sum_or_zero("corelog_connections_rejected_total", label);
     assert_eq!(rejected, count);
 
-    let mut welcome = Stranger::connect(broker.native());
+    let mut welcome = RawClient::connect(broker.native());
     let request = HelloRequest {
         cluster_id: Some(right.cluster_id.clone()),
         broker_id: Some(right.broker_id),
@@ -79,7 +79,7 @@ fn the_shard_asked_for_serves_the_connection_and_what_came_with_the_hello() {
     let folder = TempDir::new().unwrap();
     let broker = BrokerProcess::start(folder.path(), 2);
     for shard in 0..2 {
-        let mut client = Stranger::connect(broker.native());
+        let mut client = RawClient::connect(broker.native());
         let request = HelloRequest {
             shard: Some(ShardId::new(shard)),
             ..hello()
@@ -123,7 +123,7 @@ fn connections_that_want_no_shard_are_spread() {
 fn a_second_hello_is_refused_and_the_connection_goes_on() {
     let folder = TempDir::new().unwrap();
     let broker = BrokerProcess::start(folder.path(), 1);
-    let mut client = Stranger::greeted(broker.native());
+    let mut client = RawClient::greeted(broker.native());
     client.send(&frame(5, &hello(), &[]));
     assert_eq!(client.error().0.code, ErrorCode::InvalidRequest);
     client.send(&frame(6, &ApiVersionsRequest {}, &[]));

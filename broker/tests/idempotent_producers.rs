@@ -13,20 +13,23 @@ use tempfile::TempDir;
 use crate::harness::{BrokerProcess, Connection, NewTopicBuilder};
 
 /// A producer and its epoch.
-type Identity = (ProducerId, ProducerEpoch);
+type ProducerIdAndEpoch = (ProducerId, ProducerEpoch);
 
-fn init(connection: &mut Connection, current: Option<Identity>) -> InitProducerIdResponse {
+fn init(
+    connection: &mut Connection,
+    current: Option<ProducerIdAndEpoch>,
+) -> InitProducerIdResponse {
     connection.ask(&InitProducerIdRequest { current })
 }
 
-fn new_identity(connection: &mut Connection) -> Identity {
+fn new_identity(connection: &mut Connection) -> ProducerIdAndEpoch {
     let given = init(connection, None);
     assert_eq!(given.error, ErrorCode::None, "{:?}", given.error_message);
     assert_eq!(given.producer_epoch, ProducerEpoch::ZERO);
     (given.producer_id, given.producer_epoch)
 }
 
-fn batch((id, epoch): Identity, sequence: i32, values: &[&str]) -> Bytes {
+fn batch((id, epoch): ProducerIdAndEpoch, sequence: i32, values: &[&str]) -> Bytes {
     let mut builder = BatchBuilder::new(Compression::None, 4096);
     for value in values {
         builder

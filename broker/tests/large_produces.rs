@@ -7,7 +7,7 @@ use corelog_protocol::{Acks, ErrorCode, PartitionIndex, TopicId};
 use tempfile::TempDir;
 
 use crate::harness::{
-    BrokerProcess, Connection, NewTopicBuilder, Stranger, batch_of, frame, until,
+    BrokerProcess, Connection, NewTopicBuilder, RawClient, batch_of, frame, until,
 };
 
 /// A value that differs from its neighbours, and from itself when it is shifted.
@@ -100,7 +100,7 @@ fn a_sender_that_stops_half_way_or_sends_damage_harms_nobody() {
     let batch = batch_of([large.as_str()]);
     let whole = frame(7, &request(&[share(topic, 0, &batch)]), &batch);
     let (first, second) = whole.split_at(100_000);
-    let mut slow = Stranger::greeted(broker.native());
+    let mut slow = RawClient::greeted(broker.native());
     slow.send(&whole);
     slow.receive().unwrap();
     let received = || broker.metrics().total("corelog_receive_bytes");
@@ -138,7 +138,7 @@ fn senders_that_stand_still_are_closed_and_their_berths_are_given_out_again() {
     let batch = batch_of([value(1, 1_000_000).as_str()]);
     let whole = frame(7, &request(&[share(topic, 0, &batch)]), &batch);
     let mut senders: Vec<_> = (0..36)
-        .map(|_| Stranger::greeted(broker.native()))
+        .map(|_| RawClient::greeted(broker.native()))
         .collect();
     for sender in &mut senders {
         sender.send(&whole);

@@ -6,7 +6,7 @@ use corelog_protocol::kafka::{KafkaApi, messages as kafka};
 use corelog_protocol::native::ApiVersionsRequest;
 use tempfile::TempDir;
 
-use crate::harness::{BrokerProcess, NewTopicBuilder, Stranger, batch_of, frame, until};
+use crate::harness::{BrokerProcess, NewTopicBuilder, RawClient, batch_of, frame, until};
 use crate::kafka::KafkaClient;
 
 /// What an idle connection may cost the broker, kernel memory not included. Measured: 9 KiB in a
@@ -20,7 +20,7 @@ trait Idle {
     fn assert_usable(&mut self);
 }
 
-impl Idle for Stranger {
+impl Idle for RawClient {
     fn open(broker: &BrokerProcess) -> Self {
         Self::greeted(broker.native())
     }
@@ -95,7 +95,7 @@ fn hold_connections<C: Idle>(count: usize) {
 
 #[test]
 fn two_thousand_connections_are_held_and_harm_nobody() {
-    hold_connections::<Stranger>(2_000);
+    hold_connections::<RawClient>(2_000);
     hold_connections::<KafkaClient>(2_000);
 }
 
@@ -107,7 +107,7 @@ fn ten_thousand_connections_are_held_and_harm_nobody() {
         println!("skipped: CORELOG_TEST_MANY_CONNECTIONS is not set");
         return;
     }
-    hold_connections::<Stranger>(10_000);
+    hold_connections::<RawClient>(10_000);
     hold_connections::<KafkaClient>(10_000);
 }
 
@@ -117,8 +117,10 @@ fn one_connection_too_many_is_told_and_closed_and_a_freed_place_is_given_again()
     let broker = BrokerProcess::start_with(folder.path(), 2, "max.connections = 4\n");
     let mut client = broker.connect();
     let topic_id = client.create_topic(NewTopicBuilder::new("full-house", 1));
-    let mut others: Vec<_> = (0..3).map(|_| Stranger::greeted(broker.native())).collect();
-    let mut refused = Stranger::connect(broker.native());
+    let mut others: Vec<_> = (0..3)
+        .map(|_| RawClient::greeted(broker.native()))
+        .collect();
+    let mut refused = RawClient::connect(broker.native());
     let (error, _) = refused.error();
     assert_eq!(error.code, ErrorCode::ThrottlingQuotaExceeded);
     assert!(error.message.contains('4'), "{}", error.message);
@@ -138,5 +140,5 @@ fn one_connection_too_many_is_told_and_closed_and_a_freed_place_is_given_again()
 
     drop(others.pop());
     until(|| broker.metrics().total("corelog_connections") == 3.0);
-    Stranger::greeted(broker.native());
+    RawClient::greeted(broker.native());
 }

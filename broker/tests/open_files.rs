@@ -6,7 +6,7 @@ use corelog_protocol::{Acks, ErrorCode, TopicId};
 use tempfile::TempDir;
 
 use crate::harness::{
-    BrokerProcess, Connection, NewTopicBuilder, Stranger, batch_of, frame, hello, until,
+    BrokerProcess, Connection, NewTopicBuilder, RawClient, batch_of, frame, hello, until,
 };
 
 /// Files that the brokers here may open.
@@ -27,8 +27,8 @@ fn produce_to_all(connection: &mut Connection, topic: TopicId, partitions: i32) 
 }
 
 /// A new connection, or why there is none.
-fn try_to_connect(broker: &BrokerProcess) -> Result<Stranger, ErrorResponse> {
-    let mut stranger = Stranger::connect(broker.native());
+fn try_to_connect(broker: &BrokerProcess) -> Result<RawClient, ErrorResponse> {
+    let mut stranger = RawClient::connect(broker.native());
     stranger.send(&frame(0, &hello(), &[]));
     let answer = stranger.receive().expect("an answer comes before the end");
     match answer.header.kind {
@@ -58,7 +58,7 @@ fn idle_connections_leave_the_log_its_files_and_one_too_many_is_told_why() {
     }
     // More connections than can be rejected with an error response at once.
     let others: Vec<_> = (0..50)
-        .map(|_| Stranger::connect(broker.native()))
+        .map(|_| RawClient::connect(broker.native()))
         .collect();
     produce_to_all(&mut client, topic, 200);
     let rejected = || {

@@ -7,7 +7,7 @@ use corelog_protocol::{Acks, ErrorCode, IsolationLevel, Offset, PartitionIndex, 
 use tempfile::TempDir;
 
 use crate::harness::{
-    BrokerProcess, Connection, NewTopicBuilder, Stranger, batch_of, frame, hello,
+    BrokerProcess, Connection, NewTopicBuilder, RawClient, batch_of, frame, hello,
 };
 
 /// More than the buffers of both sockets hold.
@@ -71,7 +71,7 @@ fn clients_that_never_read_do_not_keep_the_broker_from_stopping() {
         &frame(0, &hello(), &[]),
     ]
     .map(|bytes| {
-        let mut stranger = Stranger::connect(broker.native());
+        let mut stranger = RawClient::connect(broker.native());
         stranger.send(bytes);
         stranger
     });

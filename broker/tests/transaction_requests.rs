@@ -25,7 +25,7 @@ const GROUP: &str = "billing";
 const SETTINGS: &str =
     "transaction.state.log.num.partitions = 1\noffsets.topic.num.partitions = 1\n";
 
-type Identity = (ProducerId, ProducerEpoch);
+type ProducerIdAndEpoch = (ProducerId, ProducerEpoch);
 
 fn start(folder: &TempDir) -> (BrokerProcess, Connection, TopicId) {
     let broker = BrokerProcess::start_with(folder.path(), 2, SETTINGS);
@@ -59,13 +59,13 @@ fn init(
     )
 }
 
-fn take_over(connection: &mut Connection) -> Identity {
+fn take_over(connection: &mut Connection) -> ProducerIdAndEpoch {
     let given = init(connection, &init_of(ID, 600_000));
     assert_eq!(given.error, ErrorCode::None);
     (given.producer_id, given.producer_epoch)
 }
 
-fn commit(connection: &mut Connection, producer: Identity) -> EndTransactionResponse {
+fn commit(connection: &mut Connection, producer: ProducerIdAndEpoch) -> EndTransactionResponse {
     let request = EndTransactionRequest {
         transactional_id: ID.to_owned(),
         producer_id: producer.0,
@@ -78,7 +78,12 @@ fn commit(connection: &mut Connection, producer: Identity) -> EndTransactionResp
     )
 }
 
-fn write_offset(connection: &mut Connection, producer: Identity, topic_id: TopicId, offset: i64) {
+fn write_offset(
+    connection: &mut Connection,
+    producer: ProducerIdAndEpoch,
+    topic_id: TopicId,
+    offset: i64,
+) {
     let request = TransactionOffsetCommitRequest {
         transactional_id: ID.to_owned(),
         producer_id: producer.0,

@@ -36,10 +36,10 @@ pub use transactions::{TransactionDescription, TransactionFilter};
 use crate::cluster::Cluster;
 use crate::config::{AdminSettings, ClientConfig};
 use crate::delete_records;
-use crate::error::{AdminError, ConnectError, ConsumeError, words};
+use crate::error::{AdminError, ConnectError, ConsumeError, message_or_default};
 use crate::offsets::{self, ListedOffset};
 use crate::record::TopicPartition;
-use calls::Repeat;
+use calls::RetrySafety;
 
 /// Manages topics, configs, groups and transactions. Clones share their connections.
 ///
@@ -115,7 +115,7 @@ impl Admin {
             topics: topics.to_vec(),
         };
         let mut created = self
-            .call("creating topics", &request, Repeat::Harmful)
+            .call("creating topics", &request, RetrySafety::NonIdempotent)
             .await?
             .topics;
         topics
@@ -123,7 +123,7 @@ impl Admin {
             .map(|topic| {
                 let answer = take_first(&mut created, |created| created.name == topic.name)
                     .ok_or_else(|| missing("creating topics", &topic.name))?;
-                Ok(accept(answer.error, &answer.error_message, &topic.name).map(|()| answer))
+                Ok(check_error(answer.error, &answer.error_message, &topic.name).map(|()| answer))
             })
             .collect()
     }
@@ -142,7 +142,7 @@ impl Admin {
             topics: selectors(topics),
         };
         let mut deleted = self
-            .call("deleting topics", &request, Repeat::Harmful)
+            .call("deleting topics", &request, RetrySafety::NonIdempotent)
             .await?
             .topics;
         topics
@@ -152,7 +152,7 @@ impl Admin {
                     deleted.name.as_deref() == Some(*topic)
                 })
                 .ok_or_else(|| missing("deleting topics", topic))?;
-                Ok(accept(answer.error, &answer.error_message, topic))
+                Ok(check_error(answer.error, &answer.error_message, topic))
             })
             .collect()
     }
@@ -164,7 +164,7 @@ impl Admin {
     pub async fn list_topics(&self) -> Result<Vec<TopicListing>, AdminError> {
         let request = MetadataRequest { topics: None };
         let response = self
-            .call("listing topics", &request, Repeat::Harmless)
+            .call("listing topics", &request, RetrySafety::AlwaysSafe)
             .await?;
         let mut topics: Vec<TopicListing> = response
             .topics
@@ -196,7 +196,8 @@ impl Admin {
         &self,
         topics: &[MorePartitions],
     ) -> Result<Vec<Result<(), AdminError>>, AdminError> {
-        self.more_partitions(topics, false, Repeat::Harmful).await
+        self.more_partitions(topics, false, RetrySafety::NonIdempotent)
+            .await
     }
 
     /// A dry run of [`create_partitions`](Self::create_partitions).
@@ -207,14 +208,15 @@ impl Admin {
         &self,
         topics: &[MorePartitions],
     ) -> Result<Vec<Result<(), AdminError>>, AdminError> {
-        self.more_partitions(topics, true, Repeat::Harmless).await
+        self.more_partitions(topics, true, RetrySafety::AlwaysSafe)
+            .await
     }
 
     async fn more_partitions(
         &self,
         topics: &[MorePartitions],
         validate_only: bool,
-        repeat: Repeat,
+        repeat: RetrySafety,
     ) -> Result<Vec<Result<(), AdminError>>, AdminError> {
         let action = "adding partitions";
         let request = CreatePartitionsRequest {
@@ -228,7 +230,11 @@ impl Admin {
             .map(|topic| {
                 let answer = take_first(&mut grown, |grown| grown.name == topic.name)
                     .ok_or_else(|| missing(action, &topic.name))?;
-                Ok(accept(answer.error, &answer.error_message, &topic.name))
+                Ok(check_error(
+                    answer.error,
+                    &answer.error_message,
+                    &topic.name,
+                ))
             })
             .collect()
     }
@@ -306,13 +312,13 @@ fn missing(action: &'static str, topic: &str) -> AdminError {
     }
 }
 
-fn accept(code: ErrorCode, message: &Option<String>, topic: &str) -> Result<(), AdminError> {
+fn check_error(code: ErrorCode, message: &Option<String>, topic: &str) -> Result<(), AdminError> {
     if code == ErrorCode::None {
         return Ok(());
     }
     Err(AdminError::Topic {
         topic: topic.to_owned(),
         code,
-        message: words(code, message.as_ref()),
+        message: message_or_default(code, message.as_ref()),
     })
 }

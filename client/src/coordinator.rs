@@ -14,7 +14,7 @@ use tracing::debug;
 
 use crate::cluster::{Cluster, Node};
 use crate::connection::Request;
-use crate::error::{RequestError, words};
+use crate::error::{RequestError, message_or_default};
 
 pub(crate) struct Coordinator {
     cluster: Arc<Cluster>,
@@ -30,7 +30,7 @@ enum Subject {
 }
 
 /// The fields common to all coordinator responses.
-pub(crate) trait FromCoordinator {
+pub(crate) trait CoordinatorResponse {
     fn error(&self) -> ErrorCode;
     fn error_message(&self) -> Option<&str>;
     fn hint(&self) -> Option<RouteHint>;
@@ -38,7 +38,7 @@ pub(crate) trait FromCoordinator {
 
 macro_rules! from_coordinator {
     ($($response:ty,)*) => {
-        $(impl FromCoordinator for $response {
+        $(impl CoordinatorResponse for $response {
             fn error(&self) -> ErrorCode {
                 self.error
             }
@@ -66,7 +66,7 @@ from_coordinator! {
 /// For responses that are newtypes of another response.
 macro_rules! from_coordinator_within {
     ($($response:ty,)*) => {
-        $(impl FromCoordinator for $response {
+        $(impl CoordinatorResponse for $response {
             fn error(&self) -> ErrorCode {
                 self.0.error()
             }
@@ -87,7 +87,7 @@ from_coordinator_within! {
     TransactionOffsetCommitResponse,
 }
 
-impl FromCoordinator for ListGroupsResponse {
+impl CoordinatorResponse for ListGroupsResponse {
     fn error(&self) -> ErrorCode {
         self.error
     }
@@ -104,7 +104,7 @@ impl FromCoordinator for ListGroupsResponse {
 /// For batched responses to a request for a single group.
 macro_rules! from_coordinator_of_one {
     ($($response:ty,)*) => {
-        $(impl FromCoordinator for $response {
+        $(impl CoordinatorResponse for $response {
             fn error(&self) -> ErrorCode {
                 self.groups.first().map_or(ErrorCode::None, |group| group.error)
             }
@@ -146,19 +146,19 @@ impl Coordinator {
     /// coordinator has moved, the next call rediscovers it.
     pub(crate) async fn call<R>(&self, request: &R) -> Result<R::Response, RequestError>
     where
-        R: Request<Response: FromCoordinator>,
+        R: Request<Response: CoordinatorResponse>,
     {
-        self.call_noting(request, &mut false).await
+        self.call_tracking_send(request, &mut false).await
     }
 
     /// Like [`call`](Self::call), but sets `sent` before any byte of the request can be written.
-    pub(crate) async fn call_noting<R>(
+    pub(crate) async fn call_tracking_send<R>(
         &self,
         request: &R,
         sent: &mut bool,
     ) -> Result<R::Response, RequestError>
     where
-        R: Request<Response: FromCoordinator>,
+        R: Request<Response: CoordinatorResponse>,
     {
         let node = self.find().await?;
         let answer = match self.cluster.reach(node).await {
@@ -224,7 +224,7 @@ impl Coordinator {
             refused(ErrorCode::CoordinatorNotAvailable, what.to_owned())
         })?;
         if error != ErrorCode::None {
-            return Err(refused(error, words(error, message)));
+            return Err(refused(error, message_or_default(error, message)));
         }
         let node = Node { broker, shard };
         debug!(subject = ?self.subject, %node, "coordinator found");

@@ -8,7 +8,7 @@ use corelog_protocol::native::{
 };
 
 use crate::cluster::Cluster;
-use crate::leaders::{Answered, Asked, Found, Inquiry, ask_each};
+use crate::leaders::{Found, LeaderOperation, PartitionQuery, PartitionResult, query_leaders};
 use crate::record::TopicPartition;
 
 /// Deletes records, retrying for up to `within` while leaders are unavailable. Returns the new log
@@ -19,25 +19,25 @@ pub(crate) async fn delete_records(
     timeout_ms: u32,
     within: Duration,
 ) -> Found<Offset> {
-    ask_each(cluster, &Deletion { timeout_ms }, deletions, within).await
+    query_leaders(cluster, &Deletion { timeout_ms }, deletions, within).await
 }
 
 struct Deletion {
     timeout_ms: u32,
 }
 
-impl Inquiry for Deletion {
-    type Question = DeleteUntil;
+impl LeaderOperation for Deletion {
+    type Query = DeleteUntil;
     type Found = Offset;
     type Request = DeleteRecordsRequest;
     const ACTION: &'static str = "deleting records";
 
-    fn request(&self, asked: Vec<Asked<DeleteUntil>>) -> DeleteRecordsRequest {
+    fn request(&self, asked: Vec<PartitionQuery<DeleteUntil>>) -> DeleteRecordsRequest {
         let partitions = asked.into_iter().map(|asked| DeleteRecordsPartition {
             topic_id: asked.topic_id,
             partition: asked.partition,
             leader_epoch: asked.leader_epoch,
-            until: asked.question,
+            until: asked.query,
         });
         DeleteRecordsRequest {
             timeout_ms: self.timeout_ms,
@@ -45,15 +45,18 @@ impl Inquiry for Deletion {
         }
     }
 
-    fn answers(response: DeleteRecordsResponse) -> Vec<Answered<Offset>> {
-        let answered = response.partitions.into_iter().map(|answer| Answered {
-            topic_id: answer.topic_id,
-            partition: answer.partition,
-            error: answer.error,
-            error_message: answer.error_message,
-            // Always present on success.
-            found: answer.log_start_offset.unwrap_or(Offset::ZERO),
-        });
+    fn answers(response: DeleteRecordsResponse) -> Vec<PartitionResult<Offset>> {
+        let answered = response
+            .partitions
+            .into_iter()
+            .map(|answer| PartitionResult {
+                topic_id: answer.topic_id,
+                partition: answer.partition,
+                error: answer.error,
+                error_message: answer.error_message,
+                // Always present on success.
+                found: answer.log_start_offset.unwrap_or(Offset::ZERO),
+            });
         answered.collect()
     }
 }

@@ -11,14 +11,14 @@ use tokio::time::Instant;
 use crate::backoff::Backoff;
 use crate::cluster::{Cluster, ClusterImage, Node};
 use crate::connection::Request;
-use crate::error::{ConsumeError, words};
+use crate::error::{ConsumeError, message_or_default};
 use crate::record::TopicPartition;
-use crate::troubles::NO_LEADER;
+use crate::stalls::NO_LEADER;
 
 /// An API that is sent to partition leaders and returns a result per partition.
-pub(crate) trait Inquiry {
+pub(crate) trait LeaderOperation {
     /// The per-partition argument.
-    type Question: Copy;
+    type Query: Copy;
     /// The per-partition result on success.
     type Found;
     /// The request message.
@@ -27,23 +27,24 @@ pub(crate) trait Inquiry {
     const ACTION: &'static str;
 
     /// The request to one leader.
-    fn request(&self, asked: Vec<Asked<Self::Question>>) -> Self::Request;
+    fn request(&self, asked: Vec<PartitionQuery<Self::Query>>) -> Self::Request;
 
     /// Extracts the per-partition results.
-    fn answers(response: <Self::Request as Request>::Response) -> Vec<Answered<Self::Found>>;
+    fn answers(response: <Self::Request as Request>::Response)
+    -> Vec<PartitionResult<Self::Found>>;
 }
 
 /// One partition's entry in a request.
 #[derive(Clone, Copy)]
-pub(crate) struct Asked<Q> {
+pub(crate) struct PartitionQuery<Q> {
     pub(crate) topic_id: TopicId,
     pub(crate) partition: PartitionIndex,
     pub(crate) leader_epoch: Option<LeaderEpoch>,
-    pub(crate) question: Q,
+    pub(crate) query: Q,
 }
 
 /// One partition's entry in a response.
-pub(crate) struct Answered<F> {
+pub(crate) struct PartitionResult<F> {
     pub(crate) topic_id: TopicId,
     pub(crate) partition: PartitionIndex,
     pub(crate) error: ErrorCode,
@@ -55,22 +56,22 @@ pub(crate) struct Answered<F> {
 pub(crate) type Found<F> = HashMap<TopicPartition, Result<F, ConsumeError>>;
 
 /// Runs the queries, retrying for up to `within`.
-pub(crate) async fn ask_each<I: Inquiry>(
+pub(crate) async fn query_leaders<I: LeaderOperation>(
     cluster: &Cluster,
-    inquiry: &I,
-    questions: &[(TopicPartition, I::Question)],
+    operation: &I,
+    queries: &[(TopicPartition, I::Query)],
     within: Duration,
 ) -> Found<I::Found> {
-    for (partition, _) in questions {
+    for (partition, _) in queries {
         cluster.track_topic(&partition.topic);
     }
     let start = Instant::now();
     let mut backoff = Backoff::new(cluster.settings().retry_backoff);
-    let mut found = Found::with_capacity(questions.len());
+    let mut found = Found::with_capacity(queries.len());
     let mut reasons: HashMap<TopicPartition, String> = HashMap::new();
     let mut image = cluster.image();
     loop {
-        let left: Vec<&(TopicPartition, I::Question)> = questions
+        let left: Vec<&(TopicPartition, I::Query)> = queries
             .iter()
             .filter(|(partition, _)| !found.contains_key(partition))
             .collect();
@@ -82,20 +83,20 @@ pub(crate) async fn ask_each<I: Inquiry>(
             .iter()
             .any(|(partition, _)| image.topics.contains_key(&partition.topic));
         let remaining = within.saturating_sub(start.elapsed());
-        for (partition, answer) in ask_leaders(cluster, &image, inquiry, &left, remaining).await {
+        for (partition, answer) in ask_leaders(cluster, &image, operation, &left, remaining).await {
             match answer {
                 Answer::Found(answer) => {
                     found.insert(partition, Ok(answer));
                 }
-                Answer::Again(why) => {
+                Answer::Retriable(why) => {
                     reasons.insert(partition, why);
                 }
-                Answer::Never(error) => {
+                Answer::Fatal(error) => {
                     found.insert(partition, Err(error));
                 }
             }
         }
-        if found.len() == questions.len() {
+        if found.len() == queries.len() {
             return found;
         }
         let wait = if asked {
@@ -104,7 +105,7 @@ pub(crate) async fn ask_each<I: Inquiry>(
             Duration::ZERO
         };
         if start.elapsed() + wait >= within {
-            for (partition, _) in questions {
+            for (partition, _) in queries {
                 found.entry(partition.clone()).or_insert_with(|| {
                     Err(ConsumeError::Timeout {
                         action: I::ACTION,
@@ -123,7 +124,7 @@ pub(crate) async fn ask_each<I: Inquiry>(
         tokio::time::sleep(wait).await;
         match cluster.refresh(image.version).await {
             Ok(newer) => {
-                for (partition, _) in questions {
+                for (partition, _) in queries {
                     if let Err(error) = check_exists(&newer, partition) {
                         found.insert(partition.clone(), Err(error));
                     }
@@ -131,7 +132,7 @@ pub(crate) async fn ask_each<I: Inquiry>(
                 image = newer;
             }
             Err(error) => {
-                for (partition, _) in questions {
+                for (partition, _) in queries {
                     reasons.insert(partition.clone(), error.to_string());
                 }
                 tokio::time::sleep(backoff.next_wait()).await;
@@ -164,22 +165,22 @@ pub(crate) fn check_exists(
 
 enum Answer<F> {
     Found(F),
-    Again(String),
-    Never(ConsumeError),
+    Retriable(String),
+    Fatal(ConsumeError),
 }
 
 /// The queries for one leader, and their partitions.
-type Questions<Q> = (Vec<Asked<Q>>, Vec<TopicPartition>);
+type LeaderQueries<Q> = (Vec<PartitionQuery<Q>>, Vec<TopicPartition>);
 
-async fn ask_leaders<I: Inquiry>(
+async fn ask_leaders<I: LeaderOperation>(
     cluster: &Cluster,
     image: &ClusterImage,
-    inquiry: &I,
-    questions: &[&(TopicPartition, I::Question)],
+    operation: &I,
+    queries: &[&(TopicPartition, I::Query)],
     within: Duration,
 ) -> Vec<(TopicPartition, Answer<I::Found>)> {
-    let mut by_node: HashMap<Node, Questions<I::Question>> = HashMap::new();
-    for (partition, question) in questions {
+    let mut by_node: HashMap<Node, LeaderQueries<I::Query>> = HashMap::new();
+    for (partition, query) in queries {
         let Some(topic) = image.topics.get(&partition.topic) else {
             continue;
         };
@@ -190,39 +191,39 @@ async fn ask_leaders<I: Inquiry>(
             continue;
         };
         let (asked, names) = by_node.entry(leader).or_default();
-        asked.push(Asked {
+        asked.push(PartitionQuery {
             topic_id: topic.id,
             partition: partition.partition,
             leader_epoch: known.leader_epoch,
-            question: *question,
+            query: *query,
         });
         names.push(partition.clone());
     }
     // Time out each leader separately, so that a hung leader does not discard the other responses.
     let asking = by_node.into_iter().map(async |(node, (asked, names))| {
         let unanswered = names.clone();
-        let asking = ask_leader(cluster, node, inquiry, asked, names);
+        let asking = ask_leader(cluster, node, operation, asked, names);
         let answers = tokio::time::timeout(within, asking).await;
         answers.unwrap_or_else(|_elapsed| {
-            let again = |name| (name, Answer::Again(format!("{node} does not answer")));
+            let again = |name| (name, Answer::Retriable(format!("{node} does not answer")));
             unanswered.into_iter().map(again).collect()
         })
     });
     join_all(asking).await.into_iter().flatten().collect()
 }
 
-async fn ask_leader<I: Inquiry>(
+async fn ask_leader<I: LeaderOperation>(
     cluster: &Cluster,
     node: Node,
-    inquiry: &I,
-    asked: Vec<Asked<I::Question>>,
+    operation: &I,
+    asked: Vec<PartitionQuery<I::Query>>,
     names: Vec<TopicPartition>,
 ) -> Vec<(TopicPartition, Answer<I::Found>)> {
     let ids: Vec<(TopicId, PartitionIndex)> = asked
         .iter()
         .map(|asked| (asked.topic_id, asked.partition))
         .collect();
-    let request = inquiry.request(asked);
+    let request = operation.request(asked);
     let asking = async { cluster.node(node).await?.call(&request).await };
     let response = match cluster.while_live(node.broker, asking).await {
         Ok(response) => response,
@@ -231,37 +232,38 @@ async fn ask_leader<I: Inquiry>(
                 .into_iter()
                 .map(|name| {
                     let answer = if error.is_retriable() {
-                        Answer::Again(error.to_string())
+                        Answer::Retriable(error.to_string())
                     } else {
-                        Answer::Never(error.clone().into())
+                        Answer::Fatal(error.clone().into())
                     };
                     (name, answer)
                 })
                 .collect();
         }
     };
-    let mut answers: HashMap<(TopicId, PartitionIndex), Answered<I::Found>> = I::answers(response)
-        .into_iter()
-        .map(|answer| ((answer.topic_id, answer.partition), answer))
-        .collect();
+    let mut answers: HashMap<(TopicId, PartitionIndex), PartitionResult<I::Found>> =
+        I::answers(response)
+            .into_iter()
+            .map(|answer| ((answer.topic_id, answer.partition), answer))
+            .collect();
     names
         .into_iter()
         .zip(ids)
         .map(|(name, id)| {
             let answer = match answers.remove(&id) {
-                None => Answer::Again("the broker's response omits it".to_owned()),
+                None => Answer::Retriable("the broker's response omits it".to_owned()),
                 Some(answer) if answer.error == ErrorCode::None => {
-                    cluster.troubles().served(&name);
+                    cluster.stalls().served(&name);
                     Answer::Found(answer.found)
                 }
                 Some(answer) => {
-                    let message = words(answer.error, answer.error_message.as_ref());
+                    let message = message_or_default(answer.error, answer.error_message.as_ref());
                     if answer.error.is_retriable() {
                         let why = format!("{}: {message}", answer.error);
-                        cluster.troubles().refused(&name, &why);
-                        Answer::Again(why)
+                        cluster.stalls().refused(&name, &why);
+                        Answer::Retriable(why)
                     } else {
-                        Answer::Never(ConsumeError::Broker {
+                        Answer::Fatal(ConsumeError::Broker {
                             partition: name.clone(),
                             code: answer.error,
                             message,

@@ -157,8 +157,8 @@ mod owning;
 mod producer;
 mod record;
 mod requests;
+mod stalls;
 mod transform;
-mod troubles;
 
 pub use admin::{
     Admin, BrokerInfo, BrokerStanding, ClusterDescription, ClusterStatus, ConfigChange,

@@ -11,7 +11,7 @@ use corelog_protocol::{IsolationLevel, LeaderEpoch, Offset, Timestamp};
 
 use crate::cluster::Cluster;
 use crate::error::ConsumeError;
-use crate::leaders::{Answered, Asked, Found, Inquiry, ask_each};
+use crate::leaders::{Found, LeaderOperation, PartitionQuery, PartitionResult, query_leaders};
 use crate::record::TopicPartition;
 
 /// The result of ListOffsets for one partition.
@@ -63,26 +63,26 @@ pub(crate) async fn positions_each(
     isolation: IsolationLevel,
     within: Duration,
 ) -> Found<Option<(ListedOffset, LeaderEpoch)>> {
-    ask_each(cluster, &OffsetsAt { isolation }, queries, within).await
+    query_leaders(cluster, &OffsetsAt { isolation }, queries, within).await
 }
 
 struct OffsetsAt {
     isolation: IsolationLevel,
 }
 
-impl Inquiry for OffsetsAt {
-    type Question = OffsetQuery;
+impl LeaderOperation for OffsetsAt {
+    type Query = OffsetQuery;
     /// `None` means that no record is at or after the time asked for.
     type Found = Option<(ListedOffset, LeaderEpoch)>;
     type Request = ListOffsetsRequest;
     const ACTION: &'static str = "asking for offsets";
 
-    fn request(&self, asked: Vec<Asked<OffsetQuery>>) -> ListOffsetsRequest {
+    fn request(&self, asked: Vec<PartitionQuery<OffsetQuery>>) -> ListOffsetsRequest {
         let partitions = asked.into_iter().map(|asked| ListOffsetsPartition {
             topic_id: asked.topic_id,
             partition: asked.partition,
             leader_epoch: asked.leader_epoch,
-            query: asked.question,
+            query: asked.query,
         });
         ListOffsetsRequest {
             isolation: self.isolation,
@@ -90,17 +90,20 @@ impl Inquiry for OffsetsAt {
         }
     }
 
-    fn answers(response: ListOffsetsResponse) -> Vec<Answered<Self::Found>> {
-        let answered = response.partitions.into_iter().map(|answer| Answered {
-            topic_id: answer.topic_id,
-            partition: answer.partition,
-            error: answer.error,
-            error_message: answer.error_message,
-            found: answer.offset.map(|offset| {
-                let timestamp = answer.timestamp;
-                (ListedOffset { offset, timestamp }, answer.leader_epoch)
-            }),
-        });
+    fn answers(response: ListOffsetsResponse) -> Vec<PartitionResult<Self::Found>> {
+        let answered = response
+            .partitions
+            .into_iter()
+            .map(|answer| PartitionResult {
+                topic_id: answer.topic_id,
+                partition: answer.partition,
+                error: answer.error,
+                error_message: answer.error_message,
+                found: answer.offset.map(|offset| {
+                    let timestamp = answer.timestamp;
+                    (ListedOffset { offset, timestamp }, answer.leader_epoch)
+                }),
+            });
         answered.collect()
     }
 }

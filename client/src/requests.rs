@@ -27,7 +27,7 @@ use corelog_protocol::native::{
 
 use crate::connection::Request;
 
-macro_rules! answered_by {
+macro_rules! impl_request {
     ($($request:ty => $response:ty,)*) => {
         $(impl Request for $request {
             type Response = $response;
@@ -35,7 +35,7 @@ macro_rules! answered_by {
     };
 }
 
-answered_by! {
+impl_request! {
     HelloFromRack => HelloResponse,
     ApiVersionsRequest => ApiVersionsResponse,
     MetadataRequest => MetadataResponse,

@@ -2,9 +2,9 @@
 //! client and tools.
 
 /// The minimum similarity, from 0 to 1, for a suggestion.
-const ALIKE: f64 = 0.85;
+const MIN_SIMILARITY: f64 = 0.85;
 /// No config or topic name is longer, so longer input is not worth comparing.
-const LONGEST: usize = 249;
+const MAX_NAME_BYTES: usize = 249;
 
 /// Returns the known name most similar to `name`, if it is close enough to suggest a typo.
 ///
@@ -15,22 +15,22 @@ const LONGEST: usize = 249;
 /// assert_eq!(nearest_name("audit", ["payments", "orders"]), None);
 /// ```
 pub fn nearest_name<'a>(name: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
-    if name.len() > LONGEST {
+    if name.len() > MAX_NAME_BYTES {
         return None;
     }
-    let likeness = |known: &'a str| (strsim::jaro_winkler(name, known), known);
-    let (likeness, nearest) = known
+    let similarity = |known: &'a str| (strsim::jaro_winkler(name, known), known);
+    let (similarity, nearest) = known
         .into_iter()
         // Never suggest the name itself.
         .filter(|known| *known != name)
-        .map(likeness)
+        .map(similarity)
         .max_by(|(one, _), (other, _)| one.total_cmp(other))?;
-    (likeness >= ALIKE).then_some(nearest)
+    (similarity >= MIN_SIMILARITY).then_some(nearest)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{LONGEST, nearest_name};
+    use super::{MAX_NAME_BYTES, nearest_name};
 
     #[test]
     fn settings_are_found_by_what_people_type() {
@@ -56,7 +56,7 @@ mod tests {
 
     #[test]
     fn a_name_that_nothing_can_have_is_not_compared() {
-        let known = "x".repeat(LONGEST);
+        let known = "x".repeat(MAX_NAME_BYTES);
         assert!(nearest_name(&known, [&known[1..]]).is_some());
         assert!(nearest_name(&format!("{known}x"), [&*known]).is_none());
     }

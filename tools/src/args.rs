@@ -34,7 +34,7 @@ pub(crate) struct Cli {
 /// Conflicting arguments that clap cannot detect.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub(crate) struct Contradiction(pub(crate) String);
+pub(crate) struct UsageError(pub(crate) String);
 
 #[derive(Debug, Args)]
 pub(crate) struct Global {

@@ -68,7 +68,7 @@ async fn look_for<T>(
 }
 
 async fn missing(admin: &Admin, topic: &str) -> anyhow::Error {
-    let known = Known::of(admin);
+    let known = NameCache::of(admin);
     let meant = known.nearest_topic(topic).await;
     let meant = meant.map_or_else(String::new, |name| format!("did you mean `{name}`? "));
     anyhow!(
@@ -77,13 +77,13 @@ async fn missing(admin: &Admin, topic: &str) -> anyhow::Error {
 }
 
 /// All topic and group names, fetched once when the first suggestion is needed.
-struct Known<'a> {
+struct NameCache<'a> {
     admin: &'a Admin,
     topics: OnceCell<Vec<String>>,
     groups: OnceCell<Vec<String>>,
 }
 
-impl<'a> Known<'a> {
+impl<'a> NameCache<'a> {
     fn of(admin: &'a Admin) -> Self {
         Self {
             admin,
@@ -141,14 +141,14 @@ pub(crate) async fn explained<T>(
     work: impl Future<Output = anyhow::Result<T>>,
 ) -> anyhow::Result<T> {
     match watched(work).await {
-        Err(error) => Err(Known::of(admin).explain(error).await),
+        Err(error) => Err(NameCache::of(admin).explain(error).await),
         done => done,
     }
 }
 
 /// Prints the failures of a partly successful command.
 pub(crate) async fn report(admin: &Admin, failures: &[AdminError], format: Format) -> ExitCode {
-    let known = Known::of(admin);
+    let known = NameCache::of(admin);
     for failure in failures {
         let error = known.explain(anyhow::Error::new(failure.clone())).await;
         output::print_error(format, &error);

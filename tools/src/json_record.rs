@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::moment::{Moment, readable};
 
 #[derive(Serialize)]
-pub(crate) struct Printed<'a> {
+pub(crate) struct OutputRecord<'a> {
     topic: &'a str,
     partition: i32,
     offset: i64,
@@ -35,7 +35,7 @@ struct PrintedHeader<'a> {
     value_hex: Option<String>,
 }
 
-impl<'a> From<&'a ConsumerRecord> for Printed<'a> {
+impl<'a> From<&'a ConsumerRecord> for OutputRecord<'a> {
     fn from(record: &'a ConsumerRecord) -> Self {
         let (key, value) = (record.key.as_deref(), record.value.as_deref());
         Self {
@@ -80,7 +80,7 @@ fn hex(bytes: &[u8]) -> Option<String> {
 
 /// A record to be written.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Given {
+pub(crate) struct InputRecord {
     pub(crate) timestamp: Option<i64>,
     pub(crate) key: Option<Vec<u8>>,
     /// None: a tombstone.
@@ -122,7 +122,7 @@ fn present<'de, D: Deserializer<'de>>(value: D) -> Result<Option<Option<String>>
     Option::deserialize(value).map(Some)
 }
 
-impl Given {
+impl InputRecord {
     /// Reads a line.
     ///
     /// # Errors
@@ -209,8 +209,8 @@ mod tests {
             (Some(b"\xff\x00"), Some(b"\xfe\n")),
         ] {
             let record = record(key, value);
-            let line = serde_json::to_vec(&Printed::from(&record)).unwrap();
-            let given = Given::read(&line).unwrap();
+            let line = serde_json::to_vec(&OutputRecord::from(&record)).unwrap();
+            let given = InputRecord::read(&line).unwrap();
             assert_eq!(given.key.as_deref(), key);
             assert_eq!(given.value.as_deref(), value);
             assert_eq!(given.timestamp, Some(1_796_119_200_000));
@@ -228,17 +228,17 @@ mod tests {
             timestamp: Timestamp::NONE,
             ..record(None, Some(b"old"))
         };
-        let line = serde_json::to_string(&Printed::from(&record)).unwrap();
+        let line = serde_json::to_string(&OutputRecord::from(&record)).unwrap();
         assert!(line.contains(r#""timestamp":null,"time":null"#), "{line}");
-        assert_eq!(Given::read(line.as_bytes()).unwrap().timestamp, None);
+        assert_eq!(InputRecord::read(line.as_bytes()).unwrap().timestamp, None);
     }
 
     #[test]
     fn a_line_by_hand_needs_a_value_and_may_have_a_readable_time() {
-        let given = Given::read(br#"{"value":"x","time":"2026-12-01T10:00:00Z"}"#).unwrap();
+        let given = InputRecord::read(br#"{"value":"x","time":"2026-12-01T10:00:00Z"}"#).unwrap();
         assert_eq!(given.timestamp, Some(1_796_119_200_000));
         assert_eq!(given.value, Some(b"x".to_vec()));
-        assert_eq!(Given::read(br#"{"value":null}"#).unwrap().value, None);
+        assert_eq!(InputRecord::read(br#"{"value":null}"#).unwrap().value, None);
         for (line, what) in [
             (&br#"{"key":"x"}"#[..], "no `value`"),
             (br#"{"valu":"x"}"#, "unknown field `valu`"),
@@ -248,7 +248,7 @@ mod tests {
             (br#"{"value":"x","time":"soon"}"#, "expected a time"),
             (b"x", "expected value"),
         ] {
-            let error = Given::read(line).unwrap_err().to_string();
+            let error = InputRecord::read(line).unwrap_err().to_string();
             assert!(error.contains(what), "{error}");
         }
     }

@@ -14,11 +14,11 @@ const PORTIONS: usize = 8;
 const MAX_LINE_BYTES: usize = 256 << 20;
 
 /// Some whole lines, without their line ends.
-pub(crate) type Portion = io::Result<Vec<Bytes>>;
+pub(crate) type LineChunk = io::Result<Vec<Bytes>>;
 
 /// Starts reading; the channel ends with the input. The thread may stay blocked in a read until the
 /// process ends.
-pub(crate) fn read_stdin() -> io::Result<mpsc::Receiver<Portion>> {
+pub(crate) fn read_stdin() -> io::Result<mpsc::Receiver<LineChunk>> {
     let (sender, receiver) = mpsc::channel(PORTIONS);
     std::thread::Builder::new()
         .name("stdin".to_owned())
@@ -26,7 +26,7 @@ pub(crate) fn read_stdin() -> io::Result<mpsc::Receiver<Portion>> {
     Ok(receiver)
 }
 
-fn read(mut input: impl Read, sender: &mpsc::Sender<Portion>, max_line_bytes: usize) {
+fn read(mut input: impl Read, sender: &mpsc::Sender<LineChunk>, max_line_bytes: usize) {
     let mut buffer = BytesMut::new();
     let mut searched = 0;
     loop {

@@ -37,7 +37,7 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Layer, fmt, registry};
 
-use args::{Cli, Command, Contradiction};
+use args::{Cli, Command, UsageError};
 
 fn main() -> ExitCode {
     let cli = Cli::parse();
@@ -103,7 +103,7 @@ fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
 /// without a log.
 fn is_usage(error: &anyhow::Error) -> bool {
     error.downcast_ref::<ConfigError>().is_some()
-        || error.downcast_ref::<Contradiction>().is_some()
+        || error.downcast_ref::<UsageError>().is_some()
         || error.downcast_ref::<log::NotALog>().is_some()
         || matches!(
             error.downcast_ref::<ConnectError>(),

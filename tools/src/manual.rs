@@ -9,7 +9,7 @@ use clap::CommandFactory;
 use clap_complete::Shell;
 use corelog_protocol::nearest_name;
 
-use crate::args::{Cli, Contradiction};
+use crate::args::{Cli, UsageError};
 
 const NAME: &str = "corelog";
 
@@ -37,7 +37,7 @@ pub(crate) fn man(what: Option<&Path>) -> anyhow::Result<ExitCode> {
                     program.get_subcommands().map(|it| it.get_name()).collect();
                 let nearest = nearest_name(&name, commands.iter().copied());
                 let nearest = nearest.map_or(String::new(), |it| format!("did you mean `{it}`? "));
-                return Err(Contradiction(format!(
+                return Err(UsageError(format!(
                     "there is no command `{name}`: {nearest}`./{name}` would be a folder for all pages"
                 ))
                 .into());

@@ -15,13 +15,13 @@ fn stderr(output: &Output) -> String {
 }
 
 /// A broker with a topic `orders` of two partitions.
-struct Shop {
+struct Fixture {
     broker: BrokerProcess,
     /// Dropped after the broker.
     _folder: tempfile::TempDir,
 }
 
-impl Shop {
+impl Fixture {
     fn open() -> Self {
         let folder = tempfile::tempdir().unwrap();
         let broker = BrokerProcess::start(folder.path());
@@ -88,7 +88,7 @@ fn of_partitions(offsets: &Value, fields: [&str; 2]) -> Vec<(i64, [Option<i64>; 
 
 #[test]
 fn a_group_goes_on_where_its_last_member_ended() {
-    let shop = Shop::open();
+    let shop = Fixture::open();
     shop.order("0", &["apples", "pears"]);
     shop.order("1", &["plums"]);
     assert_eq!(shop.bill(&[]), ["apples", "pears", "plums"]);
@@ -104,7 +104,7 @@ fn a_group_goes_on_where_its_last_member_ended() {
 
 #[test]
 fn only_what_was_printed_is_committed() {
-    let shop = Shop::open();
+    let shop = Fixture::open();
     shop.order("0", &["1", "2", "3", "4", "5"]);
     assert_eq!(shop.bill(&["--max-messages", "2"]), ["1", "2"]);
     assert_eq!(shop.bill(&["--max-messages", "1"]), ["3"]);
@@ -122,7 +122,7 @@ fn only_what_was_printed_is_committed() {
 /// closed pipe must not count as consumed.
 #[test]
 fn what_could_not_be_printed_is_not_committed() {
-    let shop = Shop::open();
+    let shop = Fixture::open();
     shop.order("0", &["1", "2", "3"]);
     let consume = [
         "consume",
@@ -151,7 +151,7 @@ fn what_could_not_be_printed_is_not_committed() {
 /// `corelog consume | less`: a blocked stdout must not delay signals.
 #[test]
 fn a_reader_that_stands_still_holds_up_no_signal() {
-    let shop = Shop::open();
+    let shop = Fixture::open();
     let long = "x".repeat(1000);
     let lines = vec![long.as_str(); 1000];
     shop.order("0", &lines);
@@ -180,7 +180,7 @@ fn a_reader_that_stands_still_holds_up_no_signal() {
 
 #[test]
 fn a_new_group_begins_where_it_is_told() {
-    let shop = Shop::open();
+    let shop = Fixture::open();
     shop.order("0", &["old"]);
     assert!(shop.bill(&["--from", "end"]).is_empty());
     shop.order("0", &["new"]);
@@ -205,7 +205,7 @@ fn a_new_group_begins_where_it_is_told() {
 
 #[test]
 fn a_group_is_described_with_its_members_and_its_lag() {
-    let shop = Shop::open();
+    let shop = Fixture::open();
     shop.order("0", &["apples"]);
     let member = shop.member(1);
     let listed = shop.group_json(&["list"]);
@@ -249,7 +249,7 @@ fn a_group_is_described_with_its_members_and_its_lag() {
 
 #[test]
 fn offsets_are_reset_after_a_look_at_the_plan() {
-    let shop = Shop::open();
+    let shop = Fixture::open();
     shop.order("0", &["1", "2", "3", "4"]);
     shop.order("1", &["a", "b"]);
     assert_eq!(shop.bill(&[]).len(), 6);
@@ -295,7 +295,7 @@ fn offsets_are_reset_after_a_look_at_the_plan() {
 
 #[test]
 fn offsets_of_a_group_with_members_stay_theirs() {
-    let shop = Shop::open();
+    let shop = Fixture::open();
     shop.order("0", &["apples"]);
     let member = shop.member(1);
     let reset = [
@@ -321,7 +321,7 @@ fn offsets_of_a_group_with_members_stay_theirs() {
 
 #[test]
 fn groups_and_offsets_are_deleted() {
-    let shop = Shop::open();
+    let shop = Fixture::open();
     shop.order("0", &["apples"]);
     shop.order("1", &["plums"]);
     shop.bill(&[]);
@@ -339,7 +339,7 @@ fn groups_and_offsets_are_deleted() {
 
 #[test]
 fn what_is_not_there_is_named() {
-    let shop = Shop::open();
+    let shop = Fixture::open();
     for (arguments, expected) in [
         (
             &["describe", "absent"][..],

@@ -8,13 +8,13 @@ use tempfile::TempDir;
 
 use crate::harness::{BrokerProcess, Running};
 
-struct Shop {
+struct Fixture {
     broker: BrokerProcess,
     /// Dropped after the broker.
     _folder: TempDir,
 }
 
-impl Shop {
+impl Fixture {
     fn open(topics: &[(&str, &str)]) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let broker = BrokerProcess::start(folder.path());
@@ -61,7 +61,7 @@ fn sorted(lines: &str) -> Vec<&str> {
 
 #[test]
 fn what_is_consumed_as_json_can_be_produced_again() {
-    let shop = Shop::open(&[("orders", "1"), ("copy", "1")]);
+    let shop = Fixture::open(&[("orders", "1"), ("copy", "1")]);
     let headers = [
         "-H", "trace=7", "-H", "trace=8", "-H", "empty=", "-H", "none",
     ];
@@ -132,7 +132,7 @@ fn what_is_consumed_as_json_can_be_produced_again() {
 
 #[test]
 fn records_are_printed_as_a_template_says() {
-    let shop = Shop::open(&[("orders", "2")]);
+    let shop = Fixture::open(&[("orders", "2")]);
     shop.produce(
         &["orders", "-p", "1", "-k", "ann", "-H", "a=1"],
         "apples\npears\n",
@@ -162,7 +162,7 @@ fn records_are_printed_as_a_template_says() {
 
 #[test]
 fn reading_begins_at_the_last_records_or_at_a_time() {
-    let shop = Shop::open(&[("orders", "2")]);
+    let shop = Fixture::open(&[("orders", "2")]);
     let at = |time: &str, value: &str| format!("{{\"time\":\"{time}\",\"value\":\"{value}\"}}\n");
     let days = at("2026-12-01", "first") + &at("2026-12-02", "second") + &at("2026-12-03", "third");
     shop.produce(&["orders", "--json", "-p", "0"], &days);
@@ -215,7 +215,7 @@ fn reading_begins_at_the_last_records_or_at_a_time() {
 
 #[test]
 fn several_topics_are_read_by_name_and_by_pattern() {
-    let shop = Shop::open(&[("orders", "2"), ("orders-old", "1"), ("audit", "1")]);
+    let shop = Fixture::open(&[("orders", "2"), ("orders-old", "1"), ("audit", "1")]);
     for topic in ["orders", "orders-old", "audit"] {
         shop.produce(&[topic], &format!("{topic}\n"));
     }
@@ -271,7 +271,7 @@ fn several_topics_are_read_by_name_and_by_pattern() {
 
 #[test]
 fn a_topic_that_is_missing_is_told_with_what_to_do() {
-    let shop = Shop::open(&[("orders", "1")]);
+    let shop = Fixture::open(&[("orders", "1")]);
     for command in ["produce", "consume"] {
         let said = shop.refused(&[command, "order"]);
         assert!(said.contains("did you mean `orders`?"), "{said}");

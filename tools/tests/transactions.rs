@@ -9,14 +9,14 @@ use tokio::runtime::Runtime;
 use crate::harness::{BrokerProcess, corelog};
 
 /// A broker with a topic `orders` of two partitions.
-struct Shop {
+struct Fixture {
     /// The producers' runtime, which runs only while the test blocks on it.
     runtime: Runtime,
     broker: BrokerProcess,
     folder: tempfile::TempDir,
 }
 
-impl Shop {
+impl Fixture {
     fn open() -> Self {
         let folder = tempfile::tempdir().unwrap();
         let broker = BrokerProcess::start(folder.path());
@@ -100,7 +100,7 @@ const COMMITTED: &str = "-e --isolation-level read_committed";
 
 #[test]
 fn an_open_transaction_is_listed_described_and_aborted_in_all_its_partitions() {
-    let shop = Shop::open();
+    let shop = Fixture::open();
     assert_eq!(shop.json("transaction list"), json!([]));
     shop.commit("early", &[0]);
     let stuck = shop.begin("stuck", &[0, 1]);
@@ -172,7 +172,7 @@ fn an_open_transaction_is_listed_described_and_aborted_in_all_its_partitions() {
 /// transaction that was open.
 #[test]
 fn a_transaction_that_its_coordinator_has_lost_is_found_and_aborted() {
-    let mut shop = Shop::open();
+    let mut shop = Fixture::open();
     drop(shop.begin("lost", &[1]));
     shop.broker.terminate();
     let data = shop.folder.path();

@@ -17,7 +17,7 @@ use crate::latency::{Distribution, Latencies, LatencySummary, Micros};
 use crate::machine::{Machine, OTHERS_WORTH_SAYING, STEAL_WORTH_SAYING};
 use crate::plan::workload::Kind;
 use crate::timeline::{self, Timeline};
-use crate::workload::ledger::Verdict;
+use crate::workload::tracker::Verdict;
 
 /// The results and their context. Field names are the JSON format, which may only be extended.
 #[derive(Debug, Serialize, Deserialize)]
@@ -33,7 +33,7 @@ pub(crate) struct Report {
     pub(crate) settings: Settings,
     /// The workloads that were run instead of the default suite.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) workloads: Vec<Ran>,
+    pub(crate) workloads: Vec<WorkloadSummary>,
     /// Absent for external brokers, which may be on another machine.
     pub(crate) ceilings: Option<Ceilings>,
     /// Seconds that a step of every timeline takes.
@@ -51,7 +51,7 @@ pub(crate) struct Report {
     /// What could not be measured of these brokers, and why.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) notes: Vec<String>,
-    pub(crate) broker: Option<BrokerFigures>,
+    pub(crate) broker: Option<BrokerStats>,
     /// The share of the run's CPU time that the hypervisor gave to others.
     pub(crate) steal: f64,
     /// The share that went to other processes and to the kernel's own threads.
@@ -109,7 +109,7 @@ pub(crate) struct Settings {
 
 /// A workload as it was run.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Ran {
+pub(crate) struct WorkloadSummary {
     pub(crate) name: String,
     pub(crate) kind: Kind,
     /// Records per second, or `None` if unlimited.
@@ -307,7 +307,7 @@ pub(crate) struct Rebalance {
 
 /// From the broker's own metrics, at the end of the run.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct BrokerFigures {
+pub(crate) struct BrokerStats {
     /// Requests that reached a core that does not own their partition.
     pub(crate) mesh_hops: u64,
     /// Bytes appended, by shard.

@@ -17,14 +17,14 @@ use crate::interrupt;
 use crate::plan::{GroupPlan, Part};
 use crate::report::{Group, RateCeiling, Rebalance, Throughput};
 use crate::workload::clients;
-use crate::workload::consume::{Consumed, Stretch};
-use crate::workload::group::Gathering;
+use crate::workload::consume::{Consumed, OffsetRange};
+use crate::workload::group::GroupRun;
 use crate::workload::group::change::{Change, conduct};
 use crate::workload::group::load::{Sent, send};
 use crate::workload::group::member::Member;
-use crate::workload::ledger::{Ledger, Verdict};
 use crate::workload::payload::Payloads;
 use crate::workload::session::Topic;
+use crate::workload::tracker::{RecordTracker, Verdict};
 
 /// The load comes in small batches to every partition.
 const LOAD_BATCH: usize = 64 << 10;
@@ -32,7 +32,7 @@ const LOAD_BATCH: usize = 64 << 10;
 /// The result of one client task.
 enum Outcome {
     Sent(Sent),
-    Read(Ledger),
+    Read(RecordTracker),
     Changed(Option<Change>),
 }
 
@@ -84,14 +84,14 @@ impl Suite<'_> {
                 let who = if is_group { "group" } else { "plain consumers" };
                 let name = format!("read by {who}, slice {}", number + 1);
                 self.progress.step(name, expected);
-                let (slice, ledger) = match is_group {
+                let (slice, tracker) = match is_group {
                     true => self.read_as_group(plan, &topic.name, &written.stretches)?,
                     false => self.read_all(&written.stretches)?,
                 };
                 if interrupt::requested() {
                     return Ok(None);
                 }
-                let read = written.verdict(&ledger);
+                let read = written.verdict(&tracker);
                 let read = read.with_context(|| format!("read by {who}"))?;
                 if is_group {
                     verdict.add(read);
@@ -128,9 +128,9 @@ impl Suite<'_> {
         &self,
         plan: &GroupPlan,
         topic: &str,
-        stretches: &[Stretch],
-    ) -> Result<(Slice, Ledger)> {
-        let gathering = &Gathering::new(plan.members, stretches, 0);
+        stretches: &[OffsetRange],
+    ) -> Result<(Slice, RecordTracker)> {
+        let gathering = &GroupRun::new(plan.members, stretches, 0);
         let payloads = &Payloads::new(self.plan.record_size);
         let (session, progress) = (&self.session, self.progress.bytes());
         let group = &session.new_group();
@@ -147,8 +147,8 @@ impl Suite<'_> {
             })
         })?;
         self.delete_group(group)?;
-        let mut all = Ledger::default();
-        results.iter().for_each(|(_, ledger)| all.merge(ledger));
+        let mut all = RecordTracker::default();
+        results.iter().for_each(|(_, tracker)| all.merge(tracker));
         let consumed: Vec<&Consumed> = results.iter().map(|(consumed, _)| consumed).collect();
         Ok((Slice::of_consumers(&consumed, observed), all))
     }
@@ -163,12 +163,12 @@ impl Suite<'_> {
         self.progress
             .step("a member joins and leaves", plan.stretch * 4);
         let ends = self.ends(topic)?;
-        let gathering = Gathering::new(plan.members, &ends, self.plan.producers);
+        let gathering = GroupRun::new(plan.members, &ends, self.plan.producers);
         let outcomes = self.load_and_change(plan, &topic.name, &gathering)?;
         if interrupt::requested() {
             return Ok(None);
         }
-        let mut ledger = Ledger::default();
+        let mut tracker = RecordTracker::default();
         let (mut sent, mut acknowledged, mut change) = (Vec::new(), 0, None);
         let mut records_per_s = 0.0;
         for outcome in &outcomes {
@@ -178,11 +178,11 @@ impl Suite<'_> {
                     acknowledged += theirs.acknowledged;
                     records_per_s += theirs.records as f64 / theirs.elapsed.as_secs_f64().max(1e-9);
                 }
-                Outcome::Read(seen) => ledger.merge(seen),
+                Outcome::Read(seen) => tracker.merge(seen),
                 Outcome::Changed(noticed) => change = *noticed,
             }
         }
-        let read = ledger.account(&sent, acknowledged);
+        let read = tracker.account(&sent, acknowledged);
         let read = read.context("a member joins and leaves")?;
         verdict.add(read);
         let micros = |time: Duration| time.as_secs_f64() * 1e6;
@@ -204,7 +204,7 @@ impl Suite<'_> {
         &self,
         plan: &GroupPlan,
         topic: &str,
-        gathering: &Arc<Gathering>,
+        gathering: &Arc<GroupRun>,
     ) -> Result<Vec<Outcome>> {
         let (producers, members) = (self.plan.producers, plan.members);
         let rate = plan.rate as f64 / producers as f64;
@@ -229,11 +229,11 @@ impl Suite<'_> {
                     let number = task - producers;
                     let consumer = session.group_consumer(group).await?;
                     let member = Member::new(consumer, number, gathering, payloads, progress);
-                    let (_, ledger) = match number < members {
+                    let (_, tracker) = match number < members {
                         true => member.attend(topic).await?,
                         false => member.come_and_go(topic).await?,
                     };
-                    Outcome::Read(ledger)
+                    Outcome::Read(tracker)
                 } else {
                     Outcome::Changed(conduct(gathering, plan.stretch).await?)
                 };

@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::Result;
 use corelog_protocol::Durability;
 
-use super::latency::Stint;
+use super::latency::SendWindow;
 use super::{Suite, durabilities};
 use crate::latency::LatencySummary;
 use crate::plan::{KneePlan, Part};
@@ -84,7 +84,7 @@ impl Suite<'_> {
         let mut steps = Vec::new();
         while let Some(rate) = search.next() {
             let what = format!("{durability}, {rate} records/s");
-            let time = Stint {
+            let time = SendWindow {
                 warm_up: plan.step / 10,
                 total: plan.step,
             };

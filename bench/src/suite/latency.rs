@@ -13,12 +13,12 @@ use crate::interrupt;
 use crate::latency::Latencies;
 use crate::report::{Latency, LatencyCeiling, Until};
 use crate::workload::clients;
-use crate::workload::consume::{Consumed, Stretch, read_repeatedly, share_out};
-use crate::workload::end_to_end::{Exchange, Pace, Sent, receive, send};
-use crate::workload::ledger::Ledger;
+use crate::workload::consume::{Consumed, OffsetRange, read_repeatedly, share_out};
+use crate::workload::end_to_end::{LatencyRun, Pace, Sent, receive, send};
 use crate::workload::payload::{Epoch, Payloads};
 use crate::workload::session::Topic;
-use crate::workload::start_line::StartLine;
+use crate::workload::start_barrier::StartBarrier;
+use crate::workload::tracker::RecordTracker;
 
 /// A producer that waits for nothing sends each record at once.
 const LINGER_MS: u32 = 0;
@@ -27,7 +27,7 @@ const BATCH: usize = 64 << 10;
 
 /// How long records are sent.
 #[derive(Clone, Copy)]
-pub(super) struct Stint {
+pub(super) struct SendWindow {
     /// Records due before this are not measured. Both durations start once every producer's first
     /// record has arrived.
     pub(super) warm_up: Duration,
@@ -35,7 +35,7 @@ pub(super) struct Stint {
 }
 
 /// The result of a latency run. Latencies exclude the warm-up.
-pub(super) struct Exchanged {
+pub(super) struct LatencyResult {
     /// Records sent. Like `due`, this includes the warm-up.
     pub(super) records: u64,
     pub(super) due: u64,
@@ -47,7 +47,7 @@ pub(super) struct Exchanged {
 /// The result of one client task.
 enum Outcome {
     Sent(Sent, Latencies),
-    Received(Latencies, Ledger),
+    Received(Latencies, RecordTracker),
     CaughtUp(Consumed),
 }
 
@@ -55,7 +55,7 @@ impl Suite<'_> {
     pub(super) fn measure_latency(&mut self, durability: Durability) -> Result<Option<Latency>> {
         let rate = self.plan.rate;
         let what = self.subtitle(pace(durability, rate));
-        let time = Stint {
+        let time = SendWindow {
             warm_up: self.plan.times.warm_up,
             total: self.plan.times.latency,
         };
@@ -74,7 +74,7 @@ impl Suite<'_> {
         &mut self,
         what: String,
         began: Instant,
-        exchanged: Exchanged,
+        exchanged: LatencyResult,
     ) -> Latency {
         let sent = exchanged.records as f64 / exchanged.due.max(1) as f64;
         let latencies = exchanged.latencies;
@@ -97,9 +97,9 @@ impl Suite<'_> {
         &mut self,
         durability: Durability,
         rate: Option<u64>,
-        time: Stint,
+        time: SendWindow,
         what: &str,
-    ) -> Result<Option<Exchanged>> {
+    ) -> Result<Option<LatencyResult>> {
         if interrupt::requested() {
             return Ok(None);
         }
@@ -113,11 +113,11 @@ impl Suite<'_> {
     pub(super) fn exchange_on(
         &mut self,
         topic: &Topic,
-        backlog: &[Stretch],
+        backlog: &[OffsetRange],
         rate: Option<u64>,
-        time: Stint,
+        time: SendWindow,
         what: &str,
-    ) -> Result<Option<Exchanged>> {
+    ) -> Result<Option<LatencyResult>> {
         let ends = self.ends(topic)?;
         self.progress.step(format!("latency, {what}"), time.total);
         let (outcomes, observed) = self.watched_from_start(self.plan.producers, |line| {
@@ -125,7 +125,7 @@ impl Suite<'_> {
         })?;
         let mut caught_up = Vec::new();
         let mut latencies = Latencies::new();
-        let mut ledger = Ledger::default();
+        let mut tracker = RecordTracker::default();
         let (mut sent, mut due, mut acknowledged) = (Vec::new(), 0, 0);
         for outcome in &outcomes {
             match outcome {
@@ -138,22 +138,22 @@ impl Suite<'_> {
                 }
                 Outcome::Received(theirs, seen) => {
                     latencies.merge(theirs);
-                    ledger.merge(seen);
+                    tracker.merge(seen);
                 }
                 Outcome::CaughtUp(consumed) => caught_up.push(consumed),
             }
         }
         if self.plan.until == Until::Acknowledged && !interrupt::requested() {
             let written = self.written_since(&ends, sent.iter().sum())?;
-            ledger = self.read_all(&written)?.1;
+            tracker = self.read_all(&written)?.1;
         }
         if interrupt::requested() {
             return Ok(None);
         }
-        let verdict = ledger.account(&sent, acknowledged);
+        let verdict = tracker.account(&sent, acknowledged);
         self.verdict
             .add(verdict.with_context(|| format!("latency, {what}"))?);
-        Ok(Some(Exchanged {
+        Ok(Some(LatencyResult {
             records: sent.iter().sum(),
             due,
             latencies,
@@ -166,10 +166,10 @@ impl Suite<'_> {
     fn exchange(
         &self,
         topic: &Topic,
-        ends: &[Stretch],
-        backlog: &[Stretch],
-        (rate, time): (Option<u64>, Stint),
-        line: &StartLine<'_>,
+        ends: &[OffsetRange],
+        backlog: &[OffsetRange],
+        (rate, time): (Option<u64>, SendWindow),
+        line: &StartBarrier<'_>,
     ) -> Result<Vec<Outcome>> {
         let plan = self.plan;
         let producers = plan.producers;
@@ -177,7 +177,7 @@ impl Suite<'_> {
             Until::Consumed => plan.consumers.min(ends.len()),
             Until::Acknowledged => 0,
         };
-        let exchange = &Exchange {
+        let exchange = &LatencyRun {
             epoch: Epoch::now(),
             line,
             warm_up: time.warm_up,
@@ -211,9 +211,9 @@ impl Suite<'_> {
                         return Ok(Outcome::CaughtUp(read.await?));
                     }
                     let mine = share_out(ends, number, consumers);
-                    let (latencies, ledger) =
+                    let (latencies, tracker) =
                         receive(&mut receiver, &mine, &payloads, exchange).await?;
-                    return Ok(Outcome::Received(latencies, ledger));
+                    return Ok(Outcome::Received(latencies, tracker));
                 };
                 let linger_ms = plan.linger_ms.unwrap_or(LINGER_MS);
                 let unseen = AtomicU64::new(0);

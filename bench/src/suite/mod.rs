@@ -31,8 +31,8 @@ use crate::scratch::Scratch;
 use crate::servers::Servers;
 use crate::timeline;
 use crate::workload::clients;
-use crate::workload::ledger::Verdict;
 use crate::workload::session::{Session, Topic};
+use crate::workload::tracker::Verdict;
 use slice::Slice;
 use tail::Readers;
 
@@ -61,7 +61,7 @@ pub(crate) struct Suite<'a> {
 
 /// What a run has found out so far.
 #[derive(Default)]
-struct Figures {
+struct Measurements {
     throughput: Vec<Throughput>,
     latency: Vec<Latency>,
     knees: Vec<Knee>,
@@ -93,7 +93,7 @@ impl<'a> Suite<'a> {
     pub(crate) fn run(mut self) -> Result<Report> {
         let started = SystemTime::now().duration_since(UNIX_EPOCH);
         let cpu = CpuTimes::now();
-        let mut figures = Figures::default();
+        let mut figures = Measurements::default();
         let possible = self.all_possible(&mut figures)?;
         if let Some(scratch) = self.scratch {
             self.measure_ceilings(scratch)?;
@@ -129,12 +129,12 @@ impl<'a> Suite<'a> {
 
     /// Connects to the brokers and validates the plan as [`Suite::run`] does, without measuring.
     pub(crate) fn check(mut self) -> Result<()> {
-        self.all_possible(&mut Figures::default())?;
+        self.all_possible(&mut Measurements::default())?;
         Ok(())
     }
 
     /// Runs the default suite.
-    fn measure_everything(&mut self, parts: &[Part], figures: &mut Figures) -> Result<()> {
+    fn measure_everything(&mut self, parts: &[Part], figures: &mut Measurements) -> Result<()> {
         for part in parts {
             figures.throughput.extend(self.produce(part)?);
         }
@@ -151,7 +151,7 @@ impl<'a> Suite<'a> {
 
     /// The parts that the target supports, per workload or for the default suite. Checked up front,
     /// because a later error would discard earlier results.
-    fn all_possible(&mut self, figures: &mut Figures) -> Result<Vec<Vec<Part>>> {
+    fn all_possible(&mut self, figures: &mut Measurements) -> Result<Vec<Vec<Part>>> {
         let session = &self.session;
         let existing = clients::run_one(&self.plan.cores, || session.existing_topic())?;
         let durability = existing.as_ref().and_then(|(_, durability)| *durability);
@@ -175,7 +175,11 @@ impl<'a> Suite<'a> {
     }
 
     /// What can be measured here of the session's plan, for topics of that durability.
-    fn possible(&self, standing: Option<Durability>, figures: &mut Figures) -> Result<Vec<Part>> {
+    fn possible(
+        &self,
+        standing: Option<Durability>,
+        figures: &mut Measurements,
+    ) -> Result<Vec<Part>> {
         let session = &self.session;
         let possible = clients::run_one(&self.plan.cores, || session.possible(standing));
         let (parts, note) = possible?;
@@ -186,7 +190,7 @@ impl<'a> Suite<'a> {
     }
 
     /// Measures latency at each durability, and the knees if requested.
-    fn measure_latencies(&mut self, parts: &[Part], figures: &mut Figures) -> Result<()> {
+    fn measure_latencies(&mut self, parts: &[Part], figures: &mut Measurements) -> Result<()> {
         for durability in durabilities(parts) {
             figures.latency.extend(self.measure_latency(durability)?);
         }

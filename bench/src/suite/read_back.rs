@@ -8,22 +8,22 @@ use crate::interrupt;
 use crate::plan::Part;
 use crate::report::{RateCeiling, Throughput};
 use crate::workload::clients;
-use crate::workload::consume::{Consumed, Stretch, read_back, share_out};
-use crate::workload::ledger::Ledger;
+use crate::workload::consume::{Consumed, OffsetRange, read_back, share_out};
 use crate::workload::payload::Payloads;
+use crate::workload::tracker::RecordTracker;
 
 impl Suite<'_> {
     /// Reads the ranges with all consumers and notes how fast it went.
-    pub(super) fn read_back_all(&mut self, stretches: &[Stretch]) -> Result<Ledger> {
-        let (slice, ledger) = self.read_all(stretches)?;
+    pub(super) fn read_back_all(&mut self, stretches: &[OffsetRange]) -> Result<RecordTracker> {
+        let (slice, tracker) = self.read_all(stretches)?;
         if !interrupt::requested() {
             self.read_back.push(slice);
         }
-        Ok(ledger)
+        Ok(tracker)
     }
 
     /// Reads the ranges with all consumers.
-    pub(super) fn read_all(&self, stretches: &[Stretch]) -> Result<(Slice, Ledger)> {
+    pub(super) fn read_all(&self, stretches: &[OffsetRange]) -> Result<(Slice, RecordTracker)> {
         let consumers = self.plan.consumers.min(stretches.len());
         let payloads = &Payloads::new(self.plan.record_size);
         let (session, progress) = (&self.session, self.progress.bytes());
@@ -36,8 +36,8 @@ impl Suite<'_> {
                 }
             })
         })?;
-        let mut all = Ledger::default();
-        results.iter().for_each(|(_, ledger)| all.merge(ledger));
+        let mut all = RecordTracker::default();
+        results.iter().for_each(|(_, tracker)| all.merge(tracker));
         let consumed: Vec<&Consumed> = results.iter().map(|(consumed, _)| consumed).collect();
         Ok((Slice::of_consumers(&consumed, observed), all))
     }
@@ -55,14 +55,14 @@ impl Suite<'_> {
         for number in 0..part.slices {
             let step = format!("read from the disk, slice {}", number + 1);
             self.progress.step(step.clone(), part.slice.expected());
-            let ledger = self.read_back_all(&written.stretches)?;
+            let tracker = self.read_back_all(&written.stretches)?;
             if interrupt::requested() {
                 break;
             }
             if let Some(beside) = &beside {
                 self.read_beside(part, beside)?;
             }
-            let verdict = written.verdict(&ledger).context(step)?;
+            let verdict = written.verdict(&tracker).context(step)?;
             // The records were sent once, so count only the first pass.
             if number == 0 {
                 self.verdict.add(verdict);

@@ -12,9 +12,9 @@ use crate::embedded::is_broker_thread;
 use crate::latency::Distribution;
 use crate::machine::CpuTimes;
 use crate::report::{Busy, CpuPerGb, RateCeiling, Throughput};
-use crate::timeline::{Course, Timeline};
+use crate::timeline::{Timeline, Timelines};
 use crate::workload::consume::Consumed;
-use crate::workload::start_line::StartLine;
+use crate::workload::start_barrier::StartBarrier;
 
 /// What all clients of one slice moved together.
 pub(super) struct Slice {
@@ -28,7 +28,7 @@ pub(super) struct Observed {
     pub(super) busy: Busy,
     /// Of the broker's threads; zero if it is not in this process.
     pub(super) broker_cpu: CpuTime,
-    pub(super) course: Course,
+    pub(super) course: Timelines,
 }
 
 impl Slice {
@@ -58,7 +58,7 @@ impl Suite<'_> {
     pub(super) fn watched_from_start<T>(
         &self,
         clients: usize,
-        work: impl FnOnce(&StartLine<'_>) -> Result<T>,
+        work: impl FnOnce(&StartBarrier<'_>) -> Result<T>,
     ) -> Result<(T, Observed)> {
         let cores = &self.plan.cores;
         let look = || (ThreadTimes::of_named(is_broker_thread), CpuTimes::now());
@@ -66,9 +66,9 @@ impl Suite<'_> {
         let note = || {
             at_start.get_or_init(look);
         };
-        let line = StartLine::new(clients, &note);
+        let line = StartBarrier::new(clients, &note);
         let disk = self.disk.as_ref();
-        let (done, course) = Course::of(self.progress.bytes(), disk, || work(&line));
+        let (done, course) = Timelines::of(self.progress.bytes(), disk, || work(&line));
         let started = line.started().unwrap_or(called);
         let (threads, before) = at_start.get().unwrap_or(&at_call);
         let after = CpuTimes::now();
@@ -94,7 +94,7 @@ impl Suite<'_> {
     ) -> Throughput {
         let middle = |of: fn(&Slice) -> f64| median(slices.iter().map(of).collect());
         let mb_per_s = middle(|slice| slice.transfer.mb_per_s());
-        let joined = |of: fn(&Course) -> &Timeline| {
+        let joined = |of: fn(&Timelines) -> &Timeline| {
             Timeline::join(slices.iter().map(|slice| of(&slice.observed.course)))
         };
         let own_cores = self.plan.brokers.is_none() && !self.plan.cores.shared;

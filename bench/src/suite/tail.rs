@@ -19,7 +19,7 @@ use crate::interrupt;
 use crate::report::Throughput;
 use crate::workload::client::Sender;
 use crate::workload::clients;
-use crate::workload::consume::{Consumed, Stretch, read_ahead, read_repeatedly, share_out};
+use crate::workload::consume::{Consumed, OffsetRange, read_ahead, read_repeatedly, share_out};
 use crate::workload::payload::{Epoch, Payloads, Stamp};
 
 /// Minimum partition count, so that a pass is long compared with the round trip that starts it.
@@ -61,9 +61,9 @@ impl Suite<'_> {
         let filled = self.fill(&before)?;
         let stretches = self.written_since(&before, filled)?;
         // Check every record once here, since the timed passes only count batches.
-        let (_, ledger) = self.read_all(&stretches)?;
+        let (_, tracker) = self.read_all(&stretches)?;
         if !interrupt::requested() {
-            let verdict = ledger.account(&[filled], filled);
+            let verdict = tracker.account(&[filled], filled);
             self.verdict.add(verdict.context("consume from the tail")?);
         }
         let mut slices = Vec::new();
@@ -91,7 +91,7 @@ impl Suite<'_> {
     }
 
     /// Writes the records to be read into every partition; returns how many.
-    fn fill(&self, partitions: &[Stretch]) -> Result<u64> {
+    fn fill(&self, partitions: &[OffsetRange]) -> Result<u64> {
         let record_size = self.plan.record_size;
         let records = (BYTES_EACH / record_size).max(1) as u64;
         let session = &self.session;
@@ -112,7 +112,12 @@ impl Suite<'_> {
     }
 
     /// One slice: pass after pass until its time is over.
-    fn read_tail(&self, stretches: &[Stretch], readers: Readers, time: Duration) -> Result<Slice> {
+    fn read_tail(
+        &self,
+        stretches: &[OffsetRange],
+        readers: Readers,
+        time: Duration,
+    ) -> Result<Slice> {
         let consumers = self.plan.consumers;
         let (session, progress) = (&self.session, self.progress.bytes());
         let (consumed, observed) = self.watched_from_start(consumers, |line| {
@@ -137,7 +142,7 @@ impl Suite<'_> {
 }
 
 /// As [`share_out`], but consumers in excess read what others read as well.
-fn share_of_tail(stretches: &[Stretch], number: usize, consumers: usize) -> Vec<Stretch> {
+fn share_of_tail(stretches: &[OffsetRange], number: usize, consumers: usize) -> Vec<OffsetRange> {
     if consumers > stretches.len() {
         vec![stretches[number % stretches.len()].clone()]
     } else {
@@ -147,7 +152,7 @@ fn share_of_tail(stretches: &[Stretch], number: usize, consumers: usize) -> Vec<
 
 async fn send_to(
     sender: &mut Sender<'_>,
-    stretch: &Stretch,
+    stretch: &OffsetRange,
     payloads: &mut Payloads,
     sequences: Range<u64>,
 ) -> Result<()> {

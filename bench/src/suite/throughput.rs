@@ -13,12 +13,12 @@ use crate::latency::Latencies;
 use crate::plan::{self, OnePartition, Part};
 use crate::report::{RateCeiling, Throughput};
 use crate::workload::clients;
-use crate::workload::consume::Stretch;
-use crate::workload::ledger::{Ledger, Verdict};
+use crate::workload::consume::OffsetRange;
 use crate::workload::payload::{Epoch, Payloads};
 use crate::workload::produce::{Load, Produced, produce};
 use crate::workload::session::Topic;
-use crate::workload::start_line::StartLine;
+use crate::workload::start_barrier::StartBarrier;
+use crate::workload::tracker::{RecordTracker, Verdict};
 
 /// Kafka's own default since version 4.
 pub(super) const LINGER_MS: u32 = 5;
@@ -28,7 +28,7 @@ const LONGEST_BREATH: usize = 64 << 10;
 
 /// What was written once.
 pub(super) struct Written {
-    pub(super) stretches: Vec<Stretch>,
+    pub(super) stretches: Vec<OffsetRange>,
     /// By producer.
     pub(super) sent: Vec<u64>,
     pub(super) acknowledged: u64,
@@ -36,7 +36,7 @@ pub(super) struct Written {
 
 impl Written {
     /// Checks that `read` contains all the written records.
-    pub(super) fn verdict(&self, read: &Ledger) -> Result<Verdict> {
+    pub(super) fn verdict(&self, read: &RecordTracker) -> Result<Verdict> {
         read.account(&self.sent, self.acknowledged)
     }
 }
@@ -132,11 +132,11 @@ impl Suite<'_> {
         let acknowledged = all().map(|part| part.acknowledged).sum();
         let stretches = self.written_since(&before, sent.iter().sum())?;
         self.progress.step(format!("read back, {name}"), expected);
-        let ledger = self.read_back_all(&stretches)?;
+        let tracker = self.read_back_all(&stretches)?;
         if interrupt::requested() {
             return Ok(None);
         }
-        let verdict = ledger.account(&sent, acknowledged);
+        let verdict = tracker.account(&sent, acknowledged);
         self.verdict
             .add(verdict.context(format!("produce, {name}"))?);
         for part in &produced {
@@ -194,13 +194,13 @@ impl Suite<'_> {
         part: &Part,
         topic: &Topic,
         first: usize,
-        line: Option<&StartLine<'_>>,
+        line: Option<&StartBarrier<'_>>,
     ) -> Result<Vec<Produced>> {
         let plan = self.plan;
         let producers = plan.producers as u64;
         let epoch = Epoch::now();
         clients::run(&plan.cores, plan.producers, |number| {
-            let place = line.map(StartLine::place);
+            let place = line.map(StartBarrier::place);
             async move {
                 let linger_ms = plan.linger_ms.unwrap_or(LINGER_MS);
                 let (batch, progress) = (part.batch_size.0, self.progress.bytes());
@@ -238,14 +238,18 @@ impl Suite<'_> {
         clients::run_one(&self.plan.cores, || session.delete_topic(topic))
     }
 
-    pub(super) fn ends(&self, topic: &Topic) -> Result<Vec<Stretch>> {
+    pub(super) fn ends(&self, topic: &Topic) -> Result<Vec<OffsetRange>> {
         let session = &self.session;
         clients::run_one(&self.plan.cores, || session.ends(topic))
     }
 
     /// Waits for `sent` records to arrive, and returns each partition's offset range since
     /// `before`.
-    pub(super) fn written_since(&self, before: &[Stretch], sent: u64) -> Result<Vec<Stretch>> {
+    pub(super) fn written_since(
+        &self,
+        before: &[OffsetRange],
+        sent: u64,
+    ) -> Result<Vec<OffsetRange>> {
         let session = &self.session;
         clients::run_one(&self.plan.cores, || session.written_since(before, sent))
     }

@@ -5,20 +5,20 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 
-use super::latency::{Stint, pace};
+use super::latency::{SendWindow, pace};
 use super::tail::Readers;
-use super::{Figures, Suite};
+use super::{Measurements, Suite};
 use crate::interrupt;
 use crate::plan::workload::{Kind, Workload};
 use crate::plan::{GroupPlan, KneePlan, Part};
-use crate::report::{Ran, RateCeiling};
+use crate::report::{RateCeiling, WorkloadSummary};
 
 impl Suite<'_> {
     /// `possible`: what can be measured of each.
     pub(super) fn run_workloads(
         &mut self,
         possible: &[Vec<Part>],
-        figures: &mut Figures,
+        figures: &mut Measurements,
     ) -> Result<()> {
         let whole = self.plan;
         for (Workload { kind, plan, .. }, parts) in whole.workloads.iter().zip(possible) {
@@ -35,7 +35,12 @@ impl Suite<'_> {
         Ok(())
     }
 
-    fn run_workload(&mut self, kind: Kind, parts: &[Part], figures: &mut Figures) -> Result<()> {
+    fn run_workload(
+        &mut self,
+        kind: Kind,
+        parts: &[Part],
+        figures: &mut Measurements,
+    ) -> Result<()> {
         match kind {
             Kind::Produce | Kind::ManyPartitions => {
                 for part in parts {
@@ -70,15 +75,15 @@ impl Suite<'_> {
 
     /// Producers at a rate and consumers that read along, while one more reads what was written
     /// before.
-    fn mix(&mut self, part: &Part, figures: &mut Figures) -> Result<()> {
+    fn mix(&mut self, part: &Part, figures: &mut Measurements) -> Result<()> {
         if interrupt::requested() {
             return Ok(());
         }
         let durability = part.durability;
         let topic = self.topic(durability, self.plan.partitions)?;
         let backlog = self.write_once(part, &topic)?;
-        let (_, ledger) = self.read_all(&backlog.stretches)?;
-        let time = Stint {
+        let (_, tracker) = self.read_all(&backlog.stretches)?;
+        let time = SendWindow {
             warm_up: self.plan.times.warm_up,
             total: self.plan.times.latency,
         };
@@ -92,7 +97,7 @@ impl Suite<'_> {
             return Ok(());
         };
         let verdict = backlog
-            .verdict(&ledger)
+            .verdict(&tracker)
             .context("the records to catch up on")?;
         self.verdict.add(verdict);
         let caught_up = self.subtitle(format!("{durability}, catching up"));
@@ -114,8 +119,8 @@ impl Suite<'_> {
     }
 
     /// For the report.
-    pub(super) fn ran(&self, workload: &Workload) -> Ran {
-        Ran {
+    pub(super) fn ran(&self, workload: &Workload) -> WorkloadSummary {
+        WorkloadSummary {
             name: workload.name.clone(),
             kind: workload.kind,
             rate: workload.plan.rate,

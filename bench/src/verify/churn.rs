@@ -11,7 +11,7 @@ use serde::Serialize;
 use tokio::task::JoinHandle;
 
 use super::Run;
-use super::members::{self, Group, Orders};
+use super::members::{self, Group, MemberControl};
 
 /// How long a member may take to leave.
 const LEAVING: Duration = Duration::from_secs(60);
@@ -36,7 +36,7 @@ pub(super) struct Members {
 }
 
 struct Member {
-    orders: Arc<Orders>,
+    orders: Arc<MemberControl>,
     task: JoinHandle<Result<()>>,
 }
 
@@ -58,7 +58,7 @@ impl Members {
     }
 
     fn join(&mut self) {
-        let orders = Arc::new(Orders::default());
+        let orders = Arc::new(MemberControl::default());
         let member = members::run(Arc::clone(&self.run), self.group, Arc::clone(&orders));
         let task = tokio::spawn(member);
         self.running.push(Member { orders, task });

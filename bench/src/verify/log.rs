@@ -16,7 +16,7 @@ pub(crate) struct Sent {
 }
 
 /// Reads a log that should hold what was sent.
-pub(crate) struct LogJudge {
+pub(crate) struct LogChecker {
     keys: Vec<Key>,
     /// Key and sequence number of skipped records.
     missed: BTreeSet<(u32, u64)>,
@@ -30,7 +30,7 @@ struct Key {
     partition: Option<i32>,
 }
 
-impl LogJudge {
+impl LogChecker {
     pub(crate) fn new(keys: usize) -> Self {
         Self {
             keys: vec![Key::default(); keys],
@@ -98,7 +98,7 @@ mod tests {
     /// Two keys of three records each, all acknowledged; the log as given: partition, key,
     /// sequence.
     fn judged(log: &[(i32, u32, u64)]) -> Vec<FaultKind> {
-        let mut judge = LogJudge::new(2);
+        let mut judge = LogChecker::new(2);
         for (offset, (partition, key, sequence)) in log.iter().enumerate() {
             judge.read(*partition, offset as i64, Some((*key, *sequence)));
         }
@@ -167,7 +167,7 @@ mod tests {
             log.push(stranger);
             assert_eq!(judged(&log), [FaultKind::Stranger], "{stranger:?}");
         }
-        let mut judge = LogJudge::new(1);
+        let mut judge = LogChecker::new(1);
         judge.read(0, 0, None);
         let (faults, _) = judge.finish(&[Sent::default()]);
         assert_eq!(faults.counts[&FaultKind::Stranger], 1);
@@ -180,7 +180,7 @@ mod tests {
             acknowledged: 1,
         };
         for there in [1, 2] {
-            let mut judge = LogJudge::new(1);
+            let mut judge = LogChecker::new(1);
             for sequence in 0..there {
                 judge.read(0, sequence as i64, Some((0, sequence)));
             }

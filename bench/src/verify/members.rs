@@ -46,21 +46,21 @@ impl Group {
 
 /// What a member is told to do.
 #[derive(Default)]
-pub(super) struct Orders {
+pub(super) struct MemberControl {
     pub(super) leave: AtomicBool,
     pub(super) stall: AtomicBool,
 }
 
 /// The partitions that a member has, and the offset that comes next in each; `None` before the
 /// first.
-type Held = Arc<Mutex<HashMap<i32, Option<usize>>>>;
+type AssignedPositions = Arc<Mutex<HashMap<i32, Option<usize>>>>;
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Reads as a member until it is told to leave.
-pub(super) async fn run(run: Arc<Run>, group: Group, orders: Arc<Orders>) -> Result<()> {
+pub(super) async fn run(run: Arc<Run>, group: Group, orders: Arc<MemberControl>) -> Result<()> {
     let config = run
         .config()
         .set("group.id", group.id())
@@ -70,7 +70,7 @@ pub(super) async fn run(run: Arc<Run>, group: Group, orders: Arc<Orders>) -> Res
     let mut consumer = GroupConsumer::new(&config)
         .await
         .context("cannot start a consumer")?;
-    let held = Held::default();
+    let held = AssignedPositions::default();
     consumer.set_rebalance_listener(Listener {
         run: Arc::clone(&run),
         group,
@@ -120,7 +120,7 @@ fn note_error(run: &Run, error: &GroupError) {
     run.faults().note(FaultKind::ConsumerFailed, what);
 }
 
-fn process(run: &Run, held: &Held, records: &[ConsumerRecord]) {
+fn process(run: &Run, held: &AssignedPositions, records: &[ConsumerRecord]) {
     let mut held = lock(held);
     let mut processed = run.processed();
     for record in records {
@@ -173,7 +173,7 @@ fn index(partition: PartitionIndex) -> usize {
 struct Listener {
     run: Arc<Run>,
     group: Group,
-    held: Held,
+    held: AssignedPositions,
 }
 
 impl Listener {

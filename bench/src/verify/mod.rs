@@ -51,7 +51,7 @@ use crate::scratch::Scratch;
 use crate::workload::payload::{Epoch, Payloads};
 use broker::{BrokerProcess, Setup};
 use faults::Faults;
-use log::{LogJudge, Sent};
+use log::{LogChecker, Sent};
 use members::Group;
 use processed::Processed;
 use store::Store;
@@ -272,11 +272,11 @@ async fn verify(
     Ok(report)
 }
 
-type Killing = JoinHandle<Result<(BrokerProcess, Vec<Duration>)>>;
+type KillerThread = JoinHandle<Result<(BrokerProcess, Vec<Duration>)>>;
 
 /// Stops the load after its duration, or when the broker fails permanently. Returns how long it
 /// ran.
-async fn wait_out(run: &Run, killing: Option<&Killing>) -> Duration {
+async fn wait_out(run: &Run, killing: Option<&KillerThread>) -> Duration {
     let began = Instant::now();
     // The thread that kills ends with the load, or with an error.
     let is_broken =
@@ -406,7 +406,7 @@ async fn read_log(run: &Run, ends: &[usize], sent: &[Sent]) -> Result<(Faults, u
         consumer.seek(partition, SeekTo::Beginning).await?;
     }
     let payloads = Payloads::new(run.plan.record_size);
-    let mut judge = LogJudge::new(run.plan.keys);
+    let mut judge = LogChecker::new(run.plan.keys);
     let total: usize = ends.iter().sum();
     let mut read = 0;
     let mut last = Instant::now();

@@ -8,8 +8,8 @@ use corelog_client::TopicPartition;
 use corelog_protocol::Offset;
 
 use super::client::{Received, Receiver};
-use super::ledger::Ledger;
 use super::payload::Payloads;
+use super::tracker::RecordTracker;
 use crate::interrupt;
 
 /// How long a consumer waits for the next records before it gives up.
@@ -20,13 +20,13 @@ const POLL: Duration = Duration::from_millis(200);
 
 /// The part of a partition to be read.
 #[derive(Clone, Debug)]
-pub(crate) struct Stretch {
+pub(crate) struct OffsetRange {
     pub(crate) partition: TopicPartition,
     pub(crate) start: Offset,
     pub(crate) end: Offset,
 }
 
-impl Stretch {
+impl OffsetRange {
     /// The number of records in the range.
     pub(crate) fn length(&self) -> u64 {
         u64::try_from(self.end.get() - self.start.get()).unwrap_or(0)
@@ -62,7 +62,11 @@ impl Consumed {
 }
 
 /// Which consumer reads which ranges.
-pub(crate) fn share_out(stretches: &[Stretch], consumer: usize, consumers: usize) -> Vec<Stretch> {
+pub(crate) fn share_out(
+    stretches: &[OffsetRange],
+    consumer: usize,
+    consumers: usize,
+) -> Vec<OffsetRange> {
     let mine = stretches.iter().skip(consumer).step_by(consumers);
     mine.cloned().collect()
 }
@@ -70,29 +74,29 @@ pub(crate) fn share_out(stretches: &[Stretch], consumer: usize, consumers: usize
 /// Reads all ranges once, tracking every record.
 pub(crate) async fn read_back(
     receiver: &mut Receiver,
-    stretches: &[Stretch],
+    stretches: &[OffsetRange],
     payloads: &Payloads,
     progress: &AtomicU64,
-) -> Result<(Consumed, Ledger)> {
-    let mut ledger = Ledger::default();
+) -> Result<(Consumed, RecordTracker)> {
+    let mut tracker = RecordTracker::default();
     let mut consumed = Consumed::start();
-    let mut way = Way::begin(receiver, stretches).await?;
+    let mut way = ReadProgress::begin(receiver, stretches).await?;
     while !way.is_done() && !interrupt::requested() {
         let received = receiver.poll(POLL, |partition, value| {
-            ledger.enter(partition.get(), payloads.check(value));
+            tracker.enter(partition.get(), payloads.check(value));
         });
         consumed.add(received.await?, progress);
         way.look(receiver)?;
     }
     consumed.ended = Instant::now();
-    Ok((consumed, ledger))
+    Ok((consumed, tracker))
 }
 
 /// Reads all ranges repeatedly until it is over. Batches are validated, their CRC included, but the
 /// records in them are only counted.
 pub(crate) async fn read_repeatedly(
     receiver: &mut Receiver,
-    stretches: &[Stretch],
+    stretches: &[OffsetRange],
     is_over: impl Fn() -> bool,
     progress: &AtomicU64,
 ) -> Result<Consumed> {
@@ -105,19 +109,19 @@ pub(crate) async fn read_repeatedly(
 }
 
 /// An unmeasured pass that keeps client startup out of the measurement.
-pub(crate) async fn read_ahead(receiver: &mut Receiver, stretches: &[Stretch]) -> Result<()> {
+pub(crate) async fn read_ahead(receiver: &mut Receiver, stretches: &[OffsetRange]) -> Result<()> {
     let (mut unmeasured, unseen) = (Consumed::start(), AtomicU64::new(0));
     read_through(receiver, stretches, || false, &mut unmeasured, &unseen).await
 }
 
 async fn read_through(
     receiver: &mut Receiver,
-    stretches: &[Stretch],
+    stretches: &[OffsetRange],
     is_over: impl Fn() -> bool,
     consumed: &mut Consumed,
     progress: &AtomicU64,
 ) -> Result<()> {
-    let mut way = Way::begin(receiver, stretches).await?;
+    let mut way = ReadProgress::begin(receiver, stretches).await?;
     while !way.is_done() && !is_over() && !interrupt::requested() {
         consumed.add(receiver.poll_batches(POLL).await?, progress);
         way.look(receiver)?;
@@ -128,24 +132,24 @@ async fn read_through(
 /// Makes a consumer read the partitions of `stretches` from an offset of each on.
 pub(crate) async fn start_at(
     receiver: &mut Receiver,
-    stretches: &[Stretch],
-    offset: impl Fn(&Stretch) -> Offset,
+    stretches: &[OffsetRange],
+    offset: impl Fn(&OffsetRange) -> Offset,
 ) -> Result<()> {
-    let place = |stretch: &Stretch| (stretch.partition.clone(), offset(stretch));
+    let place = |stretch: &OffsetRange| (stretch.partition.clone(), offset(stretch));
     let places: Vec<_> = stretches.iter().map(place).collect();
     receiver.start_at(&places).await
 }
 
 /// How far a consumer has come through its ranges.
-struct Way {
-    left: Vec<Stretch>,
+struct ReadProgress {
+    left: Vec<OffsetRange>,
     position_sum: i64,
     moved_at: Instant,
 }
 
-impl Way {
-    async fn begin(receiver: &mut Receiver, stretches: &[Stretch]) -> Result<Self> {
-        let left: Vec<Stretch> = stretches
+impl ReadProgress {
+    async fn begin(receiver: &mut Receiver, stretches: &[OffsetRange]) -> Result<Self> {
+        let left: Vec<OffsetRange> = stretches
             .iter()
             .filter(|stretch| stretch.start < stretch.end)
             .cloned()

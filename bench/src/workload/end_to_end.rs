@@ -12,10 +12,10 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 
 use super::client::{Receiver, Sender};
-use super::consume::{Stretch, start_at};
-use super::ledger::Ledger;
+use super::consume::{OffsetRange, start_at};
 use super::payload::{Epoch, Payloads, Stamp};
-use super::start_line::{Place, StartLine};
+use super::start_barrier::{BarrierGuard, StartBarrier};
+use super::tracker::RecordTracker;
 use crate::interrupt;
 use crate::latency::{Latencies, RecentLatencies};
 use crate::report::Until;
@@ -40,17 +40,17 @@ pub(crate) enum Pace {
 }
 
 /// What producers and consumers of one measurement share.
-pub(crate) struct Exchange<'a> {
+pub(crate) struct LatencyRun<'a> {
     pub(crate) epoch: Epoch,
     /// The clock starts when the first record of each producer has arrived.
-    pub(crate) line: &'a StartLine<'a>,
+    pub(crate) line: &'a StartBarrier<'a>,
     /// Records that are due in this time are sent but not measured.
     pub(crate) warm_up: Duration,
     /// The warm-up included.
     pub(crate) total: Duration,
     /// Consumers that are not yet reading.
     pub(crate) awaited: AtomicUsize,
-    /// Producers that may still send, each holding a [`Sending`].
+    /// Producers that may still send, each holding a [`ProducerGuard`].
     pub(crate) sending: AtomicUsize,
     pub(crate) sent: AtomicU64,
     /// Distinct records received.
@@ -60,10 +60,10 @@ pub(crate) struct Exchange<'a> {
     pub(crate) recent: &'a RecentLatencies,
 }
 
-impl Exchange<'_> {
+impl LatencyRun<'_> {
     /// A producer's guard. Take it before anything in the producer can fail.
-    pub(crate) fn sending(&self) -> Sending<'_> {
-        Sending(self)
+    pub(crate) fn sending(&self) -> ProducerGuard<'_> {
+        ProducerGuard(self)
     }
 
     fn is_measured(&self, due: Duration) -> bool {
@@ -89,9 +89,9 @@ impl Exchange<'_> {
 }
 
 /// Keeps the consumers reading. Dropping it, also on error, signals that the producer is done.
-pub(crate) struct Sending<'a>(&'a Exchange<'a>);
+pub(crate) struct ProducerGuard<'a>(&'a LatencyRun<'a>);
 
-impl Drop for Sending<'_> {
+impl Drop for ProducerGuard<'_> {
     fn drop(&mut self) {
         self.0.sending.fetch_sub(1, Ordering::AcqRel);
     }
@@ -113,12 +113,12 @@ pub(crate) async fn send(
     (topic, number): (&str, u32),
     payloads: &mut Payloads,
     pace: Pace,
-    place: Place<'_>,
-    exchange: &Exchange<'_>,
+    place: BarrierGuard<'_>,
+    exchange: &LatencyRun<'_>,
 ) -> Result<Sent> {
     sender.prepare(topic).await?;
     wait_until(|| exchange.awaited.load(Ordering::Acquire) == 0).await;
-    let mut answers = Answers {
+    let mut answers = PendingAcks {
         exchange,
         sent: 0,
         awaited: VecDeque::new(),
@@ -178,14 +178,14 @@ async fn wait_until(is_so: impl Fn() -> bool) {
 }
 
 /// The acknowledgements that a producer waits for.
-struct Answers<'a> {
-    exchange: &'a Exchange<'a>,
+struct PendingAcks<'a> {
+    exchange: &'a LatencyRun<'a>,
     sent: u64,
     /// Due times of pending records, if latency is measured to the acknowledgement.
     awaited: VecDeque<Duration>,
 }
 
-impl Answers<'_> {
+impl PendingAcks<'_> {
     /// Sends the next record, of that producer to that topic.
     async fn send(
         &mut self,
@@ -248,12 +248,12 @@ impl Answers<'_> {
 /// Reads what comes after `stretches` until every record sent was received.
 pub(crate) async fn receive(
     receiver: &mut Receiver,
-    stretches: &[Stretch],
+    stretches: &[OffsetRange],
     payloads: &Payloads,
-    exchange: &Exchange<'_>,
-) -> Result<(Latencies, Ledger)> {
+    exchange: &LatencyRun<'_>,
+) -> Result<(Latencies, RecordTracker)> {
     let mut latencies = Latencies::new();
-    let mut ledger = Ledger::default();
+    let mut tracker = RecordTracker::default();
     start_at(receiver, stretches, |stretch| stretch.end).await?;
     let mut ready = false;
     let mut moved_at = Instant::now();
@@ -263,7 +263,7 @@ pub(crate) async fn receive(
             // All records of a poll share one arrival time.
             let now = *now.get_or_insert_with(|| exchange.epoch.elapsed());
             let stamp = payloads.check(value);
-            received += u64::from(ledger.enter(partition.get(), stamp));
+            received += u64::from(tracker.enter(partition.get(), stamp));
             if let Some(stamp) = stamp
                 && exchange.is_measured(stamp.due)
             {
@@ -284,10 +284,10 @@ pub(crate) async fn receive(
         let all = exchange.received.fetch_add(received, Ordering::AcqRel) + received;
         let over = exchange.sending.load(Ordering::Acquire) == 0;
         if over && (all >= exchange.sent.load(Ordering::Acquire) || moved_at.elapsed() > PATIENCE) {
-            return Ok((latencies, ledger));
+            return Ok((latencies, tracker));
         }
         if interrupt::requested() {
-            return Ok((latencies, ledger));
+            return Ok((latencies, tracker));
         }
     }
 }

@@ -7,7 +7,7 @@ use corelog_protocol::PartitionIndex;
 
 use super::client::Sender;
 use super::payload::{Epoch, Payloads, Stamp};
-use super::start_line::Place;
+use super::start_barrier::BarrierGuard;
 use crate::interrupt;
 use crate::latency::Latencies;
 
@@ -23,7 +23,7 @@ pub(crate) struct Load<'a> {
     pub(crate) number: u32,
     pub(crate) epoch: Epoch,
     /// The barrier to wait at after one unmeasured record. `None` starts immediately.
-    pub(crate) place: Option<Place<'a>>,
+    pub(crate) place: Option<BarrierGuard<'a>>,
     /// How long it sends, at most, and how much.
     pub(crate) time: Option<Duration>,
     pub(crate) records: u64,

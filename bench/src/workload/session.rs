@@ -15,7 +15,7 @@ use super::client::nats::{NatsAdmin, NatsReceiver, NatsSender};
 #[cfg(feature = "redis")]
 use super::client::redis::{RedisAdmin, RedisReceiver, RedisSender};
 use super::client::{Admin, Receiver, Sender, SenderOptions, TopicOptions};
-use super::consume::Stretch;
+use super::consume::OffsetRange;
 use crate::interrupt;
 use crate::plan::{Part, Plan};
 use crate::servers::Servers;
@@ -256,7 +256,7 @@ impl<'a> Session<'a> {
     }
 
     /// Each partition's end offset, as an empty range.
-    pub(crate) async fn ends(&self, topic: &Topic) -> Result<Vec<Stretch>> {
+    pub(crate) async fn ends(&self, topic: &Topic) -> Result<Vec<OffsetRange>> {
         let name = &topic.name;
         let partitions: Vec<TopicPartition> = (0..topic.partitions)
             .map(|index| TopicPartition::new(name.as_str(), PartitionIndex::new(index)))
@@ -268,9 +268,9 @@ impl<'a> Session<'a> {
     /// be in flight. On timeout it returns fewer, and the read-back reports which are missing.
     pub(crate) async fn written_since(
         &self,
-        before: &[Stretch],
+        before: &[OffsetRange],
         sent: u64,
-    ) -> Result<Vec<Stretch>> {
+    ) -> Result<Vec<OffsetRange>> {
         let receiver = self.receiver().await?;
         let partitions: Vec<TopicPartition> = before
             .iter()
@@ -284,7 +284,7 @@ impl<'a> Session<'a> {
         loop {
             let ends = ends_of(&receiver, partitions.clone()).await?;
             let written = between(before, ends);
-            let arrived: u64 = written.iter().map(Stretch::length).sum();
+            let arrived: u64 = written.iter().map(OffsetRange::length).sum();
             if arrived >= sent || interrupt::requested() || Instant::now() >= deadline {
                 return Ok(written);
             }
@@ -327,11 +327,11 @@ fn some_of(
     Ok((parts, is_less.then(|| format!("{why}."))))
 }
 
-async fn ends_of(receiver: &Receiver, partitions: Vec<TopicPartition>) -> Result<Vec<Stretch>> {
+async fn ends_of(receiver: &Receiver, partitions: Vec<TopicPartition>) -> Result<Vec<OffsetRange>> {
     let ends = receiver.ends(&partitions).await?;
     let stretches = partitions.into_iter().zip(ends);
     Ok(stretches
-        .map(|(partition, end)| Stretch {
+        .map(|(partition, end)| OffsetRange {
             partition,
             start: end,
             end,
@@ -340,7 +340,7 @@ async fn ends_of(receiver: &Receiver, partitions: Vec<TopicPartition>) -> Result
 }
 
 /// From the ends of `before` to those of `after`.
-fn between(before: &[Stretch], mut after: Vec<Stretch>) -> Vec<Stretch> {
+fn between(before: &[OffsetRange], mut after: Vec<OffsetRange>) -> Vec<OffsetRange> {
     for (after, before) in after.iter_mut().zip(before) {
         after.start = before.end;
     }

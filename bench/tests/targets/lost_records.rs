@@ -8,15 +8,15 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use corelog_broker::broker::Broker;
 use corelog_broker::config::BrokerConfig;
 
+use super::lossy_proxy::LossyProxy;
 #[cfg(feature = "kafka")]
-use super::dialects::Kafka;
-use super::dialects::Native;
-use super::forgetful_proxy::ForgetfulProxy;
+use super::protocols::Kafka;
+use super::protocols::Native;
 use super::{bench, folder, own_config, stderr};
 
 #[test]
 fn records_that_the_broker_acknowledged_and_lost_are_named_instead_of_a_report() {
-    let (folder, proxy) = (folder(), ForgetfulProxy::bind());
+    let (folder, proxy) = (folder(), LossyProxy::bind());
     let broker = start(folder.path(), proxy.address());
     let brokers = proxy.address().to_string();
     // Idempotent producers would be rejected at the sequence gap.
@@ -28,7 +28,7 @@ fn records_that_the_broker_acknowledged_and_lost_are_named_instead_of_a_report()
 #[cfg(feature = "kafka")]
 #[test]
 fn so_are_those_of_a_broker_that_speaks_kafkas_protocol() {
-    let (folder, proxy) = (folder(), ForgetfulProxy::bind());
+    let (folder, proxy) = (folder(), LossyProxy::bind());
     let broker = start(folder.path(), proxy.address());
     let brokers = format!("kafka://{}", proxy.address());
     let lost = proxy.serve(broker.addresses().kafka.unwrap(), Kafka);

@@ -1,10 +1,10 @@
 //! The load test against external targets, including one that loses records.
 
-mod dialects;
-mod forgetful_proxy;
+mod lossy_proxy;
 mod lost_records;
 #[cfg(any(feature = "kafka", feature = "nats", feature = "redis"))]
 mod other_brokers;
+mod protocols;
 mod side_by_side;
 
 use std::net::{SocketAddr, TcpListener};

@@ -11,7 +11,7 @@ use corelog_protocol::record::BatchBuilder;
 use corelog_protocol::{Acks, Compression, ErrorCode, Offset, PartitionIndex, Timestamp, TopicId};
 
 use crate::pipeline::Pipeline;
-use crate::rig::Rig;
+use crate::rig::Fixture;
 
 const GROUPS: u64 = 200;
 const PARTITIONS: i32 = 50;
@@ -20,7 +20,7 @@ const ROUNDS: usize = 5;
 const SLICE: Duration = Duration::from_secs(2);
 
 pub(crate) fn run() -> anyhow::Result<String> {
-    let rig = Rig::start()?;
+    let rig = Fixture::start()?;
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;

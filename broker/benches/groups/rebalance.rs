@@ -11,7 +11,7 @@ use corelog_client::{
 };
 use tokio::task::JoinHandle;
 
-use crate::rig::{Rig, SESSION_TIMEOUT};
+use crate::rig::{Fixture, SESSION_TIMEOUT};
 
 const MEMBERS: usize = 100;
 const PARTITIONS: i32 = 1000;
@@ -22,7 +22,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A member's assignment, and its last read from each partition.
 #[derive(Default)]
-struct Seen {
+struct MemberProgress {
     assigned: Vec<TopicPartition>,
     read: HashMap<PartitionIndex, Instant>,
     /// The longest time between two records of a partition that the member had all the while.
@@ -30,13 +30,13 @@ struct Seen {
 }
 
 struct Member {
-    seen: Arc<Mutex<Seen>>,
+    seen: Arc<Mutex<MemberProgress>>,
     leaving: Arc<AtomicBool>,
     task: JoinHandle<anyhow::Result<()>>,
 }
 
 pub(crate) fn run() -> anyhow::Result<String> {
-    let rig = Rig::start()?;
+    let rig = Fixture::start()?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(1)
         .enable_all()
@@ -47,7 +47,7 @@ pub(crate) fn run() -> anyhow::Result<String> {
     Ok(report)
 }
 
-async fn measure(rig: &Rig) -> anyhow::Result<String> {
+async fn measure(rig: &Fixture) -> anyhow::Result<String> {
     rig.create("orders", PARTITIONS, "memory").await?;
     let config = rig
         .config()
@@ -122,7 +122,10 @@ impl Member {
     async fn start(config: ClientConfig) -> anyhow::Result<Self> {
         let mut consumer = GroupConsumer::new(&config).await?;
         consumer.subscribe(["orders"])?;
-        let (seen, leaving) = (Arc::new(Mutex::new(Seen::default())), Arc::default());
+        let (seen, leaving) = (
+            Arc::new(Mutex::new(MemberProgress::default())),
+            Arc::default(),
+        );
         let task = tokio::spawn({
             let (seen, leaving) = (Arc::clone(&seen), Arc::clone(&leaving));
             async move {
@@ -145,7 +148,7 @@ impl Member {
     }
 }
 
-impl Seen {
+impl MemberProgress {
     fn note_assigned(&mut self, assigned: Vec<TopicPartition>) {
         if assigned == self.assigned {
             return;

@@ -10,12 +10,12 @@ use corelog_client::{Admin, ClientConfig, NewTopic, TopicId};
 /// Short, so that a death is noticed while one waits.
 pub(crate) const SESSION_TIMEOUT: Duration = Duration::from_secs(6);
 
-pub(crate) struct Rig {
+pub(crate) struct Fixture {
     pub(crate) broker: Broker,
     _folder: tempfile::TempDir,
 }
 
-impl Rig {
+impl Fixture {
     pub(crate) fn start() -> anyhow::Result<Self> {
         let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?;
         let broker = Broker::start(BrokerConfig {

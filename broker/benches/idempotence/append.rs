@@ -7,7 +7,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use corelog_broker::config::TopicConfig;
 use corelog_broker::log::{
-    JournalOptions, KnownTopics, LogConfig, LogOptions, Room, ShardLog, TopicPartition, recover,
+    JournalOptions, KnownTopics, LogConfig, LogOptions, MemoryWait, ShardLog, TopicPartition,
+    recover,
 };
 use corelog_broker::metrics::ShardMetrics;
 use corelog_broker::partition::{
@@ -108,7 +109,7 @@ fn next_batch(offset: Offset) -> FetchCommand {
         min_bytes: 1,
         deadline: now(),
         isolation: IsolationLevel::ReadUncommitted,
-        room: Room::Awaited,
+        room: MemoryWait::Awaited,
     }
 }
 

@@ -11,7 +11,7 @@ use corelog_protocol::record::BatchBuilder;
 use corelog_protocol::{Compression, Durability, Offset, Timestamp};
 
 use crate::latency::while_running;
-use crate::rig::{Rig, append, median, open};
+use crate::rig::{Fixture, append, median, open};
 
 const ROUNDS: usize = 5;
 const LOG_BYTES: u64 = 256 << 20;
@@ -61,7 +61,7 @@ pub(crate) async fn run(root: PathBuf) -> anyhow::Result<String> {
 }
 
 /// Compacts what is dirty; returns the seconds and the bytes of input a second.
-async fn compact(rig: &Rig) -> anyhow::Result<(f64, f64)> {
+async fn compact(rig: &Fixture) -> anyhow::Result<(f64, f64)> {
     let everything = |_| Some(Offset::new(i64::MAX));
     // The first look asks for the checkpoint that closes the segments permanently.
     let (before, start) = loop {

@@ -26,13 +26,17 @@ pub(crate) fn folder() -> anyhow::Result<tempfile::TempDir> {
     Ok(tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?)
 }
 
-pub(crate) struct Rig {
+pub(crate) struct Fixture {
     pub(crate) shard: ShardLog,
     pub(crate) logs: Vec<Rc<PartitionLog>>,
 }
 
 /// Opens this many partitions in `root`, as startup of the broker does.
-pub(crate) async fn open(root: PathBuf, partitions: i32, config: LogConfig) -> anyhow::Result<Rig> {
+pub(crate) async fn open(
+    root: PathBuf,
+    partitions: i32,
+    config: LogConfig,
+) -> anyhow::Result<Fixture> {
     open_with(root, partitions, config, LogOptions::default()).await
 }
 
@@ -41,7 +45,7 @@ pub(crate) async fn open_with(
     partitions: i32,
     config: LogConfig,
     options: LogOptions,
-) -> anyhow::Result<Rig> {
+) -> anyhow::Result<Fixture> {
     let storage = Storage::real(root).await?;
     let id = |n| TopicPartition {
         topic_id: TopicId::from_bytes([1; 16]),
@@ -66,7 +70,7 @@ pub(crate) async fn open_with(
                 .await?,
         );
     }
-    Ok(Rig { shard, logs })
+    Ok(Fixture { shard, logs })
 }
 
 /// One record with a value of this many bytes.

@@ -26,24 +26,24 @@ use corelog_metadata::command::{Command, NewTopic, Outcome};
 use corelog_metadata::topic_name::check_name;
 use corelog_metadata::{MetadataImage, OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use corelog_protocol::{PartitionIndex, TopicId};
-use corelog_runtime::{Behind, Storage};
+use corelog_runtime::{Storage, TrailingBytes};
 use corelog_shard::OffsetsTopicOptions;
 use corelog_types::TopicPartition;
 
 use self::kafka_metadata::{KafkaMetadata, METADATA};
-use self::leftovers::{is_kafkas, warn_of_others};
+use self::leftovers::{is_kafka_internal, warn_unrecognised};
 use crate::data_dir::IMPORT;
 
-const LARGEST_METADATA: usize = 4096;
+const PARTITION_METADATA_BYTES_MAX: usize = 4096;
 /// Kafka's internal topics that are not imported.
-const OF_KAFKA_ALONE: [&str; 3] = [METADATA, TRANSACTIONS_TOPIC, "__share_group_state"];
+const KAFKA_ONLY_TOPICS: [&str; 3] = [METADATA, TRANSACTIONS_TOPIC, "__share_group_state"];
 /// The default for imported topics. Kafka falls back on the broker's retention settings, which are
 /// not in its data directory.
-const KEEP_ALL: [(&str, &str); 2] = [("retention.ms", "-1"), ("retention.bytes", "-1")];
+const INFINITE_RETENTION: [(&str, &str); 2] = [("retention.ms", "-1"), ("retention.bytes", "-1")];
 /// The subdirectory of `import/` for partitions of topics that already exist.
 const REFUSED: &str = "refused";
 /// The most directories listed in one log line.
-const MOST_NAMED: usize = 20;
+const LOGGED_NAMES_MAX: usize = 20;
 
 /// The contents of `import/`.
 #[derive(Debug, Default)]
@@ -93,17 +93,19 @@ impl Import {
                     let known = found.log_starts.entry(folder).or_insert(start);
                     *known = start.max(*known);
                 }
-            } else if !is_kafkas(&entry.name) && entry.name != REFUSED {
+            } else if !is_kafka_internal(&entry.name) && entry.name != REFUSED {
                 others.push(entry);
             }
         }
-        warn_of_others(storage, others).await;
+        warn_unrecognised(storage, others).await;
         found.read_ids(storage, &folders).await;
         if !found.topics.is_empty() {
             let metadata = import.join(format!("{METADATA}-0"));
             match KafkaMetadata::read(storage, &metadata).await {
                 Ok(kafka) => found.kafka = kafka,
-                Err(error) => tracing::warn!("cannot read Kafka's topic configs, so they are not imported: {error}"),
+                Err(error) => tracing::warn!(
+                    "cannot read Kafka's topic configs, so they are not imported: {error}"
+                ),
             }
         }
         Ok(found)
@@ -111,7 +113,9 @@ impl Import {
 
     async fn read_ids(&mut self, storage: &Storage, folders: &[String]) {
         let path = |folder: &String| Path::new(IMPORT).join(folder).join(PARTITION_METADATA);
-        let parts = folders.iter().map(|it| (path(it), 0, LARGEST_METADATA));
+        let parts = folders
+            .iter()
+            .map(|it| (path(it), 0, PARTITION_METADATA_BYTES_MAX));
         let read = storage.read_parts(parts.collect()).await;
         for (folder, read) in folders.iter().zip(read) {
             if let Some((topic, _)) = partition_of(folder)
@@ -125,7 +129,7 @@ impl Import {
     }
 
     /// Creates the topics that do not exist yet.
-    pub(super) async fn make_topics(
+    pub(super) async fn create_topics(
         &mut self,
         storage: &Storage,
         controller: &Controller,
@@ -139,7 +143,7 @@ impl Import {
             .collect();
         let mut topics = Vec::new();
         for name in new {
-            let Some(partitions) = self.can_be_made(storage, &name).await else {
+            let Some(partitions) = self.importable_partitions(storage, &name).await else {
                 self.topics.remove(&name);
                 continue;
             };
@@ -150,7 +154,7 @@ impl Import {
                     OFFSETS_TOPIC => offsets_topic.new_topic(),
                     _ => NewTopic {
                         name: name.clone(),
-                        configs: self.kafka.settings_of(&name, &KEEP_ALL),
+                        configs: self.kafka.settings_of(&name, &INFINITE_RETENTION),
                         ..NewTopic::default()
                     },
                 }
@@ -163,7 +167,7 @@ impl Import {
             topics,
             validate_only: false,
         };
-        match controller.execute_alone(command).await {
+        match controller.execute_standalone(command).await {
             Ok(Outcome::CreateTopics(topics)) => {
                 for error in topics.into_iter().filter_map(Result::err) {
                     tracing::error!(%error, "a topic stays in `import`");
@@ -188,7 +192,7 @@ impl Import {
     }
 
     /// Returns the topic's partition count if all its directories are present and movable.
-    async fn can_be_made(&self, storage: &Storage, topic: &str) -> Option<i32> {
+    async fn importable_partitions(&self, storage: &Storage, topic: &str) -> Option<i32> {
         let found = &self.topics[topic].partitions;
         let last = found.last().expect("a topic has a partition").get();
         let behind_last = last.checked_add(1)?;
@@ -199,7 +203,7 @@ impl Import {
             let missing = indexes.filter(|partition| !found.contains(partition));
             tracing::error!(
                 topic,
-                missing = named(missing.map(|partition| format!("{topic}-{partition}"))),
+                missing = join_names(missing.map(|partition| format!("{topic}-{partition}"))),
                 "a topic stays in `import`, because partition directories are missing: add them, or make \
                  empty ones for partitions that are lost"
             );
@@ -214,8 +218,8 @@ impl Import {
         };
         let checked = storage.check_movable(folders.collect(), to).await;
         if let Some(error) = checked.into_iter().find_map(Result::err) {
-            let cure = cure(&error);
-            tracing::error!(topic, %error, "a topic stays in `import`: {cure}");
+            let remedy = remedy(&error);
+            tracing::error!(topic, %error, "a topic stays in `import`: {remedy}");
             return None;
         }
         Some(partitions)
@@ -223,7 +227,7 @@ impl Import {
 
     /// Moves the directories to `data/`. Must run after recovery, which does not know them, and
     /// before partitions are opened.
-    pub(super) async fn move_folders(
+    pub(super) async fn move_directories(
         self,
         storage: &Storage,
         image: &MetadataImage,
@@ -259,18 +263,18 @@ impl Import {
             }
         }
         if !refused.is_empty() {
-            refuse(storage, &refused).await;
+            move_to_refused(storage, &refused).await;
         }
         if free.is_empty() {
             return Ok(());
         }
-        self.make_ready(storage, &free).await?;
+        self.prepare_directories(storage, &free).await?;
         for folder in &free {
             let (from, to) = (import.join(folder), data.join(folder));
             let renamed = storage.rename(&from, &to).await;
             renamed.map_err(|error| {
-                let cure = cure(&error);
-                io::Error::new(error.kind(), format!("{error}; {cure}"))
+                let remedy = remedy(&error);
+                io::Error::new(error.kind(), format!("{error}; {remedy}"))
             })?;
         }
         storage.sync_dir(data).await?;
@@ -284,7 +288,7 @@ impl Import {
     /// Removes `partition.metadata`, writes the log start offset, and fsyncs. In `data/`, a
     /// directory with a topic id would look like a partition whose journal was lost; and the copied
     /// segments may never have been fsynced.
-    async fn make_ready(&self, storage: &Storage, folders: &[String]) -> io::Result<()> {
+    async fn prepare_directories(&self, storage: &Storage, folders: &[String]) -> io::Result<()> {
         let path = |folder: &String| Path::new(IMPORT).join(folder);
         let (mut files, mut starts, mut empty) = (Vec::new(), Vec::new(), Vec::new());
         let listed = storage.list_folders(folders.iter().map(path).collect());
@@ -305,7 +309,7 @@ impl Import {
             }
         }
         files.extend(starts.iter().map(|(path, _)| path.clone()));
-        storage.write_files(starts, Behind::Cut).await?;
+        storage.write_files(starts, TrailingBytes::Cut).await?;
         if !files.is_empty() {
             storage.sync_files(&files).await?;
         }
@@ -317,18 +321,18 @@ impl Import {
 }
 
 /// Moves the directories of existing partitions to `import/refused/`.
-async fn refuse(storage: &Storage, folders: &[String]) {
+async fn move_to_refused(storage: &Storage, folders: &[String]) {
     let refused = Path::new(IMPORT).join(REFUSED);
     let mut moved = storage.create_dir_all(&refused).await;
     for folder in folders {
         if moved.is_ok() {
-            moved = match free_name(storage, &refused.join(folder)).await {
+            moved = match unused_path(storage, &refused.join(folder)).await {
                 Ok(to) => storage.rename(&Path::new(IMPORT).join(folder), &to).await,
                 Err(error) => Err(error),
             };
         }
     }
-    let folders = named(folders.iter().cloned());
+    let folders = join_names(folders.iter().cloned());
     match moved {
         Ok(()) => tracing::warn!(
             folders,
@@ -343,7 +347,7 @@ async fn refuse(storage: &Storage, folders: &[String]) {
 }
 
 /// Returns `wanted`, with a numeric suffix if it exists.
-async fn free_name(storage: &Storage, wanted: &Path) -> io::Result<PathBuf> {
+async fn unused_path(storage: &Storage, wanted: &Path) -> io::Result<PathBuf> {
     let mut free = wanted.to_owned();
     let mut number = 1;
     while storage.exists(&free).await? {
@@ -354,19 +358,21 @@ async fn free_name(storage: &Storage, wanted: &Path) -> io::Result<PathBuf> {
 }
 
 /// Advice for the operator when a directory cannot be moved.
-fn cure(error: &io::Error) -> &'static str {
+fn remedy(error: &io::Error) -> &'static str {
     match error.kind() {
         io::ErrorKind::PermissionDenied => {
             "make the broker's user the owner of the directory and its files (chown -R)"
         }
-        io::ErrorKind::CrossesDevices => "copy the directory to the file system of the data directory",
+        io::ErrorKind::CrossesDevices => {
+            "copy the directory to the file system of the data directory"
+        }
         _ => "repair the directory, or remove it from `import`",
     }
 }
 
 /// Joins names for a log line, up to `LOGGED_NAMES_MAX` of them.
-fn named(mut names: impl Iterator<Item = String>) -> String {
-    let mut told: Vec<String> = names.by_ref().take(MOST_NAMED).collect();
+fn join_names(mut names: impl Iterator<Item = String>) -> String {
+    let mut told: Vec<String> = names.by_ref().take(LOGGED_NAMES_MAX).collect();
     if names.next().is_some() {
         told.push("and more".to_owned());
     }
@@ -378,6 +384,6 @@ fn partition_of(folder: &str) -> Option<(&str, PartitionIndex)> {
     let (topic, number) = folder.rsplit_once('-')?;
     let partition = PartitionIndex::try_from(number.parse::<i32>().ok()?).ok()?;
     let is_canonical = partition.to_string() == number;
-    let is_topic = check_name(topic).is_ok() && !OF_KAFKA_ALONE.contains(&topic);
+    let is_topic = check_name(topic).is_ok() && !KAFKA_ONLY_TOPICS.contains(&topic);
     (is_canonical && is_topic).then_some((topic, partition))
 }

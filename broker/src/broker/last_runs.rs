@@ -12,7 +12,7 @@ use std::fmt;
 use std::path::Path;
 
 use corelog_log::CheckpointDigest;
-use corelog_metadata::{Incarnation, LastRun, RunEnd};
+use corelog_metadata::{Incarnation, LastRun, ShutdownKind};
 use corelog_runtime::Storage;
 
 const FILE: &str = "last_runs";
@@ -73,7 +73,7 @@ impl LastRuns {
 
     /// Call before journal replay, which removes the disk failure marker: the process may die
     /// before [`begin`](Self::begin).
-    pub(super) async fn note_disk_failure(&self) {
+    pub(super) async fn record_disk_failure(&self) {
         assert!(!self.has_begun(), "the failure belongs to an earlier run");
         let runs = self.read(true).await;
         self.write(text_of(&runs)).await;
@@ -81,8 +81,11 @@ impl LastRuns {
 
     /// Downgrades a clean shutdown to a power loss if its checkpoints have been replaced. Call
     /// before journal replay.
-    pub(super) async fn verify_stop(&self) {
-        assert!(!self.has_begun(), "verification precedes recording this run");
+    pub(super) async fn verify_clean_shutdown(&self) {
+        assert!(
+            !self.has_begun(),
+            "verification precedes recording this run"
+        );
         let found = CheckpointDigest::read(&self.storage).await;
         let mut runs = self.read(false).await;
         let is_undone = |run: &&mut Run| run.checkpoints.is_some_and(|it| it.contradicts(found));
@@ -102,7 +105,7 @@ impl LastRuns {
     }
 
     /// Call once all logs are fsynced and closed.
-    pub(super) async fn note_stop(&self) {
+    pub(super) async fn record_clean_shutdown(&self) {
         if !self.has_begun() {
             return;
         }
@@ -160,9 +163,9 @@ impl Run {
 
     fn seen_from(self, boot: Option<u32>) -> LastRun {
         let end = match self.has_stopped {
-            true => RunEnd::Stopped,
-            false if boot.is_some() && boot == self.boot => RunEnd::Killed,
-            false => RunEnd::PowerLost,
+            true => ShutdownKind::Stopped,
+            false if boot.is_some() && boot == self.boot => ShutdownKind::Killed,
+            false => ShutdownKind::PowerLost,
         };
         let incarnation = self.incarnation;
         LastRun { incarnation, end }
@@ -195,14 +198,19 @@ mod tests {
     use super::*;
 
     /// Starts incarnation `own`, and returns its report on earlier runs.
-    fn start(disk: &SimulatedDisk, own: u64, registered: u64, stops: bool) -> Vec<(u64, RunEnd)> {
+    fn start(
+        disk: &SimulatedDisk,
+        own: u64,
+        registered: u64,
+        stops: bool,
+    ) -> Vec<(u64, ShutdownKind)> {
         let runs = LastRuns::new(Storage::simulated(disk.clone()));
         Simulator::new(0).run(async move {
             let registered = Some(Incarnation::new(registered));
-            runs.verify_stop().await;
+            runs.verify_clean_shutdown().await;
             let earlier = runs.begin(Incarnation::new(own), registered, false).await;
             if stops {
-                runs.note_stop().await;
+                runs.record_clean_shutdown().await;
             }
             earlier
                 .iter()
@@ -216,11 +224,11 @@ mod tests {
         let disk = SimulatedDisk::new(0);
         assert_eq!(start(&disk, 1, 0, true), []);
         disk.power_cut();
-        assert_eq!(start(&disk, 2, 1, false), [(1, RunEnd::Stopped)]);
+        assert_eq!(start(&disk, 2, 1, false), [(1, ShutdownKind::Stopped)]);
         disk.process_death();
-        assert_eq!(start(&disk, 3, 2, false), [(2, RunEnd::Killed)]);
+        assert_eq!(start(&disk, 3, 2, false), [(2, ShutdownKind::Killed)]);
         disk.power_cut();
-        assert_eq!(start(&disk, 4, 3, false), [(3, RunEnd::PowerLost)]);
+        assert_eq!(start(&disk, 4, 3, false), [(3, ShutdownKind::PowerLost)]);
     }
 
     #[test]
@@ -230,18 +238,18 @@ mod tests {
             .unwrap();
         start(&disk, 1, 0, true);
         disk.lose(Path::new("journal")).unwrap();
-        assert_eq!(start(&disk, 2, 1, false), [(1, RunEnd::PowerLost)]);
+        assert_eq!(start(&disk, 2, 1, false), [(1, ShutdownKind::PowerLost)]);
     }
 
     #[test]
     fn a_stop_whose_checkpoints_have_gone_back_counts_as_a_power_cut() {
         for (start_at_stop, start_later, end) in [
-            (Some(7), 7, RunEnd::PowerLost),
+            (Some(7), 7, ShutdownKind::PowerLost),
             // The rollback restores a file that was lost or corrupted while the broker ran.
-            (None, 7, RunEnd::PowerLost),
-            (Some(3), 7, RunEnd::PowerLost),
+            (None, 7, ShutdownKind::PowerLost),
+            (Some(3), 7, ShutdownKind::PowerLost),
             // A later run replayed the journals, and died before it was recorded.
-            (Some(7), 8, RunEnd::Stopped),
+            (Some(7), 8, ShutdownKind::Stopped),
         ] {
             let disk = SimulatedDisk::new(0);
             let put = |name: &str, generation: u64, content: u8| {
@@ -279,10 +287,10 @@ mod tests {
         let runs = LastRuns::new(Storage::simulated(disk.clone()));
         let earlier =
             Simulator::new(0).run(async move { runs.begin(Incarnation::new(2), None, true).await });
-        assert_eq!(earlier[0].end, RunEnd::PowerLost);
+        assert_eq!(earlier[0].end, ShutdownKind::PowerLost);
         assert_eq!(
             start(&disk, 3, 1, false),
-            [(2, RunEnd::Killed), (1, RunEnd::PowerLost)]
+            [(2, ShutdownKind::Killed), (1, ShutdownKind::PowerLost)]
         );
     }
 
@@ -291,9 +299,9 @@ mod tests {
         let disk = SimulatedDisk::new(0);
         start(&disk, 1, 0, false);
         let runs = LastRuns::new(Storage::simulated(disk.clone()));
-        Simulator::new(0).run(async move { runs.note_disk_failure().await });
+        Simulator::new(0).run(async move { runs.record_disk_failure().await });
         disk.process_death();
-        assert_eq!(start(&disk, 3, 1, false), [(1, RunEnd::PowerLost)]);
+        assert_eq!(start(&disk, 3, 1, false), [(1, ShutdownKind::PowerLost)]);
     }
 
     /// A power loss still takes the killed run's unsynced writes, even after several failed
@@ -305,21 +313,21 @@ mod tests {
         start(&disk, 2, 1, true);
         assert_eq!(
             start(&disk, 3, 1, false),
-            [(2, RunEnd::Stopped), (1, RunEnd::Killed)]
+            [(2, ShutdownKind::Stopped), (1, ShutdownKind::Killed)]
         );
         disk.power_cut();
         assert_eq!(
             start(&disk, 4, 1, false),
             [
-                (3, RunEnd::PowerLost),
-                (2, RunEnd::Stopped),
-                (1, RunEnd::PowerLost)
+                (3, ShutdownKind::PowerLost),
+                (2, ShutdownKind::Stopped),
+                (1, ShutdownKind::PowerLost)
             ]
         );
         for own in 5..40 {
             let earlier = start(&disk, own, 1, false);
             assert!(earlier.len() <= UNREGISTERED_MAX + 1);
-            assert_eq!(earlier.last(), Some(&(1, RunEnd::PowerLost)));
+            assert_eq!(earlier.last(), Some(&(1, ShutdownKind::PowerLost)));
         }
     }
 
@@ -343,7 +351,7 @@ mod tests {
         disk.put(Path::new(FILE), text.as_bytes()).unwrap();
         assert_eq!(
             start(&disk, 1, 12, false),
-            [(0xab, RunEnd::Killed), (12, RunEnd::Stopped)]
+            [(0xab, ShutdownKind::Killed), (12, ShutdownKind::Stopped)]
         );
         let written = disk.contents(Path::new(FILE)).unwrap();
         assert_eq!(

@@ -9,11 +9,11 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use corelog_config::ConfigError;
-use corelog_controller::{Condition, Controller, EnterError, Node, Own};
-use corelog_log::failure_mark;
+use corelog_controller::{BrokerHealth, Controller, JoinError, LocalNode, Node};
+use corelog_log::failure_marker;
 use corelog_metadata::cluster::ControllerError;
-use corelog_metadata::{BrokerRegistration, Incarnation, LastRun, MetadataImage, RunEnd};
-use corelog_peer::{Arrivals, Door};
+use corelog_metadata::{BrokerRegistration, Incarnation, LastRun, MetadataImage, ShutdownKind};
+use corelog_peer::{IncomingConnections, PeerAcceptor};
 use corelog_protocol::ShardId;
 use corelog_runtime::latest::Publisher;
 use corelog_runtime::{ListeningSocket, MeshPort, MeshSender, Storage, remote, spawn};
@@ -21,20 +21,20 @@ use corelog_shard::{OffsetsTopicOptions, ShardMessage, StopPhase, StopReply};
 use futures_util::FutureExt;
 use futures_util::future::{Either, LocalBoxFuture, select};
 
+use super::health_probes::HealthProbes;
 use super::import::Import;
 use super::last_runs::LastRuns;
-use super::pulses::Pulses;
 use super::{ShardError, StartError};
 
 pub struct MetadataSetup {
-    pub(super) own: Own,
+    pub(super) own: LocalNode,
     pub(super) mesh: MeshPort<ShardMessage>,
     pub(super) start: Start,
     /// Sockets for peers only: `peer.listen`, and a dedicated controller's port.
     pub(super) sockets: Vec<ListeningSocket>,
-    pub(super) door: Door,
+    pub(super) peer_acceptor: PeerAcceptor,
     /// The sender is dropped to cancel startup.
-    pub(super) go_on: remote::ReplyReceiver<()>,
+    pub(super) proceed: remote::ReplyReceiver<()>,
     /// Each shard signals here, before the last shutdown phase, if it has fsynced all its logs.
     pub(super) logs_flushed: Vec<remote::ReplyReceiver<()>>,
     pub(super) started: remote::ReplySender<Result<(), StartError>>,
@@ -47,15 +47,15 @@ pub(super) struct Start {
     pub(super) cluster_id: Option<String>,
     /// `None` on a dedicated controller.
     pub(super) registration: Option<BrokerRegistration>,
-    pub(super) arrivals: Arrivals,
+    pub(super) arrivals: IncomingConnections,
     pub(super) publisher: Publisher<MetadataImage>,
-    pub(super) known: remote::ReplySender<Known>,
+    pub(super) known: remote::ReplySender<StartupMetadata>,
     /// From shard 0: topics deleted at or below this metadata offset are gone from the disk.
     pub(super) deletions_finished: remote::ReplyReceiver<Option<i64>>,
 }
 
 /// What shard 0 needs before it replays the journals.
-pub(super) struct Known {
+pub(super) struct StartupMetadata {
     /// At least as new as any image that a shard applied in an earlier run.
     pub(super) image: Arc<MetadataImage>,
     /// Other nodes have confirmed the image, so a topic missing from it does not exist.
@@ -73,17 +73,17 @@ async fn run_unboxed(setup: MetadataSetup, storage: io::Result<Storage>) {
         mesh,
         start,
         sockets,
-        door,
-        go_on,
+        peer_acceptor,
+        proceed,
         logs_flushed,
         started,
         restart,
     } = setup;
     let accepting = sockets.into_iter().map(|socket| {
-        let door = door.clone();
+        let peer_acceptor = peer_acceptor.clone();
         spawn(async move {
             match socket.into_listener() {
-                Ok(listener) => corelog_peer::accept(listener, door).await,
+                Ok(listener) => corelog_peer::accept(listener, peer_acceptor).await,
                 Err(error) => tracing::error!(%error, "cannot accept other nodes"),
             }
         })
@@ -98,17 +98,17 @@ async fn run_unboxed(setup: MetadataSetup, storage: io::Result<Storage>) {
             let kept = storage.as_ref().ok().map(|(_, it)| it.clone());
             let begun = async {
                 let (runs, storage) =
-                    storage.map_err(|error| at_start(ShardError::Storage(error)))?;
+                    storage.map_err(|error| first_shard_error(ShardError::Storage(error)))?;
                 begin(&node, storage, &runs, start, mesh).await
             };
-            if let Either::Left((result, _)) = select(pin!(begun), go_on).await {
+            if let Either::Left((result, _)) = select(pin!(begun), proceed).await {
                 let serves = result.is_ok();
                 let _ = started.send(result);
                 match last_runs.zip(kept).filter(|_| serves) {
                     Some((_, storage)) if node.own().shards == 0 => {
                         run_dedicated(&node, &storage).await;
                     }
-                    Some((runs, _)) => note_run_once_joined(&node, &runs).await,
+                    Some((runs, _)) => record_run_once_joined(&node, &runs).await,
                     None => {}
                 }
                 if let Some(controller) = node.controller().filter(|_| serves)
@@ -119,11 +119,11 @@ async fn run_unboxed(setup: MetadataSetup, storage: io::Result<Storage>) {
             }
         }
     });
-    let done = answer_shards(&node, &mesh).await;
+    let done = serve_shard_requests(&node, &mesh).await;
     drop(starting);
     let is_clean = (logs_flushed.into_iter()).all(|it| matches!(it.now_or_never(), Some(Ok(()))));
     if let Some(runs) = last_runs.filter(|_| is_clean) {
-        runs.note_stop().await;
+        runs.record_clean_shutdown().await;
     }
     let closed = match node.controller() {
         Some(controller) => controller.close().await,
@@ -148,31 +148,31 @@ async fn begin(
     };
     let controller = node.catch_up(&storage).await?;
     let import = Import::find(&storage).await;
-    let mut import = import.map_err(|error| at_start(ShardError::Import(error)))?;
+    let mut import = import.map_err(|error| first_shard_error(ShardError::Import(error)))?;
     // A standalone broker can register before it is ready, since no other could lead meanwhile.
     // That saves its shards a role change.
     let is_alone = controller.is_alone();
     if is_alone {
-        controller.register_alone(registration.clone()).await?;
+        controller.register_standalone(registration.clone()).await?;
         let offsets_topic = OffsetsTopicOptions::from(&*own.config);
         import
-            .make_topics(&storage, &controller, &offsets_topic)
+            .create_topics(&storage, &controller, &offsets_topic)
             .await;
     } else {
         import.leave();
     }
     // Check before journal replay, which removes the marker.
-    let has_disk_failed = !is_alone && failure_mark::exists(&storage).await.unwrap_or(true);
+    let has_disk_failed = !is_alone && failure_marker::exists(&storage).await.unwrap_or(true);
     if has_disk_failed {
-        last_runs.note_disk_failure().await;
+        last_runs.record_disk_failure().await;
     }
     if !is_alone {
-        last_runs.verify_stop().await;
+        last_runs.verify_clean_shutdown().await;
     }
     let image = controller.image();
     let opened = image.offset;
     controller.publish(move |image| start.publisher.publish(image));
-    let _ = start.known.send(Known {
+    let _ = start.known.send(StartupMetadata {
         image,
         is_confirmed: controller.is_image_confirmed(),
         import,
@@ -183,32 +183,32 @@ async fn begin(
     let deletions_finished = deletions_finished.map_err(|_| StartError::ShardEnded)?;
     controller.applied_by_all(opened).await;
     let (to_shards, shards) = (mesh.clone(), usize::from(own.shards));
-    controller.pass_vouchers_on(move |at, offset| {
+    controller.on_confirmation(move |at, offset| {
         for shard in 0..shards {
             // A shard whose queue is full gets the next confirmation.
-            let _ = to_shards.try_send(shard, ShardMessage::Vouched { at, offset });
+            let _ = to_shards.try_send(shard, ShardMessage::ReadIndexConfirmed { at, offset });
         }
     });
     let to_shards = mesh.clone();
-    controller.pass_trouble_on(move |until, asks_to_be_fenced| {
+    controller.on_fault(move |until, asks_to_be_fenced| {
         for shard in 0..shards {
             let _ = to_shards.try_send(
                 shard,
-                ShardMessage::Troubled {
+                ShardMessage::FaultReported {
                     until,
                     asks_to_be_fenced,
                 },
             );
         }
     });
-    let mut pulses = Pulses::new(mesh, Arc::clone(&own.config), own.shards);
-    controller.send_heartbeats(deletions_finished, move || pulses.feel());
+    let mut health_probes = HealthProbes::new(mesh, Arc::clone(&own.config), own.shards);
+    controller.send_heartbeats(deletions_finished, move || health_probes.check());
     if !is_alone {
-        let earlier = note_run(own, &controller, last_runs, has_disk_failed).await;
+        let earlier = record_run(own, &controller, last_runs, has_disk_failed).await;
         controller.register(registration, &earlier).await?;
         controller.applied_by_all(controller.image().offset).await;
     }
-    let overruled = controller.image().overruled_defaults();
+    let overruled = controller.image().overridden_defaults();
     if !overruled.is_empty() {
         tracing::warn!(
             "topics get the cluster's defaults, not this broker's: {}. A default changes when every broker has been \
@@ -221,8 +221,8 @@ async fn begin(
 
 /// Records this run, and returns how earlier runs ended. They include the registered run unless the
 /// data directory was rolled back.
-async fn note_run(
-    own: &Own,
+async fn record_run(
+    own: &LocalNode,
     controller: &Controller,
     last_runs: &LastRuns,
     has_disk_failed: bool,
@@ -238,10 +238,10 @@ async fn note_run(
         Some(it) if image.brokers.len() == 1 || it.incarnation == Incarnation::UNKNOWN => {
             earlier.push(LastRun {
                 incarnation: it.incarnation,
-                end: RunEnd::PowerLost,
+                end: ShutdownKind::PowerLost,
             });
         }
-        Some(it) if it.directory == own.directory => controller.report_older_folder(),
+        Some(it) if it.directory == own.directory => controller.report_stale_directory(),
         Some(_) | None => {}
     }
     earlier
@@ -255,7 +255,7 @@ async fn run_dedicated(node: &Rc<Node>, storage: &Storage) {
         // A failure to catch up is already logged and shown in `/health`.
         (Some(controller), _) => {
             controller.publish(drop);
-            controller.send_heartbeats(None, Condition::default);
+            controller.send_heartbeats(None, BrokerHealth::default);
         }
         (None, Err(error)) => tracing::error!("this node cannot join its cluster again: {error}"),
         (None, Ok(_)) => unreachable!("a node that has caught up has a controller"),
@@ -263,7 +263,7 @@ async fn run_dedicated(node: &Rc<Node>, storage: &Storage) {
 }
 
 /// A standalone broker starts keeping `last_runs` when a second node joins.
-async fn note_run_once_joined(node: &Node, last_runs: &LastRuns) {
+async fn record_run_once_joined(node: &Node, last_runs: &LastRuns) {
     let own = node.own();
     if let Some(controller) = node.controller().filter(|_| !last_runs.has_begun()) {
         let is_joined = |image: &MetadataImage| image.brokers.len() > 1 || !controller.is_alone();
@@ -274,7 +274,7 @@ async fn note_run_once_joined(node: &Node, last_runs: &LastRuns) {
 
 /// Handles mesh requests until `StopPhase::Exit`, which the caller must acknowledge. The shards'
 /// forwarders bound the number of spawned tasks.
-pub fn answer_shards<'a>(
+pub fn serve_shard_requests<'a>(
     node: &'a Node,
     mesh: &'a MeshPort<ShardMessage>,
 ) -> LocalBoxFuture<'a, StopReply> {
@@ -293,7 +293,7 @@ async fn answer_shards_unboxed(node: &Node, mesh: &MeshPort<ShardMessage>) -> St
                 _,
             ) => return done,
             (ShardMessage::Stop { phase, done }, controller) => {
-                spawn(take_step(controller.cloned(), phase, done)).detach();
+                spawn(run_stop_phase(controller.cloned(), phase, done)).detach();
             }
             // No shard is running yet, and no other thread sends requests.
             (_, None) => {}
@@ -316,16 +316,18 @@ async fn answer_shards_unboxed(node: &Node, mesh: &MeshPort<ShardMessage>) -> St
             (ShardMessage::ClusterSnapshot { reply }, Some(controller)) => {
                 let _ = reply.send(controller.snapshot());
             }
-            (message, Some(_)) => unreachable!("a shard message reached the metadata thread: {message:?}"),
+            (message, Some(_)) => {
+                unreachable!("a shard message reached the metadata thread: {message:?}")
+            }
         }
     }
 }
 
-async fn take_step(controller: Option<Controller>, phase: StopPhase, done: StopReply) {
+async fn run_stop_phase(controller: Option<Controller>, phase: StopPhase, done: StopReply) {
     match (controller, phase) {
-        (Some(controller), StopPhase::Leaders) => controller.drain_for_stop().await,
-        (Some(controller), StopPhase::Connections) => controller.begin_stop(),
-        (Some(controller), StopPhase::Logs) => controller.ask_to_be_fenced(),
+        (Some(controller), StopPhase::Leaders) => controller.controlled_shutdown().await,
+        (Some(controller), StopPhase::Connections) => controller.begin_shutdown(),
+        (Some(controller), StopPhase::Logs) => controller.request_fencing(),
         (None, _) | (_, StopPhase::Exit) => {}
     }
     let _ = done.send(Ok(()));
@@ -341,16 +343,16 @@ fn answer<T: Send + 'static>(
 }
 
 /// Attributes the error to shard 0, the first that cannot start without metadata.
-fn at_start(source: ShardError) -> StartError {
+fn first_shard_error(source: ShardError) -> StartError {
     let shard = ShardId::new(0);
     StartError::Shard { shard, source }
 }
 
-impl From<EnterError> for StartError {
-    fn from(error: EnterError) -> Self {
+impl From<JoinError> for StartError {
+    fn from(error: JoinError) -> Self {
         match error {
-            EnterError::Metadata(error) => at_start(error.into()),
-            EnterError::Refused(what) => ConfigError::Contradiction { what }.into(),
+            JoinError::Metadata(error) => first_shard_error(error.into()),
+            JoinError::Refused(what) => ConfigError::Contradiction { what }.into(),
         }
     }
 }

@@ -8,7 +8,7 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use corelog_config::BrokerConfig;
-use corelog_controller::Own;
+use corelog_controller::LocalNode;
 use corelog_listener::kafka::Nodes;
 use corelog_metadata::{
     BrokerDefaults, BrokerRegistration, DirectoryId, FeatureLevels, Incarnation, KafkaPorts,
@@ -16,23 +16,23 @@ use corelog_metadata::{
 };
 use corelog_protocol::ShardId;
 use corelog_runtime::{ListeningSocket, Mesh, MeshSender, Progress, latest, remote};
-use corelog_shard::{ShardMessage, StopPhase, metadata_seat};
+use corelog_shard::{ShardMessage, StopPhase, metadata_mesh_index};
 use futures_util::StreamExt;
 use futures_util::future::{Either, join_all, select};
 use futures_util::stream::FuturesUnordered;
 
 use super::metadata_thread::{self, MetadataSetup};
 use super::resources::Files;
-use super::shard_thread::{FirstShard, Role, ShardSetup};
+use super::shard_thread::{FirstShard, ShardSetup, StartupRole};
 use super::{ShardError, StartError};
 
 /// The total capacity of one participant's mesh queues. Queues are preallocated, one per pair of
 /// participants. Excess messages wait at the sender.
 const MESH_MESSAGES_PER_PARTICIPANT: usize = 4096;
 /// The shortest queue that still lets a sender run ahead of its receiver.
-const SHORTEST_MESH_QUEUE: usize = 16;
+const MESH_QUEUE_MIN: usize = 16;
 
-pub struct Parts {
+pub struct NodeParts {
     pub config: Arc<BrokerConfig>,
     /// Zero for a dedicated controller.
     pub shards: u16,
@@ -52,17 +52,17 @@ pub struct Parts {
 }
 
 /// The arguments for `metadata_thread::run` and `shard_thread::run`.
-pub struct Assembled {
+pub struct AssembledNode {
     pub metadata: MetadataSetup,
     pub shards: Vec<ShardSetup>,
-    pub conductor: Conductor,
+    pub lifecycle: Lifecycle,
 }
 
 /// Drives the threads through startup and shutdown. Works on any executor.
-pub struct Conductor {
+pub struct Lifecycle {
     /// Sends from the HTTP thread's mesh port.
     mesh: MeshSender<ShardMessage>,
-    metadata_seat: usize,
+    metadata_mesh_index: usize,
     /// The shards that have started, and so must be stopped.
     ready: Vec<ShardId>,
     start: Option<Start>,
@@ -74,13 +74,13 @@ pub struct Conductor {
 struct Start {
     shards: Vec<remote::ReplyReceiver<Result<(), ShardError>>>,
     metadata: remote::ReplyReceiver<Result<(), StartError>>,
-    go_on: remote::ReplySender<()>,
+    proceed: remote::ReplySender<()>,
     /// Tells shard 0 to accept clients.
     serve: remote::ReplySender<()>,
 }
 
-impl Parts {
-    pub fn assemble(self) -> io::Result<Assembled> {
+impl NodeParts {
+    pub fn assemble(self) -> io::Result<AssembledNode> {
         let (config, shards) = (Arc::clone(&self.config), self.shards);
         let port = |socket: &ListeningSocket| io::Result::Ok(socket.local_addr()?.port());
         let kafka_ports = self
@@ -108,37 +108,41 @@ impl Parts {
             stopping: false,
         };
 
-        let participants = metadata_seat(shards) + 1;
+        let participants = metadata_mesh_index(shards) + 1;
         let mut ports = Mesh::new(participants, mesh_queue(participants, &config));
         let metadata_port = ports.pop().expect("the metadata thread has a mesh port");
-        let mesh = ports.pop().expect("the HTTP thread has a mesh port").sender();
-        let (door, seats) = corelog_peer::door(shards);
+        let mesh = ports
+            .pop()
+            .expect("the HTTP thread has a mesh port")
+            .sender();
+        let (peer_acceptor, seats) = corelog_peer::peer_acceptor(shards);
         let empty = MetadataImage::empty(BrokerDefaults::from(&*config));
         let (publisher, images) = latest::channel(Arc::new(empty));
-        let (tell_known, known) = remote::channel();
-        let (tell_deletions, deletions_finished) = remote::channel();
+        let (metadata_sender, known) = remote::channel();
+        let (deletions_sender, deletions_finished) = remote::channel();
         let (serve, may_serve) = remote::channel();
-        let (others, founds): (Vec<_>, Vec<_>) = (1..shards).map(|_| remote::channel()).unzip();
+        let (others, recovery_receivers): (Vec<_>, Vec<_>) =
+            (1..shards).map(|_| remote::channel()).unzip();
 
         let mut sockets = Vec::from_iter(self.peer);
         let mut roles = Vec::new();
         match shards {
             0 => sockets.push(self.native),
-            _ => roles.push(Role::First(Box::new(FirstShard {
+            _ => roles.push(StartupRole::First(Box::new(FirstShard {
                 known,
-                deletions_finished: tell_deletions,
+                deletions_finished: deletions_sender,
                 others,
-                door: door.clone(),
+                peer_acceptor: peer_acceptor.clone(),
                 native: self.native,
                 kafka: self.kafka,
                 serve: may_serve,
             }))),
         }
-        roles.extend(founds.into_iter().map(Role::Other));
+        roles.extend(recovery_receivers.into_iter().map(StartupRole::Other));
         let kafka_nodes = Arc::new(Nodes::new(&config, &kafka_ports));
         assert_eq!(ports.len(), usize::from(shards), "one mesh port per shard");
         assert_eq!(roles.len(), usize::from(shards), "one role per shard");
-        let seated = ports.into_iter().zip(seats.shards).zip(roles).zip(0..);
+        let per_shard = ports.into_iter().zip(seats.shards).zip(roles).zip(0..);
         let mut logs_flushed = Vec::new();
         let mut restarts = Vec::new();
         let mut restart = || {
@@ -146,7 +150,7 @@ impl Parts {
             restarts.push(is_needed);
             restart
         };
-        let setups = seated.map(|(((mesh, arrivals), role), id)| {
+        let setups = per_shard.map(|(((mesh, arrivals), role), id)| {
             let (started, start) = remote::channel();
             let (flushed, is_flushed) = remote::channel();
             logs_flushed.push(is_flushed);
@@ -171,11 +175,11 @@ impl Parts {
         });
         let (setups, starts) = setups.unzip();
 
-        let (go_on, goes_on) = remote::channel();
+        let (proceed, proceed_receiver) = remote::channel();
         let (started, metadata_start) = remote::channel();
-        Ok(Assembled {
+        Ok(AssembledNode {
             metadata: MetadataSetup {
-                own: Own {
+                own: LocalNode {
                     config,
                     directory: self.directory,
                     incarnation: self.incarnation,
@@ -189,27 +193,27 @@ impl Parts {
                     registration: (shards > 0).then_some(registration),
                     arrivals: seats.metadata,
                     publisher,
-                    known: tell_known,
+                    known: metadata_sender,
                     deletions_finished,
                 },
                 sockets,
-                door,
-                go_on: goes_on,
+                peer_acceptor,
+                proceed: proceed_receiver,
                 logs_flushed,
                 started,
                 restart: restart(),
             },
             shards: setups,
-            conductor: Conductor {
+            lifecycle: Lifecycle {
                 mesh,
-                metadata_seat: metadata_seat(shards),
+                metadata_mesh_index: metadata_mesh_index(shards),
                 ready: Vec::new(),
                 has_served: false,
                 restarts,
                 start: Some(Start {
                     shards: starts,
                     metadata: metadata_start,
-                    go_on,
+                    proceed,
                     serve,
                 }),
             },
@@ -217,7 +221,7 @@ impl Parts {
     }
 }
 
-impl Conductor {
+impl Lifecycle {
     pub(super) fn mesh(&self) -> MeshSender<ShardMessage> {
         self.mesh.clone()
     }
@@ -237,21 +241,21 @@ impl Conductor {
     }
 
     /// Returns true once the node serves, or false if `cancelled` resolves first. In every case,
-    /// the caller must end the threads with [`Conductor::stop`].
-    pub async fn start(&mut self, give_up: impl Future<Output = ()>) -> Result<bool, StartError> {
+    /// the caller must end the threads with [`Lifecycle::stop`].
+    pub async fn start(&mut self, cancelled: impl Future<Output = ()>) -> Result<bool, StartError> {
         let start = self.start.take().expect("a node starts once");
         let numbered = (0..).map(ShardId::new).zip(start.shards);
         let shards = numbered.map(async |(shard, started)| (shard, started.await));
         let mut shards: FuturesUnordered<_> = shards.collect();
-        let (mut go_on, mut give_up) = (Some(start.go_on), pin!(give_up));
+        let (mut proceed, mut cancelled) = (Some(start.proceed), pin!(cancelled));
         let mut failed = None;
         loop {
-            let next = match go_on {
+            let next = match proceed {
                 None => shards.next().await,
-                Some(_) => match select(shards.next(), &mut give_up).await {
+                Some(_) => match select(shards.next(), &mut cancelled).await {
                     Either::Left((next, _)) => next,
                     Either::Right(_) => {
-                        go_on = None;
+                        proceed = None;
                         continue;
                     }
                 },
@@ -268,16 +272,16 @@ impl Conductor {
                 Some((_, Err(_))) => StartError::ShardEnded,
             };
             failed.get_or_insert(error);
-            go_on = None;
+            proceed = None;
         }
         self.ready.sort();
         if let Some(error) = failed {
             return Err(error);
         }
-        if go_on.is_none() {
+        if proceed.is_none() {
             return Ok(false);
         }
-        match select(start.metadata, give_up).await {
+        match select(start.metadata, cancelled).await {
             Either::Left((started, _)) => started.map_err(|_| StartError::ShardEnded)??,
             Either::Right(_) => return Ok(false),
         }
@@ -290,7 +294,7 @@ impl Conductor {
     /// each phase, and returns the errors.
     pub async fn stop(self, begins: impl Fn(StopPhase)) -> Vec<String> {
         let shards = self.ready.iter().map(|shard| usize::from(shard.get()));
-        let (shards, metadata): (Vec<usize>, _) = (shards.collect(), [self.metadata_seat]);
+        let (shards, metadata): (Vec<usize>, _) = (shards.collect(), [self.metadata_mesh_index]);
         // Skip controlled shutdown after a failed startup: any leadership in the metadata belongs
         // to the previous incarnation.
         let serving = &metadata[..usize::from(self.has_served)];
@@ -320,7 +324,7 @@ impl Conductor {
             .send(seat, ShardMessage::Stop { phase, done })
             .await;
         let error = report.await.ok()?.err()?;
-        Some(match seat == self.metadata_seat {
+        Some(match seat == self.metadata_mesh_index {
             true => format!("the metadata: {error}"),
             false => format!("shard {seat}: {error}"),
         })
@@ -329,6 +333,6 @@ impl Conductor {
 
 fn mesh_queue(participants: usize, config: &BrokerConfig) -> usize {
     (MESH_MESSAGES_PER_PARTICIPANT / participants)
-        .max(SHORTEST_MESH_QUEUE)
+        .max(MESH_QUEUE_MIN)
         .min(config.shard_mesh_messages)
 }

@@ -13,7 +13,10 @@ use corelog_runtime::{BufferPool, MAX_IO, OpenMode, Storage, now, random_u64};
 const SAMPLE: &str = "journal/sample.tmp";
 /// Larger than the smallest background fsync.
 const SAMPLE_BYTES: u64 = 16 << 20;
-const _: () = assert!(SAMPLE_BYTES.is_multiple_of(MAX_IO as u64), "the sample consists of whole writes");
+const _: () = assert!(
+    SAMPLE_BYTES.is_multiple_of(MAX_IO as u64),
+    "the sample consists of whole writes"
+);
 
 /// Returns the fsync pacing that meets the limit. If the disk is too slow, warns and gets as close
 /// as possible.

@@ -16,35 +16,35 @@
 
 use corelog_config::{BrokerConfig, ByteSize, Cores, CoresError};
 use corelog_listener::kafka::Nodes;
-use corelog_listener::{ListenerOptions, refused_politely};
+use corelog_listener::{ListenerOptions, max_pending_rejections};
 use corelog_log::LogOptions;
 use corelog_runtime::{
-    Allowance, available_cpus, open_descriptors, raise_open_files_limit, use_small_pages,
+    ResourceLimits, available_cpus, open_descriptors, raise_open_files_limit, use_small_pages,
 };
 
-use crate::control::most_http_connections;
+use crate::http::max_http_connections;
 
 /// Descriptors per executor, for its rings and wake-ups.
 const EXECUTOR_FILES: u64 = 8;
 /// Descriptors for the HTTP thread, the metadata thread, and reads of `/proc` and `/sys`.
 const PROCESS_FILES: u64 = 16 + EXECUTOR_FILES;
 /// Caps the peers' fraction of all descriptors. They seldom need their theoretical maximum.
-const PEERS_SHARE: u64 = 8;
+const PEER_FILES_DIVISOR: u64 = 8;
 /// The segments' fraction of the remaining descriptors.
-const SEGMENT_SHARE: u64 = 4;
+const SEGMENT_FILES_DIVISOR: u64 = 4;
 /// Open segments per shard: the workable minimum, and the most that is useful.
-const LEAST_SEGMENTS: usize = 16;
-const MOST_SEGMENTS: usize = 4096;
+const SEGMENTS_MIN: usize = 16;
+const SEGMENTS_MAX: usize = 4096;
 /// Assumed if `RLIMIT_NOFILE` cannot be read or raised.
-const USUAL_LIMIT: u64 = 1024;
+const DEFAULT_OPEN_FILES_LIMIT: u64 = 1024;
 /// The fewest client connections worth starting for.
-const LEAST_CONNECTIONS: usize = 16;
+const CONNECTIONS_MIN: usize = 16;
 
 /// The fraction of memory left for kernel sockets and rings, and for freed memory that the
 /// allocator retains.
-const KERNEL_SHARE: u64 = 4;
+const KERNEL_MEMORY_DIVISOR: u64 = 4;
 /// The fraction of memory for idle connections.
-const CONNECTIONS_SHARE: u64 = 8;
+const CONNECTION_MEMORY_DIVISOR: u64 = 8;
 /// Memory per idle connection, including the kernel's.
 const CONNECTION_BYTES: u64 = 16 << 10;
 /// The process's overhead, excluding shards.
@@ -53,19 +53,19 @@ const PROCESS_BYTES: u64 = 32 << 20;
 /// indexes, producer state.
 const SHARD_BYTES: u64 = 24 << 20;
 /// Caps the I/O fraction of a shard's memory.
-const IO_SHARE: u64 = 8;
+const IO_MEMORY_DIVISOR: u64 = 8;
 /// The floor when `shard.memory.bytes` is lowered to fit.
-const LEAST_SHARD_MEMORY: ByteSize = ByteSize::mib(16);
+const SHARD_MEMORY_MIN: ByteSize = ByteSize::mib(16);
 
 /// Huge pages are disabled below this much memory per shard: with small records they add 50 %
 /// overhead.
-const HUGE_PAGES_FROM: u64 = 320 << 20;
+const HUGE_PAGES_MEMORY_MIN: u64 = 320 << 20;
 
 /// The resources available to the process.
 #[derive(Clone, Debug)]
 struct Machine {
     cpus: Vec<usize>,
-    allowance: Allowance,
+    resource_limits: ResourceLimits,
     /// `RLIMIT_NOFILE`, and the descriptors already open.
     open_files_limit: u64,
     open_files: u64,
@@ -122,8 +122,8 @@ impl Machine {
     fn this() -> Self {
         Self {
             cpus: available_cpus(),
-            allowance: Allowance::read(),
-            open_files_limit: raise_open_files_limit().unwrap_or(USUAL_LIMIT),
+            resource_limits: ResourceLimits::read(),
+            open_files_limit: raise_open_files_limit().unwrap_or(DEFAULT_OPEN_FILES_LIMIT),
             open_files: open_descriptors().unwrap_or(0),
         }
     }
@@ -131,11 +131,11 @@ impl Machine {
 
 impl Resources {
     /// Budgets this machine, and lowers the defaults in `config` to fit.
-    pub(super) fn of_this_machine(config: &mut BrokerConfig) -> Result<Self, ResourceError> {
+    pub(super) fn for_this_machine(config: &mut BrokerConfig) -> Result<Self, ResourceError> {
         let machine = Machine::this();
         let resources = Self::of(&machine, config)?;
-        let of_a_shard = machine.allowance.memory / resources.cpus.len() as u64;
-        if of_a_shard < HUGE_PAGES_FROM
+        let of_a_shard = machine.resource_limits.memory / resources.cpus.len() as u64;
+        if of_a_shard < HUGE_PAGES_MEMORY_MIN
             && let Err(error) = use_small_pages()
         {
             tracing::warn!(%error, "memory is low, but transparent huge pages cannot be disabled");
@@ -146,10 +146,10 @@ impl Resources {
     fn of(machine: &Machine, config: &mut BrokerConfig) -> Result<Self, ResourceError> {
         let cores = config.cores.choose(&machine.cpus)?;
         let is_open = config.cores == Cores::All;
-        let quota = machine.allowance.cpus.filter(|_| is_open);
+        let quota = machine.resource_limits.cpus.filter(|_| is_open);
         let mut shards = cores.len().min(quota.unwrap_or(usize::MAX)).max(1);
         let (files, memory) = loop {
-            let files = Files::share_out(machine, config, shards);
+            let files = Files::allocate(machine, config, shards);
             match files.and_then(|files| Ok((files, shard_memory(machine, config, shards)?))) {
                 Ok(shares) => break shares,
                 Err(_) if is_open && shards > 1 => shards -= 1,
@@ -161,7 +161,7 @@ impl Resources {
         if !is_pinned {
             tracing::info!(shards, cores = cores.len(), "not every core runs a shard");
         }
-        files.tell(config);
+        files.warn_if_capped(config);
         fit_memory(machine, config, memory);
         let cpu = |shard: usize| is_pinned.then(|| cores[shard]);
         Ok(Self {
@@ -173,15 +173,15 @@ impl Resources {
 
 impl Files {
     /// For simulated machines, which have no descriptor limit.
-    pub fn plenty() -> Self {
+    pub fn unlimited() -> Self {
         Self {
-            segments: LEAST_SEGMENTS,
+            segments: SEGMENTS_MIN,
             connections: usize::MAX,
             limit: u64::MAX,
         }
     }
 
-    fn share_out(
+    fn allocate(
         machine: &Machine,
         config: &BrokerConfig,
         shards: usize,
@@ -198,14 +198,15 @@ impl Files {
         // Per listed node and direction: one connection per pair of shards, plus the metadata
         // thread's.
         let of_peers = (2 * config.cluster_nodes.len() * (shards * shards + 2)) as u64;
-        let of_peers = of_peers.min(limit / PEERS_SHARE) + u64::from(config.peer_listen.is_some());
+        let of_peers =
+            of_peers.min(limit / PEER_FILES_DIVISOR) + u64::from(config.peer_listen.is_some());
         let others = |limit| {
             let sockets =
-                2 + u64::from(kafka_nodes) + of_peers + most_http_connections(limit) as u64;
+                2 + u64::from(kafka_nodes) + of_peers + max_http_connections(limit) as u64;
             machine.open_files + PROCESS_FILES + sockets
         };
-        let clients = (LEAST_CONNECTIONS + refused_politely(LEAST_CONNECTIONS)) as u64;
-        let least = |limit| others(limit) + of_shards(LEAST_SEGMENTS) + clients;
+        let clients = (CONNECTIONS_MIN + max_pending_rejections(CONNECTIONS_MIN)) as u64;
+        let least = |limit| others(limit) + of_shards(SEGMENTS_MIN) + clients;
         if limit < least(limit) {
             // The HTTP budget grows with the limit, so iterate to a fixed point.
             let mut needed = least(limit);
@@ -220,13 +221,13 @@ impl Files {
         }
         let others = others(limit);
         let left = limit - others - of_shards(0);
-        let segments = usize::try_from(left / SEGMENT_SHARE).unwrap_or(usize::MAX) / shards;
-        let segments = segments.clamp(LEAST_SEGMENTS, MOST_SEGMENTS);
+        let segments = usize::try_from(left / SEGMENT_FILES_DIVISOR).unwrap_or(usize::MAX) / shards;
+        let segments = segments.clamp(SEGMENTS_MIN, SEGMENTS_MAX);
         let left = limit - others - of_shards(segments);
         let left = usize::try_from(left).unwrap_or(usize::MAX);
         Ok(Self {
             segments,
-            connections: left - refused_politely(left),
+            connections: left - max_pending_rejections(left),
             limit,
         })
     }
@@ -240,7 +241,7 @@ impl Files {
     }
 
     /// Warns if an explicit `max.connections` exceeds the budget.
-    fn tell(&self, config: &BrokerConfig) {
+    fn warn_if_capped(&self, config: &BrokerConfig) {
         if self.connections < config.max_connections && config.is_chosen("max.connections") {
             tracing::warn!(
                 "max.connections is {}, but of the {} files that this process may open {} are left for \
@@ -259,7 +260,7 @@ fn shard_memory(
     config: &BrokerConfig,
     shards: usize,
 ) -> Result<ByteSize, ResourceError> {
-    let allowed = machine.allowance.memory;
+    let allowed = machine.resource_limits.memory;
     let others = PROCESS_BYTES + shards as u64 * SHARD_BYTES;
     let refused = |setting: Option<(&str, ByteSize)>, needed: u64| ResourceError::Memory {
         shards,
@@ -278,10 +279,11 @@ fn shard_memory(
         return Ok(memory);
     }
     let of_each = |allowed: u64| {
-        let usable = allowed - allowed / KERNEL_SHARE - allowed / CONNECTIONS_SHARE;
+        let usable =
+            allowed - allowed / KERNEL_MEMORY_DIVISOR - allowed / CONNECTION_MEMORY_DIVISOR;
         let each = usable.saturating_sub(others) / shards as u64;
         // Memory for I/O comes on top.
-        (each - each / IO_SHARE) >> 20 << 20
+        (each - each / IO_MEMORY_DIVISOR) >> 20 << 20
     };
     let needed_for = |each: u64| {
         let mut needed = others + shards as u64 * each;
@@ -296,7 +298,7 @@ fn shard_memory(
         true => ("socket.request.max.bytes", config.socket_request_max_bytes),
         false => ("message.max.bytes", message),
     };
-    let least = LEAST_SHARD_MEMORY.get();
+    let least = SHARD_MEMORY_MIN.get();
     let of_request = 2 * request.1.get();
     let each = of_each(allowed);
     if each < least.max(of_request) {
@@ -308,7 +310,7 @@ fn shard_memory(
 
 /// Lowers defaults to fit the shards' memory.
 fn fit_memory(machine: &Machine, config: &mut BrokerConfig, memory: ByteSize) {
-    let allowed = machine.allowance.memory;
+    let allowed = machine.resource_limits.memory;
     if memory < config.shard_memory_bytes {
         tracing::info!(
             "shard.memory.bytes is {memory} and not {}, because there are {} MiB of memory",
@@ -318,7 +320,7 @@ fn fit_memory(machine: &Machine, config: &mut BrokerConfig, memory: ByteSize) {
         config.shard_memory_bytes = memory;
     }
     if !config.is_chosen("shard.io.memory.bytes") {
-        let part = ByteSize::mib((memory.get() / IO_SHARE) >> 20);
+        let part = ByteSize::mib((memory.get() / IO_MEMORY_DIVISOR) >> 20);
         config.shard_io_memory_bytes = config.shard_io_memory_bytes.min(part);
     }
     if !config.is_chosen("socket.request.max.bytes") {
@@ -326,7 +328,7 @@ fn fit_memory(machine: &Machine, config: &mut BrokerConfig, memory: ByteSize) {
         config.socket_request_max_bytes = config.socket_request_max_bytes.min(half);
     }
     if !config.is_chosen("max.connections") {
-        let connections = allowed / CONNECTIONS_SHARE / CONNECTION_BYTES;
+        let connections = allowed / CONNECTION_MEMORY_DIVISOR / CONNECTION_BYTES;
         let connections = usize::try_from(connections).unwrap_or(usize::MAX);
         config.max_connections = config.max_connections.min(connections.max(1));
     }

@@ -11,15 +11,15 @@ use corelog_controller::MetadataError;
 use corelog_coordinator::group::coordinator::CoordinatorConfig;
 use corelog_listener::kafka::{KafkaListener, Nodes};
 use corelog_listener::native::NativeListener;
-use corelog_listener::{Entrance, ListenerOptions, ReceiveBudget};
+use corelog_listener::{Acceptor, ListenerOptions, ReceiveBudget};
 use corelog_log::{
-    Absence, CompactionOptions, FlushPace, JournalOptions, KnownTopics, LogError, LogOptions,
+    AbsenceReason, CompactionOptions, FlushPace, JournalOptions, KnownTopics, LogError, LogOptions,
     Recovered, RecoveryError, RecoveryRules, ShardLog, recover_with_rules, remove_deleted_topics,
 };
 use corelog_metadata::{BrokerDefaults, Incarnation, MetadataImage};
-use corelog_peer::{Arrivals, Door};
+use corelog_peer::{IncomingConnections, PeerAcceptor};
 use corelog_protocol::{BrokerId, ShardId};
-use corelog_replica::replication::{Throttles, share_budget_of};
+use corelog_replica::replication::{Throttles, receive_budget_of};
 use corelog_runtime::latest::Subscriber;
 use corelog_runtime::{
     BufferPool, ListeningSocket, MeshPort, Progress, Storage, now, remote, spawn,
@@ -31,14 +31,14 @@ use corelog_telemetry::metrics::ShardMetrics;
 use corelog_types::TopicPartition;
 use futures_util::future::{LocalBoxFuture, join, join_all};
 
-use super::metadata_thread::Known;
+use super::metadata_thread::StartupMetadata;
 use super::recovery_time::flush_pace;
 use super::resources::Files;
 
 /// The fraction of a shard's memory that fetches may hold.
-const LENT_SHARE: usize = 4;
+const FETCH_MEMORY_DIVISOR: usize = 4;
 /// Indexes of closed segments may use this fraction on top of a shard's memory.
-const INDEX_SHARE: usize = 16;
+const INDEX_MEMORY_DIVISOR: usize = 16;
 
 pub struct ShardSetup {
     pub(super) id: ShardId,
@@ -49,11 +49,11 @@ pub struct ShardSetup {
     pub(super) data_dir: PathBuf,
     pub(super) mesh: MeshPort<ShardMessage>,
     /// Incoming peer connections.
-    pub(super) arrivals: Arrivals,
+    pub(super) arrivals: IncomingConnections,
     pub(super) images: Subscriber<MetadataImage>,
     pub(super) kafka_nodes: Arc<Nodes>,
     pub(super) progress: Progress,
-    pub(super) role: Role,
+    pub(super) role: StartupRole,
     pub(super) started: remote::ReplySender<Result<(), ShardError>>,
     /// Tells the metadata thread that shutdown has fsynced all logs.
     pub(super) flushed: remote::ReplySender<()>,
@@ -64,21 +64,21 @@ pub struct ShardSetup {
 /// A journal replay that takes longer logs tuning advice.
 const LONG_RECOVERY: Duration = Duration::from_secs(10);
 
-pub(super) enum Role {
+pub(super) enum StartupRole {
     First(Box<FirstShard>),
-    Other(remote::ReplyReceiver<Arc<Found>>),
+    Other(remote::ReplyReceiver<Arc<RecoveryOutput>>),
 }
 
 /// Inputs for shard 0's extra work: recovery and accepting connections.
 pub(super) struct FirstShard {
-    pub(super) known: remote::ReplyReceiver<Known>,
+    pub(super) known: remote::ReplyReceiver<StartupMetadata>,
     /// Reports that topics deleted at or below this metadata offset are gone from the disk: no live
     /// journal refers to them, and their directories are removed. Ids of topics deleted later are
     /// kept until the next startup, because this run's journal files hold their entries until
     /// overwritten.
     pub(super) deletions_finished: remote::ReplySender<Option<i64>>,
-    pub(super) others: Vec<remote::ReplySender<Arc<Found>>>,
-    pub(super) door: Door,
+    pub(super) others: Vec<remote::ReplySender<Arc<RecoveryOutput>>>,
+    pub(super) peer_acceptor: PeerAcceptor,
     pub(super) native: ListeningSocket,
     /// One per advertised Kafka node.
     pub(super) kafka: Vec<ListeningSocket>,
@@ -87,7 +87,7 @@ pub(super) struct FirstShard {
 }
 
 /// The result of recovery, which shard 0 passes to all shards.
-pub(super) struct Found {
+pub(super) struct RecoveryOutput {
     image: Arc<MetadataImage>,
     recovered: Recovered,
     flush_pace: Arc<FlushPace>,
@@ -140,12 +140,13 @@ async fn run_unboxed(setup: ShardSetup, storage: io::Result<Storage>) {
         let storage = storage.map_err(ShardError::Storage)?;
         let metrics = Rc::<ShardMetrics>::default();
         let (found, first) = match role {
-            Role::First(first) => {
-                let begun = begin_broker(&storage, &config, &options, shards, *first, &progress);
+            StartupRole::First(first) => {
+                let begun =
+                    start_first_shard(&storage, &config, &options, shards, *first, &progress);
                 let (found, first) = begun.await?;
                 (found, Some(first))
             }
-            Role::Other(found) => {
+            StartupRole::Other(found) => {
                 let found = found.await.map_err(|_| ShardError::FirstShardFailed)?;
                 (found, None)
             }
@@ -153,7 +154,7 @@ async fn run_unboxed(setup: ShardSetup, storage: io::Result<Storage>) {
         // Receive buffers for requests and for replication come out of the same budget.
         let mut memory = config.shard_memory_bytes.as_usize();
         if config.cluster_nodes.len() > 1 || found.image.brokers.len() > 1 {
-            memory -= share_budget_of(&config);
+            memory -= receive_budget_of(&config);
         }
         let pool = BufferPool::new(memory.saturating_sub(options.receive_budget));
         let log = ShardLog::start(
@@ -199,13 +200,13 @@ async fn run_unboxed(setup: ShardSetup, storage: io::Result<Storage>) {
         }
     };
     let mut stops = shard.serve();
-    shard.meet_peers(&config, arrivals);
+    shard.serve_peer_connections(&config, arrivals);
     shard.replicate(&config, throttles);
     shard.follow(images);
     if config.log_cleaner_enable {
         shard.compact_logs(config.log_cleaner_backoff);
     }
-    shard.keep_house(config.log_retention_check_interval);
+    shard.run_housekeeping(config.log_retention_check_interval);
     let router = shard.router();
     let budget = ReceiveBudget::new(options.receive_budget, Rc::clone(router.metrics()));
     let listeners = Listeners {
@@ -218,11 +219,11 @@ async fn run_unboxed(setup: ShardSetup, storage: io::Result<Storage>) {
         kafka: KafkaListener::start(router, options, config, budget, kafka_nodes),
     };
     // Keeps accepting peers until the thread exits.
-    let _entrance = first.map(|first| {
-        let entrance = Rc::new(first.entrance);
-        let sockets = (Rc::clone(&entrance), first.kafka);
+    let _acceptor = first.map(|first| {
+        let acceptor = Rc::new(first.acceptor);
+        let sockets = (Rc::clone(&acceptor), first.kafka);
         spawn(serve_clients(first.serve, sockets, listeners.clone())).detach();
-        entrance
+        acceptor
     });
     shard.raise_leader_epochs();
     let _ = started.send(Ok(()));
@@ -262,24 +263,24 @@ async fn run_unboxed(setup: ShardSetup, storage: io::Result<Storage>) {
 }
 
 /// The sockets on which shard 0 accepts clients once startup is complete.
-struct Begun {
-    entrance: Entrance,
+struct PendingListeners {
+    acceptor: Acceptor,
     kafka: Vec<ListeningSocket>,
     serve: remote::ReplyReceiver<()>,
 }
 
 /// Starts accepting peers, waits for the metadata, replays the journals, and passes the result to
 /// the other shards.
-async fn begin_broker(
+async fn start_first_shard(
     storage: &Storage,
     config: &BrokerConfig,
     options: &ListenerOptions,
     shards: u16,
     first: FirstShard,
     progress: &Progress,
-) -> Result<(Arc<Found>, Begun), ShardError> {
+) -> Result<(Arc<RecoveryOutput>, PendingListeners), ShardError> {
     let native = first.native.into_listener().map_err(ShardError::Storage)?;
-    let entrance = Entrance::open(native, first.door, options, progress.clone());
+    let acceptor = Acceptor::open(native, first.peer_acceptor, options, progress.clone());
     let known = first.known.await;
     let known = known.map_err(|_| ShardError::FirstShardFailed)?;
     let image = Arc::clone(&known.image);
@@ -309,14 +310,17 @@ async fn begin_broker(
     };
     let _ = first.deletions_finished.send(deletions_finished);
     if known.is_confirmed
-        && let Err(error) = recovered.set_aside_unplaced(storage, &topics).await
+        && let Err(error) = recovered.quarantine_unassigned(storage, &topics).await
     {
         tracing::error!(%error, "cannot quarantine partitions that are not assigned to this broker; the next startup retries");
     }
-    let moved = known.import.move_folders(storage, &image, &recovered).await;
+    let moved = known
+        .import
+        .move_directories(storage, &image, &recovered)
+        .await;
     moved.map_err(ShardError::Import)?;
     progress.begin("opening partitions", topics.partitions.len());
-    let found = Arc::new(Found {
+    let found = Arc::new(RecoveryOutput {
         image: Arc::clone(&image),
         recovered,
         flush_pace: Arc::new(flush_pace(storage, config, shards).await),
@@ -326,8 +330,8 @@ async fn begin_broker(
         // A shard that has failed meanwhile has reported its own error.
         let _ = other.send(Arc::clone(&found));
     }
-    let begun = Begun {
-        entrance,
+    let begun = PendingListeners {
+        acceptor,
         kafka: first.kafka,
         serve: first.serve,
     };
@@ -344,7 +348,7 @@ struct Listeners {
 /// Accepts clients from the end of startup until the listeners stop.
 async fn serve_clients(
     serve: remote::ReplyReceiver<()>,
-    (entrance, kafka): (Rc<Entrance>, Vec<ListeningSocket>),
+    (acceptor, kafka): (Rc<Acceptor>, Vec<ListeningSocket>),
     listeners: Listeners,
 ) {
     if serve.await.is_err() {
@@ -361,7 +365,7 @@ async fn serve_clients(
             }
         }
     });
-    listeners.native.admit(&entrance, Rc::clone(&limit));
+    listeners.native.admit(&acceptor, Rc::clone(&limit));
     join_all(kafka).await;
 }
 
@@ -385,14 +389,14 @@ pub fn known_topics(image: &MetadataImage, broker: BrokerId) -> KnownTopics {
 }
 
 /// Why a partition is not among the [`known_topics`], if the metadata can tell.
-fn absence_in(known: &Known, id: TopicPartition) -> Option<Absence> {
+fn absence_in(known: &StartupMetadata, id: TopicPartition) -> Option<AbsenceReason> {
     let Some(topic) = known.image.topic_by_id(id.topic_id) else {
-        return known.is_confirmed.then_some(Absence::TopicGone);
+        return known.is_confirmed.then_some(AbsenceReason::TopicGone);
     };
     let folder = topic.partition_folder(id.partition);
     Some(match topic.partition(id.partition) {
-        None if !known.is_confirmed => Absence::NotInTopic { folder },
-        Some(_) | None => Absence::Elsewhere { folder },
+        None if !known.is_confirmed => AbsenceReason::NotInTopic { folder },
+        Some(_) | None => AbsenceReason::Elsewhere { folder },
     })
 }
 
@@ -433,10 +437,10 @@ fn log_options(config: &BrokerConfig, shards: u16, open_files: usize) -> LogOpti
         producer_expiration: config.producer_id_expiration,
         removal_step_bytes: config.log_segment_delete_step_bytes.get(),
         bypass_bytes: config.journal_bypass_bytes.get(),
-        lent_bytes: config.shard_memory_bytes.as_usize() / LENT_SHARE,
+        lent_bytes: config.shard_memory_bytes.as_usize() / FETCH_MEMORY_DIVISOR,
         index_bytes: others
             .index_bytes
-            .min(config.shard_memory_bytes.as_usize() / INDEX_SHARE),
+            .min(config.shard_memory_bytes.as_usize() / INDEX_MEMORY_DIVISOR),
         ..others
     }
 }

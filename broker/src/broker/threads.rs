@@ -14,7 +14,7 @@ use corelog_protocol::ShardId;
 use corelog_runtime::{ExecutorOptions, Progress, ShardThread, Storage, launch_shard, remote};
 use corelog_shard::StopPhase;
 
-use super::node::{Assembled, Conductor};
+use super::node::{AssembledNode, Lifecycle};
 use super::{StartError, metadata_thread, shard_thread};
 
 /// How often a slow startup logs its progress.
@@ -22,7 +22,7 @@ const START_REPORT_INTERVAL: Duration = Duration::from_secs(3);
 /// How often a slow shutdown logs its phase.
 const STOP_REPORT_INTERVAL: Duration = Duration::from_secs(10);
 /// How often startup checks for cancellation.
-const LOOK_INTERVAL: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The metadata thread's writes are small and sequential.
 const METADATA_IO_MEMORY: usize = 1 << 20;
@@ -30,13 +30,13 @@ const METADATA_RING_DEPTH: usize = 32;
 
 pub(super) struct Threads {
     threads: Vec<ShardThread<()>>,
-    conductor: Conductor,
+    lifecycle: Lifecycle,
 }
 
 impl Threads {
     /// Spawns the threads. None does any work until all executors have started.
     pub(super) fn launch(
-        node: Assembled,
+        node: AssembledNode,
         config: &BrokerConfig,
         data_dir: &Path,
         cpus: Vec<Option<usize>>,
@@ -74,8 +74,8 @@ impl Threads {
         for begin in begins {
             let _ = begin.send(());
         }
-        let conductor = node.conductor;
-        Ok(Self { threads, conductor })
+        let lifecycle = node.lifecycle;
+        Ok(Self { threads, lifecycle })
     }
 
     /// Returns true once the node serves. Startup can be cancelled only while it waits for other
@@ -83,25 +83,29 @@ impl Threads {
     pub(super) fn start(
         &mut self,
         progress: &Progress,
-        is_unwanted: impl Fn() -> bool,
+        should_cancel: impl Fn() -> bool,
     ) -> Result<bool, StartError> {
-        let give_up = poll_fn(|_| match progress.is_waiting() && is_unwanted() {
+        let cancelled = poll_fn(|_| match progress.is_waiting() && should_cancel() {
             true => Poll::Ready(()),
             false => Poll::Pending,
         });
         let report = || tracing::info!("still starting: {progress}");
-        wait(self.conductor.start(give_up), START_REPORT_INTERVAL, report)
+        wait(
+            self.lifecycle.start(cancelled),
+            START_REPORT_INTERVAL,
+            report,
+        )
     }
 
     pub(super) fn restart_needed(&mut self) -> impl Future<Output = String> + Send + use<> {
-        self.conductor.restart_needed()
+        self.lifecycle.restart_needed()
     }
 
     /// Joins all threads, and returns the errors.
     pub(super) fn stop(self) -> Vec<String> {
         let step = Cell::new(StopPhase::Leaders);
         let report = || tracing::warn!(phase = ?step.get(), "still stopping");
-        let stopped = self.conductor.stop(|phase| step.set(phase));
+        let stopped = self.lifecycle.stop(|phase| step.set(phase));
         let mut errors = wait(stopped, STOP_REPORT_INTERVAL, report);
         let joined = self.threads.into_iter().map(ShardThread::join);
         errors.extend(joined.filter_map(|it| Some(it.err()?.to_string())));
@@ -109,7 +113,7 @@ impl Threads {
     }
 }
 
-/// Blocks until `work` is done, which is polled every [`LOOK_INTERVAL`] at least. The calling thread may belong to
+/// Blocks until `work` is done, which is polled every [`POLL_INTERVAL`] at least. The calling thread may belong to
 /// any runtime, or to none.
 fn wait<T>(work: impl Future<Output = T>, interval: Duration, report: impl Fn()) -> T {
     let waker = Waker::from(Arc::new(Unpark(thread::current())));
@@ -122,7 +126,7 @@ fn wait<T>(work: impl Future<Output = T>, interval: Duration, report: impl Fn())
             report();
             reported = Instant::now();
         }
-        thread::park_timeout(LOOK_INTERVAL);
+        thread::park_timeout(POLL_INTERVAL);
     }
 }
 

@@ -17,7 +17,7 @@ const FORMAT: &str = "corelog.format.version";
 
 /// Why the file cannot be used.
 #[derive(PartialEq, Eq, Debug)]
-pub(super) enum Unusable {
+pub(super) enum PropertiesError {
     NewerFormat {
         found: u32,
     },
@@ -25,7 +25,7 @@ pub(super) enum Unusable {
     Damaged(String),
 }
 
-pub(super) fn are_kafkas(text: &str) -> bool {
+pub(super) fn is_written_by_kafka(text: &str) -> bool {
     text.contains("cluster.id=") && !text.to_lowercase().contains("corelog")
 }
 
@@ -91,19 +91,23 @@ impl Properties {
     }
 
     /// Parses the output of [`Properties::to_text`], ignoring unknown keys.
-    pub(super) fn parse(text: &str) -> Result<Self, Unusable> {
+    pub(super) fn parse(text: &str) -> Result<Self, PropertiesError> {
         let cluster_id = value(text, CLUSTER_ID);
         let was_adopted = value(text, ADOPTED).is_some();
         let value = |name: &str| {
-            value(text, name).ok_or_else(|| Unusable::Damaged(format!("`{name}` is missing")))
+            value(text, name)
+                .ok_or_else(|| PropertiesError::Damaged(format!("`{name}` is missing")))
         };
-        let invalid =
-            |name: &str, value: &str| Unusable::Damaged(format!("`{name}` cannot be `{value}`"));
+        let invalid = |name: &str, value: &str| {
+            PropertiesError::Damaged(format!("`{name}` cannot be `{value}`"))
+        };
         // Check the format first, because a newer one may redefine the other keys.
         let spelt = value(FORMAT)?;
         let format = match spelt.parse() {
             Ok(format @ 1..=FORMAT_VERSION) => format,
-            Ok(found) if found > FORMAT_VERSION => return Err(Unusable::NewerFormat { found }),
+            Ok(found) if found > FORMAT_VERSION => {
+                return Err(PropertiesError::NewerFormat { found });
+            }
             _ => return Err(invalid(FORMAT, spelt)),
         };
         let node = value("node.id")?;

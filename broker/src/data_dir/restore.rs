@@ -14,7 +14,7 @@ use corelog_metadata::DirectoryId;
 use corelog_metadata::properties::{FORMAT_VERSION, with_adopted};
 use corelog_runtime::unix_millis;
 
-use super::properties::{Properties, Unusable};
+use super::properties::{Properties, PropertiesError};
 use super::{DataDirError, META, failed, kept, read_bounded, replace, sync};
 
 /// Does nothing if the file is intact, or if the metadata may belong to another data directory.
@@ -23,7 +23,7 @@ pub(super) fn restore_properties(folder: &Path, config: &BrokerConfig) -> Result
         return Ok(());
     }
     let Some(owner) = owner_of_metadata(folder) else {
-        return draw_properties(folder, config);
+        return regenerate_properties(folder, config);
     };
     if owner.broker != config.broker_id {
         return Ok(());
@@ -39,11 +39,11 @@ pub(super) fn restore_properties(folder: &Path, config: &BrokerConfig) -> Result
     let text = read_bounded(&path)?;
     let damage = match text.as_deref().map(Properties::parse) {
         None => "it is missing".to_owned(),
-        Some(Err(Unusable::Damaged(reason))) => reason,
+        Some(Err(PropertiesError::Damaged(reason))) => reason,
         Some(Ok(found)) if is_garbled(&found, &right, &owner.cluster_id) => {
             "its ids are not those in the metadata".to_owned()
         }
-        Some(Ok(_) | Err(Unusable::NewerFormat { .. })) => return Ok(()),
+        Some(Ok(_) | Err(PropertiesError::NewerFormat { .. })) => return Ok(()),
     };
     if let Some(text) = text {
         quarantine(folder, &text)?;
@@ -59,15 +59,15 @@ pub(super) fn restore_properties(folder: &Path, config: &BrokerConfig) -> Result
 
 /// For a data directory without a usable snapshot. Requires a journal, which proves that a broker
 /// has run here and stops the metadata thread from bootstrapping a cluster.
-fn draw_properties(folder: &Path, config: &BrokerConfig) -> Result<(), DataDirError> {
+fn regenerate_properties(folder: &Path, config: &BrokerConfig) -> Result<(), DataDirError> {
     if !kept(folder)?.contains(&("journal", true)) {
         return Ok(());
     }
     let path = folder.join(META);
     if let Some(text) = read_bounded(&path)? {
         match Properties::parse(&text) {
-            Err(Unusable::Damaged(_)) => quarantine(folder, &text)?,
-            Ok(_) | Err(Unusable::NewerFormat { .. }) => return Ok(()),
+            Err(PropertiesError::Damaged(_)) => quarantine(folder, &text)?,
+            Ok(_) | Err(PropertiesError::NewerFormat { .. }) => return Ok(()),
         }
     }
     replace(folder, META, Properties::draw(config).to_text().as_bytes())?;

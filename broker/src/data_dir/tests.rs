@@ -13,7 +13,7 @@ fn config(path: &Path) -> BrokerConfig {
 }
 
 #[test]
-fn a_folder_keeps_its_identity() {
+fn a_directory_keeps_its_identity() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("new/data");
     let first = DataDir::open(&config(&path)).unwrap();
@@ -48,7 +48,7 @@ fn a_folder_keeps_its_identity() {
 }
 
 #[test]
-fn a_second_broker_is_refused_by_the_process_that_holds_the_folder() {
+fn a_second_broker_is_rejected_by_the_process_that_holds_the_directory() {
     let folder = tempfile::tempdir().unwrap();
     let first = DataDir::open(&config(folder.path())).unwrap();
     let refused = DataDir::open(&config(folder.path())).unwrap_err();
@@ -64,7 +64,7 @@ fn a_second_broker_is_refused_by_the_process_that_holds_the_folder() {
 }
 
 #[test]
-fn the_folder_of_another_broker_or_cluster_is_refused() {
+fn the_directory_of_another_broker_or_cluster_is_rejected() {
     let folder = tempfile::tempdir().unwrap();
     drop(DataDir::open(&config(folder.path())).unwrap());
     let refused = DataDir::open(&BrokerConfig {
@@ -89,7 +89,7 @@ fn the_folder_of_another_broker_or_cluster_is_refused() {
 }
 
 #[test]
-fn a_newer_or_damaged_format_is_refused() {
+fn a_newer_or_damaged_format_is_rejected() {
     let folder = tempfile::tempdir().unwrap();
     drop(DataDir::open(&config(folder.path())).unwrap());
     let meta = folder.path().join(META);
@@ -142,7 +142,7 @@ fn a_newer_or_damaged_format_is_refused() {
 }
 
 #[test]
-fn a_used_folder_that_lost_its_identity_is_refused() {
+fn a_used_directory_that_lost_its_identity_is_rejected() {
     let folder = tempfile::tempdir().unwrap();
     drop(DataDir::open(&config(folder.path())).unwrap());
     fs::remove_file(folder.path().join(META)).unwrap();
@@ -199,7 +199,7 @@ fn partitions_of_ours_without_their_journal_are_not_taken_for_kafka_s() {
 }
 
 #[test]
-fn a_folder_of_kafka_s_own_is_refused_and_stays_as_it_is() {
+fn a_directory_of_kafka_s_own_is_rejected_and_stays_as_it_is() {
     let folder = tempfile::tempdir().unwrap();
     let text =
         "#\n#Mon Dec 21 10:39:53 UTC 2026\nnode.id=1\nversion=1\ncluster.id=4L6g3nShT-eMCtK\n";
@@ -236,7 +236,7 @@ fn ports_are_there_only_while_the_broker_serves() {
 }
 
 #[test]
-fn a_folder_that_cannot_be_made_is_an_error_with_its_path() {
+fn a_directory_that_cannot_be_made_is_an_error_with_its_path() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("file");
     fs::write(&file, "").unwrap();
@@ -245,7 +245,7 @@ fn a_folder_that_cannot_be_made_is_an_error_with_its_path() {
 }
 
 #[test]
-fn an_older_folder_is_given_the_newest_format_and_nothing_else() {
+fn an_older_directory_is_given_the_newest_format_and_nothing_else() {
     let folder = tempfile::tempdir().unwrap();
     let meta = folder.path().join(META);
     let old = "# by hand\nversion=1\ncluster.id=old\nnode.id=1\ndirectory.id=d\n\
@@ -347,7 +347,7 @@ fn a_member_of_a_cluster_outlives_damage_to_its_properties() {
 }
 
 #[test]
-fn the_metadata_of_an_earlier_disk_does_not_rename_a_folder() {
+fn the_metadata_of_an_earlier_disk_does_not_rename_a_directory() {
     let [old, new] = [(); 2].map(|()| tempfile::tempdir().unwrap());
     member_s_folder(old.path());
     let config = member_s_folder(new.path());

@@ -8,11 +8,11 @@ use corelog_client::{
 };
 use futures_util::{StreamExt, pin_mut};
 
-use super::rig::{Reader, Rig, committed, partition, until};
+use super::rig::{Fixture, Reader, committed, partition, until};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_handed_out_is_not_committed_before_the_next_poll() {
-    let rig = Rig::start();
+    let rig = Fixture::start();
     let topic = rig.create("orders", 1);
     rig.fill(topic, 0..1, 3);
     let config = rig.config("billing").set("auto.commit.interval.ms", 1);
@@ -39,7 +39,7 @@ async fn what_is_handed_out_is_not_committed_before_the_next_poll() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn commits_that_nobody_waits_for_come_in_their_order() {
-    let rig = Rig::start();
+    let rig = Fixture::start();
     let topic = rig.create("orders", 1);
     rig.fill(topic, 0..1, 1);
     let config = rig.config("billing").set("enable.auto.commit", false);
@@ -60,7 +60,7 @@ async fn commits_that_nobody_waits_for_come_in_their_order() {
 
 #[tokio::test]
 async fn more_commits_than_can_wait_are_refused() {
-    let rig = Rig::start();
+    let rig = Fixture::start();
     let topic = rig.create("orders", 1);
     rig.fill(topic, 0..1, 1);
     let mut reader = rig.member("billing", "orders").await;
@@ -78,7 +78,7 @@ async fn more_commits_than_can_wait_are_refused() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_another_members_cannot_be_committed() {
-    let rig = Rig::start();
+    let rig = Fixture::start();
     rig.create("orders", 1);
     let mut reader = rig.member("billing", "orders").await;
     reader.until(|it| !it.assigned().is_empty()).await;
@@ -116,7 +116,7 @@ impl RebalanceListener for CommitsWhenRevoked {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_listener_commits_before_the_partitions_go() {
-    let rig = Rig::start();
+    let rig = Fixture::start();
     let topic = rig.create("orders", 2);
     rig.fill(topic, 0..2, 5);
     let config = rig.config("billing").set("enable.auto.commit", false);
@@ -133,7 +133,7 @@ async fn a_listener_commits_before_the_partitions_go() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn partitions_without_a_committed_offset_begin_where_the_reset_says() {
-    let rig = Rig::start();
+    let rig = Fixture::start();
     let topic = rig.create("orders", 1);
     rig.fill(topic, 0..1, 5);
     let reading_with = |reset: &'static str| {

@@ -36,13 +36,13 @@ const SHORT_SESSIONS: &str = "
 ";
 
 /// A broker that can be killed and started again at the same address.
-pub(crate) struct Rig {
+pub(crate) struct Fixture {
     folder: TempDir,
     broker: Option<BrokerProcess>,
     address: SocketAddr,
 }
 
-impl Rig {
+impl Fixture {
     pub(super) fn start() -> Self {
         Self::start_with("")
     }
@@ -154,7 +154,7 @@ pub(super) struct Reader {
     /// Topic-partition and offset of each record, in the order of reading.
     pub(super) read: Vec<(String, i64)>,
     pub(super) errors: Vec<GroupError>,
-    pub(super) heard: Heard,
+    pub(super) heard: RecordingListener,
 }
 
 impl Reader {
@@ -168,7 +168,7 @@ impl Reader {
                 Err(error) => panic!("{error}"),
             }
         };
-        let heard = Heard::default();
+        let heard = RecordingListener::default();
         consumer.set_rebalance_listener(heard.clone());
         Self {
             consumer,
@@ -259,11 +259,11 @@ pub(super) async fn committed(reader: &Reader, index: i32) -> Option<i64> {
 
 /// A rebalance listener that records its callbacks.
 #[derive(Clone, Default)]
-pub(super) struct Heard {
+pub(super) struct RecordingListener {
     events: Arc<Mutex<Vec<String>>>,
 }
 
-impl Heard {
+impl RecordingListener {
     pub(super) fn all(&self) -> Vec<String> {
         self.events.lock().unwrap().clone()
     }
@@ -279,7 +279,7 @@ impl Heard {
     }
 }
 
-impl RebalanceListener for Heard {
+impl RebalanceListener for RecordingListener {
     fn assigned<'a>(
         &'a mut self,
         _: Rebalance<'a>,

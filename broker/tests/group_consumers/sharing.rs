@@ -3,11 +3,11 @@
 
 use corelog_client::{CommittedOffset, GroupError, Offset, SeekTo};
 
-use super::rig::{Reader, Rig, partition, shares, until};
+use super::rig::{Fixture, Reader, partition, shares, until};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_stops_polling_leaves_and_comes_back() {
-    let rig = Rig::start();
+    let rig = Fixture::start();
     let topic = rig.create("orders", 2);
     let slow = rig.config("billing").set("max.poll.interval.ms", 150);
     let mut slow = Reader::subscribed(&slow, "orders").await;
@@ -40,7 +40,7 @@ async fn a_member_that_stops_polling_leaves_and_comes_back() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_static_member_that_restarts_goes_on_with_its_partitions_and_nobody_else_notices() {
-    let rig = Rig::start();
+    let rig = Fixture::start();
     rig.create("orders", 2);
     let static_config = rig.config("billing").set("group.instance.id", "one");
     let mut readers = vec![
@@ -60,7 +60,7 @@ async fn a_static_member_that_restarts_goes_on_with_its_partitions_and_nobody_el
 
 #[tokio::test(flavor = "multi_thread")]
 async fn pause_seek_position_and_lag_are_those_of_the_member() {
-    let rig = Rig::start();
+    let rig = Fixture::start();
     let topic = rig.create("orders", 1);
     rig.fill(topic, 0..1, 10);
     let mut reader = rig.member("billing", "orders").await;

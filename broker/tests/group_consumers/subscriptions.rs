@@ -2,11 +2,11 @@
 
 use corelog_client::{ErrorCode, GroupConsumer, GroupError};
 
-use super::rig::{Reader, Rig};
+use super::rig::{Fixture, Reader};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_pattern_takes_in_topics_that_come_later() {
-    let rig = Rig::start();
+    let rig = Fixture::start();
     rig.create("audit-1", 1);
     rig.create("orders", 1);
     let mut reader = Reader::new(&rig.config("billing")).await;
@@ -21,7 +21,7 @@ async fn a_pattern_takes_in_topics_that_come_later() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_topic_that_does_not_exist_comes_in_when_it_does() {
-    let rig = Rig::start();
+    let rig = Fixture::start();
     let mut reader = rig.member("billing", "orders").await;
     for _ in 0..20 {
         reader.turn().await;
@@ -34,7 +34,7 @@ async fn a_topic_that_does_not_exist_comes_in_when_it_does() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn another_subscription_replaces_the_first() {
-    let rig = Rig::start();
+    let rig = Fixture::start();
     rig.create("orders", 1);
     let invoices = rig.create("invoices", 1);
     let mut reader = rig.member("billing", "orders").await;
@@ -57,7 +57,7 @@ async fn another_subscription_replaces_the_first() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_subscription_to_nothing_is_refused() {
-    let rig = Rig::start();
+    let rig = Fixture::start();
     let mut consumer = GroupConsumer::new(&rig.config("billing")).await.unwrap();
     let nothing: [String; 0] = [];
     for refused in [consumer.subscribe(nothing), consumer.subscribe_pattern("")] {
@@ -67,7 +67,7 @@ async fn a_subscription_to_nothing_is_refused() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_pattern_that_does_not_compile_is_an_error_of_poll_and_can_be_mended() {
-    let rig = Rig::start();
+    let rig = Fixture::start();
     rig.create("orders", 1);
     let mut reader = Reader::new(&rig.config("billing")).await;
     reader.consumer.subscribe_pattern("orders-[").unwrap();
@@ -84,7 +84,7 @@ async fn a_pattern_that_does_not_compile_is_an_error_of_poll_and_can_be_mended()
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_assignor_that_there_is_not_is_an_error_of_poll() {
-    let rig = Rig::start();
+    let rig = Fixture::start();
     rig.create("orders", 1);
     let config = rig.config("billing").set("group.remote.assignor", "fair");
     let mut reader = Reader::subscribed(&config, "orders").await;
@@ -99,7 +99,7 @@ async fn an_assignor_that_there_is_not_is_an_error_of_poll() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn members_choose_among_the_assignors_that_the_broker_is_told() {
-    let rig = Rig::start_with("group.consumer.assignors = [\"range\"]");
+    let rig = Fixture::start_with("group.consumer.assignors = [\"range\"]");
     rig.create("orders", 1);
     let config = rig
         .config("billing")

@@ -2,11 +2,11 @@
 
 use corelog_client::GroupError;
 
-use super::rig::{Reader, Rig, partition, shares, until};
+use super::rig::{Fixture, Reader, partition, shares, until};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_group_goes_on_after_its_broker_was_killed() {
-    let mut rig = Rig::start();
+    let mut rig = Fixture::start();
     let topic = rig.create("orders", 2);
     rig.fill(topic, 0..2, 5);
     let mut readers = vec![
@@ -44,7 +44,7 @@ async fn a_group_goes_on_after_its_broker_was_killed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_commit_waits_for_the_broker_to_come_back() {
-    let mut rig = Rig::start();
+    let mut rig = Fixture::start();
     let topic = rig.create("orders", 1);
     rig.fill(topic, 0..1, 5);
     let config = rig.config("billing").set("enable.auto.commit", false);
@@ -64,7 +64,7 @@ async fn a_commit_waits_for_the_broker_to_come_back() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_commit_without_a_broker_ends_with_the_time_allowed() {
-    let mut rig = Rig::start();
+    let mut rig = Fixture::start();
     let topic = rig.create("orders", 1);
     rig.fill(topic, 0..1, 1);
     let config = rig.config("billing").set("default.api.timeout.ms", 300);
@@ -83,7 +83,7 @@ async fn a_commit_without_a_broker_ends_with_the_time_allowed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_topic_that_is_deleted_and_created_again_is_read_from_its_start() {
-    let rig = Rig::start();
+    let rig = Fixture::start();
     let topic = rig.create("orders", 1);
     rig.fill(topic, 0..1, 5);
     let mut reader = rig.member("billing", "orders").await;
@@ -100,7 +100,7 @@ async fn a_topic_that_is_deleted_and_created_again_is_read_from_its_start() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_second_static_member_of_one_name_waits_and_says_so() {
-    let rig = Rig::start();
+    let rig = Fixture::start();
     rig.create("orders", 1);
     let config = rig.config("billing").set("group.instance.id", "one");
     let mut first = Reader::subscribed(&config, "orders").await;

@@ -16,5 +16,5 @@ pub(crate) use connection::{Connection, NewTopicBuilder};
 pub(crate) use metrics::{Health, Metrics};
 pub(crate) use records::{batch_of, values_in};
 pub(crate) use small_disk::SmallDisk;
-pub(crate) use stranger::{Stranger, frame, hello, raw_frame};
+pub(crate) use stranger::{RawClient, frame, hello, raw_frame};
 pub(crate) use until::until;

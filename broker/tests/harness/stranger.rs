@@ -12,12 +12,12 @@ use corelog_protocol::native::{
 
 const PATIENCE: Duration = Duration::from_secs(30);
 
-pub(crate) struct Stranger {
+pub(crate) struct RawClient {
     stream: TcpStream,
     received: BytesMut,
 }
 
-impl Stranger {
+impl RawClient {
     /// Connects without a handshake.
     pub(crate) fn connect(native: SocketAddr) -> Self {
         let stream = TcpStream::connect(native).unwrap();

@@ -27,7 +27,7 @@ const LARGEST_BATCH: usize = 1 << 20;
 
 /// A record in an implementation-neutral form.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
-struct Told {
+struct DecodedRecord {
     offset: i64,
     timestamp: i64,
     key: Option<String>,
@@ -40,7 +40,7 @@ fn hex(bytes: &[u8]) -> String {
 }
 
 /// What the record with this offset holds: nulls, empty values, headers, much and little.
-fn sample(offset: usize) -> Told {
+fn sample(offset: usize) -> DecodedRecord {
     let all_headers = [
         ("origin".to_owned(), Some(hex(b"corelog"))),
         ("empty".to_owned(), Some(String::new())),
@@ -48,7 +48,7 @@ fn sample(offset: usize) -> Told {
         ("caf\u{e9}".to_owned(), Some("00ff".to_owned())),
     ];
     let value = format!("value {offset} ").repeat(1 + offset % 400);
-    Told {
+    DecodedRecord {
         offset: offset as i64,
         timestamp: FIRST_TIMESTAMP + offset as i64 * 7 % 1000,
         key: [None, Some(String::new()), Some(hex(b"key"))][offset % 3].clone(),
@@ -123,12 +123,12 @@ fn segments(folder: &Path) -> Vec<PathBuf> {
     logs
 }
 
-fn samples() -> Vec<Told> {
+fn samples() -> Vec<DecodedRecord> {
     (0..BATCHES * RECORDS).map(sample).collect()
 }
 
 #[track_caller]
-fn assert_same(found: &[Told], expected: &[Told]) {
+fn assert_same(found: &[DecodedRecord], expected: &[DecodedRecord]) {
     assert_eq!(found.len(), expected.len(), "number of records");
     for (found, expected) in found.iter().zip(expected) {
         assert_eq!(found, expected);
@@ -148,7 +148,7 @@ fn the_kafka_protocol_crate_reads_our_segments_record_for_record() {
             for mut record in set.records {
                 // Their headers are a map in order of insertion.
                 let headers = std::mem::take(&mut record.headers);
-                found.push(Told {
+                found.push(DecodedRecord {
                     offset: record.offset,
                     timestamp: record.timestamp,
                     key: record.key.as_deref().map(hex),
@@ -227,7 +227,7 @@ fn their_batch(first: usize, compression: Compression) -> BytesMut {
 
 /// Has `write` lay segments into a directory, and a broker take them over when their topic is
 /// created.
-fn adopt(folder: &Path, write: impl FnOnce(&Path) -> Vec<Told>) {
+fn adopt(folder: &Path, write: impl FnOnce(&Path) -> Vec<DecodedRecord>) {
     assert!(BrokerProcess::start(folder, 1).stop().success());
     let expected = write(&folder.join("data/theirs-0"));
     let broker = BrokerProcess::start(folder, 1);
@@ -254,8 +254,8 @@ fn adopt(folder: &Path, write: impl FnOnce(&Path) -> Vec<Told>) {
 fn read_all(
     connection: &mut Connection,
     topic: corelog_protocol::TopicId,
-    expected: &[Told],
-) -> Vec<Told> {
+    expected: &[DecodedRecord],
+) -> Vec<DecodedRecord> {
     let mut found = Vec::new();
     let mut at = Offset::new(expected[0].offset);
     loop {
@@ -270,7 +270,7 @@ fn read_all(
             let mut scratch = Vec::new();
             for record in batch.records(&mut scratch, LARGEST_BATCH).unwrap() {
                 let record = record.unwrap();
-                found.push(Told {
+                found.push(DecodedRecord {
                     offset: record.offset.get(),
                     timestamp: record.timestamp.get(),
                     key: record.key.map(hex),
@@ -287,7 +287,7 @@ fn read_all(
 }
 
 /// What `kafka_python.py` prints; `None` where there is no kafka-python.
-fn kafka_python(command: &str, folder: &Path) -> Option<Vec<Told>> {
+fn kafka_python(command: &str, folder: &Path) -> Option<Vec<DecodedRecord>> {
     let Some(python) = std::env::var_os("CORELOG_TEST_KAFKA_PYTHON") else {
         eprintln!("kafka-python was not asked: broker/tests/interop/run.sh does");
         return None;

@@ -12,7 +12,7 @@ use crate::harness::{BrokerProcess, batch_of};
 const VERSION: i16 = 12;
 
 /// What a fetch within a session brought: error, session, and which topics with how many bytes.
-type Told = (i16, i32, Vec<(String, usize)>);
+type SessionResponse = (i16, i32, Vec<(String, usize)>);
 
 fn fetch(
     client: &mut KafkaClient,
@@ -20,7 +20,7 @@ fn fetch(
     epoch: i32,
     topics: &[(&str, i64)],
     forget: &[&str],
-) -> Told {
+) -> SessionResponse {
     let topics = topics.iter().map(|&(topic, fetch_offset)| FetchTopic {
         topic,
         partitions: vec![FetchPartition {

@@ -7,17 +7,17 @@ use std::time::Duration;
 
 use corelog_client::{ClientConfig, Consumer, PartitionIndex, Producer, ProducerRecord};
 
-use crate::group_consumers::rig::{Rig, partition};
+use crate::group_consumers::rig::{Fixture, partition};
 
 /// A test that hangs fails after so long.
 const PATIENCE: Duration = Duration::from_secs(120);
 const TURN: Duration = Duration::from_millis(5);
 
-fn rig() -> Rig {
-    Rig::start_with("transaction.state.log.num.partitions = 2")
+fn rig() -> Fixture {
+    Fixture::start_with("transaction.state.log.num.partitions = 2")
 }
 
-fn connecting(rig: &Rig) -> ClientConfig {
+fn connecting(rig: &Fixture) -> ClientConfig {
     rig.config("").of_connections()
 }
 

@@ -2,9 +2,9 @@
 
 use corelog_client::{Consumer, Offset, Producer, ProducerRecord, Remedy, TransactionError};
 
-use super::{Rig, TURN, committed, connecting, partition, patiently, rig, write};
+use super::{Fixture, TURN, committed, connecting, partition, patiently, rig, write};
 
-async fn producer(rig: &Rig) -> Producer {
+async fn producer(rig: &Fixture) -> Producer {
     let config = connecting(rig).set("transactional.id", "billing-1");
     Producer::new(&config).await.unwrap()
 }

@@ -7,13 +7,13 @@ use corelog_client::{
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 
-use super::{Rig, TURN, committed, connecting, patiently, rig};
+use super::{Fixture, TURN, committed, connecting, patiently, rig};
 
 const PARTITIONS: i32 = 4;
 
 /// Numbers go into `orders`, and instances copy them to `bills`.
 struct Job {
-    rig: Rig,
+    rig: Fixture,
     feeder: Producer,
     fed: usize,
 }

@@ -10,20 +10,20 @@ use tokio::time::Instant;
 
 use super::Admin;
 use crate::backoff::Backoff;
-use crate::cluster::{Cluster, Node, SILENCE};
+use crate::cluster::{Cluster, LIVENESS_CHECK_INTERVAL, Node};
 use crate::connection::Request;
-use crate::coordinator::{Coordinator, FromCoordinator};
-use crate::error::{AdminError, ConnectionError, RequestError, words};
+use crate::coordinator::{Coordinator, CoordinatorResponse};
+use crate::error::{AdminError, ConnectionError, RequestError, message_or_default};
 
 /// Whether a request may safely be executed twice.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Repeat {
+pub(super) enum RetrySafety {
     /// Repeating it has no side effects.
-    Harmless,
+    AlwaysSafe,
     /// It changes the cluster, but repeating it gives the same result.
     Idempotent,
     /// A repeat may conflict with, or undo, a concurrent change.
-    Harmful,
+    NonIdempotent,
 }
 
 /// Where a request is sent.
@@ -68,7 +68,7 @@ impl<R: Request> Destination<R> for Controller {
     ) -> Result<R::Response, RequestError> {
         let mut connection = cluster.any().await?;
         let image = cluster.image();
-        if image.has_others(connection.broker()) {
+        if image.has_other_brokers(connection.broker()) {
             // A change cannot be hedged to a second broker. A metadata refresh can, so use one to
             // find a responsive broker first.
             cluster.refresh(image.version).await?;
@@ -103,25 +103,25 @@ impl<R: Request> Destination<R> for OneBroker {
 }
 
 /// Like [`OneBroker`], but also retries on retriable error codes in the response.
-impl<R: Request<Response: FromCoordinator>> Destination<R> for BrokerId {
+impl<R: Request<Response: CoordinatorResponse>> Destination<R> for BrokerId {
     async fn ask(
         &self,
         cluster: &Cluster,
         request: &R,
         sent: &mut bool,
     ) -> Result<R::Response, RequestError> {
-        unless_it_passes::<R>(OneBroker(*self).ask(cluster, request, sent).await?)
+        fail_if_retriable::<R>(OneBroker(*self).ask(cluster, request, sent).await?)
     }
 }
 
-impl<R: Request<Response: FromCoordinator>> Destination<R> for Coordinator {
+impl<R: Request<Response: CoordinatorResponse>> Destination<R> for Coordinator {
     async fn ask(
         &self,
         _cluster: &Cluster,
         request: &R,
         sent: &mut bool,
     ) -> Result<R::Response, RequestError> {
-        unless_it_passes::<R>(self.call_noting(request, sent).await?)
+        fail_if_retriable::<R>(self.call_tracking_send(request, sent).await?)
     }
 }
 
@@ -154,7 +154,7 @@ impl Destination<StableOffsetFetchRequest> for UntilStable {
 }
 
 /// Turns a retriable error code into `Err`, so that the request is retried.
-fn unless_it_passes<R: Request<Response: FromCoordinator>>(
+fn fail_if_retriable<R: Request<Response: CoordinatorResponse>>(
     response: R::Response,
 ) -> Result<R::Response, RequestError> {
     let code = response.error();
@@ -164,7 +164,7 @@ fn unless_it_passes<R: Request<Response: FromCoordinator>>(
     Err(RequestError::Broker {
         request: R::API.name(),
         code,
-        message: words(code, response.error_message()),
+        message: message_or_default(code, response.error_message()),
     })
 }
 
@@ -175,9 +175,9 @@ impl Admin {
         &self,
         action: &'static str,
         request: &R,
-        repeat: Repeat,
+        repeat: RetrySafety,
     ) -> Result<R::Response, AdminError> {
-        if repeat == Repeat::Harmless {
+        if repeat == RetrySafety::AlwaysSafe {
             return self.call_at(&AnyBroker, action, request, repeat).await;
         }
         let within = self.settings.change_timeout();
@@ -186,7 +186,7 @@ impl Admin {
     }
 
     /// Sends a request to all live brokers concurrently. Skips brokers that are fenced meanwhile.
-    pub(super) async fn call_each<R: Request<Response: FromCoordinator>>(
+    pub(super) async fn call_each<R: Request<Response: CoordinatorResponse>>(
         &self,
         action: &'static str,
         request: &R,
@@ -199,17 +199,17 @@ impl Admin {
         Ok(answers.into_iter().flatten().collect())
     }
 
-    async fn call_live<R: Request<Response: FromCoordinator>>(
+    async fn call_live<R: Request<Response: CoordinatorResponse>>(
         &self,
         broker: BrokerId,
         action: &'static str,
         request: &R,
     ) -> Result<Option<R::Response>, AdminError> {
         let seen = self.cluster.image().version;
-        let given_up = async {
+        let fenced_by_cluster = async {
             loop {
                 // Failed connection attempts in `call_at` refresh the metadata.
-                tokio::time::sleep(SILENCE).await;
+                tokio::time::sleep(LIVENESS_CHECK_INTERVAL).await;
                 let image = self.cluster.image();
                 if image.version > seen && !image.brokers.contains_key(&broker) {
                     return;
@@ -217,15 +217,15 @@ impl Admin {
             }
         };
         let response = tokio::select! {
-            answer = self.call_at(&broker, action, request, Repeat::Harmless) => answer?,
-            () = given_up => return Ok(None),
+            answer = self.call_at(&broker, action, request, RetrySafety::AlwaysSafe) => answer?,
+            () = fenced_by_cluster => return Ok(None),
         };
         match response.error() {
             ErrorCode::None => Ok(Some(response)),
             code => Err(AdminError::Broker {
                 broker: broker.to_string(),
                 code,
-                message: words(code, response.error_message()),
+                message: message_or_default(code, response.error_message()),
             }),
         }
     }
@@ -236,13 +236,15 @@ impl Admin {
         destination: &impl Destination<R>,
         action: &'static str,
         request: &R,
-        repeat: Repeat,
+        repeat: RetrySafety,
     ) -> Result<R::Response, AdminError> {
         let start = Instant::now();
         let tries_for = self.settings.api_timeout;
         let whole = match repeat {
-            Repeat::Harmless => tries_for,
-            Repeat::Idempotent | Repeat::Harmful => tries_for.max(self.settings.change_timeout()),
+            RetrySafety::AlwaysSafe => tries_for,
+            RetrySafety::Idempotent | RetrySafety::NonIdempotent => {
+                tries_for.max(self.settings.change_timeout())
+            }
         };
         let mut backoff = Backoff::new(self.settings.connection.retry_backoff);
         let mut reason = "no answer came".to_owned();
@@ -254,23 +256,23 @@ impl Admin {
                 destination.ask(&self.cluster, request, &mut sent).await
             };
             let called = tokio::time::timeout(left, asking).await;
-            let answer_lost = sent
+            let response_lost = sent
                 && match &called {
                     Ok(Ok(_)) => false,
-                    Ok(Err(error)) => leaves_open(error),
+                    Ok(Err(error)) => is_outcome_unknown(error),
                     Err(_elapsed) => true,
                 };
             reason = match called {
                 Ok(Ok(response)) => return Ok(response),
-                Ok(Err(error)) if answer_lost || error.is_retriable() => error.to_string(),
+                Ok(Err(error)) if response_lost || error.is_retriable() => error.to_string(),
                 Ok(Err(error)) => return Err(error.into()),
-                Err(_elapsed) if answer_lost => {
+                Err(_elapsed) if response_lost => {
                     format!("no answer came within {} ms", start.elapsed().as_millis())
                 }
                 // The previous error is more informative than the timeout.
                 Err(_elapsed) => reason,
             };
-            if answer_lost && repeat == Repeat::Harmful {
+            if response_lost && repeat == RetrySafety::NonIdempotent {
                 return Err(AdminError::OutcomeUnknown { action, reason });
             }
             let wait = backoff.next_wait();
@@ -287,7 +289,7 @@ impl Admin {
 }
 
 /// Whether a request that was sent and failed with this error may have been executed.
-fn leaves_open(error: &RequestError) -> bool {
+fn is_outcome_unknown(error: &RequestError) -> bool {
     match error {
         RequestError::Connection(ConnectionError::Unsendable { .. }) => false,
         RequestError::Connection(_) => true,

@@ -8,9 +8,9 @@ use corelog_protocol::native::{
 use corelog_protocol::{BrokerId, ErrorCode};
 use futures_util::future::join_all;
 
-use super::calls::Repeat;
+use super::calls::RetrySafety;
 use super::{Admin, BrokerInfo};
-use crate::error::{AdminError, RequestError, words};
+use crate::error::{AdminError, RequestError, message_or_default};
 
 /// The cluster and its live brokers.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -56,10 +56,10 @@ impl Admin {
             topics: Some(Vec::new()),
         };
         let response = self
-            .call("describing the cluster", &request, Repeat::Harmless)
+            .call("describing the cluster", &request, RetrySafety::AlwaysSafe)
             .await?;
         let live = response.brokers.iter().map(|broker| broker.id);
-        self.cluster.keep_up_with(live.collect()).await;
+        self.cluster.discover_brokers(live.collect()).await;
         let mut brokers = response.brokers;
         brokers.sort_by_key(|broker| broker.id);
         Ok(ClusterDescription {
@@ -76,11 +76,11 @@ impl Admin {
     pub async fn cluster_status(&self) -> Result<ClusterStatus, AdminError> {
         let request = DescribeClusterRequest {};
         let response = self
-            .call("describing the quorum", &request, Repeat::Harmless)
+            .call("describing the quorum", &request, RetrySafety::AlwaysSafe)
             .await?;
         let live = response.brokers.iter().filter(|broker| !broker.fenced);
         self.cluster
-            .keep_up_with(live.map(|broker| broker.id).collect())
+            .discover_brokers(live.map(|broker| broker.id).collect())
             .await;
         Ok(ClusterStatus {
             cluster_id: response.cluster_id,
@@ -131,8 +131,8 @@ impl Admin {
         votes: bool,
     ) -> Result<(), AdminError> {
         let request = ChangeVoterRequest { id, votes };
-        let response = self.call(action, &request, Repeat::Idempotent).await?;
-        accept(id, response.error, response.error_message)
+        let response = self.call(action, &request, RetrySafety::Idempotent).await?;
+        check_error(id, response.error, response.error_message)
     }
 
     /// Unregisters a broker that is permanently gone.
@@ -159,9 +159,9 @@ impl Admin {
             id,
             abandon_partitions,
         };
-        let response = self.call("removing a broker", &request, Repeat::Harmful);
+        let response = self.call("removing a broker", &request, RetrySafety::NonIdempotent);
         let response = response.await?;
-        accept(id, response.error, response.error_message).map(|()| response.abandoned)
+        check_error(id, response.error, response.error_message).map(|()| response.abandoned)
     }
 
     /// Finalizes an upgrade by raising the cluster's feature level. Brokers then write formats that
@@ -177,9 +177,9 @@ impl Admin {
             level,
             validate_only: false,
         };
-        let response = self.call("finalizing the upgrade", &request, Repeat::Idempotent);
+        let response = self.call("finalizing the upgrade", &request, RetrySafety::Idempotent);
         let response = response.await?;
-        accept_for_all(
+        check_cluster_error(
             ApiKey::FinalizeUpgrade,
             response.error,
             response.error_message,
@@ -188,7 +188,7 @@ impl Admin {
 }
 
 /// Converts the error code of a cluster-wide change into a result.
-pub(super) fn accept_for_all(
+pub(super) fn check_cluster_error(
     api: ApiKey,
     code: ErrorCode,
     message: Option<String>,
@@ -198,13 +198,13 @@ pub(super) fn accept_for_all(
         code => Err(RequestError::Broker {
             request: api.name(),
             code,
-            message: words(code, message),
+            message: message_or_default(code, message),
         }
         .into()),
     }
 }
 
-pub(super) fn accept(
+pub(super) fn check_error(
     id: BrokerId,
     code: ErrorCode,
     message: Option<String>,
@@ -214,7 +214,7 @@ pub(super) fn accept(
         code => Err(AdminError::Broker {
             broker: id.to_string(),
             code,
-            message: words(code, message),
+            message: message_or_default(code, message),
         }),
     }
 }

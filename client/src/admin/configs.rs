@@ -9,10 +9,10 @@ use corelog_protocol::{BrokerId, ErrorCode};
 use super::calls::OneBroker;
 use super::cluster;
 use super::{
-    Admin, ConfigChange, ConfigDescription, ConfigResource, ConfigResourceKind, Repeat, accept,
-    missing,
+    Admin, ConfigChange, ConfigDescription, ConfigResource, ConfigResourceKind, RetrySafety,
+    check_error, missing,
 };
-use crate::error::{AdminError, words};
+use crate::error::{AdminError, message_or_default};
 
 impl Admin {
     /// Alters the configs of one topic atomically.
@@ -32,14 +32,14 @@ impl Admin {
             }],
         };
         let response = self
-            .call("altering a topic", &request, Repeat::Idempotent)
+            .call("altering a topic", &request, RetrySafety::Idempotent)
             .await?;
         let answer = response
             .topics
             .into_iter()
             .find(|altered| altered.name == topic)
             .ok_or_else(|| missing("altering a topic", topic))?;
-        accept(answer.error, &answer.error_message, topic)
+        check_error(answer.error, &answer.error_message, topic)
     }
 
     /// Alters dynamic broker configs, such as replication throttles, atomically. If `broker` is
@@ -56,12 +56,16 @@ impl Admin {
             broker,
             changes: changes.to_vec(),
         };
-        let response = self.call("altering settings of brokers", &request, Repeat::Idempotent);
+        let response = self.call(
+            "altering settings of brokers",
+            &request,
+            RetrySafety::Idempotent,
+        );
         let response = response.await?;
         let (code, message) = (response.error, response.error_message);
         match broker {
-            Some(id) => cluster::accept(id, code, message),
-            None => cluster::accept_for_all(ApiKey::AlterBrokerConfigs, code, message),
+            Some(id) => cluster::check_error(id, code, message),
+            None => cluster::check_cluster_error(ApiKey::AlterBrokerConfigs, code, message),
         }
     }
 
@@ -101,10 +105,10 @@ impl Admin {
             };
             let response = match owner(&some[0]).map(OneBroker) {
                 Some(owner) => {
-                    self.call_at(&owner, ACTION, &request, Repeat::Harmless)
+                    self.call_at(&owner, ACTION, &request, RetrySafety::AlwaysSafe)
                         .await?
                 }
-                None => self.call(ACTION, &request, Repeat::Harmless).await?,
+                None => self.call(ACTION, &request, RetrySafety::AlwaysSafe).await?,
             };
             // Match by position: a resource may be requested twice, with different keys.
             let mut answers = response.resources.into_iter();
@@ -124,12 +128,12 @@ fn settings(answer: ConfigResourceDescription) -> Result<Vec<ConfigDescription>,
     match answer.kind {
         _ if answer.error == ErrorCode::None => Ok(answer.configs),
         ConfigResourceKind::Topic => {
-            accept(answer.error, &answer.error_message, &answer.name).map(|()| answer.configs)
+            check_error(answer.error, &answer.error_message, &answer.name).map(|()| answer.configs)
         }
         ConfigResourceKind::Broker => Err(AdminError::Broker {
             broker: answer.name,
             code: answer.error,
-            message: words(answer.error, answer.error_message.as_ref()),
+            message: message_or_default(answer.error, answer.error_message.as_ref()),
         }),
     }
 }

@@ -10,17 +10,17 @@ use corelog_protocol::native::{
 };
 use corelog_protocol::{ErrorCode, PartitionIndex, TopicId};
 
-use super::calls::{Repeat, UntilStable};
-use super::groups::accept_group;
-use super::{Admin, accept};
-use crate::error::{AdminError, RequestError, words};
+use super::calls::{RetrySafety, UntilStable};
+use super::groups::check_group_error;
+use super::{Admin, check_error};
+use crate::error::{AdminError, RequestError, message_or_default};
 use crate::group::CommittedOffset;
 use crate::record::TopicPartition;
 
 /// Bounds the size of the batch that one request appends to the coordinator's log.
-const OFFSETS_AT_ONCE: usize = 1_000;
+const MAX_OFFSETS_PER_REQUEST: usize = 1_000;
 
-const ASKING: &str = "asking for committed offsets";
+const FETCH_ACTION: &str = "asking for committed offsets";
 
 /// The result for each partition.
 type Outcomes = HashMap<TopicPartition, Result<(), AdminError>>;
@@ -37,7 +37,12 @@ impl Admin {
         group: &str,
     ) -> Result<BTreeMap<TopicPartition, CommittedOffset>, AdminError> {
         let (coordinator, request) = (self.coordinator(group), all_offsets_of(group));
-        let asking = self.call_at(&coordinator, ASKING, &request, Repeat::Harmless);
+        let asking = self.call_at(
+            &coordinator,
+            FETCH_ACTION,
+            &request,
+            RetrySafety::AlwaysSafe,
+        );
         committed_in(asking.await?, group)
     }
 
@@ -54,7 +59,12 @@ impl Admin {
         let coordinator = UntilStable(self.coordinator(group));
         let request = StableOffsetFetchRequest(all_offsets_of(group));
         match self
-            .call_at(&coordinator, ASKING, &request, Repeat::Harmless)
+            .call_at(
+                &coordinator,
+                FETCH_ACTION,
+                &request,
+                RetrySafety::AlwaysSafe,
+            )
             .await
         {
             // A broker without transactions has only stable offsets.
@@ -91,7 +101,7 @@ impl Admin {
             }
         }
         let coordinator = self.coordinator(group);
-        for some in known.chunks(OFFSETS_AT_ONCE) {
+        for some in known.chunks(MAX_OFFSETS_PER_REQUEST) {
             let mut names = HashMap::new();
             let mut topics: BTreeMap<TopicId, Vec<OffsetCommitPartition>> = BTreeMap::new();
             for (partition, id, committed) in some {
@@ -116,10 +126,10 @@ impl Admin {
             };
             // Committing the same offsets twice is harmless.
             let called = self
-                .call_at(&coordinator, ACTION, &request, Repeat::Harmless)
+                .call_at(&coordinator, ACTION, &request, RetrySafety::AlwaysSafe)
                 .await;
             let accepted = called.and_then(|response| {
-                accept_group(response.error, response.error_message.as_ref(), group)?;
+                check_group_error(response.error, response.error_message.as_ref(), group)?;
                 Ok(response)
             });
             let response = match accepted {
@@ -135,7 +145,7 @@ impl Admin {
                 }
             }
         }
-        told_of_each(ACTION, offsets.keys(), outcomes)
+        require_all_outcomes(ACTION, offsets.keys(), outcomes)
     }
 
     /// Deletes a group's committed offsets for these partitions. The topics need not exist.
@@ -154,7 +164,7 @@ impl Admin {
         let mut outcomes = Outcomes::with_capacity(partitions.len());
         let coordinator = self.coordinator(group);
         let partitions: Vec<&TopicPartition> = partitions.iter().collect();
-        for some in partitions.chunks(OFFSETS_AT_ONCE) {
+        for some in partitions.chunks(MAX_OFFSETS_PER_REQUEST) {
             let mut topics: BTreeMap<&Arc<str>, Vec<PartitionIndex>> = BTreeMap::new();
             for partition in some {
                 let indexes = topics.entry(&partition.topic).or_default();
@@ -171,10 +181,10 @@ impl Admin {
                     .collect(),
             };
             let called = self
-                .call_at(&coordinator, ACTION, &request, Repeat::Harmful)
+                .call_at(&coordinator, ACTION, &request, RetrySafety::NonIdempotent)
                 .await;
             let accepted = called.and_then(|response| {
-                accept_group(response.error, response.error_message.as_ref(), group)?;
+                check_group_error(response.error, response.error_message.as_ref(), group)?;
                 Ok(response)
             });
             let response = match accepted {
@@ -188,7 +198,7 @@ impl Admin {
                 take(group, &topic.name.into(), topic.partitions, &mut outcomes);
             }
         }
-        told_of_each(ACTION, partitions, outcomes)
+        require_all_outcomes(ACTION, partitions, outcomes)
     }
 
     /// Resolves topic names to ids, with an error per topic.
@@ -205,12 +215,12 @@ impl Admin {
                     .collect(),
             ),
         };
-        let response = self.call(action, &request, Repeat::Harmless).await?;
+        let response = self.call(action, &request, RetrySafety::AlwaysSafe).await?;
         let mut found: HashMap<String, Result<TopicId, AdminError>> = response
             .topics
             .into_iter()
             .map(|topic| {
-                let accepted = accept(topic.error, &None, &topic.name);
+                let accepted = check_error(topic.error, &None, &topic.name);
                 (topic.name, accepted.map(|()| topic.id))
             })
             .collect();
@@ -238,15 +248,15 @@ fn committed_in(
     response: OffsetFetchResponse,
     group: &str,
 ) -> Result<BTreeMap<TopicPartition, CommittedOffset>, AdminError> {
-    accept_group(response.error, response.error_message.as_ref(), group)?;
+    check_group_error(response.error, response.error_message.as_ref(), group)?;
     let mut committed = BTreeMap::new();
     for topic in response.topics {
         let name: Arc<str> = topic.name.into();
         for answer in topic.partitions {
             let partition = TopicPartition::new(Arc::clone(&name), answer.partition);
             if answer.error != ErrorCode::None {
-                let message = words(answer.error, answer.error_message);
-                return Err(refused_offset(group, partition, answer.error, message));
+                let message = message_or_default(answer.error, answer.error_message);
+                return Err(offset_error(group, partition, answer.error, message));
             }
             if let Some(offset) = answer.offset {
                 let offset = CommittedOffset {
@@ -291,8 +301,8 @@ fn take(
         let outcome = if answer.error == ErrorCode::None {
             Ok(())
         } else {
-            let message = words(answer.error, answer.error_message);
-            Err(refused_offset(
+            let message = message_or_default(answer.error, answer.error_message);
+            Err(offset_error(
                 group,
                 partition.clone(),
                 answer.error,
@@ -303,7 +313,7 @@ fn take(
     }
 }
 
-fn refused_offset(
+fn offset_error(
     group: &str,
     partition: TopicPartition,
     code: ErrorCode,
@@ -318,7 +328,7 @@ fn refused_offset(
 }
 
 /// Returns the results for exactly the requested partitions. Fails if the response omits one.
-fn told_of_each<'a>(
+fn require_all_outcomes<'a>(
     action: &'static str,
     asked: impl IntoIterator<Item = &'a TopicPartition>,
     mut outcomes: Outcomes,

@@ -11,14 +11,14 @@ use corelog_protocol::native::{
 use corelog_protocol::{BrokerId, ErrorCode, ShardId, TopicId};
 use futures_util::future::join_all;
 
-use super::calls::Repeat;
+use super::calls::RetrySafety;
 use super::{Admin, GroupKind, GroupState, ListedGroup};
 use crate::coordinator::Coordinator;
-use crate::error::{AdminError, words};
+use crate::error::{AdminError, message_or_default};
 use crate::record::TopicPartition;
 
 /// Each group needs its own request, because coordinators are spread over shards.
-const GROUPS_AT_ONCE: usize = 32;
+const MAX_CONCURRENT_GROUPS: usize = 32;
 
 /// The description of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -94,7 +94,7 @@ impl Admin {
         groups: &[&str],
     ) -> Vec<Result<GroupDescription, AdminError>> {
         let mut described = Vec::with_capacity(groups.len());
-        for some in groups.chunks(GROUPS_AT_ONCE) {
+        for some in groups.chunks(MAX_CONCURRENT_GROUPS) {
             let asking = some.iter().map(|group| self.describe_group(group));
             described.extend(join_all(asking).await);
         }
@@ -108,14 +108,14 @@ impl Admin {
             groups: vec![group.to_owned()],
         };
         let response = self
-            .call_at(&coordinator, ACTION, &request, Repeat::Harmless)
+            .call_at(&coordinator, ACTION, &request, RetrySafety::AlwaysSafe)
             .await?;
         let described = response
             .groups
             .into_iter()
             .find(|described| described.group == group)
             .ok_or_else(|| missing_group(ACTION, group))?;
-        accept_group(described.error, described.error_message.as_ref(), group)?;
+        check_group_error(described.error, described.error_message.as_ref(), group)?;
         let place = coordinator.find().await?;
         let names = self.names_of(ACTION, &described.members).await?;
         Ok(GroupDescription {
@@ -151,7 +151,7 @@ impl Admin {
         let request = MetadataRequest {
             topics: Some(ids.into_iter().map(TopicSelector::Id).collect()),
         };
-        let response = self.call(action, &request, Repeat::Harmless).await?;
+        let response = self.call(action, &request, RetrySafety::AlwaysSafe).await?;
         Ok(response
             .topics
             .into_iter()
@@ -167,7 +167,7 @@ impl Admin {
     /// [`AdminError::OutcomeUnknown`] if the request was sent but its response was lost.
     pub async fn delete_groups(&self, groups: &[&str]) -> Vec<Result<(), AdminError>> {
         let mut deleted = Vec::with_capacity(groups.len());
-        for some in groups.chunks(GROUPS_AT_ONCE) {
+        for some in groups.chunks(MAX_CONCURRENT_GROUPS) {
             let asking = some.iter().map(|group| self.delete_group(group));
             deleted.extend(join_all(asking).await);
         }
@@ -180,14 +180,19 @@ impl Admin {
             groups: vec![group.to_owned()],
         };
         let response = self
-            .call_at(&self.coordinator(group), ACTION, &request, Repeat::Harmful)
+            .call_at(
+                &self.coordinator(group),
+                ACTION,
+                &request,
+                RetrySafety::NonIdempotent,
+            )
             .await?;
         let deleted = response
             .groups
             .into_iter()
             .find(|deleted| deleted.group == group)
             .ok_or_else(|| missing_group(ACTION, group))?;
-        accept_group(deleted.error, deleted.error_message.as_ref(), group)
+        check_group_error(deleted.error, deleted.error_message.as_ref(), group)
     }
 
     pub(super) fn coordinator(&self, group: &str) -> Coordinator {
@@ -226,7 +231,7 @@ fn named(topics: &[TopicPartitions], names: &HashMap<TopicId, Arc<str>>) -> Vec<
     partitions
 }
 
-pub(super) fn accept_group(
+pub(super) fn check_group_error(
     code: ErrorCode,
     message: Option<&String>,
     group: &str,
@@ -237,7 +242,7 @@ pub(super) fn accept_group(
     Err(AdminError::Group {
         group: group.to_owned(),
         code,
-        message: words(code, message),
+        message: message_or_default(code, message),
     })
 }
 

@@ -6,9 +6,9 @@ use corelog_protocol::native::{
 };
 use corelog_protocol::{BrokerId, ErrorCode};
 
-use super::calls::Repeat;
+use super::calls::RetrySafety;
 use super::{Admin, Election, Reassignment, cluster};
-use crate::error::{AdminError, words};
+use crate::error::{AdminError, message_or_default};
 use crate::record::TopicPartition;
 
 /// The result for one partition. `Ok` carries the controller's warning, if any.
@@ -50,7 +50,7 @@ impl Admin {
             validate_only: false,
             partitions: partitions.to_vec(),
         };
-        let response = self.call(ACTION, &request, Repeat::Idempotent).await?;
+        let response = self.call(ACTION, &request, RetrySafety::Idempotent).await?;
         let asked = partitions.iter();
         let asked = asked.map(|it| TopicPartition::new(&*it.topic, it.partition));
         results(ACTION, asked, response.partitions)
@@ -89,7 +89,7 @@ impl Admin {
             validate_only,
             partitions: partitions.to_vec(),
         };
-        let response = self.call(ACTION, &request, Repeat::Idempotent).await?;
+        let response = self.call(ACTION, &request, RetrySafety::Idempotent).await?;
         let asked = partitions.iter();
         let asked = asked.map(|it| TopicPartition::new(&*it.topic, it.partition));
         results(ACTION, asked, response.partitions)
@@ -135,9 +135,10 @@ impl Admin {
             replicas: drain == Some(Drain::Replicas),
             validate_only,
         };
-        let response = self.call("draining a broker", &request, Repeat::Idempotent);
+        let response = self.call("draining a broker", &request, RetrySafety::Idempotent);
         let response = response.await?;
-        cluster::accept(id, response.error, response.message.clone()).map(|()| response.message)
+        cluster::check_error(id, response.error, response.message.clone())
+            .map(|()| response.message)
     }
 }
 
@@ -159,7 +160,7 @@ fn results(
             code => Err(AdminError::Partition {
                 partition,
                 code,
-                message: words(code, outcome.message),
+                message: message_or_default(code, outcome.message),
             }),
         })
     });

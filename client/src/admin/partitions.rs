@@ -8,19 +8,19 @@ use corelog_protocol::{BrokerId, PartitionIndex, TopicId};
 use futures_util::future::join_all;
 use tracing::debug;
 
-use super::calls::{Destination, OneBroker, Repeat};
+use super::calls::{Destination, OneBroker, RetrySafety};
 use super::{
-    Admin, PartitionDescription, TopicDescription, accept, missing, selectors, take_first,
+    Admin, PartitionDescription, TopicDescription, check_error, missing, selectors, take_first,
 };
 use crate::cluster::{Cluster, Topic};
 use crate::error::{AdminError, RequestError};
 use crate::metadata::PartitionInfo;
 
 /// A leader may learn of a new partition slightly later than the broker that listed it.
-const LOOKS: usize = 5;
+const MAX_ATTEMPTS: usize = 5;
 
 /// Partition descriptions, as reported by their leaders.
-type Told = HashMap<(TopicId, PartitionIndex), PartitionDescription>;
+type LeaderDescriptions = HashMap<(TopicId, PartitionIndex), PartitionDescription>;
 
 impl Admin {
     /// Lists the partitions of topics and their leaders. Uses metadata only, so an offline leader
@@ -36,11 +36,14 @@ impl Admin {
         let request = MetadataRequest {
             topics: Some(selectors(topics)),
         };
-        let mut listed = self.call(ACTION, &request, Repeat::Harmless).await?.topics;
+        let mut listed = self
+            .call(ACTION, &request, RetrySafety::AlwaysSafe)
+            .await?
+            .topics;
         let partitions = topics.iter().map(|topic| {
             let answer = take_first(&mut listed, |listed| listed.name == *topic)
                 .ok_or_else(|| missing(ACTION, topic))?;
-            let accepted = accept(answer.error, &None, topic);
+            let accepted = check_error(answer.error, &None, topic);
             Ok(accepted.map(|()| PartitionInfo::list(&Topic::read((*topic).into(), answer, None))))
         });
         partitions.collect()
@@ -60,12 +63,12 @@ impl Admin {
         let request = DescribeTopicsRequest {
             topics: Some(selectors(topics)),
         };
-        let response = self.call_at(&Leaders, ACTION, &request, Repeat::Harmless);
+        let response = self.call_at(&Leaders, ACTION, &request, RetrySafety::AlwaysSafe);
         let mut described = response.await?.topics;
         let described = topics.iter().map(|topic| {
             let answer = take_first(&mut described, |described| described.name == *topic)
                 .ok_or_else(|| missing(ACTION, topic))?;
-            Ok(accept(answer.error, &answer.error_message, topic).map(|()| answer))
+            Ok(check_error(answer.error, &answer.error_message, topic).map(|()| answer))
         });
         described.collect()
     }
@@ -100,12 +103,12 @@ impl Destination<DescribeTopicsRequest> for Leaders {
             };
             asking.push(ask_leader(cluster, leader, request, partitions));
         }
-        let told: Told = join_all(asking).await.into_iter().flatten().collect();
+        let reported: LeaderDescriptions = join_all(asking).await.into_iter().flatten().collect();
         for topic in &mut response.topics {
             let partitions = topic.partitions.iter_mut();
             for partition in partitions.filter(|it| it.leader != Some(asked)) {
-                match told.get(&(topic.id, partition.index)) {
-                    Some(told) => partition.clone_from(told),
+                match reported.get(&(topic.id, partition.index)) {
+                    Some(reported) => partition.clone_from(reported),
                     None => partition.leader = None,
                 }
             }
@@ -121,33 +124,33 @@ async fn ask_leader(
     leader: BrokerId,
     request: DescribeTopicsRequest,
     expected: usize,
-) -> Told {
-    let mut told = Told::new();
+) -> LeaderDescriptions {
+    let mut reported = LeaderDescriptions::new();
     if !cluster.answers(leader).await {
-        return told;
+        return reported;
     }
-    for _ in 0..LOOKS {
+    for _ in 0..MAX_ATTEMPTS {
         match OneBroker(leader).ask(cluster, &request, &mut false).await {
-            Ok(response) => told = led_by(leader, response),
+            Ok(response) => reported = led_by(leader, response),
             Err(error) => {
                 debug!(%leader, %error, "a leader does not describe its partitions");
                 break;
             }
         }
-        if told.len() >= expected {
+        if reported.len() >= expected {
             break;
         }
         tokio::time::sleep(cluster.settings().retry_backoff.first).await;
     }
-    told
+    reported
 }
 
-fn led_by(leader: BrokerId, response: DescribeTopicsResponse) -> Told {
-    let mut told = Told::new();
+fn led_by(leader: BrokerId, response: DescribeTopicsResponse) -> LeaderDescriptions {
+    let mut reported = LeaderDescriptions::new();
     for topic in response.topics {
         let led = topic.partitions.into_iter();
         let led = led.filter(|partition| partition.leader == Some(leader));
-        told.extend(led.map(|partition| ((topic.id, partition.index), partition)));
+        reported.extend(led.map(|partition| ((topic.id, partition.index), partition)));
     }
-    told
+    reported
 }

@@ -10,8 +10,10 @@ use corelog_protocol::{BrokerId, ErrorCode, PartitionIndex, TopicId};
 use futures_util::future::join_all;
 use tracing::debug;
 
-use super::calls::{Destination, OneBroker, Repeat};
-use super::{Admin, BrokerStanding, PartitionDamage, Quarantine, TopicReplicas, accept, selectors};
+use super::calls::{Destination, OneBroker, RetrySafety};
+use super::{
+    Admin, BrokerStanding, PartitionDamage, Quarantine, TopicReplicas, check_error, selectors,
+};
 use crate::error::{AdminError, RequestError};
 
 const ACTION: &str = "describing replicas";
@@ -54,10 +56,11 @@ impl Replicas {
 
     /// Merges corrupt replicas. Awaited replicas, like leaders, come from the first response only.
     fn note_damaged(&mut self, damage: Vec<PartitionDamage>) {
-        for told in damage.into_iter().filter(|it| !it.damaged.is_empty()) {
-            let known = self.damage.entry((told.topic_id, told.index));
-            let known = known.or_insert_with(|| PartitionDamage::new(told.topic_id, told.index));
-            known.damaged.extend(told.damaged);
+        for reported in damage.into_iter().filter(|it| !it.damaged.is_empty()) {
+            let known = self.damage.entry((reported.topic_id, reported.index));
+            let known =
+                known.or_insert_with(|| PartitionDamage::new(reported.topic_id, reported.index));
+            known.damaged.extend(reported.damaged);
         }
     }
 
@@ -81,7 +84,7 @@ impl Admin {
             topics: topics.map(selectors),
             with_logs: false,
         };
-        let answer = match self.call(ACTION, &request, Repeat::Harmless).await {
+        let answer = match self.call(ACTION, &request, RetrySafety::AlwaysSafe).await {
             Err(
                 error @ AdminError::Request(RequestError::Broker {
                     code: ErrorCode::UnsupportedVersion,
@@ -92,7 +95,7 @@ impl Admin {
         };
         let (mut response, damage) = (answer.replicas, answer.damage.into_iter());
         for topic in &response.topics {
-            accept(topic.error, &None, &topic.name)?;
+            check_error(topic.error, &None, &topic.name)?;
         }
         if topics.is_none() {
             response
@@ -125,7 +128,7 @@ impl Admin {
         };
         let live = replicas.brokers.iter().filter(|it| !it.fenced);
         let live: Vec<BrokerId> = live.map(|it| it.id).collect();
-        self.cluster.keep_up_with(live.clone()).await;
+        self.cluster.discover_brokers(live.clone()).await;
         let answers = join_all(live.iter().map(|id| self.ask_for_replicas(*id, &request))).await;
         let places = replicas.topics.iter().enumerate();
         let places: HashMap<_, _> = places.map(|(place, topic)| (topic.id, place)).collect();
@@ -135,13 +138,13 @@ impl Admin {
             let broker = answer.replicas.broker;
             let quarantine = answer.quarantine.map(|it| (broker, it));
             replicas.quarantines.extend(quarantine);
-            for told in answer.replicas.topics {
-                let Some(place) = places.get(&told.id) else {
+            for reported in answer.replicas.topics {
+                let Some(place) = places.get(&reported.id) else {
                     continue;
                 };
                 let partitions = replicas.topics[*place].partitions.iter_mut();
-                for (partition, told) in partitions.zip(told.partitions) {
-                    partition.logs.extend(told.logs);
+                for (partition, reported) in partitions.zip(reported.partitions) {
+                    partition.logs.extend(reported.logs);
                 }
             }
         }

@@ -15,19 +15,19 @@ use corelog_protocol::{
 };
 use futures_util::future::join_all;
 
-use super::calls::Repeat;
-use super::{Admin, ListedTransaction, ProducerDescription, accept, missing};
-use crate::coordinator::{Coordinator, FromCoordinator};
-use crate::error::{AdminError, words};
+use super::calls::RetrySafety;
+use super::{Admin, ListedTransaction, ProducerDescription, check_error, missing};
+use crate::coordinator::{Coordinator, CoordinatorResponse};
+use crate::error::{AdminError, message_or_default};
 use crate::record::TopicPartition;
 
 /// The topic whose leaders are the coordinators.
 const TRANSACTION_STATE: &str = "__transaction_state";
 
 /// Each id needs its own request, because coordinators are spread over shards.
-const IDS_AT_ONCE: usize = 32;
+const MAX_CONCURRENT_IDS: usize = 32;
 /// Bounds the response: each partition may have state for thousands of producers.
-const PARTITIONS_AT_ONCE: usize = 64;
+const MAX_PARTITIONS_PER_REQUEST: usize = 64;
 
 /// Selects the transactional ids that meet every condition. The default matches all.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -98,7 +98,7 @@ impl Admin {
             let message = "the broker that coordinates its transactions is away; \
                            `corelog cluster describe` shows which one";
             let code = ErrorCode::CoordinatorNotAvailable;
-            return Err(refused(&partition, code, Some(message.to_owned())));
+            return Err(partition_error(&partition, code, Some(message.to_owned())));
         }
         Ok(listed.into_values().collect())
     }
@@ -112,7 +112,7 @@ impl Admin {
         transactional_ids: &[&str],
     ) -> Vec<Result<TransactionDescription, AdminError>> {
         let mut described = Vec::with_capacity(transactional_ids.len());
-        for some in transactional_ids.chunks(IDS_AT_ONCE) {
+        for some in transactional_ids.chunks(MAX_CONCURRENT_IDS) {
             let asking = some.iter().map(|id| self.describe_transaction(id));
             described.extend(join_all(asking).await);
         }
@@ -126,7 +126,7 @@ impl Admin {
             transactional_ids: vec![id.to_owned()],
         };
         let response = self
-            .call_at(&coordinator, ACTION, &request, Repeat::Harmless)
+            .call_at(&coordinator, ACTION, &request, RetrySafety::AlwaysSafe)
             .await?;
         let mut answers = response.transactions.into_iter();
         let described = answers.find(|described| described.transactional_id == id);
@@ -138,7 +138,7 @@ impl Admin {
             return Err(AdminError::Transaction {
                 transactional_id: described.transactional_id,
                 code: described.error,
-                message: words(described.error, described.error_message),
+                message: message_or_default(described.error, described.error_message),
             });
         }
         let mut partitions = Vec::new();
@@ -179,14 +179,14 @@ impl Admin {
             }
         }
         for ((broker, topic_id), partitions) in by_leader {
-            for some in partitions.chunks(PARTITIONS_AT_ONCE) {
+            for some in partitions.chunks(MAX_PARTITIONS_PER_REQUEST) {
                 let request = DescribeProducersRequest {
                     topics: vec![TopicPartitions {
                         topic_id,
                         partitions: some.iter().map(|it| it.partition).collect(),
                     }],
                 };
-                let response = self.call_at(&broker, ACTION, &request, Repeat::Harmless);
+                let response = self.call_at(&broker, ACTION, &request, RetrySafety::AlwaysSafe);
                 let mut answers = response.await?.partitions.into_iter();
                 for &partition in some {
                     let answer = answers.next();
@@ -197,7 +197,7 @@ impl Admin {
                     })?;
                     let producers = match answer.error {
                         ErrorCode::None => Ok(answer.producers),
-                        code => Err(refused(partition, code, answer.error_message)),
+                        code => Err(partition_error(partition, code, answer.error_message)),
                     };
                     described.insert(partition.clone(), producers);
                 }
@@ -229,11 +229,11 @@ impl Admin {
             coordinator_epoch: producer.coordinator_epoch,
         };
         // Unsafe to retry: the producer's next transaction may have the same epoch.
-        let response = self.call_at(&broker, ACTION, &request, Repeat::Harmful);
+        let response = self.call_at(&broker, ACTION, &request, RetrySafety::NonIdempotent);
         let response = response.await?;
         match response.error {
             ErrorCode::None => Ok(()),
-            code => Err(refused(partition, code, response.error_message)),
+            code => Err(partition_error(partition, code, response.error_message)),
         }
     }
 
@@ -249,7 +249,7 @@ impl Admin {
         let request = MetadataRequest {
             topics: Some(selectors.collect()),
         };
-        let response = self.call(action, &request, Repeat::Harmless).await?;
+        let response = self.call(action, &request, RetrySafety::AlwaysSafe).await?;
         let topics = response.topics.into_iter();
         Ok(topics.map(|topic| (topic.name.clone(), topic)).collect())
     }
@@ -262,29 +262,33 @@ fn leader_of(
 ) -> Result<Leader, AdminError> {
     let topic = topics.get(&*partition.topic);
     let topic = topic.ok_or_else(|| missing(action, &partition.topic))?;
-    accept(topic.error, &None, &topic.name)?;
+    check_error(topic.error, &None, &topic.name)?;
     let mut known = topic.partitions.iter();
     let Some(found) = known.find(|it| it.index == partition.partition) else {
         let message = format!("the topic has {} partitions", topic.partitions.len());
         let code = ErrorCode::UnknownTopicOrPartition;
-        return Err(refused(partition, code, Some(message)));
+        return Err(partition_error(partition, code, Some(message)));
     };
     let leader = found.leader.map(|broker| (broker, topic.id));
-    leader.ok_or_else(|| refused(partition, ErrorCode::LeaderNotAvailable, None))
+    leader.ok_or_else(|| partition_error(partition, ErrorCode::LeaderNotAvailable, None))
 }
 
-fn refused(partition: &TopicPartition, code: ErrorCode, message: Option<String>) -> AdminError {
+fn partition_error(
+    partition: &TopicPartition,
+    code: ErrorCode,
+    message: Option<String>,
+) -> AdminError {
     AdminError::Partition {
         partition: partition.clone(),
         code,
-        message: words(code, message),
+        message: message_or_default(code, message),
     }
 }
 
 /// Selects the part of each response whose error code decides whether to retry.
-macro_rules! asked_again_by {
+macro_rules! impl_from_coordinator {
     ($($response:ty: |$answer:ident| $part:expr;)*) => {
-        $(impl FromCoordinator for $response {
+        $(impl CoordinatorResponse for $response {
             fn error(&self) -> ErrorCode {
                 let $answer = self;
                 $part.map_or(ErrorCode::None, |part| part.error)
@@ -302,7 +306,7 @@ macro_rules! asked_again_by {
     };
 }
 
-asked_again_by! {
+impl_from_coordinator! {
     ListTransactionsResponse: |answer| Some(answer);
     AbortTransactionResponse: |answer| Some(answer);
     DescribeTransactionsResponse: |answer| answer.transactions.first();

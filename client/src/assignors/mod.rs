@@ -85,7 +85,7 @@ impl Subscriber {
 
 /// Sorts members as Kafka does: static members first, by instance id, so that a restart with a new
 /// member id does not change the assignment.
-fn in_dealing_order(members: &[Subscriber]) -> Vec<&Subscriber> {
+fn in_assignment_order(members: &[Subscriber]) -> Vec<&Subscriber> {
     let mut sorted: Vec<&Subscriber> = members.iter().collect();
     sorted.sort_by_key(|member| {
         let instance_id = member.instance_id.as_deref();

@@ -1,10 +1,10 @@
-use super::{PartitionCounts, Shares, Subscriber, empty_shares, in_dealing_order, partitions};
+use super::{PartitionCounts, Shares, Subscriber, empty_shares, in_assignment_order, partitions};
 
 /// Splits each topic into one contiguous range per subscriber; the first subscribers take the
 /// remainder. Topics with the same partition count and subscribers are co-partitioned.
 pub fn range(topics: &PartitionCounts, members: &[Subscriber]) -> Shares {
     let mut shares = empty_shares(members);
-    let members = in_dealing_order(members);
+    let members = in_assignment_order(members);
     for (topic, &count) in topics {
         let subscribers = members.iter().filter(|member| member.subscribes(topic));
         let subscribers: Vec<_> = subscribers.collect();

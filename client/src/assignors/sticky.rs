@@ -8,7 +8,7 @@ use crate::record::TopicPartition;
 /// Balances the assignment as far as subscriptions allow, with minimal movement. A member with at
 /// least two more partitions than another owns none that the other could take.
 pub fn sticky(topics: &PartitionCounts, members: &[Subscriber]) -> Shares {
-    Dealing::new(topics, members).deal()
+    StickyAssignment::new(topics, members).compute()
 }
 
 /// Like [`sticky`], but withholds any partition that another member still owns. The owner revokes
@@ -35,14 +35,14 @@ pub fn cooperative_sticky(topics: &PartitionCounts, members: &[Subscriber]) -> S
 }
 
 /// An assignment under construction. Members are identified by their index in `members`.
-struct Dealing<'a> {
+struct StickyAssignment<'a> {
     members: Vec<&'a Subscriber>,
     /// The partition count and subscribers of each subscribed topic.
     topics: BTreeMap<&'a str, (i32, Vec<usize>)>,
     shares: Vec<Vec<TopicPartition>>,
 }
 
-impl<'a> Dealing<'a> {
+impl<'a> StickyAssignment<'a> {
     fn new(topics: &'a PartitionCounts, members: &'a [Subscriber]) -> Self {
         let mut members: Vec<&Subscriber> = members.iter().collect();
         members.sort_by_key(|member| &member.member_id);
@@ -63,10 +63,10 @@ impl<'a> Dealing<'a> {
         }
     }
 
-    fn deal(mut self) -> Shares {
+    fn compute(mut self) -> Shares {
         let kept = self.keep_owned();
         self.fill(&kept);
-        while self.even_out() {}
+        while self.balance() {}
         let ids = self.members.iter().map(|member| member.member_id.clone());
         ids.zip(self.shares).collect()
     }
@@ -126,7 +126,7 @@ impl<'a> Dealing<'a> {
     /// Makes one balancing pass, most loaded member first, moving partitions to subscribers that
     /// have at least two fewer. Returns whether any moved. Every move reduces the imbalance, so
     /// repeated passes terminate.
-    fn even_out(&mut self) -> bool {
+    fn balance(&mut self) -> bool {
         let mut moved = false;
         let mut givers: Vec<usize> = (0..self.members.len()).collect();
         givers.sort_by_key(|index| std::cmp::Reverse(self.shares[*index].len()));
@@ -154,11 +154,11 @@ impl<'a> Dealing<'a> {
                 continue;
             };
             let length = |index: usize| self.shares[index].len();
-            let poorest = subscribers
+            let least_loaded = subscribers
                 .iter()
                 .copied()
                 .min_by_key(|index| length(*index));
-            if let Some(taker) = poorest
+            if let Some(taker) = least_loaded
                 && length(taker) + 2 <= share.len()
                 && best.is_none_or(|(_, other)| length(taker) < length(other))
             {

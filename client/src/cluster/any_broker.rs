@@ -7,7 +7,7 @@ use corelog_protocol::BrokerId;
 use rand::seq::SliceRandom;
 use tracing::debug;
 
-use super::{Cluster, ClusterImage, SILENCE, address_of};
+use super::{Cluster, ClusterImage, LIVENESS_CHECK_INTERVAL, address_of};
 use crate::connection::{Connection, Dial, Request};
 use crate::error::{ConnectionError, RequestError};
 
@@ -34,8 +34,8 @@ impl Cluster {
         let broker = connection.broker();
         let mut first = pin!(ask(connection));
         let second = async {
-            tokio::time::sleep(SILENCE).await;
-            ask(self.another_than(broker).await?).await.ok()
+            tokio::time::sleep(LIVENESS_CHECK_INTERVAL).await;
+            ask(self.connect_to_other(broker).await?).await.ok()
         };
         tokio::select! {
             biased;
@@ -60,21 +60,19 @@ impl Cluster {
             }
         }
         dials[live..].shuffle(&mut rand::rng());
-        self.control
-            .get(&dials, &self.settings, &self.troubles)
-            .await
+        self.control.get(&dials, &self.settings, &self.stalls).await
     }
 
     /// Refreshes the metadata if `live` has an unknown broker, so that the client learns of new
     /// brokers before the known ones disappear.
-    pub(crate) async fn keep_up_with(&self, live: Vec<BrokerId>) {
+    pub(crate) async fn discover_brokers(&self, live: Vec<BrokerId>) {
         let image = self.image();
         if live
             .iter()
             .any(|broker| !image.brokers.contains_key(broker))
         {
             // Best effort: a caller that needs those brokers refreshes again.
-            drop(tokio::time::timeout(SILENCE, self.refresh(image.version)).await);
+            drop(tokio::time::timeout(LIVENESS_CHECK_INTERVAL, self.refresh(image.version)).await);
         }
     }
 
@@ -89,11 +87,11 @@ impl Cluster {
     }
 
     /// Moves the control connection to a different broker, if one can be reached quickly.
-    pub(super) async fn turn_from(&self, broker: BrokerId) {
-        drop(tokio::time::timeout(SILENCE, self.another_than(broker)).await);
+    pub(super) async fn switch_broker(&self, broker: BrokerId) {
+        drop(tokio::time::timeout(LIVENESS_CHECK_INTERVAL, self.connect_to_other(broker)).await);
     }
 
-    async fn another_than(&self, broker: BrokerId) -> Option<Connection> {
+    async fn connect_to_other(&self, broker: BrokerId) -> Option<Connection> {
         let mut others = live_brokers(&self.image());
         others.retain(|dial| dial.broker != Some(broker));
         if others.is_empty() {

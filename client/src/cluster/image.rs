@@ -35,7 +35,7 @@ pub(crate) struct ClusterImage {
     /// The error code of each requested topic that is unavailable.
     pub(crate) missing: HashMap<Arc<str>, ErrorCode>,
     /// The epoch and offset of this snapshot in the metadata log.
-    pub(super) taken_at: (i32, i64),
+    pub(super) metadata_position: (i32, i64),
 }
 
 #[derive(Clone, Debug)]
@@ -81,16 +81,19 @@ impl ClusterImage {
     }
 
     /// True if the cluster has another live broker than this one.
-    pub(crate) fn has_others(&self, broker: BrokerId) -> bool {
+    pub(crate) fn has_other_brokers(&self, broker: BrokerId) -> bool {
         self.brokers.keys().any(|other| *other != broker)
     }
 
     /// Applies a Metadata response. A response older than this image only bumps the version: a
     /// lagging broker must not send the client back to a former leader.
     pub(crate) fn updated(&self, response: MetadataResponse) -> Self {
-        let taken_at = (response.metadata_epoch, response.metadata_offset);
+        let metadata_position = (response.metadata_epoch, response.metadata_offset);
         let (version, received) = (self.version + 1, Some(Instant::now()));
-        if self.version > 0 && response.cluster_id == self.cluster_id && taken_at < self.taken_at {
+        if self.version > 0
+            && response.cluster_id == self.cluster_id
+            && metadata_position < self.metadata_position
+        {
             return Self {
                 version,
                 received,
@@ -119,7 +122,7 @@ impl ClusterImage {
                 .collect(),
             topics,
             missing,
-            taken_at,
+            metadata_position,
         }
     }
 }

@@ -24,24 +24,24 @@ use crate::backoff::Backoff;
 use crate::config::ConnectionSettings;
 use crate::connection::{Connection, Dial};
 use crate::error::{ConnectError, ConnectionError, RequestError};
-use crate::troubles::{Troubles, no_such_topic};
+use crate::stalls::{StallReporter, no_such_topic};
 use slot::ConnectionSlot;
 
 /// A newly created topic may only appear in a later refresh.
-const LOOKS_FOR_TOPICS: usize = 3;
-const BETWEEN_LOOKS: Duration = Duration::from_millis(300);
+const MISSING_TOPIC_ATTEMPTS: usize = 3;
+const MISSING_TOPIC_BACKOFF: Duration = Duration::from_millis(300);
 
 /// A healthy broker normally responds within this time. After it, the client consults other
 /// brokers.
-pub(crate) const SILENCE: Duration = Duration::from_secs(1);
+pub(crate) const LIVENESS_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A broker that does not respond within this time counts as down. Without a controller, it would
 /// never be fenced.
-const AWAY_AFTER: Duration = Duration::from_secs(5);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// After this many refreshes with unchanged metadata, switch brokers: this one may be partitioned
 /// from the controller.
-const LOOKS_WITHOUT_NEWS: u32 = 10;
+const MAX_UNCHANGED_REFRESHES: u32 = 10;
 
 pub(crate) struct Cluster {
     settings: ConnectionSettings,
@@ -54,7 +54,7 @@ pub(crate) struct Cluster {
     /// The connection for metadata and admin requests, to any broker. It carries no records.
     control: ConnectionSlot,
     nodes: Mutex<HashMap<Node, Arc<ConnectionSlot>>>,
-    troubles: Troubles,
+    stalls: StallReporter,
 }
 
 impl Cluster {
@@ -71,7 +71,7 @@ impl Cluster {
             refreshing: tokio::sync::Mutex::new(0),
             topics: Mutex::new(BTreeSet::new()),
             nodes: Mutex::new(HashMap::new()),
-            troubles: Troubles::default(),
+            stalls: StallReporter::default(),
         });
         let mut backoff = Backoff::new(cluster.settings.retry_backoff);
         loop {
@@ -95,8 +95,8 @@ impl Cluster {
         &self.settings
     }
 
-    pub(crate) fn troubles(&self) -> &Troubles {
-        &self.troubles
+    pub(crate) fn stalls(&self) -> &StallReporter {
+        &self.stalls
     }
 
     /// The newest metadata known.
@@ -114,10 +114,10 @@ impl Cluster {
 
     /// Checks in the background that subscribed topics exist, and warns within a second if one does
     /// not: its name may be misspelled.
-    pub(crate) fn tell_of_missing(self: &Arc<Self>, topics: BTreeSet<String>) {
+    pub(crate) fn warn_of_missing_topics(self: &Arc<Self>, topics: BTreeSet<String>) {
         let cluster = Arc::clone(self);
         tokio::spawn(async move {
-            for _ in 0..LOOKS_FOR_TOPICS {
+            for _ in 0..MISSING_TOPIC_ATTEMPTS {
                 let Ok(image) = cluster.refresh(cluster.image().version).await else {
                     return; // reported as a separate stall
                 };
@@ -130,16 +130,16 @@ impl Cluster {
                     return;
                 }
                 for topic in missing {
-                    cluster.troubles.missing(topic, &no_such_topic(topic));
+                    cluster.stalls.missing(topic, &no_such_topic(topic));
                 }
-                tokio::time::sleep(BETWEEN_LOOKS).await;
+                tokio::time::sleep(MISSING_TOPIC_BACKOFF).await;
             }
         });
     }
 
     /// Refreshes the metadata, unless the image is already newer than version `seen`.
     pub(crate) async fn refresh(&self, seen: u64) -> Result<Arc<ClusterImage>, RequestError> {
-        let mut without_news = self.refreshing.lock().await;
+        let mut unchanged_refreshes = self.refreshing.lock().await;
         let current = self.image();
         if current.version > seen {
             return Ok(current);
@@ -155,11 +155,11 @@ impl Cluster {
             topics: Some(topics),
         };
         let (response, broker) = self.ask_any(&request).await?;
-        let taken_at = (response.metadata_epoch, response.metadata_offset);
-        *without_news = match taken_at.cmp(&current.taken_at) {
+        let metadata_position = (response.metadata_epoch, response.metadata_offset);
+        *unchanged_refreshes = match metadata_position.cmp(&current.metadata_position) {
             Ordering::Greater => 0,
-            Ordering::Equal => *without_news + 1,
-            Ordering::Less => LOOKS_WITHOUT_NEWS,
+            Ordering::Equal => *unchanged_refreshes + 1,
+            Ordering::Less => MAX_UNCHANGED_REFRESHES,
         };
         let image = Arc::new(current.updated(response));
         debug!(
@@ -170,9 +170,9 @@ impl Cluster {
         );
         self.forget_brokers_not_in(&image);
         *self.image.write().unwrap_or_else(PoisonError::into_inner) = Arc::clone(&image);
-        if *without_news >= LOOKS_WITHOUT_NEWS {
-            *without_news = 0;
-            self.turn_from(broker).await;
+        if *unchanged_refreshes >= MAX_UNCHANGED_REFRESHES {
+            *unchanged_refreshes = 0;
+            self.switch_broker(broker).await;
         }
         Ok(image)
     }
@@ -206,7 +206,7 @@ impl Cluster {
                     Arc::new(ConnectionSlot::new(self.settings.reconnect_backoff))
                 }))
             };
-        slot.get(&[dial], &self.settings, &self.troubles).await
+        slot.get(&[dial], &self.settings, &self.stalls).await
     }
 
     /// Like [`node`](Self::node), but refreshes the metadata on failure, in case the broker is new
@@ -217,7 +217,7 @@ impl Cluster {
             Ok(connection) => return Ok(connection),
             Err(error) => error,
         };
-        if seen.brokers.contains_key(&node.broker) && !seen.has_others(node.broker) {
+        if seen.brokers.contains_key(&node.broker) && !seen.has_other_brokers(node.broker) {
             return Err(error.into()); // there is nobody else to ask
         }
         let image = self.refresh(seen.version).await?;
@@ -234,7 +234,7 @@ impl Cluster {
             let connection = self.reach(Node { broker, shard }).await?;
             connection.call(&ApiVersionsRequest {}).await
         };
-        let answer = tokio::time::timeout(AWAY_AFTER, self.while_live(broker, asking)).await;
+        let answer = tokio::time::timeout(PROBE_TIMEOUT, self.while_live(broker, asking)).await;
         matches!(answer, Ok(Ok(_)))
     }
 
@@ -246,9 +246,9 @@ impl Cluster {
     ) -> Result<T, RequestError> {
         let given_up = async {
             loop {
-                tokio::time::sleep(SILENCE).await;
+                tokio::time::sleep(LIVENESS_CHECK_INTERVAL).await;
                 let seen = self.image();
-                if seen.has_others(broker)
+                if seen.has_other_brokers(broker)
                     && let Ok(image) = self.refresh(seen.version).await
                     && !image.brokers.contains_key(&broker)
                 {

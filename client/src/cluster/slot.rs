@@ -13,11 +13,11 @@ use crate::backoff::Backoff;
 use crate::config::{BackoffSettings, ConnectionSettings};
 use crate::connection::{Connection, Dial, dial};
 use crate::error::ConnectionError;
-use crate::troubles::Troubles;
+use crate::stalls::StallReporter;
 
 /// The delay before the next address is dialled in parallel. Bounds the time lost to an
 /// unresponsive broker.
-const HEAD_START: Duration = Duration::from_millis(250);
+const CONNECT_STAGGER: Duration = Duration::from_millis(250);
 
 pub(super) struct ConnectionSlot {
     state: Mutex<State>,
@@ -51,7 +51,7 @@ impl ConnectionSlot {
         &self,
         dials: &[Dial],
         settings: &ConnectionSettings,
-        troubles: &Troubles,
+        stalls: &StallReporter,
     ) -> Result<Connection, ConnectionError> {
         let mut state = self.state.lock().await;
         if let Some(connection) = &state.connection {
@@ -66,7 +66,7 @@ impl ConnectionSlot {
         let addresses = || dials.iter().map(|dial| dial.address.as_str());
         let last = match dial_any(dials, settings).await {
             Ok(connection) => {
-                troubles.reached(addresses(), connection.address());
+                stalls.reached(addresses(), connection.address());
                 state.connection = Some(connection.clone());
                 state.backoff.reset();
                 state.not_before = None;
@@ -78,7 +78,7 @@ impl ConnectionSlot {
         state.not_before = Some(Instant::now() + wait);
         // A fatal error during bootstrap is returned to the application, so it needs no warning.
         if last.is_retriable() || dials.iter().any(|dial| dial.cluster_id.is_some()) {
-            troubles.unreachable(addresses(), &last);
+            stalls.unreachable(addresses(), &last);
         }
         Err(last)
     }
@@ -117,7 +117,7 @@ async fn dial_any(
         }
         let ended = tokio::select! {
             ended = under_way.next() => ended,
-            () = tokio::time::sleep(HEAD_START), if waiting.len() > 0 => continue,
+            () = tokio::time::sleep(CONNECT_STAGGER), if waiting.len() > 0 => continue,
         };
         match ended {
             Some((Dial { address, .. }, Ok((connection, hello)))) => {
@@ -181,7 +181,7 @@ mod tests {
             (vec![wrong_peer], false),
         ] {
             let slot = ConnectionSlot::new(settings.reconnect_backoff);
-            let error = slot.get(&dials, &settings, &Troubles::default()).await;
+            let error = slot.get(&dials, &settings, &StallReporter::default()).await;
             let error = error.err().unwrap();
             assert_eq!(error.is_retriable(), is_retriable, "{dials:?}: {error}");
         }

@@ -65,7 +65,9 @@ async fn open(
         Ok(answer) => answer,
         // After bootstrap this is a broker restart or a network failure, not a wrong address.
         Err(RequestError::Connection(error)) if dial.cluster_id.is_some() => return Err(error),
-        Err(RequestError::Connection(error)) => return Err(stranger(dial, settings, error).await),
+        Err(RequestError::Connection(error)) => {
+            return Err(diagnose_peer(dial, settings, error).await);
+        }
         Err(RequestError::Broker { code, message, .. }) => {
             return Err(ConnectionError::Refused {
                 address: dial.address.clone(),
@@ -84,7 +86,7 @@ async fn open(
 }
 
 /// Improves the error for a peer that does not speak the native protocol.
-async fn stranger(
+async fn diagnose_peer(
     dial: &Dial,
     settings: &ConnectionSettings,
     error: ConnectionError,

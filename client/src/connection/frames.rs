@@ -40,7 +40,7 @@ pub(super) async fn read(mut socket: OwnedReadHalf, shared: Arc<Shared>) {
                 }
             }
         }
-        buffer.reserve(room_wanted(&buffer, &limits));
+        buffer.reserve(read_capacity(&buffer, &limits));
         match socket.read_buf(&mut buffer).await {
             Ok(0) => {
                 shared.close("the broker closed it");
@@ -57,7 +57,7 @@ pub(super) async fn read(mut socket: OwnedReadHalf, shared: Arc<Shared>) {
 
 /// The capacity to reserve for the next read. A large frame is read contiguously where possible, to
 /// avoid a second copy.
-fn room_wanted(buffer: &BytesMut, limits: &FrameLimits) -> usize {
+fn read_capacity(buffer: &BytesMut, limits: &FrameLimits) -> usize {
     let Some(head) = buffer.first_chunk::<FRAME_HEADER_BYTES>() else {
         // The previous frame still shares this buffer, so reserving more than the spare capacity
         // would allocate every time.

@@ -23,9 +23,9 @@ use crate::config::ConnectionSettings;
 use crate::error::ConnectionError;
 
 /// Short, because the peer has just accepted a connection.
-const PATIENCE: Duration = Duration::from_secs(2);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Far larger than any expected response.
-const MOST_BYTES: usize = 1 << 20;
+const MAX_RESPONSE_BYTES: usize = 1 << 20;
 /// `ConfigResource.Type` of a broker.
 const BROKER: i8 = 4;
 
@@ -34,8 +34,8 @@ pub(super) async fn recognize(
     address: &str,
     settings: &ConnectionSettings,
 ) -> Option<ConnectionError> {
-    let greeted = tokio::time::timeout(PATIENCE, KafkaBroker::greet(address, settings)).await;
-    let mut broker = greeted.ok()??;
+    let probed = tokio::time::timeout(PROBE_TIMEOUT, KafkaBroker::probe(address, settings)).await;
+    let mut broker = probed.ok()??;
     let asked = tokio::time::timeout(settings.request_timeout, broker.native_port(address)).await;
     let address = address.to_owned();
     Some(match asked.ok().flatten() {
@@ -69,7 +69,7 @@ struct KafkaBroker {
 impl KafkaBroker {
     /// Sends ApiVersions v0, which every Kafka broker supports. Corelog's native port rejects it,
     /// so a connection closed by that port remains a retriable error.
-    async fn greet(address: &str, settings: &ConnectionSettings) -> Option<Self> {
+    async fn probe(address: &str, settings: &ConnectionSettings) -> Option<Self> {
         let socket = connect(address, settings).await.ok()?;
         let mut broker = Self { socket, asked: 0 };
         let request = ApiVersionsRequest::default();
@@ -140,7 +140,7 @@ impl KafkaBroker {
         self.socket.write_all(&frame).await.ok()?;
         let length = usize::try_from(self.socket.read_i32().await.ok()?).ok()?;
         let rest = length.checked_sub(size_of::<i32>())?;
-        if rest > MOST_BYTES || self.socket.read_i32().await.ok()? != self.asked {
+        if rest > MAX_RESPONSE_BYTES || self.socket.read_i32().await.ok()? != self.asked {
             return None;
         }
         let mut body = vec![0; rest];

@@ -62,7 +62,7 @@ struct Shared {
     encoder: Mutex<Encoder>,
     outgoing: Mutex<VecDeque<OutgoingFrame>>,
     outgoing_ready: Notify,
-    waiting: Mutex<Waiting>,
+    waiting: Mutex<InFlightRequests>,
     ended: Notify,
     /// The reason in the broker's Goodbye, reported when the socket closes.
     goodbye: OnceLock<String>,
@@ -70,10 +70,10 @@ struct Shared {
 }
 
 /// Pending requests and subscriptions, by correlation id.
-struct Waiting {
+struct InFlightRequests {
     next_correlation_id: u32,
     replies: HashMap<u32, oneshot::Sender<Result<Frame, ConnectionError>>>,
-    subscriptions: HashMap<u32, subscription::Inlet>,
+    subscriptions: HashMap<u32, subscription::SubscriptionSender>,
     closed: Option<ConnectionError>,
 }
 
@@ -94,7 +94,7 @@ impl Connection {
             encoder: Mutex::new(Encoder::default()),
             outgoing: Mutex::new(VecDeque::new()),
             outgoing_ready: Notify::new(),
-            waiting: Mutex::new(Waiting {
+            waiting: Mutex::new(InFlightRequests {
                 next_correlation_id: 1,
                 replies: HashMap::new(),
                 subscriptions: HashMap::new(),
@@ -199,7 +199,7 @@ impl Connection {
     }
 
     /// Queues a request that has no response.
-    pub(crate) fn send_unanswered<M: EncodeMessage>(
+    pub(crate) fn send_one_way<M: EncodeMessage>(
         &self,
         message: &M,
         payload: Vec<Bytes>,
@@ -265,7 +265,7 @@ impl Connection {
 }
 
 impl Shared {
-    fn waiting(&self) -> MutexGuard<'_, Waiting> {
+    fn waiting(&self) -> MutexGuard<'_, InFlightRequests> {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -274,7 +274,10 @@ impl Shared {
     }
 
     /// Allocates a correlation id. Fails if the connection is closed.
-    fn register(&self, insert: impl FnOnce(&mut Waiting, u32)) -> Result<u32, ConnectionError> {
+    fn register(
+        &self,
+        insert: impl FnOnce(&mut InFlightRequests, u32),
+    ) -> Result<u32, ConnectionError> {
         let mut waiting = self.waiting();
         if let Some(error) = &waiting.closed {
             return Err(error.clone());
@@ -372,7 +375,7 @@ impl Shared {
     }
 
     /// Closes the connection after a request timeout.
-    fn give_up(&self, request: ApiKey, waited: Duration) -> ConnectionError {
+    fn time_out(&self, request: ApiKey, waited: Duration) -> ConnectionError {
         let error = ConnectionError::RequestTimeout {
             address: self.address.clone(),
             request: request.name(),

@@ -35,7 +35,7 @@ impl PendingWrite {
             Ok(Err(_sender_dropped)) => Err(self.shared.closed_error()),
             Err(_elapsed) => {
                 let waited = self.shared.request_timeout;
-                Err(self.shared.give_up(self.request, waited))
+                Err(self.shared.time_out(self.request, waited))
             }
         }
     }
@@ -48,7 +48,7 @@ impl PendingReply {
             Ok(Ok(reply)) => reply?,
             Ok(Err(_sender_dropped)) => return Err(self.shared.closed_error().into()),
             Err(_elapsed) => {
-                return Err(self.shared.give_up(self.request, self.timeout).into());
+                return Err(self.shared.time_out(self.request, self.timeout).into());
             }
         };
         match frame.header.kind {

@@ -13,7 +13,7 @@ use super::{Connection, PendingReply, Shared};
 use crate::error::{ConnectionError, RequestError};
 
 /// The reader's side of a subscription.
-pub(super) struct Inlet {
+pub(super) struct SubscriptionSender {
     frames: mpsc::UnboundedSender<Frame>,
     credit: Arc<AtomicI64>,
 }
@@ -40,7 +40,7 @@ impl Connection {
             waiting.replies.insert(id, sender);
             waiting.subscriptions.insert(
                 id,
-                Inlet {
+                SubscriptionSender {
                     frames: inlet,
                     credit: Arc::clone(&credit),
                 },
@@ -80,9 +80,7 @@ impl Subscription {
             subscription: self.correlation_id,
             bytes,
         };
-        self.connection
-            .send_unanswered(&request, Vec::new())
-            .map(drop)
+        self.connection.send_one_way(&request, Vec::new()).map(drop)
     }
 
     /// Ends the subscription. Frames pushed meanwhile are dropped by the reader.

@@ -43,12 +43,12 @@ pub(super) struct Assignment {
     partitions: HashMap<TopicPartition, State>,
     next_generation: u64,
     /// The latest metadata version known to have a wrong leader. Routing requires a newer one.
-    distrusted_version: u64,
+    stale_metadata_version: u64,
 }
 
 struct State {
     generation: u64,
-    target: Target,
+    target: FetchState,
     paused: bool,
     /// The poller holds data from a pause. Fetching resumes once that has been returned.
     has_backlog: bool,
@@ -70,7 +70,7 @@ struct State {
 }
 
 impl State {
-    fn new(generation: u64, target: Target) -> Self {
+    fn new(generation: u64, target: FetchState) -> Self {
         Self {
             generation,
             target,
@@ -106,7 +106,7 @@ pub(crate) struct Progress {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Target {
+enum FetchState {
     /// Waiting for ListOffsets.
     Seeking(SeekTo),
     /// Reading: the next offset that `poll` returns, and the next one to fetch.
@@ -115,7 +115,7 @@ enum Target {
     Stopped { position: Option<Offset> },
 }
 
-impl Target {
+impl FetchState {
     const NOWHERE: Self = Self::Stopped { position: None };
 }
 
@@ -125,21 +125,21 @@ pub(super) struct Route {
     pub(super) topic_id: TopicId,
     pub(super) leader_epoch: Option<LeaderEpoch>,
     /// The route came from another broker's hint, not from metadata.
-    pub(super) is_hearsay: bool,
+    pub(super) is_hinted: bool,
 }
 
 impl Route {
     /// Follows a route hint to another shard, to a replica in the client's rack or, with an error,
     /// to the new leader. Returns `None` for an error on an already hinted route: brokers that
     /// disagree could redirect forever, so the caller must refresh the metadata.
-    pub(super) fn by_hint(self, node: Node, is_refused: bool) -> Option<Self> {
+    pub(super) fn by_hint(self, node: Node, is_error: bool) -> Option<Self> {
         if node.broker == self.node.broker {
             return Some(Self { node, ..self });
         }
-        (!(is_refused && self.is_hearsay)).then_some(Self {
+        (!(is_error && self.is_hinted)).then_some(Self {
             node,
-            leader_epoch: self.leader_epoch.filter(|_| !is_refused),
-            is_hearsay: true,
+            leader_epoch: self.leader_epoch.filter(|_| !is_error),
+            is_hinted: true,
             ..self
         })
     }
@@ -191,7 +191,7 @@ impl Assignment {
             }
             self.next_generation += 1;
             new.push((partition.clone(), self.next_generation));
-            let target = start.map_or(Target::NOWHERE, Target::Seeking);
+            let target = start.map_or(FetchState::NOWHERE, FetchState::Seeking);
             entry.insert(State::new(self.next_generation, target));
         }
         new
@@ -201,12 +201,12 @@ impl Assignment {
     pub(super) fn add(&mut self, partition: &TopicPartition, beginning: &Beginning) -> u64 {
         self.next_generation += 1;
         let target = match beginning.at {
-            None => Target::NOWHERE,
-            Some(SeekTo::Offset(offset)) => Target::At {
+            None => FetchState::NOWHERE,
+            Some(SeekTo::Offset(offset)) => FetchState::At {
                 position: offset,
                 fetch: offset,
             },
-            Some(other) => Target::Seeking(other),
+            Some(other) => FetchState::Seeking(other),
         };
         let mut state = State::new(self.next_generation, target);
         state.topic_id = Some(beginning.topic_id);
@@ -229,7 +229,7 @@ impl Assignment {
 
     /// Whether a group coordinator assigned the partition, and will therefore revoke it if it is
     /// deleted.
-    pub(super) fn is_of_a_group(&self, partition: &TopicPartition) -> bool {
+    pub(super) fn is_group_assigned(&self, partition: &TopicPartition) -> bool {
         let state = self.partitions.get(partition);
         state.is_some_and(|state| state.topic_id.is_some())
     }
@@ -272,11 +272,11 @@ impl Assignment {
             state.returned_until = state.returned_until.min(Some(offset));
         }
         state.target = match to {
-            SeekTo::Offset(offset) => Target::At {
+            SeekTo::Offset(offset) => FetchState::At {
                 position: offset,
                 fetch: offset,
             },
-            other => Target::Seeking(other),
+            other => FetchState::Seeking(other),
         };
         true
     }
@@ -314,9 +314,9 @@ impl Assignment {
     /// The next offset that `poll` returns; none while it is being looked up.
     pub(super) fn position(&self, partition: &TopicPartition) -> Option<Offset> {
         match self.partitions.get(partition)?.target {
-            Target::At { position, .. } => Some(position),
-            Target::Stopped { position } => position,
-            Target::Seeking(_) => None,
+            FetchState::At { position, .. } => Some(position),
+            FetchState::Stopped { position } => position,
+            FetchState::Seeking(_) => None,
         }
     }
 
@@ -346,9 +346,9 @@ impl Assignment {
     ) {
         if let Some(state) = self.current(partition, generation) {
             let from = match &mut state.target {
-                Target::At { position, .. } => Some(std::mem::replace(position, to)),
-                Target::Stopped { position } => position.replace(to),
-                Target::Seeking(_) => None,
+                FetchState::At { position, .. } => Some(std::mem::replace(position, to)),
+                FetchState::Stopped { position } => position.replace(to),
+                FetchState::Seeking(_) => None,
             };
             state.first_position = state.first_position.or(from);
             state.returned_until = returned_until.or(state.returned_until);
@@ -358,10 +358,10 @@ impl Assignment {
 
     /// Whether `target` is at the partition's fetch offset. A fetcher stuck on an unresponsive
     /// broker may have been overtaken by the new leader's fetcher.
-    pub(super) fn is_due(&self, target: &FetchTarget) -> bool {
+    pub(super) fn is_at_fetch_offset(&self, target: &FetchTarget) -> bool {
         self.partitions.get(&target.partition).is_some_and(|state| {
             state.generation == target.generation
-                && matches!(state.target, Target::At { fetch, .. } if fetch == target.offset)
+                && matches!(state.target, FetchState::At { fetch, .. } if fetch == target.offset)
         })
     }
 
@@ -373,13 +373,13 @@ impl Assignment {
         next: Offset,
         epoch: Option<LeaderEpoch>,
     ) -> bool {
-        if !self.is_due(target) {
+        if !self.is_at_fetch_offset(target) {
             return false;
         }
         target.offset = next;
         target.last_fetched_epoch = epoch.or(target.last_fetched_epoch);
         if let Some(state) = self.current(&target.partition, target.generation) {
-            if let Target::At { fetch, .. } = &mut state.target {
+            if let FetchState::At { fetch, .. } = &mut state.target {
                 *fetch = next;
             }
             state.last_fetched_epoch = target.last_fetched_epoch.or(state.last_fetched_epoch);
@@ -390,7 +390,7 @@ impl Assignment {
     /// Handles a diverging epoch that needs no truncation: the last fetched epoch wrote no records
     /// before the position. Continues with the leader's `epoch` if that is lower, otherwise without
     /// an epoch.
-    pub(super) fn known_by(
+    pub(super) fn lower_fetched_epoch(
         &mut self,
         partition: &TopicPartition,
         generation: u64,
@@ -408,11 +408,11 @@ impl Assignment {
     pub(super) fn stop(&mut self, partition: &TopicPartition, generation: u64) {
         if let Some(state) = self.current(partition, generation) {
             let position = match state.target {
-                Target::At { position, .. } => Some(position),
-                Target::Stopped { position } => position,
-                Target::Seeking(_) => None,
+                FetchState::At { position, .. } => Some(position),
+                FetchState::Stopped { position } => position,
+                FetchState::Seeking(_) => None,
             };
-            state.target = Target::Stopped { position };
+            state.target = FetchState::Stopped { position };
         }
     }
 
@@ -434,7 +434,7 @@ impl Assignment {
         self.partitions
             .iter()
             .filter_map(|(partition, state)| match state.target {
-                Target::Seeking(to) => Some((partition.clone(), state.generation, to.query()?)),
+                FetchState::Seeking(to) => Some((partition.clone(), state.generation, to.query()?)),
                 _ => None,
             })
             .collect()
@@ -444,7 +444,7 @@ impl Assignment {
     pub(super) fn reading(&self) -> Vec<(TopicPartition, u64)> {
         self.partitions
             .iter()
-            .filter(|(_, state)| matches!(state.target, Target::At { .. }))
+            .filter(|(_, state)| matches!(state.target, FetchState::At { .. }))
             .map(|(partition, state)| (partition.clone(), state.generation))
             .collect()
     }
@@ -452,7 +452,7 @@ impl Assignment {
     /// Goes to the end instead: the time asked for is later than every record.
     pub(super) fn seek_end(&mut self, partition: &TopicPartition, generation: u64) {
         if let Some(state) = self.current(partition, generation) {
-            state.target = Target::Seeking(SeekTo::End);
+            state.target = FetchState::Seeking(SeekTo::End);
         }
     }
 
@@ -466,7 +466,7 @@ impl Assignment {
     ) {
         if let Some(state) = self.current(partition, generation) {
             state.last_fetched_epoch = Some(epoch);
-            state.target = Target::At {
+            state.target = FetchState::At {
                 position: offset,
                 fetch: offset,
             };
@@ -486,12 +486,12 @@ impl Assignment {
                     node: known.leader?,
                     topic_id: topic.id,
                     leader_epoch: known.leader_epoch,
-                    is_hearsay: false,
+                    is_hinted: false,
                 })
             });
             state.route = route;
             complete &= route.is_some()
-                || !matches!(state.target, Target::At { .. })
+                || !matches!(state.target, FetchState::At { .. })
                 || image.is_leaderless(partition);
         }
         complete
@@ -503,13 +503,13 @@ impl Assignment {
             && state.route.as_ref() == Some(route)
         {
             state.route = None;
-            self.distrusted_version = self.distrusted_version.max(version);
+            self.stale_metadata_version = self.stale_metadata_version.max(version);
         }
     }
 
     /// True if leaders may be looked up in metadata of this version.
     pub(super) fn trusts(&self, version: u64) -> bool {
-        version > self.distrusted_version
+        version > self.stale_metadata_version
     }
 
     /// Follows a broker's hint.
@@ -525,7 +525,7 @@ impl Assignment {
     pub(super) fn lacks_routes(&self, image: &ClusterImage) -> bool {
         self.partitions.iter().any(|(partition, state)| {
             state.route.is_none()
-                && matches!(state.target, Target::At { .. })
+                && matches!(state.target, FetchState::At { .. })
                 && !image.is_leaderless(partition)
         })
     }
@@ -557,7 +557,7 @@ impl Assignment {
             .filter(|(_, state)| state.is_fetchable())
             .filter_map(|(partition, state)| {
                 let route = state.route.filter(|route| route.node == node)?;
-                let Target::At { fetch, .. } = state.target else {
+                let FetchState::At { fetch, .. } = state.target else {
                     return None;
                 };
                 Some(FetchTarget {
@@ -588,7 +588,7 @@ impl State {
         !self.paused
             && !self.withheld
             && !self.has_backlog
-            && matches!(self.target, Target::At { .. })
+            && matches!(self.target, FetchState::At { .. })
     }
 }
 
@@ -619,7 +619,7 @@ mod tests {
                 },
                 topic_id: TopicId::ZERO,
                 leader_epoch: None,
-                is_hearsay: false,
+                is_hinted: false,
             },
             offset: start,
             last_fetched_epoch: None,
@@ -641,7 +641,7 @@ mod tests {
             node: node(1, 0),
             topic_id: TopicId::ZERO,
             leader_epoch: Some(LeaderEpoch::new(4)),
-            is_hearsay: false,
+            is_hinted: false,
         };
         let near = known.by_hint(node(2, 0), false).expect("a follower");
         assert_eq!(near.leader_epoch, known.leader_epoch);

@@ -14,7 +14,7 @@ use crate::error::ConsumeError;
 use crate::record::TopicPartition;
 
 /// The fetched data or error of one partition.
-pub(super) struct Portion {
+pub(super) struct CompletedFetch {
     pub(super) partition: TopicPartition,
     /// The partition's generation at fetch time. A seek makes it stale.
     pub(super) generation: u64,
@@ -26,7 +26,7 @@ pub(super) enum Content {
     Batches {
         bytes: Bytes,
         aborted: Vec<AbortedTransaction>,
-        hold: Option<Hold>,
+        permit: Option<WindowPermit>,
     },
     /// The position is outside the log.
     OutOfRange(Offset),
@@ -38,22 +38,22 @@ pub(super) enum Content {
 
 #[derive(Default)]
 pub(super) struct FetchBuffer {
-    portions: Mutex<VecDeque<Portion>>,
+    completed_fetches: Mutex<VecDeque<CompletedFetch>>,
     arrived: Notify,
 }
 
 impl FetchBuffer {
-    pub(super) fn push(&self, portion: Portion) {
-        self.portions().push_back(portion);
+    pub(super) fn push(&self, completed: CompletedFetch) {
+        self.completed_fetches().push_back(completed);
         self.arrived.notify_one();
     }
 
-    pub(super) fn pop(&self) -> Option<Portion> {
-        self.portions().pop_front()
+    pub(super) fn pop(&self) -> Option<CompletedFetch> {
+        self.completed_fetches().pop_front()
     }
 
-    pub(super) fn retain(&self, wanted: impl Fn(&Portion) -> bool) {
-        self.portions().retain(wanted);
+    pub(super) fn retain(&self, wanted: impl Fn(&CompletedFetch) -> bool) {
+        self.completed_fetches().retain(wanted);
     }
 
     /// Resolves once something may have arrived since the last time.
@@ -61,18 +61,20 @@ impl FetchBuffer {
         self.arrived.notified().await;
     }
 
-    fn portions(&self) -> MutexGuard<'_, VecDeque<Portion>> {
-        self.portions.lock().unwrap_or_else(PoisonError::into_inner)
+    fn completed_fetches(&self) -> MutexGuard<'_, VecDeque<CompletedFetch>> {
+        self.completed_fetches
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// Counts the bytes that one fetcher has buffered, across assignment changes.
-pub(super) struct Window {
+pub(super) struct FetchWindow {
     held: AtomicU64,
     changed: Notify,
 }
 
-impl Window {
+impl FetchWindow {
     pub(super) fn new() -> Arc<Self> {
         Arc::new(Self {
             held: AtomicU64::new(0),
@@ -80,10 +82,10 @@ impl Window {
         })
     }
 
-    pub(super) fn hold(self: &Arc<Self>, bytes: usize) -> Hold {
+    pub(super) fn permit(self: &Arc<Self>, bytes: usize) -> WindowPermit {
         let bytes = bytes as u64;
         self.held.fetch_add(bytes, Ordering::AcqRel);
-        Hold {
+        WindowPermit {
             window: Arc::clone(self),
             bytes,
         }
@@ -100,12 +102,12 @@ impl Window {
 }
 
 /// Bytes held in a fetch window, released on drop.
-pub(super) struct Hold {
-    window: Arc<Window>,
+pub(super) struct WindowPermit {
+    window: Arc<FetchWindow>,
     bytes: u64,
 }
 
-impl Drop for Hold {
+impl Drop for WindowPermit {
     fn drop(&mut self) {
         self.window.held.fetch_sub(self.bytes, Ordering::AcqRel);
         self.window.changed.notify_one();

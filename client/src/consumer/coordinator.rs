@@ -11,7 +11,7 @@ use corelog_protocol::OffsetQuery;
 use tokio::time::Instant;
 use tracing::debug;
 
-use super::buffer::{Content, Portion};
+use super::buffer::{CompletedFetch, Content};
 use super::fetcher;
 use super::shared::Shared;
 use crate::backoff::Backoff;
@@ -20,7 +20,7 @@ use crate::error::ConsumeError;
 use crate::leaders::check_exists;
 use crate::offsets::positions_each;
 use crate::record::TopicPartition;
-use crate::troubles::NO_LEADER;
+use crate::stalls::NO_LEADER;
 
 /// Limits one round of ListOffsets, so that newer seeks are not starved.
 const LOOK_UP_ROUND: Duration = Duration::from_secs(1);
@@ -44,7 +44,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
             backoff.reset();
             let stale = refreshed.unwrap_or(started) + max_age(&shared);
             tokio::select! {
-                () = shared.attention.notified() => {}
+                () = shared.wake_coordinator.notified() => {}
                 () = tokio::time::sleep_until(stale) => {}
             }
         } else {
@@ -90,7 +90,7 @@ async fn look_up_positions(shared: &Arc<Shared>) -> bool {
                 complete = false;
             }
             Some(Err(ConsumeError::NoSuchPartition { .. }))
-                if shared.assignment().is_of_a_group(&partition) =>
+                if shared.assignment().is_group_assigned(&partition) =>
             {
                 complete = false;
             }
@@ -133,7 +133,7 @@ async fn find_leaders(shared: &Arc<Shared>, is_old: bool, refreshed: &mut Option
             report_missing(shared, &image);
             let leaderless = shared.assignment().leaderless(&image);
             for partition in leaderless {
-                shared.cluster.troubles().refused(&partition, &NO_LEADER);
+                shared.cluster.stalls().refused(&partition, &NO_LEADER);
             }
             shared.changed();
             routed
@@ -151,7 +151,7 @@ fn report_missing(shared: &Arc<Shared>, image: &ClusterImage) {
     let reading = shared.assignment().reading();
     for (partition, generation) in reading {
         if let Err(error) = check_exists(image, &partition)
-            && !shared.assignment().is_of_a_group(&partition)
+            && !shared.assignment().is_group_assigned(&partition)
         {
             fail(shared, partition, generation, error);
         }
@@ -166,7 +166,7 @@ pub(super) fn fail(
     error: ConsumeError,
 ) {
     shared.assignment().stop(&partition, generation);
-    shared.buffer.push(Portion {
+    shared.buffer.push(CompletedFetch {
         partition,
         generation,
         content: Content::Failed(error),

@@ -16,20 +16,20 @@ use tokio::sync::watch;
 use tracing::debug;
 
 use super::assignment::FetchTarget;
-use super::buffer::{Content, Portion, Window};
+use super::buffer::{CompletedFetch, Content, FetchWindow};
 use super::coordinator::fail;
 use super::shared::Shared;
-use crate::cluster::{Node, SILENCE};
+use crate::cluster::{LIVENESS_CHECK_INTERVAL, Node};
 use crate::config::FetchMode;
 use crate::connection::Connection;
-use crate::error::{ConsumeError, RequestError, words};
+use crate::error::{ConsumeError, RequestError, message_or_default};
 
 /// The maximum bytes buffered per node: enough to overlap fetching with polling, yet small enough
 /// to stay in the CPU cache.
 const WINDOW_BYTES: u32 = 8 << 20;
 
 /// Why a fetcher stops what it is doing.
-enum Stop {
+enum StopReason {
     /// The assignment has changed: look at it again.
     Changed,
     /// The connection or the broker failed: the leaders must be looked up again.
@@ -40,7 +40,7 @@ enum Stop {
 pub(super) async fn run(node: Node, shared: Arc<Shared>) {
     let mut changes = shared.watch_changes();
     // The window outlives assignment changes, because previously fetched data still takes memory.
-    let window = Window::new();
+    let window = FetchWindow::new();
     loop {
         changes.borrow_and_update();
         let targets = shared.assignment().targets(node);
@@ -50,7 +50,7 @@ pub(super) async fn run(node: Node, shared: Arc<Shared>) {
             }
             continue;
         }
-        let mut work = Work {
+        let mut work = Fetcher {
             shared: &shared,
             node,
             targets,
@@ -63,28 +63,28 @@ pub(super) async fn run(node: Node, shared: Arc<Shared>) {
                 FetchMode::Fetch => work.fetch(&connection, &mut changes).await,
                 FetchMode::Subscribe => work.subscribe(&connection, &mut changes).await,
             },
-            Err(error) => Stop::Failed(error),
+            Err(error) => StopReason::Failed(error),
         };
-        if let Stop::Failed(error) = stop {
+        if let StopReason::Failed(error) = stop {
             debug!(%node, %error, "fetching stopped");
             let mut assignment = shared.assignment();
             for target in &work.targets {
                 assignment.forget_route(&target.partition, &target.route, version);
             }
             drop(assignment);
-            shared.attention.notify_one();
+            shared.wake_coordinator.notify_one();
         }
     }
 }
 
-struct Work<'a> {
+struct Fetcher<'a> {
     shared: &'a Arc<Shared>,
     node: Node,
     targets: Vec<FetchTarget>,
-    window: Arc<Window>,
+    window: Arc<FetchWindow>,
 }
 
-impl Work<'_> {
+impl Fetcher<'_> {
     fn window_bytes(&self) -> u64 {
         u64::from(WINDOW_BYTES.min(self.shared.settings.fetch_max_bytes))
     }
@@ -131,13 +131,17 @@ impl Work<'_> {
     }
 
     /// Sends one Fetch at a time while the window has capacity.
-    async fn fetch(&mut self, connection: &Connection, changes: &mut watch::Receiver<u64>) -> Stop {
+    async fn fetch(
+        &mut self,
+        connection: &Connection,
+        changes: &mut watch::Receiver<u64>,
+    ) -> StopReason {
         let settings = &self.shared.settings;
         loop {
             while self.window.held() >= self.window_bytes() {
                 tokio::select! {
                     () = self.window.changed() => {}
-                    () = self.changed(changes) => return Stop::Changed,
+                    () = self.changed(changes) => return StopReason::Changed,
                 }
             }
             let request = FetchRequest {
@@ -150,21 +154,21 @@ impl Work<'_> {
             let timeout = settings.connection.request_timeout + settings.fetch_max_wait;
             let pending = match connection.send_within(&request, Vec::new(), timeout) {
                 Ok(pending) => pending,
-                Err(error) => return Stop::Failed(error.into()),
+                Err(error) => return StopReason::Failed(error.into()),
             };
             let reply = tokio::select! {
                 reply = self.while_live(pending.wait()) => reply,
-                () = self.changed(changes) => return Stop::Changed,
+                () = self.changed(changes) => return StopReason::Changed,
             };
             let taken = match reply {
                 Ok(frame) => self.take(connection, ApiKey::Fetch, &frame),
                 Err(error) => Err(error),
             };
             if let Err(error) = taken {
-                return Stop::Failed(error);
+                return StopReason::Failed(error);
             }
             if !self.is_wanted() {
-                return Stop::Changed;
+                return StopReason::Changed;
             }
         }
     }
@@ -175,18 +179,18 @@ impl Work<'_> {
         &mut self,
         connection: &Connection,
         changes: &mut watch::Receiver<u64>,
-    ) -> Stop {
+    ) -> StopReason {
         let settings = &self.shared.settings;
         let window_bytes = as_signed(self.window_bytes());
-        let least_grant = (window_bytes / 4).max(1);
+        let min_grant = (window_bytes / 4).max(1);
         let mut credit = loop {
             let room = window_bytes - as_signed(self.window.held());
-            if room >= least_grant {
+            if room >= min_grant {
                 break room;
             }
             tokio::select! {
                 () = self.window.changed() => {}
-                () = self.changed(changes) => return Stop::Changed,
+                () = self.changed(changes) => return StopReason::Changed,
             }
         };
         let request = SubscribeRequest {
@@ -198,12 +202,20 @@ impl Work<'_> {
         let mut subscription = match connection.subscribe(&request) {
             Ok((subscription, accepted)) => match self.while_live(accepted.wait()).await {
                 Ok(_) => subscription,
-                Err(error) => return Stop::Failed(error),
+                Err(error) => return StopReason::Failed(error),
             },
-            Err(error) => return Stop::Failed(error.into()),
+            Err(error) => return StopReason::Failed(error.into()),
         };
-        let quiet = match self.shared.cluster.image().has_others(self.node.broker) {
-            true => settings.connection.request_timeout.min(SILENCE),
+        let quiet = match self
+            .shared
+            .cluster
+            .image()
+            .has_other_brokers(self.node.broker)
+        {
+            true => settings
+                .connection
+                .request_timeout
+                .min(LIVENESS_CHECK_INTERVAL),
             false => settings.connection.request_timeout,
         };
         loop {
@@ -211,9 +223,9 @@ impl Work<'_> {
                 pushed = tokio::time::timeout(quiet, subscription.next()) => pushed,
                 () = self.window.changed() => {
                     let room = window_bytes - as_signed(self.window.held()) - credit;
-                    if room >= least_grant {
+                    if room >= min_grant {
                         if let Err(error) = subscription.grant(room.unsigned_abs()) {
-                            return Stop::Failed(error.into());
+                            return StopReason::Failed(error.into());
                         }
                         credit += room;
                     }
@@ -221,8 +233,8 @@ impl Work<'_> {
                 }
                 () = self.changed(changes) => {
                     return match self.while_live(subscription.end()).await {
-                        Ok(()) => Stop::Changed,
-                        Err(error) => Stop::Failed(error),
+                        Ok(()) => StopReason::Changed,
+                        Err(error) => StopReason::Failed(error),
                     };
                 }
             };
@@ -240,7 +252,7 @@ impl Work<'_> {
                 }
             };
             if let Err(error) = result {
-                return Stop::Failed(error);
+                return StopReason::Failed(error);
             }
         }
     }
@@ -271,7 +283,7 @@ impl Work<'_> {
     fn take_partition(&mut self, position: usize, answer: &FetchPartitionResponse, bytes: Bytes) {
         let shared = self.shared;
         let target = &mut self.targets[position];
-        if !shared.assignment().is_due(target) {
+        if !shared.assignment().is_at_fetch_offset(target) {
             return shared.changed();
         }
         if let Some(hint) = answer.hint {
@@ -286,16 +298,16 @@ impl Work<'_> {
             }
         }
         if answer.error != ErrorCode::None {
-            refuse(shared, target, answer);
+            handle_partition_error(shared, target, answer);
             return;
         }
-        shared.cluster.troubles().served(&target.partition);
+        shared.cluster.stalls().served(&target.partition);
         if let Some((epoch, end_offset)) = answer.diverging_epoch {
             if end_offset < target.offset {
                 stop_with(shared, target, Content::Truncated(end_offset));
             } else {
                 let mut assignment = shared.assignment();
-                assignment.known_by(&target.partition, target.generation, epoch);
+                assignment.lower_fetched_epoch(&target.partition, target.generation, epoch);
                 drop(assignment);
                 shared.changed();
             }
@@ -310,17 +322,17 @@ impl Work<'_> {
                 drop(assignment);
                 return shared.changed();
             }
-            shared.buffer.push(Portion {
+            shared.buffer.push(CompletedFetch {
                 partition: target.partition.clone(),
                 generation: target.generation,
                 content: Content::Batches {
-                    hold: Some(self.window.hold(bytes.len())),
+                    permit: Some(self.window.permit(bytes.len())),
                     bytes: bytes.slice(..checked.bytes),
                     aborted: answer.aborted.clone(),
                 },
             });
         }
-        if let Some(reason) = checked.damage {
+        if let Some(reason) = checked.corruption {
             let error = ConsumeError::Corrupt {
                 partition: target.partition.clone(),
                 offset: target.offset,
@@ -337,20 +349,20 @@ fn as_signed(bytes: u64) -> i64 {
 }
 
 /// The valid prefix of a partition's fetched bytes.
-struct Checked {
+struct ValidatedBatches {
     bytes: usize,
     next_offset: Offset,
     epoch: Option<LeaderEpoch>,
-    damage: Option<String>,
+    corruption: Option<String>,
 }
 
 /// Validates batch headers, offset order and, optionally, CRCs.
-fn check_batches(bytes: &Bytes, from: Offset, check_crcs: bool) -> Checked {
-    let mut checked = Checked {
+fn check_batches(bytes: &Bytes, from: Offset, check_crcs: bool) -> ValidatedBatches {
+    let mut checked = ValidatedBatches {
         bytes: 0,
         next_offset: from,
         epoch: None,
-        damage: None,
+        corruption: None,
     };
     for batch in split_batches(bytes) {
         let sound = batch.and_then(|batch| {
@@ -362,7 +374,7 @@ fn check_batches(bytes: &Bytes, from: Offset, check_crcs: bool) -> Checked {
         let batch = match sound {
             Ok(batch) => batch,
             Err(error) => {
-                checked.damage = Some(error.to_string());
+                checked.corruption = Some(error.to_string());
                 break;
             }
         };
@@ -370,7 +382,7 @@ fn check_batches(bytes: &Bytes, from: Offset, check_crcs: bool) -> Checked {
         // offsets must increase.
         let goes_back = checked.bytes > 0 && batch.base_offset() < checked.next_offset;
         if goes_back || batch.next_offset() <= checked.next_offset {
-            checked.damage = Some(format!(
+            checked.corruption = Some(format!(
                 "offsets {} to {} come after {}",
                 batch.base_offset(),
                 batch.last_offset(),
@@ -386,14 +398,17 @@ fn check_batches(bytes: &Bytes, from: Offset, check_crcs: bool) -> Checked {
 }
 
 /// Clears the route on a retriable error. Passes other errors to `poll`.
-fn refuse(shared: &Shared, target: &FetchTarget, answer: &FetchPartitionResponse) {
+fn handle_partition_error(shared: &Shared, target: &FetchTarget, answer: &FetchPartitionResponse) {
     let code = answer.error;
     if code == ErrorCode::OffsetOutOfRange {
         stop_with(shared, target, Content::OutOfRange(target.offset));
     } else if code.is_retriable() {
         debug!(partition = %target.partition, %code, "the leader is looked up again");
-        let why = format!("{code}: {}", words(code, answer.error_message.as_ref()));
-        shared.cluster.troubles().refused(&target.partition, &why);
+        let why = format!(
+            "{code}: {}",
+            message_or_default(code, answer.error_message.as_ref())
+        );
+        shared.cluster.stalls().refused(&target.partition, &why);
         let version = shared.cluster.image().version;
         shared
             .assignment()
@@ -403,7 +418,7 @@ fn refuse(shared: &Shared, target: &FetchTarget, answer: &FetchPartitionResponse
         let error = ConsumeError::Broker {
             partition: target.partition.clone(),
             code,
-            message: words(code, answer.error_message.as_ref()),
+            message: message_or_default(code, answer.error_message.as_ref()),
         };
         fail(shared, target.partition.clone(), target.generation, error);
         shared.changed();
@@ -415,7 +430,7 @@ fn stop_with(shared: &Shared, target: &FetchTarget, content: Content) {
     shared
         .assignment()
         .stop(&target.partition, target.generation);
-    shared.buffer.push(Portion {
+    shared.buffer.push(CompletedFetch {
         partition: target.partition.clone(),
         generation: target.generation,
         content,

@@ -6,10 +6,10 @@
 
 mod assignment;
 mod batch;
+mod batch_filter;
 mod buffer;
 mod coordinator;
 mod fetcher;
-mod hidden;
 mod poll;
 mod shared;
 
@@ -364,7 +364,7 @@ impl Consumer {
 
     /// Adds partitions assigned by a group, at the committed offset or according to
     /// `auto.offset.reset`.
-    pub(crate) fn take_in(&mut self, partitions: Vec<(TopicPartition, Beginning)>) {
+    pub(crate) fn add_assigned(&mut self, partitions: Vec<(TopicPartition, Beginning)>) {
         let start = poll::start_of(self.shared.settings.auto_offset_reset);
         for (partition, mut beginning) in partitions {
             self.shared.cluster.track_topic(&partition.topic);

@@ -9,9 +9,9 @@ use corelog_protocol::{LeaderEpoch, Offset, Timestamp};
 
 use super::assignment::{Assignment, SeekTo};
 use super::batch::{BatchReader, ConsumerBatch};
-use super::buffer::{Content, Hold, Portion};
+use super::batch_filter::BatchFilter;
+use super::buffer::{CompletedFetch, Content, WindowPermit};
 use super::coordinator::fail;
-use super::hidden::Hidden;
 use super::shared::Shared;
 use crate::config::AutoOffsetReset;
 use crate::error::ConsumeError;
@@ -20,10 +20,10 @@ use crate::record::{ConsumerRecord, TopicPartition};
 /// State kept between polls.
 #[derive(Default)]
 pub(super) struct Poller {
-    open: Option<Box<OpenPortion>>,
+    open: Option<Box<OpenFetch>>,
     /// Fetched data of paused partitions, in order per partition. Its window permits are released
     /// so that other partitions can proceed; `has_backlog` stops it from growing.
-    aside: VecDeque<Next>,
+    paused_backlog: VecDeque<Next>,
     /// An error deferred to the next poll, because earlier records had to be returned first.
     held: Option<Failure>,
 }
@@ -38,17 +38,17 @@ struct Failure {
 /// The next fetch to poll.
 enum Next {
     /// A partly consumed fetch.
-    Begun(Box<OpenPortion>),
-    Fresh(Portion),
+    Begun(Box<OpenFetch>),
+    Fresh(CompletedFetch),
 }
 
 /// A completed fetch that is being consumed.
-struct OpenPortion {
+struct OpenFetch {
     partition: TopicPartition,
     generation: u64,
     /// The remaining batches.
     rest: Bytes,
-    hidden: Hidden,
+    batch_filter: BatchFilter,
     /// The current batch, while it has records left.
     batch: Option<BatchReader>,
     /// The position after the records returned so far.
@@ -60,17 +60,18 @@ struct OpenPortion {
     /// The offset after `batch`.
     batch_end: Option<Offset>,
     /// `None` once the fetch has been in the paused backlog.
-    hold: Option<Hold>,
+    permit: Option<WindowPermit>,
 }
 
 impl Poller {
     /// Drops what was fetched before a seek, or of partitions that are not assigned any more.
     pub(super) fn drop_stale(&mut self, shared: &Shared) {
         let assignment = shared.assignment();
-        self.aside.retain(|next| next.is_current(&assignment));
+        self.paused_backlog
+            .retain(|next| next.is_current(&assignment));
         shared
             .buffer
-            .retain(|portion| assignment.is_current(&portion.partition, portion.generation));
+            .retain(|completed| assignment.is_current(&completed.partition, completed.generation));
         self.open
             .take_if(|open| !assignment.is_current(&open.partition, open.generation));
     }
@@ -82,8 +83,8 @@ impl Poller {
         limit: usize,
         records: &mut Vec<ConsumerRecord>,
     ) -> Result<(), ConsumeError> {
-        self.take(shared, limit, records, |portion, room, records| {
-            portion.take_records(room, records)
+        self.take(shared, limit, records, |completed, room, records| {
+            completed.take_records(room, records)
         })
     }
 
@@ -94,8 +95,8 @@ impl Poller {
         limit: usize,
         batches: &mut Vec<ConsumerBatch>,
     ) -> Result<(), ConsumeError> {
-        self.take(shared, limit, batches, |portion, room, batches| {
-            portion.take_batches(room, batches);
+        self.take(shared, limit, batches, |completed, room, batches| {
+            completed.take_batches(room, batches);
             Ok(())
         })
     }
@@ -105,7 +106,7 @@ impl Poller {
         shared: &Shared,
         limit: usize,
         taken: &mut Vec<T>,
-        mut take: impl FnMut(&mut OpenPortion, usize, &mut Vec<T>) -> Result<(), ConsumeError>,
+        mut take: impl FnMut(&mut OpenFetch, usize, &mut Vec<T>) -> Result<(), ConsumeError>,
     ) -> Result<(), ConsumeError> {
         if let Some(held) = self.held.take()
             && shared
@@ -118,14 +119,14 @@ impl Poller {
             let result = match self.open_next(shared) {
                 Ok(false) => return Ok(()),
                 Ok(true) => {
-                    let portion = self.open.as_mut().expect("a fetch was just opened");
-                    let result = take(portion, limit - taken.len(), taken);
+                    let completed = self.open.as_mut().expect("a fetch was just opened");
+                    let result = take(completed, limit - taken.len(), taken);
                     if result.is_ok() {
-                        portion.pass_hidden();
+                        completed.skip_filtered();
                     }
-                    portion.note_position(shared);
-                    let result = result.map_err(|error| portion.fail(shared, error));
-                    if result.is_err() || portion.is_done() {
+                    completed.note_position(shared);
+                    let result = result.map_err(|error| completed.fail(shared, error));
+                    if result.is_err() || completed.is_done() {
                         self.open = None;
                     }
                     result
@@ -147,28 +148,28 @@ impl Poller {
     /// Opens the next pollable fetch. Returns false if there is none.
     fn open_next(&mut self, shared: &Shared) -> Result<bool, Failure> {
         while let Some(next) = self.next(shared) {
-            let portion = match next {
-                Next::Begun(portion) => {
-                    self.open = Some(portion);
+            let completed = match next {
+                Next::Begun(completed) => {
+                    self.open = Some(completed);
                     return Ok(true);
                 }
-                Next::Fresh(portion) => portion,
+                Next::Fresh(completed) => completed,
             };
-            let Portion {
+            let CompletedFetch {
                 partition,
                 generation,
                 content,
-            } = portion;
+            } = completed;
             let result = match content {
                 Content::Batches {
                     bytes,
                     aborted,
-                    hold,
+                    permit,
                 } => {
-                    let hidden = Hidden::new(aborted);
-                    let portion =
-                        OpenPortion::new(shared, partition, generation, bytes, hidden, hold);
-                    self.open = Some(Box::new(portion));
+                    let batch_filter = BatchFilter::new(aborted);
+                    let completed =
+                        OpenFetch::new(shared, partition, generation, bytes, batch_filter, permit);
+                    self.open = Some(Box::new(completed));
                     return Ok(true);
                 }
                 Content::OutOfRange(offset) => {
@@ -202,8 +203,8 @@ impl Poller {
     /// buffer. Moves entries of paused partitions to the backlog, including errors and resets,
     /// which must not overtake earlier records.
     fn next(&mut self, shared: &Shared) -> Option<Next> {
-        if let Some(portion) = self.open.take() {
-            let next = Next::Begun(portion);
+        if let Some(completed) = self.open.take() {
+            let next = Next::Begun(completed);
             let mut assignment = shared.assignment();
             if next.is_current(&assignment) {
                 if !assignment.is_paused(next.partition()) {
@@ -211,19 +212,20 @@ impl Poller {
                 }
                 assignment.set_backlog(next.partition(), true);
                 // It precedes all other backlog entries of its partition.
-                self.aside.push_front(next.without_hold());
+                self.paused_backlog.push_front(next.without_permit());
             }
         }
-        if !self.aside.is_empty() {
+        if !self.paused_backlog.is_empty() {
             let mut assignment = shared.assignment();
-            self.aside.retain(|next| next.is_current(&assignment));
+            self.paused_backlog
+                .retain(|next| next.is_current(&assignment));
             let resumed = self
-                .aside
+                .paused_backlog
                 .iter()
                 .position(|next| !assignment.is_paused(next.partition()));
-            if let Some(next) = resumed.and_then(|position| self.aside.remove(position)) {
+            if let Some(next) = resumed.and_then(|position| self.paused_backlog.remove(position)) {
                 let last = self
-                    .aside
+                    .paused_backlog
                     .iter()
                     .all(|other| other.partition() != next.partition());
                 if last {
@@ -234,8 +236,8 @@ impl Poller {
                 return Some(next);
             }
         }
-        while let Some(portion) = shared.buffer.pop() {
-            let next = Next::Fresh(portion);
+        while let Some(completed) = shared.buffer.pop() {
+            let next = Next::Fresh(completed);
             let mut assignment = shared.assignment();
             if !next.is_current(&assignment) {
                 continue;
@@ -244,7 +246,7 @@ impl Poller {
                 return Some(next);
             }
             assignment.set_backlog(next.partition(), true);
-            self.aside.push_back(next.without_hold());
+            self.paused_backlog.push_back(next.without_permit());
         }
         None
     }
@@ -253,25 +255,25 @@ impl Poller {
 impl Next {
     fn partition(&self) -> &TopicPartition {
         match self {
-            Self::Begun(portion) => &portion.partition,
-            Self::Fresh(portion) => &portion.partition,
+            Self::Begun(completed) => &completed.partition,
+            Self::Fresh(completed) => &completed.partition,
         }
     }
 
     fn is_current(&self, assignment: &Assignment) -> bool {
         let generation = match self {
-            Self::Begun(portion) => portion.generation,
-            Self::Fresh(portion) => portion.generation,
+            Self::Begun(completed) => completed.generation,
+            Self::Fresh(completed) => completed.generation,
         };
         assignment.is_current(self.partition(), generation)
     }
 
-    fn without_hold(mut self) -> Self {
+    fn without_permit(mut self) -> Self {
         match &mut self {
-            Self::Begun(portion) => portion.hold = None,
-            Self::Fresh(portion) => {
-                if let Content::Batches { hold, .. } = &mut portion.content {
-                    *hold = None;
+            Self::Begun(completed) => completed.permit = None,
+            Self::Fresh(completed) => {
+                if let Content::Batches { permit, .. } = &mut completed.content {
+                    *permit = None;
                 }
             }
         }
@@ -279,27 +281,27 @@ impl Next {
     }
 }
 
-impl OpenPortion {
+impl OpenFetch {
     fn new(
         shared: &Shared,
         partition: TopicPartition,
         generation: u64,
         bytes: Bytes,
-        hidden: Hidden,
-        hold: Option<Hold>,
+        batch_filter: BatchFilter,
+        permit: Option<WindowPermit>,
     ) -> Self {
         let position = shared.assignment().position(&partition);
         Self {
             partition,
             generation,
             rest: bytes,
-            hidden,
+            batch_filter,
             batch: None,
             position,
             returned_until: None,
             epoch: None,
             batch_end: None,
-            hold,
+            permit,
         }
     }
 
@@ -335,12 +337,12 @@ impl OpenPortion {
 
     /// Advances the position past markers and aborted batches, so that a caught-up consumer reaches
     /// the end offset. Returns the size, leader epoch and end offset of the next visible batch.
-    fn pass_hidden(&mut self) -> Option<(usize, Option<LeaderEpoch>, Offset)> {
+    fn skip_filtered(&mut self) -> Option<(usize, Option<LeaderEpoch>, Offset)> {
         while self.batch.is_none() && !self.rest.is_empty() {
             let (view, _) =
                 BatchView::parse(&self.rest).expect("it was parsed when it was fetched");
             let (size, epoch) = (view.size_in_bytes(), view.partition_leader_epoch());
-            if !self.hidden.hides(&view) {
+            if !self.batch_filter.skips(&view) {
                 return Some((size, epoch, view.next_offset()));
             }
             (self.position, self.epoch) = (Some(view.next_offset()), epoch);
@@ -351,7 +353,7 @@ impl OpenPortion {
 
     /// Splits off the next visible batch, and returns it with its end offset.
     fn next_batch(&mut self) -> Option<(Bytes, Offset)> {
-        let (size, epoch, next_offset) = self.pass_hidden()?;
+        let (size, epoch, next_offset) = self.skip_filtered()?;
         self.epoch = epoch;
         Some((self.rest.split_to(size), next_offset))
     }

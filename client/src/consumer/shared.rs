@@ -18,7 +18,7 @@ pub(super) struct Shared {
     assignment: Mutex<Assignment>,
     /// Notifies the fetchers of assignment changes.
     changes: watch::Sender<u64>,
-    pub(super) attention: Notify,
+    pub(super) wake_coordinator: Notify,
     fetchers: Mutex<HashMap<Node, AbortHandle>>,
 }
 
@@ -30,7 +30,7 @@ impl Shared {
             buffer: FetchBuffer::default(),
             assignment: Mutex::new(Assignment::default()),
             changes: watch::Sender::new(0),
-            attention: Notify::new(),
+            wake_coordinator: Notify::new(),
             fetchers: Mutex::new(HashMap::new()),
         }
     }
@@ -44,7 +44,7 @@ impl Shared {
     /// Tells the tasks that the assignment has changed.
     pub(super) fn changed(&self) {
         self.changes.send_modify(|count| *count += 1);
-        self.attention.notify_one();
+        self.wake_coordinator.notify_one();
     }
 
     pub(super) fn watch_changes(&self) -> watch::Receiver<u64> {

@@ -22,7 +22,7 @@ pub use produce::ProduceError;
 pub use transaction::{Remedy, TransactionError, TransformError};
 
 /// Returns the broker's error message, or the code's default message if there is none.
-pub(crate) fn words(code: ErrorCode, message: Option<impl fmt::Display>) -> String {
+pub(crate) fn message_or_default(code: ErrorCode, message: Option<impl fmt::Display>) -> String {
     match message {
         Some(message) => message.to_string(),
         None => code.message().to_owned(),

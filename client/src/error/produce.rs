@@ -139,7 +139,7 @@ impl ProduceError {
     }
 
     /// Whether the record itself is at fault, and would fail in any transaction.
-    pub(crate) fn lies_with_the_record(&self) -> bool {
+    pub(crate) fn is_caused_by_record(&self) -> bool {
         match self {
             Self::NoSuchPartition { .. }
             | Self::RecordTooLarge { .. }

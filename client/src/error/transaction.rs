@@ -135,7 +135,7 @@ impl TransactionError {
     pub fn remedy(&self) -> Remedy {
         match self {
             Self::Timeout { .. } => Remedy::Retry,
-            Self::NotWritten(cause) if cause.lies_with_the_record() => Remedy::Discard,
+            Self::NotWritten(cause) if cause.is_caused_by_record() => Remedy::Discard,
             Self::NotWritten(_)
             | Self::OffsetsRefused(_)
             | Self::Aborted { .. }
@@ -158,7 +158,7 @@ impl TransactionError {
         self.remedy() == Remedy::Retry
     }
 
-    fn has_passing_cause(&self) -> bool {
+    fn has_transient_cause(&self) -> bool {
         match self {
             Self::NotWritten(cause) => cause.is_retriable(),
             Self::OffsetsRefused(cause) => cause.is_retriable(),
@@ -217,7 +217,7 @@ impl TransformError {
     pub fn is_retriable(&self) -> bool {
         match self {
             Self::Function { .. } => false,
-            Self::NoProgress { last, .. } => last.has_passing_cause(),
+            Self::NoProgress { last, .. } => last.has_transient_cause(),
             Self::Transaction(error) => error.is_retriable(),
             Self::Group(error) => error.is_retriable(),
         }

@@ -13,11 +13,11 @@ use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 use tracing::debug;
 
-use super::holdings::{IdPartition, Owned};
+use super::member_assignment::{OwnedPartition, TopicIdPartition};
 use super::offsets::CommittedOffset;
 use super::shared::Shared;
 use crate::backoff::Backoff;
-use crate::error::{GroupError, words};
+use crate::error::{GroupError, message_or_default};
 
 /// Bounds the memory of queued asynchronous commits.
 const MAX_WAITING: usize = 1_000;
@@ -33,7 +33,7 @@ pub(super) struct CommitQueue {
 }
 
 struct Commit {
-    offsets: Vec<(Owned, CommittedOffset)>,
+    offsets: Vec<(OwnedPartition, CommittedOffset)>,
     deadline: Instant,
     done: oneshot::Sender<Result<(), GroupError>>,
 }
@@ -47,7 +47,7 @@ impl CommitQueue {
     pub(super) fn push(
         &self,
         shared: &Shared,
-        offsets: Vec<(Owned, CommittedOffset)>,
+        offsets: Vec<(OwnedPartition, CommittedOffset)>,
     ) -> Result<Outcome, GroupError> {
         let mut queue = self.waiting();
         if queue.len() >= MAX_WAITING {
@@ -119,16 +119,16 @@ struct Attempt<'a> {
     shared: &'a Shared,
     begun: Instant,
     deadline: Instant,
-    left: BTreeMap<IdPartition, (Owned, CommittedOffset)>,
-    failed: BTreeMap<IdPartition, GroupError>,
+    left: BTreeMap<TopicIdPartition, (OwnedPartition, CommittedOffset)>,
+    failed: BTreeMap<TopicIdPartition, GroupError>,
 }
 
 /// How to treat the partitions that remain after an attempt.
-enum Tried {
+enum CommitError {
     /// Retry them, if there are any.
-    Again(String),
+    Retriable(String),
     /// Fail them.
-    Never(GroupError),
+    Fatal(GroupError),
 }
 
 impl Attempt<'_> {
@@ -145,14 +145,16 @@ impl Attempt<'_> {
             let remaining = self.deadline.saturating_duration_since(Instant::now());
             let tried = match tokio::time::timeout(remaining, self.send(member)).await {
                 Ok(tried) => tried,
-                Err(_elapsed) => Tried::Again("the coordinator has not answered".to_owned()),
+                Err(_elapsed) => {
+                    CommitError::Retriable("the coordinator has not answered".to_owned())
+                }
             };
             if self.left.is_empty() {
                 return;
             }
             let reason = match tried {
-                Tried::Again(reason) => reason,
-                Tried::Never(error) => return self.fail_rest(&error),
+                CommitError::Retriable(reason) => reason,
+                CommitError::Fatal(error) => return self.fail_rest(&error),
             };
             debug!(
                 group = self.shared.settings.group_id,
@@ -178,12 +180,12 @@ impl Attempt<'_> {
         self.left.retain(|id, (partition, _)| {
             // A partition that was revoked and reassigned fails too: another member may have
             // advanced its offset.
-            let owns = membership.holdings.still_owns(partition);
+            let owns = membership.member_assignment.still_owns(partition);
             if !owns {
                 let error = GroupError::NotOwned {
                     group: membership.group().to_owned(),
                     partition: partition.name.clone(),
-                    reason: membership.holdings.why_not_owned().to_owned(),
+                    reason: membership.member_assignment.why_not_owned().to_owned(),
                 };
                 failed.insert(*id, error);
             }
@@ -222,12 +224,12 @@ impl Attempt<'_> {
         }
     }
 
-    async fn send(&mut self, member: MemberEpoch) -> Tried {
+    async fn send(&mut self, member: MemberEpoch) -> CommitError {
         let request = self.request(member);
         let response = match self.shared.coordinator.call(&request).await {
             Ok(response) => response,
-            Err(error) if error.is_retriable() => return Tried::Again(error.to_string()),
-            Err(error) => return Tried::Never(error.into()),
+            Err(error) if error.is_retriable() => return CommitError::Retriable(error.to_string()),
+            Err(error) => return CommitError::Fatal(error.into()),
         };
         if response.error != ErrorCode::None {
             return self.refused(response.error, response.error_message);
@@ -235,7 +237,7 @@ impl Attempt<'_> {
         let mut reason = "the coordinator's response omits partitions".to_owned();
         for topic in response.topics {
             for answer in topic.partitions {
-                let id = IdPartition {
+                let id = TopicIdPartition {
                     topic_id: topic.topic_id,
                     partition: answer.partition,
                 };
@@ -243,8 +245,8 @@ impl Attempt<'_> {
                     continue;
                 };
                 let code = answer.error;
-                let message = words(code, answer.error_message);
-                if code != ErrorCode::None && is_worth_another_try(code) {
+                let message = message_or_default(code, answer.error_message);
+                if code != ErrorCode::None && is_retriable_commit_error(code) {
                     reason = format!("{}: {code}: {message}", owned.name);
                     continue;
                 }
@@ -260,38 +262,40 @@ impl Attempt<'_> {
                 } else {
                     self.shared
                         .membership()
-                        .holdings
+                        .member_assignment
                         .note_committed(owned, committed.offset);
                 }
                 self.left.remove(&id);
             }
         }
-        Tried::Again(reason)
+        CommitError::Retriable(reason)
     }
 
     /// Classifies a top-level error code.
-    fn refused(&self, code: ErrorCode, message: Option<String>) -> Tried {
-        let message = words(code, message);
+    fn refused(&self, code: ErrorCode, message: Option<String>) -> CommitError {
+        let message = message_or_default(code, message);
         let group = self.shared.settings.group_id.clone();
         match code {
             // The heartbeat response with the new epoch is in flight or lost. Request another
             // heartbeat.
             ErrorCode::StaleMemberEpoch => {
                 self.shared
-                    .change(|membership| membership.hurry(Instant::now()));
-                Tried::Again(format!("{code}: {message}"))
+                    .change(|membership| membership.request_heartbeat(Instant::now()));
+                CommitError::Retriable(format!("{code}: {message}"))
             }
             ErrorCode::UnknownMemberId | ErrorCode::FencedMemberEpoch => {
                 self.shared
-                    .change(|membership| membership.hurry(Instant::now()));
-                Tried::Never(GroupError::Fenced {
+                    .change(|membership| membership.request_heartbeat(Instant::now()));
+                CommitError::Fatal(GroupError::Fenced {
                     group,
                     code,
                     message,
                 })
             }
-            _ if is_worth_another_try(code) => Tried::Again(format!("{code}: {message}")),
-            _ => Tried::Never(GroupError::Refused {
+            _ if is_retriable_commit_error(code) => {
+                CommitError::Retriable(format!("{code}: {message}"))
+            }
+            _ => CommitError::Fatal(GroupError::Refused {
                 group,
                 action: ACTION,
                 code,
@@ -303,7 +307,7 @@ impl Attempt<'_> {
 
 /// Unknown-topic errors are nominally retriable, but a deleted topic never returns: a recreated one
 /// has a new id.
-pub(super) fn is_worth_another_try(code: ErrorCode) -> bool {
+pub(super) fn is_retriable_commit_error(code: ErrorCode) -> bool {
     code.is_retriable()
         && !matches!(
             code,

@@ -11,7 +11,7 @@ use tracing::{debug, trace, warn};
 use super::membership::Step;
 use super::shared::Shared;
 use crate::backoff::Backoff;
-use crate::error::{RequestError, words};
+use crate::error::{RequestError, message_or_default};
 
 /// Runs until the consumer is closed.
 pub(super) async fn run(shared: Arc<Shared>) {
@@ -30,7 +30,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
                 };
                 trace!(member = request.member_id, ?answer, "heartbeat answered");
                 let now = Instant::now();
-                tell_refusal(&shared, &request.group, &answer);
+                report_stall(&shared, &request.group, &answer);
                 let mut membership = shared.membership();
                 let goes_on = match answer {
                     Ok(response) => {
@@ -42,7 +42,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
                     }
                     Err(error) if error.is_retriable() => {
                         debug!(group = request.group, %error, "heartbeat not answered");
-                        membership.unanswered(error.to_string());
+                        membership.on_request_failure(error.to_string());
                         false
                     }
                     Err(error) => {
@@ -61,12 +61,12 @@ pub(super) async fn run(shared: Arc<Shared>) {
             }
             Step::WaitUntil(time) => tokio::select! {
                 () = tokio::time::sleep_until(time) => {}
-                () = shared.attention.notified() => {}
+                () = shared.wake_heartbeat.notified() => {}
             },
             Step::Wait => {
                 // `next` may have marked the partitions lost because the poll deadline passed.
                 shared.changed();
-                shared.attention.notified().await;
+                shared.wake_heartbeat.notified().await;
             }
         }
     }
@@ -74,22 +74,22 @@ pub(super) async fn run(shared: Arc<Shared>) {
 
 /// Reports retriable heartbeat errors, which would otherwise leave the member silently waiting
 /// without partitions.
-fn tell_refusal(
+fn report_stall(
     shared: &Shared,
     group: &str,
     answer: &Result<ConsumerGroupHeartbeatResponse, RequestError>,
 ) {
-    let troubles = shared.cluster.troubles();
+    let stalls = shared.cluster.stalls();
     let what = format_args!("group {group}");
     match answer {
         Ok(response) if response.error.is_retriable() => {
-            let message = words(response.error, response.error_message.as_ref());
-            troubles.refused(&what, &format_args!("{}: {message}", response.error));
+            let message = message_or_default(response.error, response.error_message.as_ref());
+            stalls.refused(&what, &format_args!("{}: {message}", response.error));
         }
         Ok(response) if response.error.is_error() => {}
-        Ok(_) => troubles.served(&what),
+        Ok(_) => stalls.served(&what),
         Err(error @ RequestError::Broker { .. }) if error.is_retriable() => {
-            troubles.refused(&what, error);
+            stalls.refused(&what, error);
         }
         Err(_) => {}
     }
@@ -103,13 +103,13 @@ async fn answer(
 ) -> Option<Result<ConsumerGroupHeartbeatResponse, RequestError>> {
     let mut answer = pin!(shared.coordinator.call(request));
     loop {
-        let away_until = shared.membership().away_until(Instant::now());
+        let poll_deadline = shared.membership().poll_deadline(Instant::now());
         tokio::select! {
             answer = &mut answer => return Some(answer),
-            () = shared.attention.notified(), if request.wait_ms > 0 => {}
-            () = tokio::time::sleep_until(away_until), if request.wait_ms > 0 => {}
+            () = shared.wake_heartbeat.notified(), if request.wait_ms > 0 => {}
+            () = tokio::time::sleep_until(poll_deadline), if request.wait_ms > 0 => {}
         }
-        if shared.membership().breaks_off(Instant::now()) {
+        if shared.membership().cancel_long_poll(Instant::now()) {
             shared.changed();
             return None;
         }

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use tracing::warn;
 
 use super::commits::Outcome;
-use super::holdings::{IdPartition, Owned};
+use super::member_assignment::{OwnedPartition, TopicIdPartition};
 use super::offsets::{self, CommittedOffset, UnknownTopic};
 use super::shared::Shared;
 use super::transactional::GroupOffsets;
@@ -40,7 +40,7 @@ pub(super) struct Member {
 
 /// Partitions being revoked, and their pending commit.
 pub(super) struct Revocation {
-    pub(super) partitions: Vec<Owned>,
+    pub(super) partitions: Vec<OwnedPartition>,
     commit: Option<Outcome>,
 }
 
@@ -70,8 +70,10 @@ impl Member {
     }
 
     /// Starts consuming the incoming partitions that are ready, and queues their callback.
-    pub(super) fn take_in(&mut self) {
-        let taken = self.shared.change(|membership| membership.holdings.take());
+    pub(super) fn add_assigned(&mut self) {
+        let taken = self
+            .shared
+            .change(|membership| membership.member_assignment.take());
         let mut beginnings = Vec::with_capacity(taken.len());
         for (partition, start) in taken {
             let committed = start.committed;
@@ -83,12 +85,12 @@ impl Member {
             self.to_announce.push(partition.name.clone());
             beginnings.push((partition.name, beginning));
         }
-        self.reader.take_in(beginnings);
+        self.reader.add_assigned(beginnings);
     }
 
     /// Stops returning records of these partitions, and auto-commits their positions if enabled.
     /// The caller's earlier commits complete first.
-    pub(super) fn begin_revocation(&mut self, partitions: Vec<Owned>) {
+    pub(super) fn begin_revocation(&mut self, partitions: Vec<OwnedPartition>) {
         self.reader.withhold(&names(&partitions));
         let mut offsets = match self.shared.settings.auto_commit {
             Some(_) => self.uncommitted(),
@@ -104,7 +106,7 @@ impl Member {
     }
 
     /// Returns the partitions being revoked, once their commit has succeeded or failed.
-    pub(super) fn revocable(&mut self) -> Option<Vec<Owned>> {
+    pub(super) fn revocable(&mut self) -> Option<Vec<OwnedPartition>> {
         let revocation = self.revocation.as_mut()?;
         if let Some(commit) = &mut revocation.commit {
             match commit.try_recv() {
@@ -122,7 +124,7 @@ impl Member {
     /// Removes partitions from the inner consumer.
     pub(super) fn give_up(&mut self, partitions: &[TopicPartition]) {
         if self.abandoned.is_none() {
-            let committed = self.shared.membership().holdings.last_committed();
+            let committed = self.shared.membership().member_assignment.last_committed();
             let is_ahead = |name: &&TopicPartition| {
                 let start = committed.get(*name).copied();
                 self.reader.returned_until(name) > start.or(self.reader.first_position(name))
@@ -165,7 +167,7 @@ impl Member {
     }
 
     /// The position of every partition that is owned and has one.
-    pub(super) fn positions(&self) -> Vec<(Owned, CommittedOffset)> {
+    pub(super) fn positions(&self) -> Vec<(OwnedPartition, CommittedOffset)> {
         let owned = self.owned_by_name();
         let progress = self.reader.progress().into_iter();
         progress
@@ -182,10 +184,10 @@ impl Member {
 
     /// The position of every partition that was polled from, whether or not it is still owned.
     pub(super) fn offsets(&self) -> GroupOffsets {
-        self.offsets_but(BTreeMap::new())
+        self.offsets_with_overrides(BTreeMap::new())
     }
 
-    pub(super) fn offsets_but(
+    pub(super) fn offsets_with_overrides(
         &self,
         instead: BTreeMap<TopicPartition, CommittedOffset>,
     ) -> GroupOffsets {
@@ -204,17 +206,17 @@ impl Member {
     /// Fetches the offsets from the coordinator, since a commit whose response was lost may have
     /// changed them.
     pub(super) async fn rewind(&mut self) -> Result<(), GroupError> {
-        let owned = self.shared.membership().holdings.owned();
+        let owned = self.shared.membership().member_assignment.owned();
         let names = owned.iter().map(|it| (it.id, it.name.clone())).collect();
         let mut committed = offsets::fetch(&self.shared, &names, UnknownTopic::HasNoOffset).await?;
         // Fall back to the cached offsets: a newly started coordinator may not know an existing
         // topic yet.
-        let known = self.shared.membership().holdings.last_committed();
+        let known = self.shared.membership().member_assignment.last_committed();
         for partition in owned {
             let committed = committed.remove(&partition.name).flatten();
             if let Some(committed) = &committed {
-                let holdings = &mut self.shared.membership().holdings;
-                holdings.note_committed(&partition, committed.offset);
+                let member_assignment = &mut self.shared.membership().member_assignment;
+                member_assignment.note_committed(&partition, committed.offset);
             }
             let first = self.reader.first_position(&partition.name);
             let known = known.get(&partition.name).copied();
@@ -228,15 +230,19 @@ impl Member {
     }
 
     /// The positions that the coordinator does not have yet.
-    fn uncommitted(&self) -> Vec<(Owned, CommittedOffset)> {
+    fn uncommitted(&self) -> Vec<(OwnedPartition, CommittedOffset)> {
         let mut positions = self.positions();
         let membership = self.shared.membership();
-        positions.retain(|(owned, at)| !membership.holdings.is_committed(owned.id, at.offset));
+        positions.retain(|(owned, at)| {
+            !membership
+                .member_assignment
+                .is_committed(owned.id, at.offset)
+        });
         positions
     }
 
-    pub(super) fn owned_by_name(&self) -> HashMap<TopicPartition, Owned> {
-        let owned = self.shared.membership().holdings.owned();
+    pub(super) fn owned_by_name(&self) -> HashMap<TopicPartition, OwnedPartition> {
+        let owned = self.shared.membership().member_assignment.owned();
         owned
             .into_iter()
             .map(|owned| (owned.name.clone(), owned))
@@ -245,7 +251,7 @@ impl Member {
 
     pub(super) fn push(
         &self,
-        offsets: Vec<(Owned, CommittedOffset)>,
+        offsets: Vec<(OwnedPartition, CommittedOffset)>,
     ) -> Result<Outcome, GroupError> {
         self.shared.commits.push(&self.shared, offsets)
     }
@@ -254,7 +260,7 @@ impl Member {
     pub(super) fn named_offsets(
         &self,
         offsets: &[(TopicPartition, CommittedOffset)],
-    ) -> Result<Vec<(Owned, CommittedOffset)>, GroupError> {
+    ) -> Result<Vec<(OwnedPartition, CommittedOffset)>, GroupError> {
         let owned = self.owned_by_name();
         offsets
             .iter()
@@ -263,7 +269,12 @@ impl Member {
                 None => Err(GroupError::NotOwned {
                     group: self.shared.settings.group_id.clone(),
                     partition: name.clone(),
-                    reason: self.shared.membership().holdings.why_not_owned().to_owned(),
+                    reason: self
+                        .shared
+                        .membership()
+                        .member_assignment
+                        .why_not_owned()
+                        .to_owned(),
                 }),
             })
             .collect()
@@ -312,7 +323,7 @@ impl Member {
         let image = self.shared.cluster.image();
         let ids = partitions.iter().filter_map(|partition| {
             let topic = image.topics.get(&partition.topic)?;
-            let id = IdPartition {
+            let id = TopicIdPartition {
                 topic_id: topic.id,
                 partition: partition.partition,
             };
@@ -344,7 +355,7 @@ impl Drop for Member {
     }
 }
 
-pub(super) fn names(partitions: &[Owned]) -> Vec<TopicPartition> {
+pub(super) fn names(partitions: &[OwnedPartition]) -> Vec<TopicPartition> {
     partitions
         .iter()
         .map(|partition| partition.name.clone())

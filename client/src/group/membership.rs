@@ -15,12 +15,12 @@ use corelog_protocol::native::{
 };
 use tokio::time::Instant;
 
-use super::holdings::{Holdings, IdPartition, by_topic};
-use crate::error::{GroupError, words};
+use super::member_assignment::{MemberAssignment, TopicIdPartition, by_topic};
+use crate::error::{GroupError, message_or_default};
 
 /// The member's immutable ids and settings.
 #[derive(Clone, Debug)]
-pub(super) struct Identity {
+pub(super) struct MemberConfig {
     pub(super) group: String,
     pub(super) member_id: String,
     pub(super) instance_id: Option<String>,
@@ -29,7 +29,7 @@ pub(super) struct Identity {
     /// `max.poll.interval.ms`, which is also the rebalance timeout.
     pub(super) max_poll_interval: Duration,
     /// Caps a heartbeat's long poll, to keep it below the request timeout.
-    pub(super) longest_wait: Duration,
+    pub(super) max_wait: Duration,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -61,15 +61,15 @@ enum Phase {
 
 /// The heartbeat fields that are sent only when they change.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Said {
+struct HeartbeatFields {
     subscription: Subscription,
-    claimed: BTreeSet<IdPartition>,
+    claimed: BTreeSet<TopicIdPartition>,
 }
 
 #[derive(Clone, Debug)]
-struct Sent {
+struct InFlightHeartbeat {
     epoch: i32,
-    said: Said,
+    known_fields: HeartbeatFields,
     at: Instant,
     /// It carries no changes, and long-polls at the coordinator.
     waits: bool,
@@ -85,38 +85,38 @@ pub(super) enum Step {
 }
 
 pub(super) struct Membership {
-    identity: Identity,
+    identity: MemberConfig,
     subscription: Subscription,
     phase: Phase,
-    pub(super) holdings: Holdings,
-    sent: Option<Sent>,
+    pub(super) member_assignment: MemberAssignment,
+    sent: Option<InFlightHeartbeat>,
     /// The fields that the coordinator has acknowledged. `None` forces a full heartbeat.
-    said: Option<Said>,
+    known_fields: Option<HeartbeatFields>,
     interval: Duration,
     /// When the next heartbeat is due if nothing changes.
     due: Instant,
     /// The end of the backoff after an error. It delays changes too.
     not_before: Instant,
     /// `None` during a poll.
-    away_since: Option<Instant>,
+    last_poll_end: Option<Instant>,
     /// The last heartbeat error, reported if joining times out.
-    trouble: Option<String>,
+    last_error: Option<String>,
 }
 
 impl Membership {
-    pub(super) fn new(identity: Identity, now: Instant) -> Self {
+    pub(super) fn new(identity: MemberConfig, now: Instant) -> Self {
         Self {
             identity,
             subscription: Subscription::default(),
             phase: Phase::Outside,
-            holdings: Holdings::default(),
+            member_assignment: MemberAssignment::default(),
             sent: None,
-            said: None,
+            known_fields: None,
             interval: Duration::from_secs(5),
             due: now,
             not_before: now,
-            away_since: Some(now),
-            trouble: None,
+            last_poll_end: Some(now),
+            last_error: None,
         }
     }
 
@@ -128,30 +128,31 @@ impl Membership {
     pub(super) fn subscribe(&mut self, subscription: Subscription, now: Instant) {
         self.subscription = subscription;
         if !matches!(self.phase, Phase::Member { .. } | Phase::Joining { .. }) {
-            self.away_since = self.away_since.map(|_| now);
+            self.last_poll_end = self.last_poll_end.map(|_| now);
             self.join(now);
         }
     }
 
     fn join(&mut self, now: Instant) {
         self.phase = Phase::Joining { since: now };
-        self.said = None;
+        self.known_fields = None;
         self.due = now;
         self.not_before = now;
-        self.trouble = None;
+        self.last_error = None;
     }
 
     /// Leaves the group; a static member leaves temporarily. The partitions must already be
     /// revoked.
     pub(super) fn leave(&mut self, now: Instant) {
-        self.holdings.forget("this consumer has left the group");
+        self.member_assignment
+            .forget("this consumer has left the group");
         self.depart(false, now);
     }
 
     fn depart(&mut self, idle: bool, now: Instant) {
         let may_be_known = match self.phase {
             Phase::Member { .. } | Phase::Leaving { .. } => true,
-            Phase::Joining { .. } => self.sent.is_some() || self.trouble.is_some(),
+            Phase::Joining { .. } => self.sent.is_some() || self.last_error.is_some(),
             Phase::Outside | Phase::Idle | Phase::Failed(_) => false,
         };
         self.phase = match (may_be_known, idle) {
@@ -170,7 +171,7 @@ impl Membership {
     /// Suspends the poll timeout. Returns true if the member rejoins, so the heartbeat task must be
     /// woken.
     pub(super) fn poll_began(&mut self, now: Instant) -> bool {
-        self.away_since = None;
+        self.last_poll_end = None;
         let was_away = matches!(self.phase, Phase::Idle | Phase::Leaving { idle: true });
         if was_away {
             self.join(now);
@@ -179,17 +180,17 @@ impl Membership {
     }
 
     pub(super) fn poll_ended(&mut self, now: Instant) {
-        self.away_since = Some(now);
+        self.last_poll_end = Some(now);
     }
 
     /// Returns the heartbeat task's next action.
     pub(super) fn next(&mut self, now: Instant) -> Step {
-        self.give_up_polling_when_away(now);
-        let away_until = self.away_until(now);
+        self.check_poll_deadline(now);
+        let poll_deadline = self.poll_deadline(now);
         let epoch = match self.phase {
             // The listener must see the lost partitions before any new assignment.
-            Phase::Joining { .. } if self.holdings.is_loss_untold() => {
-                return Step::WaitUntil(away_until);
+            Phase::Joining { .. } if self.member_assignment.has_unreported_loss() => {
+                return Step::WaitUntil(poll_deadline);
             }
             Phase::Outside | Phase::Idle | Phase::Failed(_) => return Step::Wait,
             Phase::Joining { .. } => ConsumerGroupHeartbeatRequest::JOIN_EPOCH,
@@ -199,7 +200,7 @@ impl Membership {
                 None => ConsumerGroupHeartbeatRequest::LEAVE_EPOCH,
             },
         };
-        let due = if self.has_news() {
+        let due = if self.has_changes() {
             self.not_before
         } else {
             self.due
@@ -207,7 +208,7 @@ impl Membership {
         if now < due {
             let until = match self.phase {
                 Phase::Leaving { .. } => due,
-                _ => due.min(away_until),
+                _ => due.min(poll_deadline),
             };
             return Step::WaitUntil(until);
         }
@@ -215,34 +216,34 @@ impl Membership {
     }
 
     /// When `max.poll.interval.ms` expires. During a poll, assumes that the poll ends now.
-    pub(super) fn away_until(&self, now: Instant) -> Instant {
-        self.away_since.unwrap_or(now) + self.identity.max_poll_interval
+    pub(super) fn poll_deadline(&self, now: Instant) -> Instant {
+        self.last_poll_end.unwrap_or(now) + self.identity.max_poll_interval
     }
 
     /// Abandons the in-flight heartbeat if it is a long poll and there are changes to send. Returns
     /// whether it did. The next heartbeat is a full one, which recovers the discarded response.
-    pub(super) fn breaks_off(&mut self, now: Instant) -> bool {
-        self.give_up_polling_when_away(now);
-        let speaks = self.has_news() || !matches!(self.phase, Phase::Member { .. });
-        if !speaks || !self.sent.as_ref().is_some_and(|sent| sent.waits) {
+    pub(super) fn cancel_long_poll(&mut self, now: Instant) -> bool {
+        self.check_poll_deadline(now);
+        let must_send = self.has_changes() || !matches!(self.phase, Phase::Member { .. });
+        if !must_send || !self.sent.as_ref().is_some_and(|sent| sent.waits) {
             return false;
         }
         self.sent = None;
-        self.said = None;
+        self.known_fields = None;
         self.due = self.due.min(now);
         true
     }
 
     /// Leaves the group if the poll deadline has passed, so that the partitions are reassigned.
-    fn give_up_polling_when_away(&mut self, now: Instant) {
+    fn check_poll_deadline(&mut self, now: Instant) {
         let is_in = matches!(self.phase, Phase::Joining { .. } | Phase::Member { .. });
-        if is_in && now >= self.away_until(now) {
-            self.give_up_polling(now);
+        if is_in && now >= self.poll_deadline(now) {
+            self.on_poll_timeout(now);
         }
     }
 
-    fn give_up_polling(&mut self, now: Instant) {
-        self.holdings.lose(format!(
+    fn on_poll_timeout(&mut self, now: Instant) {
+        self.member_assignment.lose(format!(
             "it was given up because poll was not called for max.poll.interval.ms = {}",
             self.identity.max_poll_interval.as_millis()
         ));
@@ -258,19 +259,20 @@ impl Membership {
 
     /// Whether there are changes to send immediately. False after an error, when a full heartbeat
     /// follows the backoff.
-    fn has_news(&self) -> bool {
-        match (&self.phase, &self.said) {
-            (Phase::Member { .. }, Some(said)) => {
-                said.subscription != self.subscription || self.holdings.claimed() != said.claimed
+    fn has_changes(&self) -> bool {
+        match (&self.phase, &self.known_fields) {
+            (Phase::Member { .. }, Some(known_fields)) => {
+                known_fields.subscription != self.subscription
+                    || self.member_assignment.claimed() != known_fields.claimed
             }
             _ => false,
         }
     }
 
     fn heartbeat(&mut self, epoch: i32, now: Instant) -> ConsumerGroupHeartbeatRequest {
-        let now_said = Said {
+        let current_fields = HeartbeatFields {
             subscription: self.subscription.clone(),
-            claimed: self.holdings.claimed(),
+            claimed: self.member_assignment.claimed(),
         };
         let mut request = ConsumerGroupHeartbeatRequest {
             group: self.identity.group.clone(),
@@ -279,33 +281,37 @@ impl Membership {
             instance_id: self.identity.instance_id.clone(),
             ..ConsumerGroupHeartbeatRequest::default()
         };
-        let waits = self.said.as_ref() == Some(&now_said);
+        let waits = self.known_fields.as_ref() == Some(&current_fields);
         if waits {
-            let wait = self.interval.min(self.identity.longest_wait).as_millis();
+            let wait = self.interval.min(self.identity.max_wait).as_millis();
             request.wait_ms = u32::try_from(wait).unwrap_or(u32::MAX);
         }
         let is_departure = epoch < ConsumerGroupHeartbeatRequest::JOIN_EPOCH;
         if !is_departure {
-            let said = self.said.as_ref();
-            let says_all = said.is_none();
-            if says_all {
+            let known_fields = self.known_fields.as_ref();
+            let is_full = known_fields.is_none();
+            if is_full {
                 request.rack_id.clone_from(&self.identity.rack);
                 request.assignor.clone_from(&self.identity.assignor);
                 let timeout = self.identity.max_poll_interval.as_millis();
                 request.rebalance_timeout_ms = Some(u32::try_from(timeout).unwrap_or(u32::MAX));
             }
-            if said.is_none_or(|said| said.subscription != self.subscription) {
+            if known_fields
+                .is_none_or(|known_fields| known_fields.subscription != self.subscription)
+            {
                 let topics = self.subscription.topics.iter().cloned().collect();
                 request.topic_names = Some(topics);
                 request.topic_pattern = Some(self.subscription.pattern.clone());
             }
-            if said.is_none_or(|said| said.claimed != now_said.claimed) {
-                request.owned = Some(by_topic(&now_said.claimed));
+            if known_fields
+                .is_none_or(|known_fields| known_fields.claimed != current_fields.claimed)
+            {
+                request.owned = Some(by_topic(&current_fields.claimed));
             }
         }
-        self.sent = Some(Sent {
+        self.sent = Some(InFlightHeartbeat {
             epoch,
-            said: now_said,
+            known_fields: current_fields,
             at: now,
             waits,
         });
@@ -322,20 +328,20 @@ impl Membership {
         let Some(sent) = self.sent.take() else {
             return true;
         };
-        if !self.still_means(&sent) {
+        if !self.matches_phase(&sent) {
             // The phase changed while the request was in flight. Ignore the response and send a
             // full heartbeat.
-            self.said = None;
+            self.known_fields = None;
             return true;
         }
         let code = response.error;
-        let message = words(code, response.error_message.as_ref());
+        let message = message_or_default(code, response.error_message.as_ref());
         match code {
             ErrorCode::None => self.accepted(sent, response, now),
             // The member is out of the group either way.
             _ if self.is_leaving() && !code.is_retriable() => self.departed(),
             ErrorCode::FencedMemberEpoch | ErrorCode::UnknownMemberId => {
-                self.holdings.lose(format!(
+                self.member_assignment.lose(format!(
                     "the coordinator fenced the member: {code}: {message}"
                 ));
                 self.join(now);
@@ -343,7 +349,7 @@ impl Membership {
             // With `UNRELEASED_INSTANCE_ID`, the previous static member has yet to leave or time
             // out.
             _ if code.is_retriable() || code == ErrorCode::UnreleasedInstanceId => {
-                self.trouble = Some(format!("{code}: {message}"));
+                self.last_error = Some(format!("{code}: {message}"));
                 return false;
             }
             _ => {
@@ -359,7 +365,7 @@ impl Membership {
         true
     }
 
-    fn still_means(&self, sent: &Sent) -> bool {
+    fn matches_phase(&self, sent: &InFlightHeartbeat) -> bool {
         match self.phase {
             Phase::Joining { .. } => sent.epoch == ConsumerGroupHeartbeatRequest::JOIN_EPOCH,
             Phase::Member { epoch } => sent.epoch == epoch,
@@ -368,7 +374,12 @@ impl Membership {
         }
     }
 
-    fn accepted(&mut self, sent: Sent, response: &ConsumerGroupHeartbeatResponse, now: Instant) {
+    fn accepted(
+        &mut self,
+        sent: InFlightHeartbeat,
+        response: &ConsumerGroupHeartbeatResponse,
+        now: Instant,
+    ) {
         if self.is_leaving() {
             self.departed();
             return;
@@ -376,22 +387,22 @@ impl Membership {
         self.phase = Phase::Member {
             epoch: response.member_epoch,
         };
-        self.said = Some(sent.said);
-        self.trouble = None;
+        self.known_fields = Some(sent.known_fields);
+        self.last_error = None;
         // An interval of 0 must not cause a busy loop.
         let interval_ms = response.heartbeat_interval_ms.max(1);
         self.interval = Duration::from_millis(u64::from(interval_ms));
         // Send the next heartbeat immediately, as a long poll. If this one was a long poll and
         // returned early without an update, the coordinator does not hold heartbeats, so use its
         // interval.
-        let is_told = response.assignment.is_some() || response.member_epoch != sent.epoch;
-        self.due = match sent.waits && !is_told {
+        let has_update = response.assignment.is_some() || response.member_epoch != sent.epoch;
+        self.due = match sent.waits && !has_update {
             true => now.max(sent.at + self.interval),
             false => now,
         };
         self.not_before = now;
         if let Some(assignment) = &response.assignment {
-            self.holdings.set_target(assignment);
+            self.member_assignment.set_target(assignment);
         }
     }
 
@@ -401,15 +412,15 @@ impl Membership {
     }
 
     /// Handles a heartbeat without a response. The coordinator may or may not have processed it.
-    pub(super) fn unanswered(&mut self, reason: String) {
+    pub(super) fn on_request_failure(&mut self, reason: String) {
         self.sent = None;
-        self.trouble = Some(reason);
-        self.holdings.forget_starts();
+        self.last_error = Some(reason);
+        self.member_assignment.forget_starts();
     }
 
     /// Schedules a full heartbeat for `at`.
     pub(super) fn retry_at(&mut self, at: Instant) {
-        self.said = None;
+        self.known_fields = None;
         self.due = at;
         self.not_before = at;
     }
@@ -417,13 +428,13 @@ impl Membership {
     /// Ends the membership, until the caller subscribes again.
     pub(super) fn fail(&mut self, error: GroupError) {
         self.sent = None;
-        self.holdings.lose(error.to_string());
+        self.member_assignment.lose(error.to_string());
         self.phase = Phase::Failed(error);
     }
 
     /// Makes the next heartbeat due now, subject to backoff. Called when another request reveals a
     /// stale member epoch.
-    pub(super) fn hurry(&mut self, now: Instant) {
+    pub(super) fn request_heartbeat(&mut self, now: Instant) {
         self.due = self.due.min(now).max(self.not_before);
     }
 
@@ -459,7 +470,7 @@ impl Membership {
                     action: "joining",
                     waited,
                     reason: self
-                        .trouble
+                        .last_error
                         .clone()
                         .unwrap_or_else(|| "the coordinator has not answered".to_owned()),
                 })

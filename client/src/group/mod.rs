@@ -7,13 +7,13 @@
 
 mod commits;
 mod heartbeats;
-mod holdings;
 mod listener;
 mod member;
+mod member_assignment;
 mod membership;
 mod offsets;
 mod shared;
-mod starts;
+mod start_offsets;
 mod transactional;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -30,7 +30,7 @@ use tokio::time::Instant;
 pub use listener::{Listening, Rebalance, RebalanceListener};
 pub use offsets::CommittedOffset;
 pub use transactional::GroupOffsets;
-pub(crate) use transactional::NotTaken;
+pub(crate) use transactional::TxnOffsetCommitError;
 
 use crate::cluster::Cluster;
 use crate::config::{ClientConfig, GroupSettings};
@@ -38,8 +38,8 @@ use crate::consumer::{Consumer, ConsumerBatch, ConsumerRecords, SeekTo};
 use crate::error::{ConnectError, ConsumeError, GroupError};
 use crate::record::{ConsumerRecord, TopicPartition};
 use commits::Outcome;
-use holdings::Pending;
 use member::{Member, names};
+use member_assignment::Pending;
 use membership::Subscription;
 use shared::Shared;
 
@@ -137,7 +137,7 @@ impl GroupConsumer {
         let shared = Arc::new(Shared::new(settings, cluster));
         let tasks = [
             tokio::spawn(heartbeats::run(Arc::clone(&shared))).abort_handle(),
-            tokio::spawn(starts::run(Arc::clone(&shared))).abort_handle(),
+            tokio::spawn(start_offsets::run(Arc::clone(&shared))).abort_handle(),
             tokio::spawn(commits::run(Arc::clone(&shared))).abort_handle(),
         ];
         Ok(Self {
@@ -163,7 +163,7 @@ impl GroupConsumer {
                 .track_topic(&topic.as_str().into());
         }
         let cluster = &self.member.shared.cluster;
-        cluster.tell_of_missing(topics.clone());
+        cluster.warn_of_missing_topics(topics.clone());
         self.subscribe_to(Subscription {
             topics,
             pattern: String::new(),
@@ -214,7 +214,7 @@ impl GroupConsumer {
         limit: usize,
     ) -> Result<ConsumerRecords, GroupError> {
         let mut records = Vec::new();
-        self.poll_with(timeout, Parting::Now, |reader| {
+        self.poll_with(timeout, RevokeWhen::Now, |reader| {
             reader.take_records(limit, &mut records)?;
             Ok(!records.is_empty())
         })
@@ -233,7 +233,7 @@ impl GroupConsumer {
         limit: usize,
     ) -> Result<Vec<ConsumerBatch>, GroupError> {
         let mut batches = Vec::new();
-        self.poll_with(timeout, Parting::Now, |reader| {
+        self.poll_with(timeout, RevokeWhen::Now, |reader| {
             reader.take_batches(limit, &mut batches)?;
             Ok(!batches.is_empty())
         })
@@ -249,7 +249,7 @@ impl GroupConsumer {
     ) -> Result<Option<ConsumerRecords>, GroupError> {
         let limit = self.member.shared.settings.consumer.max_poll_records;
         let mut records = Vec::new();
-        let polled = self.poll_with(timeout, Parting::Later, |reader| {
+        let polled = self.poll_with(timeout, RevokeWhen::Later, |reader| {
             reader.take_records(limit, &mut records)?;
             Ok(!records.is_empty())
         });
@@ -258,29 +258,29 @@ impl GroupConsumer {
 
     /// Counts as a poll, and takes no records. True if [`rebalance`](Self::rebalance) is due.
     pub(crate) async fn must_rebalance(&mut self) -> Result<bool, GroupError> {
-        let polled = self.poll_with(Duration::ZERO, Parting::Later, |_| Ok(true));
+        let polled = self.poll_with(Duration::ZERO, RevokeWhen::Later, |_| Ok(true));
         Ok(!polled.await?)
     }
 
     /// Releases lost and revoked partitions.
     pub(crate) async fn rebalance(&mut self) {
-        self.reconcile(Parting::Now).await;
+        self.reconcile(RevokeWhen::Now).await;
     }
 
     /// Returns false, without polling, if a deferred revocation is pending.
     async fn poll_with(
         &mut self,
         timeout: Duration,
-        parting: Parting,
+        revoke_when: RevokeWhen,
         mut take: impl FnMut(&mut Consumer) -> Result<bool, ConsumeError>,
     ) -> Result<bool, GroupError> {
         let deadline = Instant::now() + timeout.min(crate::TIMEOUT_MAX);
-        let _polling = Polling::begin(&self.member.shared);
+        let _polling = PollGuard::begin(&self.member.shared);
         let within = self.member.shared.settings.consumer.api_timeout;
         loop {
             // Records returned by earlier polls count as processed.
             self.member.commit_when_due();
-            if self.member.is_behind() && !self.reconcile(parting).await {
+            if self.member.is_behind() && !self.reconcile(revoke_when).await {
                 return Ok(false);
             }
             let error = self
@@ -312,7 +312,7 @@ impl GroupConsumer {
 
     /// Reconciles with the target assignment, without waiting for the coordinator. Returns false if
     /// partitions must be released but `revoke_when` defers that.
-    async fn reconcile(&mut self, parting: Parting) -> bool {
+    async fn reconcile(&mut self, revoke_when: RevokeWhen) -> bool {
         let Self { member, listener } = self;
         loop {
             if !member.to_announce.is_empty() {
@@ -323,9 +323,11 @@ impl GroupConsumer {
                 }
                 member.to_announce.clear();
             }
-            let pending = member.shared.membership().holdings.pending();
+            let pending = member.shared.membership().member_assignment.pending();
             match pending {
-                Pending::Lost(_) | Pending::Revoke(_) if parting == Parting::Later => return false,
+                Pending::Lost(_) | Pending::Revoke(_) if revoke_when == RevokeWhen::Later => {
+                    return false;
+                }
                 Pending::Lost(lost) => {
                     let lost = names(&lost);
                     member.revocation = None;
@@ -335,7 +337,7 @@ impl GroupConsumer {
                     }
                     member
                         .shared
-                        .change(|membership| membership.holdings.loss_was_told());
+                        .change(|membership| membership.member_assignment.clear_lost());
                 }
                 // Finish a revocation in progress, even if the partitions were reassigned to this
                 // member.
@@ -354,10 +356,10 @@ impl GroupConsumer {
                     member.revocation = None;
                     member
                         .shared
-                        .change(|membership| membership.holdings.revoked(&leaving));
+                        .change(|membership| membership.member_assignment.revoked(&leaving));
                 }
                 Pending::Revoke(leaving) => member.begin_revocation(leaving),
-                Pending::Take => member.take_in(),
+                Pending::Take => member.add_assigned(),
                 Pending::Nothing => {
                     member.is_behind = false;
                     return true;
@@ -514,11 +516,11 @@ impl GroupConsumer {
     }
 
     /// Like [`offsets`](Self::offsets), with `instead` overriding some positions.
-    pub(crate) fn offsets_but(
+    pub(crate) fn offsets_with_overrides(
         &self,
         instead: BTreeMap<TopicPartition, CommittedOffset>,
     ) -> GroupOffsets {
-        self.member.offsets_but(instead)
+        self.member.offsets_with_overrides(instead)
     }
 
     /// Like [`offsets`](Self::offsets), with explicit offsets.
@@ -554,10 +556,10 @@ impl GroupConsumer {
     pub async fn unsubscribe(&mut self) -> Result<(), GroupError> {
         let start = Instant::now();
         // Release lost partitions first, so that they are not committed.
-        self.reconcile(Parting::Now).await;
+        self.reconcile(RevokeWhen::Now).await;
         let committed = self.member.finish_commits().await;
         let Self { member, listener } = self;
-        let owned = names(&member.shared.membership().holdings.owned());
+        let owned = names(&member.shared.membership().member_assignment.owned());
         member.reader.withhold(&owned);
         if let Some(listener) = listener
             && !owned.is_empty()
@@ -599,21 +601,21 @@ impl GroupConsumer {
 
 /// When a poll releases revoked and lost partitions.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Parting {
+enum RevokeWhen {
     Now,
     /// When the transaction that has read them has ended.
     Later,
 }
 
 /// Suspends the poll timeout while the caller is in `poll`.
-struct Polling {
+struct PollGuard {
     shared: Arc<Shared>,
 }
 
-impl Polling {
+impl PollGuard {
     fn begin(shared: &Arc<Shared>) -> Self {
         if shared.membership().poll_began(Instant::now()) {
-            shared.attention.notify_one();
+            shared.wake_heartbeat.notify_one();
         }
         Self {
             shared: Arc::clone(shared),
@@ -621,7 +623,7 @@ impl Polling {
     }
 }
 
-impl Drop for Polling {
+impl Drop for PollGuard {
     fn drop(&mut self) {
         self.shared.membership().poll_ended(Instant::now());
     }

@@ -8,10 +8,10 @@ use corelog_protocol::native::{
 use corelog_protocol::{ErrorCode, IsolationLevel, LeaderEpoch, Offset};
 use tokio::time::Instant;
 
-use super::holdings::{IdPartition, by_topic};
+use super::member_assignment::{TopicIdPartition, by_topic};
 use super::shared::Shared;
 use crate::backoff::Backoff;
-use crate::error::{GroupError, RequestError, words};
+use crate::error::{GroupError, RequestError, message_or_default};
 use crate::record::{ConsumerRecord, TopicPartition};
 
 /// A group's committed offset for a partition.
@@ -50,17 +50,17 @@ impl From<Offset> for CommittedOffset {
 }
 
 /// The result of one OffsetFetch.
-pub(super) struct Fetched {
+pub(super) struct FetchedOffsets {
     /// `None` means that the partition has no committed offset.
-    pub(super) found: BTreeMap<IdPartition, Option<CommittedOffset>>,
+    pub(super) found: BTreeMap<TopicIdPartition, Option<CommittedOffset>>,
     /// Per-partition errors.
-    pub(super) refused: BTreeMap<IdPartition, (ErrorCode, String)>,
+    pub(super) refused: BTreeMap<TopicIdPartition, (ErrorCode, String)>,
 }
 
 /// The failure of a whole request.
-pub(super) enum Unfetched {
-    Again(String),
-    Never(GroupError),
+pub(super) enum OffsetFetchError {
+    Retriable(String),
+    Fatal(GroupError),
 }
 
 const ACTION: &str = "asking for committed offsets";
@@ -69,8 +69,8 @@ const ACTION: &str = "asking for committed offsets";
 pub(super) async fn fetch_once(
     shared: &Shared,
     member: Option<MemberEpoch>,
-    partitions: impl IntoIterator<Item = &IdPartition>,
-) -> Result<Fetched, Unfetched> {
+    partitions: impl IntoIterator<Item = &TopicIdPartition>,
+) -> Result<FetchedOffsets, OffsetFetchError> {
     let group = shared.settings.group_id.clone();
     let request = OffsetFetchRequest {
         group: group.clone(),
@@ -79,21 +79,23 @@ pub(super) async fn fetch_once(
     };
     let response = match ask(shared, request).await {
         Ok(response) => response,
-        Err(error) if error.is_retriable() => return Err(Unfetched::Again(error.to_string())),
-        Err(error) => return Err(Unfetched::Never(error.into())),
+        Err(error) if error.is_retriable() => {
+            return Err(OffsetFetchError::Retriable(error.to_string()));
+        }
+        Err(error) => return Err(OffsetFetchError::Fatal(error.into())),
     };
     if response.error != ErrorCode::None {
         let code = response.error;
-        let message = words(code, response.error_message);
+        let message = message_or_default(code, response.error_message);
         // The next heartbeat either updates the member epoch or fences the member.
         let may_change = matches!(
             code,
             ErrorCode::StaleMemberEpoch | ErrorCode::UnknownMemberId
         );
         return Err(if code.is_retriable() || may_change {
-            Unfetched::Again(format!("{code}: {message}"))
+            OffsetFetchError::Retriable(format!("{code}: {message}"))
         } else {
-            Unfetched::Never(GroupError::Refused {
+            OffsetFetchError::Fatal(GroupError::Refused {
                 group,
                 action: ACTION,
                 code,
@@ -101,13 +103,13 @@ pub(super) async fn fetch_once(
             })
         });
     }
-    let mut fetched = Fetched {
+    let mut fetched = FetchedOffsets {
         found: BTreeMap::new(),
         refused: BTreeMap::new(),
     };
     for topic in response.topics {
         for answer in topic.partitions {
-            let id = IdPartition {
+            let id = TopicIdPartition {
                 topic_id: topic.topic_id,
                 partition: answer.partition,
             };
@@ -119,7 +121,7 @@ pub(super) async fn fetch_once(
                 });
                 fetched.found.insert(id, committed);
             } else {
-                let message = words(answer.error, answer.error_message);
+                let message = message_or_default(answer.error, answer.error_message);
                 fetched.refused.insert(id, (answer.error, message));
             }
         }
@@ -159,7 +161,7 @@ pub(super) enum UnknownTopic {
 /// Fetches committed offsets, retrying for up to `default.api.timeout.ms`.
 pub(super) async fn fetch(
     shared: &Shared,
-    partitions: &HashMap<IdPartition, TopicPartition>,
+    partitions: &HashMap<TopicIdPartition, TopicPartition>,
     unknown: UnknownTopic,
 ) -> Result<HashMap<TopicPartition, Option<CommittedOffset>>, GroupError> {
     let start = Instant::now();
@@ -201,8 +203,8 @@ pub(super) async fn fetch(
                     reason = format!("{partition}: {code}: {message}");
                 }
             }
-            Ok(Err(Unfetched::Again(why))) => reason = why,
-            Ok(Err(Unfetched::Never(error))) => return Err(error),
+            Ok(Err(OffsetFetchError::Retriable(why))) => reason = why,
+            Ok(Err(OffsetFetchError::Fatal(error))) => return Err(error),
             Err(_elapsed) => {}
         }
         if committed.len() == partitions.len() {

@@ -6,7 +6,7 @@ use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 use super::commits::CommitQueue;
-use super::membership::{Identity, Membership};
+use super::membership::{MemberConfig, Membership};
 use crate::cluster::Cluster;
 use crate::config::GroupSettings;
 use crate::coordinator::Coordinator;
@@ -19,26 +19,26 @@ pub(super) struct Shared {
     membership: Mutex<Membership>,
     /// Notifies `poll` and the tasks of state changes.
     changes: watch::Sender<u64>,
-    pub(super) attention: Notify,
+    pub(super) wake_heartbeat: Notify,
 }
 
 impl Shared {
     pub(super) fn new(settings: GroupSettings, cluster: Arc<Cluster>) -> Self {
-        let identity = Identity {
+        let identity = MemberConfig {
             group: settings.group_id.clone(),
             member_id: uuid::Uuid::new_v4().to_string(),
             instance_id: settings.instance_id.clone(),
             rack: settings.rack.clone(),
             assignor: settings.assignor.clone(),
             max_poll_interval: settings.max_poll_interval,
-            longest_wait: cluster.settings().request_timeout / 2,
+            max_wait: cluster.settings().request_timeout / 2,
         };
         Self {
             coordinator: Coordinator::new(Arc::clone(&cluster), settings.group_id.clone()),
             commits: CommitQueue::default(),
             membership: Mutex::new(Membership::new(identity, Instant::now())),
             changes: watch::Sender::new(0),
-            attention: Notify::new(),
+            wake_heartbeat: Notify::new(),
             settings,
             cluster,
         }
@@ -55,7 +55,7 @@ impl Shared {
     pub(super) fn change<T>(&self, change: impl FnOnce(&mut Membership) -> T) -> T {
         let result = change(&mut self.membership());
         self.changed();
-        self.attention.notify_one();
+        self.wake_heartbeat.notify_one();
         result
     }
 

@@ -15,14 +15,14 @@ use corelog_protocol::native::{
 use corelog_protocol::{ErrorCode, IsolationLevel, ProducerEpoch, ProducerId, TopicId};
 use tokio::time::Instant;
 
-use super::commits::is_worth_another_try;
-use super::holdings::Owned;
+use super::commits::is_retriable_commit_error;
 use super::member::Member;
+use super::member_assignment::OwnedPartition;
 use super::offsets::CommittedOffset;
 use super::shared::Shared;
 use crate::cluster::Cluster;
 use crate::coordinator::Coordinator;
-use crate::error::{ConsumeError, GroupError, words};
+use crate::error::{ConsumeError, GroupError, message_or_default};
 use crate::record::TopicPartition;
 
 const ACTION: &str = "committing offsets in a transaction";
@@ -44,14 +44,14 @@ pub struct GroupOffsets {
 struct Entry {
     offset: CommittedOffset,
     /// The ownership when the offset was taken. `None` if not owned, or if there is no member.
-    owned: Option<Owned>,
+    owned: Option<OwnedPartition>,
     /// The group has this offset already.
     is_committed: bool,
 }
 
-pub(crate) enum NotTaken {
-    Again(String),
-    Never(GroupError),
+pub(crate) enum TxnOffsetCommitError {
+    Retriable(String),
+    Fatal(GroupError),
 }
 
 impl GroupOffsets {
@@ -90,8 +90,11 @@ impl GroupOffsets {
         let membership = member.shared.membership();
         for (partition, entry) in &mut this.entries {
             entry.owned = owned.remove(partition);
-            entry.is_committed = (entry.owned.as_ref())
-                .is_some_and(|it| membership.holdings.is_committed(it.id, entry.offset.offset));
+            entry.is_committed = (entry.owned.as_ref()).is_some_and(|it| {
+                membership
+                    .member_assignment
+                    .is_committed(it.id, entry.offset.offset)
+            });
         }
         this.abandoned.clone_from(&member.abandoned);
         this.member = Some(Arc::clone(&member.shared));
@@ -119,7 +122,7 @@ impl GroupOffsets {
             .then_some("isolation.level=read_committed")
     }
 
-    pub(crate) fn goes_with(&self, other: &Self) -> bool {
+    pub(crate) fn is_same_consumer(&self, other: &Self) -> bool {
         let member = |it: &Self| it.member.as_ref().map(Arc::as_ptr);
         self.group == other.group && member(self) == member(other)
     }
@@ -139,10 +142,10 @@ impl GroupOffsets {
 
     /// True if committing them would change nothing.
     pub(crate) fn are_committed(&self) -> bool {
-        self.abandoned.is_none() && self.news().next().is_none()
+        self.abandoned.is_none() && self.uncommitted_entries().next().is_none()
     }
 
-    fn news(&self) -> impl Iterator<Item = (&TopicPartition, &Entry)> {
+    fn uncommitted_entries(&self) -> impl Iterator<Item = (&TopicPartition, &Entry)> {
         self.entries.iter().filter(|(_, entry)| !entry.is_committed)
     }
 
@@ -151,10 +154,10 @@ impl GroupOffsets {
         let Some(member) = &self.member else {
             return;
         };
-        let holdings = &mut member.membership().holdings;
-        for (_, entry) in self.news() {
+        let member_assignment = &mut member.membership().member_assignment;
+        for (_, entry) in self.uncommitted_entries() {
             if let Some(owned) = &entry.owned {
-                holdings.note_committed(owned, entry.offset.offset);
+                member_assignment.note_committed(owned, entry.offset.offset);
             }
         }
     }
@@ -165,8 +168,10 @@ impl GroupOffsets {
         cluster: &Arc<Cluster>,
         transactional_id: &str,
         (producer_id, producer_epoch): (ProducerId, ProducerEpoch),
-    ) -> Result<(), NotTaken> {
-        let member = self.member_that_owns().map_err(NotTaken::Never)?;
+    ) -> Result<(), TxnOffsetCommitError> {
+        let member = self
+            .member_that_owns()
+            .map_err(TxnOffsetCommitError::Fatal)?;
         let named = self.with_topic_ids(cluster).await?;
         let request = TransactionOffsetCommitRequest {
             transactional_id: transactional_id.to_owned(),
@@ -183,8 +188,8 @@ impl GroupOffsets {
                 coordinator.call(&request).await
             }
         };
-        let taken = self.check(answer.map_err(not_taken)?.0, &named);
-        if self.member.is_none() && matches!(taken, Err(NotTaken::Never(_))) {
+        let taken = self.check(answer.map_err(classify_error)?.0, &named);
+        if self.member.is_none() && matches!(taken, Err(TxnOffsetCommitError::Fatal(_))) {
             // A topic may have been recreated. Refresh its id for the next transaction.
             drop(cluster.refresh(cluster.image().version).await);
         }
@@ -207,37 +212,51 @@ impl GroupOffsets {
             });
         }
         let membership = member.membership();
-        let holdings = &membership.holdings;
-        let is_gone = |it: &Entry| !it.owned.as_ref().is_some_and(|it| holdings.still_owns(it));
-        if let Some((partition, _)) = self.news().find(|(_, entry)| is_gone(entry)) {
+        let member_assignment = &membership.member_assignment;
+        let is_gone = |it: &Entry| {
+            !it.owned
+                .as_ref()
+                .is_some_and(|it| member_assignment.still_owns(it))
+        };
+        if let Some((partition, _)) = self.uncommitted_entries().find(|(_, entry)| is_gone(entry)) {
             return Err(GroupError::NotOwned {
                 group: self.group.clone(),
                 partition: partition.clone(),
-                reason: holdings.why_not_owned().to_owned(),
+                reason: member_assignment.why_not_owned().to_owned(),
             });
         }
         membership.member().map(Some).ok_or(GroupError::Closed)
     }
 
-    async fn with_topic_ids(&self, cluster: &Cluster) -> Result<Vec<Named<'_>>, NotTaken> {
+    async fn with_topic_ids(
+        &self,
+        cluster: &Cluster,
+    ) -> Result<Vec<Named<'_>>, TxnOffsetCommitError> {
         let mut image = cluster.image();
-        if self.member.is_none() && self.news().any(|(partition, _)| !image.has(partition)) {
-            for (partition, _) in self.news() {
+        if self.member.is_none()
+            && self
+                .uncommitted_entries()
+                .any(|(partition, _)| !image.has(partition))
+        {
+            for (partition, _) in self.uncommitted_entries() {
                 cluster.track_topic(&partition.topic);
             }
             // Refresh twice: the first may join a refresh that started before the topics were
             // tracked.
             for _ in 0..2 {
-                image = cluster.refresh(image.version).await.map_err(not_taken)?;
+                image = cluster
+                    .refresh(image.version)
+                    .await
+                    .map_err(classify_error)?;
             }
         }
-        let named = self.news().map(|(partition, entry)| {
+        let named = self.uncommitted_entries().map(|(partition, entry)| {
             let topic_id = match (&entry.owned, image.topics.get(&partition.topic)) {
                 (Some(owned), _) => owned.id.topic_id,
                 (None, Some(topic)) => topic.id,
                 (None, None) => {
                     let partition = partition.clone();
-                    return Err(NotTaken::Never(
+                    return Err(TxnOffsetCommitError::Fatal(
                         ConsumeError::NoSuchPartition { partition }.into(),
                     ));
                 }
@@ -247,7 +266,11 @@ impl GroupOffsets {
         named.collect()
     }
 
-    fn check(&self, response: OffsetCommitResponse, named: &[Named<'_>]) -> Result<(), NotTaken> {
+    fn check(
+        &self,
+        response: OffsetCommitResponse,
+        named: &[Named<'_>],
+    ) -> Result<(), TxnOffsetCommitError> {
         if response.error != ErrorCode::None {
             return Err(self.refused(None, response.error, response.error_message));
         }
@@ -258,7 +281,7 @@ impl GroupOffsets {
         }
         for (topic_id, partition, _) in named {
             let Some(answer) = answers.remove(&(*topic_id, partition.partition)) else {
-                return Err(NotTaken::Again(format!(
+                return Err(TxnOffsetCommitError::Retriable(format!(
                     "the coordinator's response omits {partition}"
                 )));
             };
@@ -274,8 +297,8 @@ impl GroupOffsets {
         partition: Option<&TopicPartition>,
         code: ErrorCode,
         message: Option<String>,
-    ) -> NotTaken {
-        let (group, message) = (self.group.clone(), words(code, message));
+    ) -> TxnOffsetCommitError {
+        let (group, message) = (self.group.clone(), message_or_default(code, message));
         let is_behind = matches!(
             code,
             ErrorCode::StaleMemberEpoch | ErrorCode::IllegalGeneration
@@ -286,20 +309,20 @@ impl GroupOffsets {
         );
         if let Some(member) = self.member.as_ref().filter(|_| is_behind || is_out) {
             // The next heartbeat either updates the member epoch or fences the member.
-            member.change(|membership| membership.hurry(Instant::now()));
+            member.change(|membership| membership.request_heartbeat(Instant::now()));
             return match is_behind {
-                true => NotTaken::Again(format!("{code}: {message}")),
-                false => NotTaken::Never(GroupError::Fenced {
+                true => TxnOffsetCommitError::Retriable(format!("{code}: {message}")),
+                false => TxnOffsetCommitError::Fatal(GroupError::Fenced {
                     group,
                     code,
                     message,
                 }),
             };
         }
-        if is_worth_another_try(code) {
-            return NotTaken::Again(format!("{code}: {message}"));
+        if is_retriable_commit_error(code) {
+            return TxnOffsetCommitError::Retriable(format!("{code}: {message}"));
         }
-        NotTaken::Never(match partition.cloned() {
+        TxnOffsetCommitError::Fatal(match partition.cloned() {
             Some(partition) => GroupError::Partition {
                 group,
                 action: ACTION,
@@ -356,9 +379,9 @@ fn by_topic(named: &[Named<'_>]) -> Vec<OffsetCommitTopic> {
     topics.collect()
 }
 
-fn not_taken(error: crate::error::RequestError) -> NotTaken {
+fn classify_error(error: crate::error::RequestError) -> TxnOffsetCommitError {
     match error.is_retriable() {
-        true => NotTaken::Again(error.to_string()),
-        false => NotTaken::Never(error.into()),
+        true => TxnOffsetCommitError::Retriable(error.to_string()),
+        false => TxnOffsetCommitError::Fatal(error.into()),
     }
 }

@@ -27,31 +27,31 @@ pub(super) struct OpenBatch {
     pub(super) due: bool,
 }
 
-pub(super) enum NotOpened {
+pub(super) enum OpenError {
     WantsMemory(usize),
     Refused(ProduceError),
 }
 
 /// Where a new batch takes its memory from.
-pub(super) struct Room<'a> {
+pub(super) struct MemorySource<'a> {
     pub(super) memory: &'a Memory,
     /// A reservation that the caller has already waited for.
     pub(super) granted: &'a mut Option<Reservation>,
     /// The size of the partition's previous batch. Preallocating this much usually avoids
     /// reallocation.
-    pub(super) usual_bytes: usize,
+    pub(super) last_batch_bytes: usize,
 }
 
-impl Room<'_> {
+impl MemorySource<'_> {
     /// Reserves memory for a new batch of `size` bytes. `Err` has the bytes to wait for.
     fn take(self, size: usize, settings: &ProducerSettings) -> Result<Reservation, usize> {
         let Self {
             memory,
             granted,
-            usual_bytes,
+            last_batch_bytes,
         } = self;
         let wanted = memory.rounded(size);
-        let usual = memory.rounded(usual_bytes.min(settings.batch_bytes).max(size));
+        let usual = memory.rounded(last_batch_bytes.min(settings.batch_bytes).max(size));
         granted
             .take_if(|granted| granted.bytes() >= wanted)
             .or_else(|| memory.try_reserve(usual))
@@ -80,7 +80,7 @@ pub(super) struct SealedBatch {
     /// The producer id, epoch and base sequence, if idempotent.
     pub(super) stamp: Option<ProducerStamp>,
     /// An attempt had an unknown outcome, so the batch may be in the log.
-    pub(super) is_unknown: bool,
+    pub(super) may_be_written: bool,
     /// It was rejected together with other batches, any of which may have caused the error.
     pub(super) is_suspect: bool,
     /// The last attempt's error.
@@ -91,7 +91,7 @@ pub(super) struct SealedBatch {
 
 /// A sealed batch that still needs compression and its CRC. Both happen outside the accumulator's
 /// lock.
-pub(super) struct Unfinished {
+pub(super) struct UnfinishedBatch {
     number: u64,
     builder: Box<BatchBuilder>,
     stamp: Option<ProducerStamp>,
@@ -104,12 +104,12 @@ impl OpenBatch {
         record: &ProducerRecord<'_>,
         timestamp: Timestamp,
         settings: &ProducerSettings,
-        room: Room<'_>,
-    ) -> Result<(Self, Delivery), NotOpened> {
+        room: MemorySource<'_>,
+    ) -> Result<(Self, Delivery), OpenError> {
         let mut builder = Box::new(BatchBuilder::new(settings.compression, 0));
         let size = size_after(&builder, timestamp, record);
-        check_size(size, settings, room.memory).map_err(NotOpened::Refused)?;
-        let reservation = room.take(size, settings).map_err(NotOpened::WantsMemory)?;
+        check_size(size, settings, room.memory).map_err(OpenError::Refused)?;
+        let reservation = room.take(size, settings).map_err(OpenError::WantsMemory)?;
         builder.make_room(allocated(&reservation, size, settings));
         let mut open = Self {
             number,
@@ -119,7 +119,7 @@ impl OpenBatch {
             reservation,
             due: settings.linger.is_zero(),
         };
-        let delivery = open.append(record, timestamp).map_err(NotOpened::Refused)?;
+        let delivery = open.append(record, timestamp).map_err(OpenError::Refused)?;
         Ok((open, delivery))
     }
 
@@ -205,7 +205,7 @@ impl OpenBatch {
         self.builder.record_count()
     }
 
-    pub(super) fn seal(self, stamp: Option<ProducerStamp>) -> (SealedBatch, Unfinished) {
+    pub(super) fn seal(self, stamp: Option<ProducerStamp>) -> (SealedBatch, UnfinishedBatch) {
         let sealed = SealedBatch {
             number: self.number,
             first: 0,
@@ -215,12 +215,12 @@ impl OpenBatch {
             opened: self.opened,
             attempts: 0,
             stamp,
-            is_unknown: false,
+            may_be_written: false,
             is_suspect: false,
             last_failure: None,
             reservation: Arc::new(self.reservation),
         };
-        let unfinished = Unfinished {
+        let unfinished = UnfinishedBatch {
             number: self.number,
             builder: self.builder,
             stamp,
@@ -229,7 +229,7 @@ impl OpenBatch {
     }
 }
 
-impl Unfinished {
+impl UnfinishedBatch {
     /// Compresses the records and computes the CRC.
     pub(super) fn finish(mut self) -> (u64, Bytes) {
         (self.number, self.builder.finish(self.stamp))
@@ -248,8 +248,8 @@ impl SealedBatch {
 
     /// A response has one result per partition, so a batch with an uncertain outcome must be its
     /// partition's only batch in the request.
-    pub(super) fn goes_alone(&self) -> bool {
-        self.is_unknown || self.is_suspect
+    pub(super) fn must_be_sent_alone(&self) -> bool {
+        self.may_be_written || self.is_suspect
     }
 
     /// Stores the finished bytes. Tries to grow the reservation if compression enlarged them.
@@ -267,7 +267,7 @@ impl SealedBatch {
         patch_producer(&mut bytes, stamp);
         self.bytes = Some(bytes.freeze());
         self.stamp = Some(stamp);
-        self.is_unknown = false;
+        self.may_be_written = false;
     }
 
     /// Releases the memory and completes the records' deliveries.
@@ -324,7 +324,7 @@ impl SealedBatch {
                 opened: self.opened,
                 attempts: 0,
                 stamp,
-                is_unknown: false,
+                may_be_written: false,
                 is_suspect: false,
                 last_failure: None,
                 reservation: Arc::clone(&self.reservation),
@@ -384,13 +384,13 @@ mod tests {
         ProducerSettings::read(&config).unwrap()
     }
 
-    fn open(memory: &Memory, usual_bytes: usize, value: &str) -> OpenBatch {
+    fn open(memory: &Memory, last_batch_bytes: usize, value: &str) -> OpenBatch {
         let partition = TopicPartition::new("orders", PartitionIndex::new(0));
         let record = ProducerRecord::to("orders").value(value);
-        let room = Room {
+        let room = MemorySource {
             memory,
             granted: &mut None,
-            usual_bytes,
+            last_batch_bytes,
         };
         let time = Timestamp::new(7);
         OpenBatch::with_record(0, &partition, &record, time, &settings(), room)

@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use super::lane::Lane;
+use super::accumulator::Accumulator;
 use super::settle::{fail, timeout};
 use super::shared::Shared;
 
@@ -17,7 +17,7 @@ const SWEEP_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Open batches, ordered by linger deadline. A batch is added when opened. If it fills early, its
 /// entry stays until the deadline and is then ignored.
-pub(super) struct Lingering {
+pub(super) struct LingerQueue {
     linger: Duration,
     batches: Mutex<VecDeque<Entry>>,
     first_noted: Notify,
@@ -25,11 +25,11 @@ pub(super) struct Lingering {
 
 struct Entry {
     ends: Instant,
-    lane: Arc<Lane>,
+    accumulator: Arc<Accumulator>,
     number: u64,
 }
 
-impl Lingering {
+impl LingerQueue {
     pub(super) fn new(linger: Duration) -> Self {
         Self {
             linger,
@@ -38,11 +38,11 @@ impl Lingering {
         }
     }
 
-    pub(super) fn note(&self, lane: &Arc<Lane>, number: u64) {
+    pub(super) fn note(&self, accumulator: &Arc<Accumulator>, number: u64) {
         let mut batches = self.batches();
         batches.push_back(Entry {
             ends: Instant::now() + self.linger,
-            lane: Arc::clone(lane),
+            accumulator: Arc::clone(accumulator),
             number,
         });
         if batches.len() == 1 {
@@ -74,8 +74,8 @@ impl Lingering {
 
 fn release(entries: Vec<Entry>, shared: &Shared) {
     for entry in entries {
-        if entry.lane.end_linger(entry.number) {
-            shared.list(&entry.lane);
+        if entry.accumulator.end_linger(entry.number) {
+            shared.list(&entry.accumulator);
         }
     }
 }
@@ -107,13 +107,13 @@ fn sweep(shared: &Arc<Shared>, now: Instant) {
     if shared.memory.in_use() == 0 {
         return;
     }
-    shared.ask_about_silent_brokers();
+    shared.check_unresponsive_brokers();
     let Some(opened) = now.checked_sub(shared.settings.delivery_timeout) else {
         return;
     };
-    for lane in shared.lanes() {
-        for batch in lane.take_expired(opened) {
-            let error = timeout(&lane, &batch, None);
+    for accumulator in shared.accumulators() {
+        for batch in accumulator.take_expired(opened) {
+            let error = timeout(&accumulator, &batch, None);
             fail(batch, error, shared);
         }
     }

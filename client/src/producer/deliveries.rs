@@ -8,7 +8,7 @@ use std::task::{Context, Poll, ready};
 
 use corelog_protocol::Offset;
 
-use super::delivery::{BatchOutcome, Delivery, Fate, Part};
+use super::delivery::{BatchOutcome, BatchResult, Delivery, Part};
 use crate::error::ProduceError;
 use crate::record::TopicPartition;
 
@@ -73,7 +73,7 @@ impl Deliveries {
     /// Adds the delivery of the most recently sent record.
     #[inline]
     pub fn push(&mut self, delivery: Delivery) {
-        if !self.prolong(&delivery.outcome, delivery.index, 1) {
+        if !self.extend_last_run(&delivery.outcome, delivery.index, 1) {
             self.runs.push_back(Run {
                 first: delivery.index,
                 records: 1,
@@ -85,7 +85,7 @@ impl Deliveries {
 
     /// Adds records that follow each other in one batch, from this index on.
     pub(super) fn push_run(&mut self, outcome: &Arc<BatchOutcome>, first: u32, records: u32) {
-        if records > 0 && !self.prolong(outcome, first, records) {
+        if records > 0 && !self.extend_last_run(outcome, first, records) {
             self.runs.push_back(Run {
                 first,
                 records,
@@ -97,7 +97,7 @@ impl Deliveries {
 
     /// Counts the records, and merges them into the last run if they are contiguous with it.
     #[inline]
-    fn prolong(&mut self, outcome: &Arc<BatchOutcome>, first: u32, records: u32) -> bool {
+    fn extend_last_run(&mut self, outcome: &Arc<BatchOutcome>, first: u32, records: u32) -> bool {
         self.records += records as usize;
         let last = self.runs.back_mut();
         let Some(last) = last.filter(|it| Arc::ptr_eq(&it.outcome, outcome) && it.end() == first)
@@ -138,12 +138,12 @@ impl Deliveries {
     /// Returns the result of the oldest records if it is available, without waiting.
     pub fn take_settled(&mut self) -> Option<SettledRecords> {
         loop {
-            self.runs.front()?.outcome.fate()?;
+            self.runs.front()?.outcome.batch_result()?;
             let run = self.runs.pop_front()?;
-            let result = match run.outcome.fate()? {
-                Fate::Written(written) => Ok(written.offset(run.first)),
-                Fate::Failed(error) => Err(error.clone()),
-                Fate::Split(parts) => {
+            let result = match run.outcome.batch_result()? {
+                BatchResult::Written(written) => Ok(written.offset(run.first)),
+                BatchResult::Failed(error) => Err(error.clone()),
+                BatchResult::Split(parts) => {
                     for part in run.in_parts(parts).into_iter().rev() {
                         self.runs.push_front(part);
                     }

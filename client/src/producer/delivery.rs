@@ -28,7 +28,7 @@ impl Written {
     }
 }
 
-pub(super) enum Fate {
+pub(super) enum BatchResult {
     Written(Written),
     Failed(ProduceError),
     /// The batch was too large, and was split into these parts, in order.
@@ -44,13 +44,13 @@ pub(super) struct Part {
 /// A batch's result. It is set once, which wakes every waiting [`Delivery`].
 pub(super) struct BatchOutcome {
     pub(super) partition: TopicPartition,
-    fate: OnceLock<Fate>,
+    batch_result: OnceLock<BatchResult>,
     wakers: Mutex<Vec<Waker>>,
 }
 
 impl BatchOutcome {
-    fn set(&self, fate: Fate) {
-        if self.fate.set(fate).is_err() {
+    fn set(&self, batch_result: BatchResult) {
+        if self.batch_result.set(batch_result).is_err() {
             return;
         }
         let wakers = std::mem::take(&mut *self.wakers());
@@ -60,10 +60,10 @@ impl BatchOutcome {
     }
 
     fn is_settled(&self) -> bool {
-        match self.fate.get() {
+        match self.batch_result.get() {
             None => false,
-            Some(Fate::Split(parts)) => parts.iter().all(|part| part.outcome.is_settled()),
-            Some(Fate::Written(_) | Fate::Failed(_)) => true,
+            Some(BatchResult::Split(parts)) => parts.iter().all(|part| part.outcome.is_settled()),
+            Some(BatchResult::Written(_) | BatchResult::Failed(_)) => true,
         }
     }
 
@@ -74,10 +74,10 @@ impl BatchOutcome {
 
     /// Why records of it have failed, if some have.
     pub(super) fn failure(&self) -> Option<ProduceError> {
-        match self.fate.get()? {
-            Fate::Written(_) => None,
-            Fate::Failed(error) => Some(error.clone()),
-            Fate::Split(parts) => parts.iter().find_map(|part| part.outcome.failure()),
+        match self.batch_result.get()? {
+            BatchResult::Written(_) => None,
+            BatchResult::Failed(error) => Some(error.clone()),
+            BatchResult::Split(parts) => parts.iter().find_map(|part| part.outcome.failure()),
         }
     }
 
@@ -85,19 +85,23 @@ impl BatchOutcome {
         self.wakers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn fate(&self) -> Option<&Fate> {
-        self.fate.get()
+    pub(super) fn batch_result(&self) -> Option<&BatchResult> {
+        self.batch_result.get()
     }
 
     /// Ready once the result is set. `place` is the caller's waker slot, reused across polls.
-    pub(super) fn poll(&self, place: &mut Option<usize>, context: &mut Context<'_>) -> Poll<&Fate> {
-        if let Some(fate) = self.fate.get() {
-            return Poll::Ready(fate);
+    pub(super) fn poll(
+        &self,
+        place: &mut Option<usize>,
+        context: &mut Context<'_>,
+    ) -> Poll<&BatchResult> {
+        if let Some(batch_result) = self.batch_result.get() {
+            return Poll::Ready(batch_result);
         }
         let mut wakers = self.wakers();
         // Check again under the lock: the result may have been set and the wakers taken.
-        if let Some(fate) = self.fate.get() {
-            return Poll::Ready(fate);
+        if let Some(batch_result) = self.batch_result.get() {
+            return Poll::Ready(batch_result);
         }
         match place {
             Some(place) => wakers[*place].clone_from(context.waker()),
@@ -121,7 +125,7 @@ impl Completion {
         Self {
             outcome: Arc::new(BatchOutcome {
                 partition,
-                fate: OnceLock::new(),
+                batch_result: OnceLock::new(),
                 wakers: Mutex::new(Vec::new()),
             }),
         }
@@ -129,8 +133,8 @@ impl Completion {
 
     pub(super) fn settle(self, result: Result<Written, ProduceError>) {
         self.outcome.set(match result {
-            Ok(written) => Fate::Written(written),
-            Err(error) => Fate::Failed(error),
+            Ok(written) => BatchResult::Written(written),
+            Err(error) => BatchResult::Failed(error),
         });
     }
 
@@ -140,7 +144,7 @@ impl Completion {
             first,
             outcome: Arc::clone(&completion.outcome),
         });
-        self.outcome.set(Fate::Split(parts.collect()));
+        self.outcome.set(BatchResult::Split(parts.collect()));
     }
 
     pub(super) fn partition(&self) -> &TopicPartition {
@@ -154,7 +158,7 @@ impl Completion {
 
 impl Drop for Completion {
     fn drop(&mut self) {
-        self.outcome.set(Fate::Failed(ProduceError::Closed));
+        self.outcome.set(BatchResult::Failed(ProduceError::Closed));
     }
 }
 
@@ -183,8 +187,10 @@ impl Future for Settled {
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
         while let Some((outcome, place)) = self.outcomes.last_mut() {
             let parts = match ready!(outcome.poll(place, context)) {
-                Fate::Split(parts) => parts.iter().map(|part| Arc::clone(&part.outcome)).collect(),
-                Fate::Written(_) | Fate::Failed(_) => Vec::new(),
+                BatchResult::Split(parts) => {
+                    parts.iter().map(|part| Arc::clone(&part.outcome)).collect()
+                }
+                BatchResult::Written(_) | BatchResult::Failed(_) => Vec::new(),
             };
             self.outcomes.pop();
             self.outcomes
@@ -240,9 +246,9 @@ impl Future for Delivery {
         let this = &mut *self;
         loop {
             let part = match ready!(this.outcome.poll(&mut this.place, context)) {
-                Fate::Written(written) => return Poll::Ready(Ok(this.metadata(written))),
-                Fate::Failed(error) => return Poll::Ready(Err(error.clone())),
-                Fate::Split(parts) => {
+                BatchResult::Written(written) => return Poll::Ready(Ok(this.metadata(written))),
+                BatchResult::Failed(error) => return Poll::Ready(Err(error.clone())),
+                BatchResult::Split(parts) => {
                     let mut parts = parts.iter().rev();
                     let mine = parts.find(|part| part.first <= this.index);
                     mine.map(|part| (part.first, Arc::clone(&part.outcome)))

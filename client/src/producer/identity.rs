@@ -8,42 +8,42 @@ use corelog_protocol::{ErrorCode, ProducerEpoch, ProducerId};
 use tokio::time::Instant;
 use tracing::{debug, warn};
 
-use super::sequences::Identity;
+use super::sequences::ProducerIdAndEpoch;
 use super::shared::Shared;
 use crate::backoff::Backoff;
-use crate::error::{ProduceError, RequestError, words};
+use crate::error::{ProduceError, RequestError, message_or_default};
 
 /// Names InitProducerId failures in stall warnings.
-const WHAT: &str = "the producer's id";
+const STALL_SUBJECT: &str = "the producer's id";
 
 /// The producer id and epoch, shared by all partitions.
 #[derive(Default)]
-pub(super) struct IdentitySource {
-    current: Mutex<Option<Identity>>,
+pub(super) struct ProducerIdState {
+    current: Mutex<Option<ProducerIdAndEpoch>>,
     /// Lets concurrent callers share one InitProducerId request.
     asking: tokio::sync::Mutex<()>,
-    is_raising: AtomicBool,
+    is_bumping: AtomicBool,
 }
 
-impl IdentitySource {
-    pub(super) fn current(&self) -> Option<Identity> {
+impl ProducerIdState {
+    pub(super) fn current(&self) -> Option<ProducerIdAndEpoch> {
         *self.current.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The id and epoch of the open or next transaction.
-    pub(super) fn of_transaction(&self) -> Identity {
+    pub(super) fn of_transaction(&self) -> ProducerIdAndEpoch {
         self.current()
             .expect("a producer with transactions is built with an identity")
     }
 
-    pub(super) fn set(&self, identity: Identity) {
+    pub(super) fn set(&self, identity: ProducerIdAndEpoch) {
         *self.current.lock().unwrap_or_else(PoisonError::into_inner) = Some(identity);
     }
 }
 
 impl Shared {
     /// Obtains a producer id within `max.block.ms`, if the producer is idempotent.
-    pub(super) async fn ensure_identity(&self) -> Result<(), ProduceError> {
+    pub(super) async fn ensure_producer_id(&self) -> Result<(), ProduceError> {
         if !self.settings.idempotent || self.identity.current().is_some() {
             return Ok(());
         }
@@ -55,21 +55,21 @@ impl Shared {
             let asked = tokio::time::timeout(left, async {
                 let _asking = self.identity.asking.lock().await;
                 if self.identity.current().is_none() {
-                    let identity = self.ask_for_identity(None).await?;
+                    let identity = self.init_producer_id(None).await?;
                     self.identity.set(identity);
                 }
                 Ok(())
             });
             let is_final = match asked.await {
                 Ok(Ok(())) => {
-                    self.cluster.troubles().served(&WHAT);
+                    self.cluster.stalls().served(&STALL_SUBJECT);
                     return Ok(());
                 }
                 Ok(Err(error)) => {
                     let error: RequestError = error;
                     reason = error.to_string();
                     if let RequestError::Broker { .. } = error {
-                        self.cluster.troubles().refused(&WHAT, &reason);
+                        self.cluster.stalls().refused(&STALL_SUBJECT, &reason);
                     }
                     !error.is_retriable()
                 }
@@ -78,7 +78,7 @@ impl Shared {
             };
             let wait = backoff.next_wait();
             if is_final || start.elapsed() + wait >= self.settings.max_block {
-                self.cluster.troubles().given_up(&WHAT);
+                self.cluster.stalls().given_up(&STALL_SUBJECT);
                 return Err(ProduceError::NoProducerId {
                     waited: start.elapsed(),
                     reason,
@@ -90,16 +90,16 @@ impl Shared {
 
     /// Starts an epoch bump, unless one is in progress. All partitions are rescheduled when it
     /// completes. Returns false if `old` has already been replaced.
-    pub(super) fn raise_epoch(self: &Arc<Self>, old: Identity) -> bool {
+    pub(super) fn bump_epoch(self: &Arc<Self>, old: ProducerIdAndEpoch) -> bool {
         if self.identity.current() != Some(old) {
             return false;
         }
-        if self.identity.is_raising.swap(true, Ordering::AcqRel) {
+        if self.identity.is_bumping.swap(true, Ordering::AcqRel) {
             return true;
         }
         if self.identity.current() != Some(old) {
             // A concurrent bump completed between the two checks.
-            self.identity.is_raising.store(false, Ordering::Release);
+            self.identity.is_bumping.store(false, Ordering::Release);
             return false;
         }
         let shared = Arc::downgrade(self);
@@ -111,13 +111,13 @@ impl Shared {
                 let Some(shared) = shared.upgrade() else {
                     return;
                 };
-                match shared.ask_for_identity(current).await {
+                match shared.init_producer_id(current).await {
                     Ok(identity) => {
                         debug!(id = %identity.id, epoch = %identity.epoch, "bumped the producer epoch");
                         shared.identity.set(identity);
-                        shared.identity.is_raising.store(false, Ordering::Release);
-                        for lane in shared.lanes() {
-                            shared.list(&lane);
+                        shared.identity.is_bumping.store(false, Ordering::Release);
+                        for accumulator in shared.accumulators() {
+                            shared.list(&accumulator);
                         }
                         return;
                     }
@@ -136,20 +136,20 @@ impl Shared {
         true
     }
 
-    async fn ask_for_identity(
+    async fn init_producer_id(
         &self,
         current: Option<(ProducerId, ProducerEpoch)>,
-    ) -> Result<Identity, RequestError> {
+    ) -> Result<ProducerIdAndEpoch, RequestError> {
         let request = InitProducerIdRequest { current };
         let response = self.cluster.call_any(&request).await?;
         if response.error != ErrorCode::None {
             return Err(RequestError::Broker {
                 request: "InitProducerId",
                 code: response.error,
-                message: words(response.error, response.error_message),
+                message: message_or_default(response.error, response.error_message),
             });
         }
-        Ok(Identity {
+        Ok(ProducerIdAndEpoch {
             id: response.producer_id,
             epoch: response.producer_epoch,
         })

@@ -5,12 +5,12 @@
 //! ready batches from its partitions into pipelined Produce requests. A timer task enforces linger
 //! and delivery timeouts, and a router task refreshes metadata and updates the routes.
 
+mod accumulator;
 mod batch;
 mod clock;
 mod deliveries;
 mod delivery;
 mod identity;
-mod lane;
 mod latency;
 mod memory;
 mod node;
@@ -40,12 +40,12 @@ use crate::error::{ConnectError, ProduceError};
 use crate::metadata::PartitionInfo;
 use crate::owning::RecordToSend;
 use crate::record::ProducerRecord;
-use crate::troubles::no_such_topic;
+use crate::stalls::no_such_topic;
+use accumulator::AppendResult;
 use delivery::Settled;
-use lane::Appended;
 use memory::Reservation;
 use partitioner::{Choice, CustomPartitioner};
-use shared::{Shared, TopicLanes};
+use shared::{Shared, TopicAccumulators};
 
 /// Sends records to topics. Clones share batches, connections and memory, so one producer per
 /// application is enough.
@@ -255,7 +255,11 @@ impl Producer {
             let Ok(choice) = choose(shared, topic, record) else {
                 return;
             };
-            taken = topic.lanes[choice.index].append_to_open(record, timestamp, &shared.settings);
+            taken = topic.accumulators[choice.index].append_to_open(
+                record,
+                timestamp,
+                &shared.settings,
+            );
             if taken.is_none()
                 && let Ok(Attempt::Batched(delivery)) =
                     append(shared, topic, record, timestamp, &mut None, &choice)
@@ -320,15 +324,16 @@ impl Producer {
                 // Find the following records that go to the same partition without hashing a key.
                 let others = records[taken + 1..]
                     .iter()
-                    .take(MOST_TOGETHER)
+                    .take(MAX_RUN_RECORDS)
                     .take_while(|it| {
                         it.topic == first.topic
                             && it.partition == record.partition
                             && (it.partition.is_some() || choice.is_sticky() && it.key.is_none())
                     });
                 let run = &records[taken..=taken + others.count()];
-                let lane = &topic.lanes[choice.index];
-                let appended = lane.append_all_to_open(run, now, &shared.settings, deliveries);
+                let accumulator = &topic.accumulators[choice.index];
+                let appended =
+                    accumulator.append_all_to_open(run, now, &shared.settings, deliveries);
                 taken += appended;
                 if appended > 0 {
                     choice.was_taken(topic);
@@ -365,7 +370,7 @@ impl Producer {
         }
         let timestamp = record.timestamp.unwrap_or_else(Timestamp::now);
         let start = Instant::now();
-        shared.ensure_identity().await?;
+        shared.ensure_producer_id().await?;
         let topic = self.topic(record.topic, record.partition, start).await?;
         let mut granted: Option<Reservation> = None;
         loop {
@@ -404,10 +409,10 @@ impl Producer {
         name: &str,
         partition: Option<PartitionIndex>,
         start: Instant,
-    ) -> Result<Arc<TopicLanes>, ProduceError> {
+    ) -> Result<Arc<TopicAccumulators>, ProduceError> {
         let shared = &self.handle.shared;
         if let Some(topic) = shared.topic(name)
-            && partition.is_none_or(|partition| topic.lane(partition).is_some())
+            && partition.is_none_or(|partition| topic.accumulator(partition).is_some())
         {
             return Ok(topic);
         }
@@ -428,18 +433,18 @@ impl Producer {
                     if let Some(topic) = image.topics.get(&name)
                         && !topic.partitions.is_empty()
                     {
-                        shared.cluster.troubles().served(&name);
+                        shared.cluster.stalls().served(&name);
                         return Ok(shared.learn_topic(topic, image.version));
                     }
                     match image.missing.get(&name) {
                         Some(ErrorCode::UnknownTopicOrPartition) => {
                             let why = no_such_topic(&name);
-                            shared.cluster.troubles().missing(&name, &why);
+                            shared.cluster.stalls().missing(&name, &why);
                             why
                         }
                         Some(code) => {
                             let why = format!("{code}: {}", code.message());
-                            shared.cluster.troubles().refused(&name, &why);
+                            shared.cluster.stalls().refused(&name, &why);
                             why
                         }
                         None => "the metadata omits the topic".to_owned(),
@@ -451,7 +456,7 @@ impl Producer {
             };
             let wait = backoff.next_wait();
             if start.elapsed() + wait >= shared.settings.max_block {
-                shared.cluster.troubles().given_up(&name);
+                shared.cluster.stalls().given_up(&name);
                 return Err(ProduceError::NoMetadata {
                     topic: name.to_string(),
                     waited: start.elapsed(),
@@ -468,7 +473,7 @@ impl Producer {
     /// [`ProduceError::NoMetadata`].
     pub async fn partitions_for(&self, topic: &str) -> Result<Vec<PartitionInfo>, ProduceError> {
         let start = Instant::now();
-        self.handle.shared.ensure_identity().await?;
+        self.handle.shared.ensure_producer_id().await?;
         self.topic(topic, None, start).await?;
         let image = self.handle.shared.cluster.image();
         Ok(image
@@ -495,9 +500,9 @@ impl Producer {
     fn start_flush(&self) -> Vec<Settled> {
         let shared = &self.handle.shared;
         let mut outcomes = Vec::new();
-        for lane in shared.lanes() {
-            lane.flush(&mut outcomes);
-            shared.list(&lane);
+        for accumulator in shared.accumulators() {
+            accumulator.flush(&mut outcomes);
+            shared.list(&accumulator);
         }
         outcomes.iter().map(Settled::of).collect()
     }
@@ -549,7 +554,7 @@ impl Producer {
 }
 
 /// Limits the lookahead of `try_send_all`.
-const MOST_TOGETHER: usize = 255;
+const MAX_RUN_RECORDS: usize = 255;
 
 /// The result of an attempt to append.
 enum Attempt {
@@ -561,7 +566,7 @@ enum Attempt {
 #[inline]
 fn choose(
     shared: &Shared,
-    topic: &TopicLanes,
+    topic: &TopicAccumulators,
     record: &ProducerRecord<'_>,
 ) -> Result<Choice, ProduceError> {
     partitioner::choose(record, topic, &shared.settings, shared.partitioner.as_ref())
@@ -570,7 +575,7 @@ fn choose(
 /// Appends a record to its partition, scheduling full batches and opening a new one as needed.
 fn append(
     shared: &Arc<Shared>,
-    topic: &TopicLanes,
+    topic: &TopicAccumulators,
     record: &ProducerRecord<'_>,
     timestamp: Timestamp,
     granted: &mut Option<Reservation>,
@@ -580,31 +585,32 @@ fn append(
     let mut index = choice.index;
     let mut may_open = !choice.is_sticky();
     loop {
-        let lane = &topic.lanes[index];
+        let accumulator = &topic.accumulators[index];
         let memory = &shared.memory;
-        let (appended, full) = lane.append(record, timestamp, settings, memory, granted, may_open);
+        let (appended, full) =
+            accumulator.append(record, timestamp, settings, memory, granted, may_open);
         for full in full.into_iter().flatten() {
-            lane.finish(full);
+            accumulator.finish(full);
             // Set before scheduling, because the sender task clears it when it drains.
             shared.yield_due.store(true, Ordering::Relaxed);
-            shared.list(lane);
+            shared.list(accumulator);
         }
         match appended? {
-            Appended::WantsNewBatch => {
-                index = partitioner::move_on(topic, index);
+            AppendResult::WantsNewBatch => {
+                index = partitioner::switch_sticky_partition(topic, index);
                 may_open = true;
             }
-            Appended::WantsTransaction => {
+            AppendResult::WantsTransaction => {
                 let transactions = shared.transactions.as_ref();
                 transactions
                     .expect("the producer is transactional")
-                    .admit(lane, shared)?;
+                    .admit(accumulator, shared)?;
             }
-            Appended::WantsMemory(bytes) => return Ok(Attempt::WantsMemory(bytes)),
-            Appended::Done { delivery, opened } => {
+            AppendResult::WantsMemory(bytes) => return Ok(Attempt::WantsMemory(bytes)),
+            AppendResult::Done { delivery, opened } => {
                 match opened {
-                    Some(_) if settings.linger.is_zero() => shared.list(lane),
-                    Some(number) => shared.lingering.note(lane, number),
+                    Some(_) if settings.linger.is_zero() => shared.list(accumulator),
+                    Some(number) => shared.lingering.note(accumulator, number),
                     None => {}
                 }
                 return Ok(Attempt::Batched(delivery));

@@ -16,9 +16,9 @@ use futures_util::stream::FuturesUnordered;
 use tokio::sync::Notify;
 use tracing::debug;
 
+use super::accumulator::{Accumulator, DrainResult, Route};
 use super::batch::SealedBatch;
-use super::lane::{Lane, Route, Taken};
-use super::settle::{fail, refuse_unsendable, settle, timeout};
+use super::settle::{fail, handle_oversized, settle, timeout};
 use super::shared::Shared;
 use crate::cluster::Node;
 use crate::connection::Connection;
@@ -32,7 +32,7 @@ const ID_METADATA_BYTES: usize = 16;
 const PARTITION_METADATA_BYTES: u32 = 48;
 
 /// The value of `wait_ticks` at which a node counts as unresponsive.
-const SILENT: u32 = 3;
+const UNRESPONSIVE_TICKS: u32 = 3;
 
 /// The failure reason for a possibly written batch that follows a failed one.
 const LOST_ORDER: &str = "an earlier batch failed, and this one may have been written";
@@ -40,11 +40,11 @@ const LOST_ORDER: &str = "an earlier batch failed, and this one may have been wr
 /// The ready list of one node: its partitions that have batches to send.
 pub(super) struct NodeQueue {
     pub(super) node: Node,
-    ready: Mutex<VecDeque<Arc<Lane>>>,
+    ready: Mutex<VecDeque<Arc<Accumulator>>>,
     wake: Notify,
     /// 0 when idle. While waiting for a response or connection, 1 plus the timer sweeps since the
     /// last progress.
-    silence: AtomicU32,
+    wait_ticks: AtomicU32,
     /// Signals that the broker is no longer live, and that its in-flight batches have a new leader.
     pub(super) given_up: Notify,
 }
@@ -55,14 +55,14 @@ impl NodeQueue {
             node,
             ready: Mutex::new(VecDeque::new()),
             wake: Notify::new(),
-            silence: AtomicU32::new(0),
+            wait_ticks: AtomicU32::new(0),
             given_up: Notify::new(),
         }
     }
 
     /// Adds a partition to the ready list. The caller must have called `claim_listing`.
-    pub(super) fn push(&self, lane: Arc<Lane>) {
-        self.ready().push_back(lane);
+    pub(super) fn push(&self, accumulator: Arc<Accumulator>) {
+        self.ready().push_back(accumulator);
         self.wake.notify_one();
     }
 
@@ -70,28 +70,28 @@ impl NodeQueue {
     /// intervals.
     pub(super) fn is_silent(&self) -> bool {
         let relaxed = Ordering::Relaxed;
-        let count = |looks: u32| (looks > 0).then(|| looks.saturating_add(1));
-        let before = self.silence.fetch_update(relaxed, relaxed, count);
-        before.is_ok_and(|looks| looks >= SILENT)
+        let count = |ticks: u32| (ticks > 0).then(|| ticks.saturating_add(1));
+        let before = self.wait_ticks.fetch_update(relaxed, relaxed, count);
+        before.is_ok_and(|ticks| ticks >= UNRESPONSIVE_TICKS)
     }
 
     /// Whether the node is unresponsive or unreachable.
-    pub(super) fn is_missed(&self) -> bool {
-        self.silence.load(Ordering::Relaxed) >= SILENT
+    pub(super) fn is_unresponsive(&self) -> bool {
+        self.wait_ticks.load(Ordering::Relaxed) >= UNRESPONSIVE_TICKS
     }
 
     fn waits(&self) {
-        self.silence.fetch_max(1, Ordering::Relaxed);
+        self.wait_ticks.fetch_max(1, Ordering::Relaxed);
     }
 
     fn waited(&self) {
-        self.silence.store(0, Ordering::Relaxed);
+        self.wait_ticks.store(0, Ordering::Relaxed);
     }
 
     /// Drops rerouted partitions from the ready list, and returns whether any remain.
-    fn has_lanes(self: &Arc<Self>) -> bool {
+    fn has_ready_partitions(self: &Arc<Self>) -> bool {
         let mut ready = self.ready();
-        ready.retain(|lane| lane.is_routed_to(self));
+        ready.retain(|accumulator| accumulator.is_routed_to(self));
         !ready.is_empty()
     }
 
@@ -99,31 +99,32 @@ impl NodeQueue {
     /// leaders may have moved, and clears the routes if the broker is no longer live.
     fn unreachable(self: &Arc<Self>, error: &ConnectionError, shared: &Arc<Shared>) {
         debug!(node = %self.node, %error, "cannot reach a partition leader");
-        self.silence.fetch_max(SILENT, Ordering::Relaxed);
+        self.wait_ticks
+            .fetch_max(UNRESPONSIVE_TICKS, Ordering::Relaxed);
         shared.want_metadata();
         if matches!(error, ConnectionError::UnknownBroker { .. }) {
-            let lanes: Vec<Arc<Lane>> = self.ready().drain(..).collect();
-            for lane in lanes {
-                lane.forget_route(self);
-                shared.list(&lane);
+            let accumulators: Vec<Arc<Accumulator>> = self.ready().drain(..).collect();
+            for accumulator in accumulators {
+                accumulator.forget_route(self);
+                shared.list(&accumulator);
             }
         }
     }
 
-    fn ready(&self) -> std::sync::MutexGuard<'_, VecDeque<Arc<Lane>>> {
+    fn ready(&self) -> std::sync::MutexGuard<'_, VecDeque<Arc<Accumulator>>> {
         self.ready.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// One partition's batches in an in-flight request.
-pub(super) struct Shipped {
-    pub(super) lane: Arc<Lane>,
+pub(super) struct InFlightBatches {
+    pub(super) accumulator: Arc<Accumulator>,
     /// Consecutive, and never empty.
     pub(super) batches: Vec<SealedBatch>,
     pub(super) route: Route,
 }
 
-impl Shipped {
+impl InFlightBatches {
     fn payload(&self) -> impl Iterator<Item = &Bytes> {
         self.batches.iter().map(SealedBatch::finished)
     }
@@ -133,25 +134,26 @@ impl Shipped {
     }
 }
 
-pub(super) struct Answer {
-    pub(super) shipped: Vec<Shipped>,
+pub(super) struct CompletedRequest {
+    pub(super) sent: Vec<InFlightBatches>,
     pub(super) result: Result<ProduceResponse, RequestError>,
 }
 
 /// Runs until the producer is shut down.
 pub(super) async fn run(queue: Arc<NodeQueue>, shared: Arc<Shared>) {
-    let mut under_way: FuturesUnordered<BoxFuture<'static, Answer>> = FuturesUnordered::new();
+    let mut in_flight: FuturesUnordered<BoxFuture<'static, CompletedRequest>> =
+        FuturesUnordered::new();
     let mut connection: Option<Connection> = None;
     loop {
         if connection.as_ref().is_some_and(|it| !it.is_open()) {
             // Complete the closed connection's requests before sending more, to preserve
             // per-partition order.
-            while let Some(answer) = under_way.next().await {
+            while let Some(answer) = in_flight.next().await {
                 settle(answer, &queue, &shared);
             }
             connection = None;
         }
-        while under_way.len() < shared.settings.max_in_flight && queue.has_lanes() {
+        while in_flight.len() < shared.settings.max_in_flight && queue.has_ready_partitions() {
             queue.waits();
             let open = match &connection {
                 Some(open) => open,
@@ -166,36 +168,36 @@ pub(super) async fn run(queue: Arc<NodeQueue>, shared: Arc<Shared>) {
                     }
                 },
             };
-            let shipped = collect(&queue, open.send_limits(), &shared);
-            if !shipped.is_empty() {
-                under_way.push(send(open, shipped, &shared));
+            let sent = collect(&queue, open.send_limits(), &shared);
+            if !sent.is_empty() {
+                in_flight.push(send(open, sent, &shared));
             }
         }
-        match under_way.is_empty() {
+        match in_flight.is_empty() {
             true => queue.waited(),
             false => queue.waits(),
         }
         tokio::select! {
             biased;
-            Some(answer) = under_way.next(), if !under_way.is_empty() => {
+            Some(answer) = in_flight.next(), if !in_flight.is_empty() => {
                 queue.waited();
                 settle(answer, &queue, &shared);
             }
-            () = queue.wake.notified(), if under_way.len() < shared.settings.max_in_flight => {}
-            () = queue.given_up.notified(), if !under_way.is_empty() => {
+            () = queue.wake.notified(), if in_flight.len() < shared.settings.max_in_flight => {}
+            () = queue.given_up.notified(), if !in_flight.is_empty() => {
                 let is_gone = !shared.cluster.image().brokers.contains_key(&queue.node.broker);
                 connection.iter().filter(|_| is_gone).for_each(Connection::abandon);
             }
-            () = ended_among_several(connection.as_ref(), &shared), if under_way.is_empty() => {
-                connection = look_for(&queue, &shared).await;
+            () = closed_in_multi_broker_cluster(connection.as_ref(), &shared), if in_flight.is_empty() => {
+                connection = reconnect_idle(&queue, &shared).await;
             }
         }
     }
 }
 
 /// Resolves when the connection closes. Never resolves in a single-broker cluster.
-async fn ended_among_several(connection: Option<&Connection>, shared: &Shared) {
-    match connection.filter(|it| shared.cluster.image().has_others(it.broker())) {
+async fn closed_in_multi_broker_cluster(connection: Option<&Connection>, shared: &Shared) {
+    match connection.filter(|it| shared.cluster.image().has_other_brokers(it.broker())) {
         Some(connection) => connection.ended().await,
         None => std::future::pending().await,
     }
@@ -203,9 +205,9 @@ async fn ended_among_several(connection: Option<&Connection>, shared: &Shared) {
 
 /// Reconnects after an idle connection closes, to detect a dead broker before keyless records are
 /// assigned to its partitions.
-async fn look_for(queue: &Arc<NodeQueue>, shared: &Arc<Shared>) -> Option<Connection> {
+async fn reconnect_idle(queue: &Arc<NodeQueue>, shared: &Arc<Shared>) -> Option<Connection> {
     queue.waits();
-    while !queue.has_lanes() {
+    while !queue.has_ready_partitions() {
         match shared.cluster.node(queue.node).await {
             Ok(connection) => return Some(connection),
             Err(ConnectionError::UnknownBroker { .. }) => break,
@@ -216,83 +218,87 @@ async fn look_for(queue: &Arc<NodeQueue>, shared: &Arc<Shared>) -> Option<Connec
 }
 
 /// Drains ready partitions for one request, up to `max.request.size` and the broker's frame limits.
-fn collect(queue: &Arc<NodeQueue>, limits: FrameLimits, shared: &Arc<Shared>) -> Vec<Shipped> {
+fn collect(
+    queue: &Arc<NodeQueue>,
+    limits: FrameLimits,
+    shared: &Arc<Shared>,
+) -> Vec<InFlightBatches> {
     shared.yield_due.store(false, Ordering::Relaxed);
-    let mut shipped = Vec::new();
+    let mut sent = Vec::new();
     let max_payload = usize::try_from(limits.max_payload).unwrap_or(usize::MAX);
     let mut room = shared.settings.max_request_bytes.min(max_payload);
-    let most_partitions = most_partitions(&limits, shared.transactional_id());
+    let max_partitions = max_partitions(&limits, shared.transactional_id());
     // A partition may add several batches, up to its fair share of the request.
     let share = room / queue.ready().len().max(1);
     // Partitions with more to send go to the back of the list.
     let mut again = Vec::new();
     loop {
-        let Some(lane) = queue.ready().pop_front() else {
+        let Some(accumulator) = queue.ready().pop_front() else {
             break;
         };
         // A single batch may exceed `max.request.size`: it was checked uncompressed, and codecs can
         // add to it.
-        match lane.take(
+        match accumulator.take(
             queue,
             room,
             share,
-            shipped.is_empty(),
+            sent.is_empty(),
             shared.identity.current(),
         ) {
-            Taken::Batches {
+            DrainResult::Batches {
                 batches,
                 route,
                 more,
             } => {
                 if more {
-                    again.push(Arc::clone(&lane));
+                    again.push(Arc::clone(&accumulator));
                 }
-                let part = Shipped {
-                    lane,
+                let part = InFlightBatches {
+                    accumulator,
                     batches,
                     route,
                 };
                 let size = part.size();
                 if size > max_payload {
-                    refuse_unsendable(part, max_payload, shared);
+                    handle_oversized(part, max_payload, shared);
                     continue;
                 }
                 room = room.saturating_sub(size);
-                shipped.push(part);
+                sent.push(part);
             }
-            Taken::Unfinished(unfinished) => {
-                lane.finish(unfinished);
-                shared.list(&lane);
+            DrainResult::UnfinishedBatch(unfinished) => {
+                accumulator.finish(unfinished);
+                shared.list(&accumulator);
             }
-            Taken::TooLarge => {
-                queue.ready().push_front(lane);
+            DrainResult::TooLarge => {
+                queue.ready().push_front(accumulator);
                 break;
             }
-            Taken::Nothing => {}
-            Taken::NeedsEpochAbove(old) => {
-                if !shared.raise_epoch(old) {
-                    shared.list(&lane);
+            DrainResult::Nothing => {}
+            DrainResult::NeedsEpochAbove(old) => {
+                if !shared.bump_epoch(old) {
+                    shared.list(&accumulator);
                 }
             }
-            Taken::Uncertain(batches) => {
+            DrainResult::Uncertain(batches) => {
                 for batch in batches {
-                    let error = timeout(&lane, &batch, Some(LOST_ORDER.to_owned()));
+                    let error = timeout(&accumulator, &batch, Some(LOST_ORDER.to_owned()));
                     fail(batch, error, shared);
                 }
-                shared.list(&lane);
+                shared.list(&accumulator);
             }
-            Taken::Elsewhere => shared.list(&lane),
+            DrainResult::Elsewhere => shared.list(&accumulator),
         }
-        if room == 0 || shipped.len() >= most_partitions {
+        if room == 0 || sent.len() >= max_partitions {
             break;
         }
     }
     queue.ready().extend(again);
-    shipped
+    sent
 }
 
 /// The maximum number of partitions per request; at least 1.
-fn most_partitions(limits: &FrameLimits, transactional_id: Option<&str>) -> usize {
+fn max_partitions(limits: &FrameLimits, transactional_id: Option<&str>) -> usize {
     let id_bytes = transactional_id.map_or(0, |id| id.len() + ID_METADATA_BYTES);
     let room = limits.max_metadata.saturating_sub(REQUEST_METADATA_BYTES);
     let room = room.saturating_sub(u32::try_from(id_bytes).unwrap_or(u32::MAX));
@@ -302,14 +308,14 @@ fn most_partitions(limits: &FrameLimits, transactional_id: Option<&str>) -> usiz
 /// Queues a Produce request, and returns a future for its result.
 fn send(
     connection: &Connection,
-    shipped: Vec<Shipped>,
+    sent: Vec<InFlightBatches>,
     shared: &Arc<Shared>,
-) -> BoxFuture<'static, Answer> {
-    let partitions: Vec<ProducePartition> = shipped
+) -> BoxFuture<'static, CompletedRequest> {
+    let partitions: Vec<ProducePartition> = sent
         .iter()
         .map(|part| ProducePartition {
             topic_id: part.route.topic_id,
-            partition: part.lane.partition().partition,
+            partition: part.accumulator.partition().partition,
             leader_epoch: part.route.leader_epoch,
             length: u32::try_from(part.size()).expect("a frame takes less"),
         })
@@ -322,10 +328,14 @@ fn send(
         transactional_id: shared.transactional_id(),
         partitions: &partitions,
     };
-    let payload: Vec<Bytes> = shipped.iter().flat_map(Shipped::payload).cloned().collect();
+    let payload: Vec<Bytes> = sent
+        .iter()
+        .flat_map(InFlightBatches::payload)
+        .cloned()
+        .collect();
     shared.metrics.requests.add(1);
     if settings.acks == Acks::None {
-        let written = connection.send_unanswered(&request, payload);
+        let written = connection.send_one_way(&request, payload);
         return Box::pin(async move {
             let result = match written {
                 Ok(written) => match written.wait().await {
@@ -336,7 +346,7 @@ fn send(
                 },
                 Err(error) => Err(error.into()),
             };
-            Answer { shipped, result }
+            CompletedRequest { sent, result }
         });
     }
     let pending = connection.send(&request, payload);
@@ -351,7 +361,7 @@ fn send(
             },
             Err(error) => Err(error.into()),
         };
-        Answer { shipped, result }
+        CompletedRequest { sent, result }
     })
 }
 
@@ -391,7 +401,7 @@ mod tests {
                 ..FrameLimits::default()
             };
             assert!(
-                most_partitions(&limits, transactional_id) <= count,
+                max_partitions(&limits, transactional_id) <= count,
                 "{metadata} bytes"
             );
         }

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use corelog_protocol::{PartitionIndex, partition_for_key};
 use rand::Rng;
 
-use super::shared::TopicLanes;
+use super::shared::TopicAccumulators;
 use crate::config::{KeyHash, Partitioner, ProducerSettings};
 use crate::error::ProduceError;
 use crate::record::ProducerRecord;
@@ -39,7 +39,7 @@ impl Choice {
     /// Advances the round-robin counter after an append. A record that waits and chooses again does
     /// not skip a partition, and concurrent records share one turn.
     #[inline]
-    pub(super) fn was_taken(&self, topic: &TopicLanes) {
+    pub(super) fn was_taken(&self, topic: &TopicAccumulators) {
         if let Rule::RoundRobin(turn) = self.by {
             let (next, relaxed) = (turn.wrapping_add(1), Ordering::Relaxed);
             // Failure means that a concurrent record has already advanced it.
@@ -54,11 +54,11 @@ impl Choice {
 #[inline]
 pub(super) fn choose(
     record: &ProducerRecord<'_>,
-    topic: &TopicLanes,
+    topic: &TopicAccumulators,
     settings: &ProducerSettings,
     custom: Option<&CustomPartitioner>,
 ) -> Result<Choice, ProduceError> {
-    let count = topic.lanes.len();
+    let count = topic.accumulators.len();
     let fixed = |index| Choice {
         index,
         by: Rule::Fixed,
@@ -85,7 +85,7 @@ pub(super) fn choose(
     }
     Ok(match settings.partitioner {
         Partitioner::Sticky => Choice {
-            index: topic.or_led(topic.sticky.load(Ordering::Relaxed) as usize % count),
+            index: topic.or_available(topic.sticky.load(Ordering::Relaxed) as usize % count),
             by: Rule::Sticky,
         },
         Partitioner::RoundRobin => {
@@ -115,16 +115,16 @@ fn of_key(key: &[u8], hash: KeyHash, count: usize) -> Option<usize> {
 }
 
 /// Picks another sticky partition at random, preferring one that has a leader.
-pub(super) fn move_on(topic: &TopicLanes, from: usize) -> usize {
-    let count = topic.lanes.len();
+pub(super) fn switch_sticky_partition(topic: &TopicAccumulators, from: usize) -> usize {
+    let count = topic.accumulators.len();
     if count == 1 {
         return from;
     }
     let start = (from + rand::rng().random_range(1..count)) % count;
     let index = (0..count)
         .map(|step| (start + step) % count)
-        .find(|index| *index != from && topic.lanes[*index].has_route())
-        .unwrap_or_else(|| topic.or_led(start));
+        .find(|index| *index != from && topic.accumulators[*index].has_route())
+        .unwrap_or_else(|| topic.or_available(start));
     topic.sticky.store(
         u32::try_from(index).expect("partition counts are i32 on the wire"),
         Ordering::Relaxed,

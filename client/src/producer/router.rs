@@ -12,10 +12,10 @@ use crate::backoff::Backoff;
 
 /// A refresh after this much idle time restarts the fast refresh period. So does a newly
 /// unresponsive broker.
-const CALM: Duration = Duration::from_secs(2);
+const QUIET_PERIOD: Duration = Duration::from_secs(2);
 /// Refresh without increasing the backoff for this long while a broker is unresponsive: the cluster
 /// needs that time to fence it.
-const URGENT: Duration = Duration::from_secs(5);
+const FAST_REFRESH_PERIOD: Duration = Duration::from_secs(5);
 const SHORTEST_PAUSE: Duration = Duration::from_millis(2);
 
 /// Runs until the producer is shut down.
@@ -23,7 +23,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
     let settings = &shared.settings.connection;
     let mut backoff = Backoff::new(settings.retry_backoff);
     let (mut began, mut refreshed) = (Instant::now(), Instant::now());
-    let mut was_missed = false;
+    let mut was_unresponsive = false;
     loop {
         // Poll while partitions are leaderless: they get no keyless records until a refresh finds
         // their leader.
@@ -38,21 +38,23 @@ pub(super) async fn run(shared: Arc<Shared>) {
             () = shared.cluster.lost() => {}
             () = tokio::time::sleep_until(stale) => {}
         }
-        if refreshed.elapsed() >= CALM {
+        if refreshed.elapsed() >= QUIET_PERIOD {
             began = Instant::now();
         }
         let seen = shared.cluster.image().version;
         match shared.cluster.refresh(seen).await {
             Ok(image) => {
                 shared.route_all(&image);
-                let is_missed = shared.misses_a_broker(&image);
-                if is_missed {
+                let is_unresponsive = shared.has_unresponsive_broker(&image);
+                if is_unresponsive {
                     shared.want_metadata();
                 }
-                if !std::mem::replace(&mut was_missed, is_missed) && is_missed {
+                if !std::mem::replace(&mut was_unresponsive, is_unresponsive) && is_unresponsive {
                     began = Instant::now();
                 }
-                if !shared.has_leaderless_lanes() && (!is_missed || began.elapsed() < URGENT) {
+                if !shared.has_leaderless_partitions()
+                    && (!is_unresponsive || began.elapsed() < FAST_REFRESH_PERIOD)
+                {
                     backoff.reset();
                 }
             }

@@ -13,7 +13,7 @@ use corelog_protocol::record::ProducerStamp;
 use corelog_protocol::{ProducerEpoch, ProducerId, Sequence};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Identity {
+pub(super) struct ProducerIdAndEpoch {
     pub(super) id: ProducerId,
     pub(super) epoch: ProducerEpoch,
 }
@@ -21,7 +21,7 @@ pub(super) struct Identity {
 /// The sequence state of one partition.
 #[derive(Debug)]
 pub(super) struct Sequences {
-    identity: Identity,
+    identity: ProducerIdAndEpoch,
     next: Sequence,
     /// The broker has acknowledged a batch in this epoch, and presumably still has the producer
     /// state.
@@ -32,7 +32,7 @@ pub(super) struct Sequences {
 }
 
 /// The size of the broker's deduplication window, in requests per partition.
-const MOST_UNDER_WAY: usize = 5;
+const MAX_IN_FLIGHT: usize = 5;
 
 /// A gap in the sequence numbers, left by a failed batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,7 +44,7 @@ pub(super) enum Gap {
 }
 
 impl Sequences {
-    pub(super) fn new(identity: Identity) -> Self {
+    pub(super) fn new(identity: ProducerIdAndEpoch) -> Self {
         Self {
             identity,
             next: Sequence::ZERO,
@@ -55,7 +55,7 @@ impl Sequences {
     }
 
     /// Sequence state for one transaction. Each transaction has its own epoch.
-    pub(super) fn of_transaction(identity: Identity) -> Self {
+    pub(super) fn of_transaction(identity: ProducerIdAndEpoch) -> Self {
         Self {
             is_transactional: true,
             ..Self::new(identity)
@@ -63,7 +63,7 @@ impl Sequences {
     }
 
     /// The identity that batches are stamped with.
-    pub(super) fn identity(&self) -> Identity {
+    pub(super) fn identity(&self) -> ProducerIdAndEpoch {
         self.identity
     }
 
@@ -82,9 +82,9 @@ impl Sequences {
     /// A broker accepts any sequence from an unknown producer, so a second request could be written
     /// while the first fails with a retriable error. Allow one request until the broker knows the
     /// producer. Transactions are exempt, because they must start at sequence 0.
-    pub(super) fn most_under_way(&self) -> usize {
+    pub(super) fn max_in_flight_requests(&self) -> usize {
         if self.is_known || self.is_transactional {
-            MOST_UNDER_WAY
+            MAX_IN_FLIGHT
         } else {
             1
         }
@@ -101,12 +101,12 @@ impl Sequences {
 
     /// Records a failed batch. If it was the newest and was certainly not written, its sequence
     /// numbers are reused.
-    pub(super) fn give_up(&mut self, stamp: ProducerStamp, records: u32, is_unknown: bool) {
+    pub(super) fn give_up(&mut self, stamp: ProducerStamp, records: u32, may_be_written: bool) {
         if !self.is_current(stamp) {
             return;
         }
         let is_last = after(stamp.base_sequence, records) == self.next;
-        if is_unknown {
+        if may_be_written {
             self.gap = Some(Gap::Uncertain);
         } else if is_last && self.gap.is_none() {
             self.next = stamp.base_sequence;
@@ -117,7 +117,7 @@ impl Sequences {
 
     /// Records that the broker lacks this batch's predecessor, and no pending batch can fill the
     /// gap.
-    pub(super) fn disown(&mut self, stamp: ProducerStamp) {
+    pub(super) fn mark_out_of_order(&mut self, stamp: ProducerStamp) {
         if self.is_current(stamp) {
             self.gap = self.gap.or(Some(Gap::Certain));
         }
@@ -129,7 +129,7 @@ impl Sequences {
     }
 
     /// Restarts at sequence 0 with a new epoch or producer id.
-    pub(super) fn renew(&mut self, identity: Identity) {
+    pub(super) fn renew(&mut self, identity: ProducerIdAndEpoch) {
         *self = Self::new(identity);
     }
 
@@ -148,7 +148,7 @@ mod tests {
     use super::*;
 
     fn sequences() -> Sequences {
-        Sequences::new(Identity {
+        Sequences::new(ProducerIdAndEpoch {
             id: ProducerId::new(7),
             epoch: ProducerEpoch::ZERO,
         })
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_batch_can_be_given_up_without_a_gap_if_its_fate_is_known() {
+    fn failing_the_last_batch_leaves_no_gap_if_it_was_not_written() {
         let mut sequences = sequences();
         sequences.stamp(3);
         let last = sequences.stamp(2);
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_given_up_before_others_or_with_an_unknown_fate_leaves_a_gap() {
+    fn failing_an_earlier_or_possibly_written_batch_leaves_a_gap() {
         let mut one = sequences();
         let first = one.stamp(3);
         one.stamp(1);
@@ -192,24 +192,24 @@ mod tests {
     fn nothing_follows_the_first_batch_of_an_epoch_before_the_broker_has_it() {
         let mut sequences = sequences();
         let first = sequences.stamp(3);
-        assert_eq!(sequences.most_under_way(), 1);
+        assert_eq!(sequences.max_in_flight_requests(), 1);
         sequences.acknowledge(first);
-        assert_eq!(sequences.most_under_way(), 5);
-        let raised = Identity {
+        assert_eq!(sequences.max_in_flight_requests(), 5);
+        let raised = ProducerIdAndEpoch {
             epoch: ProducerEpoch::new(1),
             ..sequences.identity()
         };
         sequences.renew(raised);
         sequences.acknowledge(first);
-        assert_eq!(sequences.most_under_way(), 1);
+        assert_eq!(sequences.max_in_flight_requests(), 1);
     }
 
     #[test]
     fn a_new_epoch_begins_at_0_and_what_the_old_one_left_behind_does_not_count() {
         let mut sequences = sequences();
         let old = sequences.stamp(3);
-        sequences.disown(old);
-        let identity = Identity {
+        sequences.mark_out_of_order(old);
+        let identity = ProducerIdAndEpoch {
             id: ProducerId::new(7),
             epoch: ProducerEpoch::new(1),
         };

@@ -8,37 +8,37 @@ use corelog_protocol::{Acks, ErrorCode};
 use tokio::time::Instant;
 use tracing::{debug, warn};
 
+use super::accumulator::{Accumulator, FailedBatches, Route};
 use super::batch::SealedBatch;
 use super::delivery::{BatchOutcome, Written};
-use super::lane::{Gone, Lane, Route};
-use super::node::{Answer, NodeQueue, Shipped};
+use super::node::{CompletedRequest, InFlightBatches, NodeQueue};
 use super::shared::Shared;
 use crate::backoff::wait_after;
 use crate::cluster::Node;
-use crate::error::{ProduceError, RequestError, words};
+use crate::error::{ProduceError, RequestError, message_or_default};
 
 /// A new leader is elected within milliseconds, so after a leader change the backoff starts this
 /// many doublings below `retry.backoff.ms`.
 const QUICK_RETRIES: u32 = 5;
 /// Quick retries are disabled below this `retries` value, so that they do not exhaust it.
-const PLENTY_OF_RETRIES: u32 = 100;
+const MIN_RETRIES_FOR_QUICK_RETRY: u32 = 100;
 
 /// One batch of a request.
 struct Part {
-    lane: Arc<Lane>,
+    accumulator: Arc<Accumulator>,
     batch: SealedBatch,
     route: Route,
 }
 
-impl Shipped {
+impl InFlightBatches {
     fn parts(self) -> impl Iterator<Item = Part> {
         let Self {
-            lane,
+            accumulator,
             batches,
             route,
         } = self;
         batches.into_iter().map(move |batch| Part {
-            lane: Arc::clone(&lane),
+            accumulator: Arc::clone(&accumulator),
             batch,
             route: route.clone(),
         })
@@ -46,12 +46,12 @@ impl Shipped {
 }
 
 /// Handles the result for every batch of a request.
-pub(super) fn settle(answer: Answer, queue: &Arc<NodeQueue>, shared: &Arc<Shared>) {
-    let Answer { shipped, result } = answer;
+pub(super) fn settle(answer: CompletedRequest, queue: &Arc<NodeQueue>, shared: &Arc<Shared>) {
+    let CompletedRequest { sent, result } = answer;
     match result {
         Ok(response) if shared.settings.acks == Acks::None => {
             debug_assert!(response.partitions.is_empty(), "acks=0 has no answer");
-            for part in shipped.into_iter().flat_map(Shipped::parts) {
+            for part in sent.into_iter().flat_map(InFlightBatches::parts) {
                 let written = Written {
                     base_offset: None,
                     log_append_time: None,
@@ -59,38 +59,38 @@ pub(super) fn settle(answer: Answer, queue: &Arc<NodeQueue>, shared: &Arc<Shared
                 acknowledge(part, written, shared);
             }
         }
-        Ok(response) => settle_each(shipped, response, queue, shared),
+        Ok(response) => settle_each(sent, response, queue, shared),
         // The request was never sent, and a retry would fail too: `collect` already respects the
         // broker's limits where it can.
         Err(RequestError::Connection(error)) if !error.is_retriable() => {
-            for part in shipped.into_iter().flat_map(Shipped::parts) {
+            for part in sent.into_iter().flat_map(InFlightBatches::parts) {
                 fail_unsendable(part, error.to_string(), shared);
             }
         }
         Err(RequestError::Connection(error)) => {
-            for part in shipped.into_iter().flat_map(Shipped::parts) {
+            for part in sent.into_iter().flat_map(InFlightBatches::parts) {
                 retry(part, error.to_string(), None, shared);
             }
             shared.want_metadata();
         }
         Err(RequestError::Broker { code, message, .. }) => {
-            for shipped in shipped {
-                refuse_all(shipped, code, &message, queue, shared);
+            for sent in sent {
+                handle_partition_error(sent, code, &message, queue, shared);
             }
         }
     }
 }
 
 fn settle_each(
-    shipped: Vec<Shipped>,
+    sent: Vec<InFlightBatches>,
     response: ProduceResponse,
     queue: &Arc<NodeQueue>,
     shared: &Arc<Shared>,
 ) {
     let mut answers: Vec<Option<ProducePartitionResponse>> =
         response.partitions.into_iter().map(Some).collect();
-    for (position, shipped) in shipped.into_iter().enumerate() {
-        let wanted = (shipped.route.topic_id, shipped.lane.partition().partition);
+    for (position, sent) in sent.into_iter().enumerate() {
+        let wanted = (sent.route.topic_id, sent.accumulator.partition().partition);
         let is_mine = |answer: &Option<ProducePartitionResponse>| {
             answer
                 .as_ref()
@@ -103,7 +103,7 @@ fn settle_each(
             answers.iter().position(is_mine)
         };
         let Some(answer) = place.and_then(|place| answers[place].take()) else {
-            for part in shipped.parts() {
+            for part in sent.parts() {
                 let failure = "the broker's response omits it".to_owned();
                 retry(part, failure, None, shared);
             }
@@ -114,22 +114,22 @@ fn settle_each(
                 broker: hint.broker,
                 shard: hint.shard,
             };
-            shared.reroute(&shipped.lane, node, &shipped.route);
+            shared.reroute(&sent.accumulator, node, &sent.route);
         }
         if answer.error == ErrorCode::None {
-            acknowledge_all(shipped, &answer, shared);
+            acknowledge_all(sent, &answer, shared);
         } else {
-            let message = words(answer.error, answer.error_message);
-            refuse_all(shipped, answer.error, &message, queue, shared);
+            let message = message_or_default(answer.error, answer.error_message);
+            handle_partition_error(sent, answer.error, &message, queue, shared);
         }
     }
 }
 
 /// Assigns consecutive offsets from `base_offset`. This is valid because possible duplicates are
 /// always sent alone.
-fn acknowledge_all(shipped: Shipped, answer: &ProducePartitionResponse, shared: &Arc<Shared>) {
+fn acknowledge_all(sent: InFlightBatches, answer: &ProducePartitionResponse, shared: &Arc<Shared>) {
     let mut base_offset = Some(answer.base_offset);
-    for part in shipped.parts() {
+    for part in sent.parts() {
         let records = i64::from(part.batch.records);
         let written = Written {
             base_offset,
@@ -144,56 +144,58 @@ fn acknowledge(part: Part, written: Written, shared: &Arc<Shared>) {
     shared.metrics.batches.add(1);
     shared.metrics.records.add(u64::from(part.batch.records));
     shared.metrics.bytes.add(part.batch.finished().len() as u64);
-    shared.cluster.troubles().served(part.lane.partition());
+    shared.cluster.stalls().served(part.accumulator.partition());
     let latency = part.batch.opened.elapsed();
     shared
         .metrics
         .latencies
         .note(latency, u64::from(part.batch.records));
-    part.lane.acknowledged(&part.batch, part.route.topic_id);
+    part.accumulator
+        .acknowledged(&part.batch, part.route.topic_id);
     part.batch.settle(Ok(written));
-    shared.list(&part.lane);
+    shared.list(&part.accumulator);
 }
 
 /// Handles an error that covers all of a partition's batches. Any one of them may have caused it,
 /// so each is retried alone before an error counts as fatal.
-fn refuse_all(
-    shipped: Shipped,
+fn handle_partition_error(
+    sent: InFlightBatches,
     code: ErrorCode,
     message: &str,
     queue: &Arc<NodeQueue>,
     shared: &Arc<Shared>,
 ) {
-    let were_together = shipped.batches.len() > 1;
-    let is_final = !code.is_retriable() && !is_about_order(code);
-    for mut part in shipped.parts() {
+    let were_together = sent.batches.len() > 1;
+    let is_final = !code.is_retriable() && !is_sequence_error(code);
+    for mut part in sent.parts() {
         part.batch.is_suspect |= were_together;
         if were_together && is_final {
-            part.batch.is_unknown |= !was_not_appended(code);
+            part.batch.may_be_written |= !was_not_appended(code);
             part.batch.attempts -= 1;
             shared.metrics.retries.add(1);
             let outcome = Arc::clone(part.batch.completion.outcome());
-            put_back(&part.lane, &outcome, vec![part.batch], shared);
+            put_back(&part.accumulator, &outcome, vec![part.batch], shared);
         } else {
-            refuse(part, code, message.to_owned(), queue, shared);
+            handle_batch_error(part, code, message.to_owned(), queue, shared);
         }
     }
 }
 
 /// Retries, splits or fails a batch, depending on the error code.
-fn refuse(
+fn handle_batch_error(
     part: Part,
     code: ErrorCode,
     message: String,
     queue: &Arc<NodeQueue>,
     shared: &Arc<Shared>,
 ) {
-    if leader_is_elsewhere(code) {
-        part.lane.forget_route(queue);
+    if needs_metadata_refresh(code) {
+        part.accumulator.forget_route(queue);
         shared.want_metadata();
     }
     if code == ErrorCode::MessageTooLarge && part.batch.records > 1 {
-        part.lane.refused_as_too_large(part.batch.finished().len());
+        part.accumulator
+            .lower_batch_limit(part.batch.finished().len());
         if may_be_split(&part.batch) {
             split(part, shared);
             return;
@@ -210,11 +212,11 @@ fn refuse(
                 acknowledge(part, written, shared);
                 return;
             }
-            code if is_about_order(code) => {
-                let leads_nowhere = part.lane.out_of_order(&part.batch);
+            code if is_sequence_error(code) => {
+                let is_unrecoverable = part.accumulator.out_of_order(&part.batch);
                 // A transaction cannot continue after an epoch bump.
                 let is_final = shared.transactions.is_some()
-                    && (leads_nowhere || code != ErrorCode::OutOfOrderSequenceNumber);
+                    && (is_unrecoverable || code != ErrorCode::OutOfOrderSequenceNumber);
                 if !is_final {
                     retry(part, format!("{code}: {message}"), Some(code), shared);
                     return;
@@ -225,26 +227,26 @@ fn refuse(
     }
     if code.is_retriable() {
         let why = format!("{code}: {message}");
-        let troubles = shared.cluster.troubles();
-        troubles.refused(part.lane.partition(), &why);
+        let stalls = shared.cluster.stalls();
+        stalls.refused(part.accumulator.partition(), &why);
         retry(part, why, Some(code), shared);
         return;
     }
-    warn!(partition = %part.lane.partition(), %code, message, "a batch was refused");
+    warn!(partition = %part.accumulator.partition(), %code, message, "a batch was refused");
     let error = ProduceError::Broker {
-        partition: part.lane.partition().clone(),
+        partition: part.accumulator.partition().clone(),
         code,
         message,
     };
-    give_up(part.lane, part.batch, error, shared);
+    give_up(part.accumulator, part.batch, error, shared);
 }
 
 /// Splits a batch that exceeds the broker's frame limit, or fails it if it cannot be split.
-pub(super) fn refuse_unsendable(shipped: Shipped, max_payload: usize, shared: &Arc<Shared>) {
-    for part in shipped.parts() {
+pub(super) fn handle_oversized(sent: InFlightBatches, max_payload: usize, shared: &Arc<Shared>) {
+    for part in sent.parts() {
         let size = part.batch.finished().len();
         if part.batch.records > 1 {
-            part.lane.refused_as_too_large(size);
+            part.accumulator.lower_batch_limit(size);
         }
         if may_be_split(&part.batch) {
             split(part, shared);
@@ -257,50 +259,52 @@ pub(super) fn refuse_unsendable(shipped: Shipped, max_payload: usize, shared: &A
 }
 
 fn fail_unsendable(part: Part, reason: String, shared: &Arc<Shared>) {
-    warn!(partition = %part.lane.partition(), reason, "a batch cannot be sent");
+    warn!(partition = %part.accumulator.partition(), reason, "a batch cannot be sent");
     let error = ProduceError::Unsendable {
-        partition: part.lane.partition().clone(),
+        partition: part.accumulator.partition().clone(),
         reason,
     };
-    give_up(part.lane, part.batch, error, shared);
+    give_up(part.accumulator, part.batch, error, shared);
 }
 
 /// The broker deduplicates whole batches, so splitting a possibly written batch would duplicate its
 /// records.
 fn may_be_split(batch: &SealedBatch) -> bool {
-    let would_double = batch.is_unknown && batch.stamp.is_some();
+    let would_double = batch.may_be_written && batch.stamp.is_some();
     batch.records > 1 && !would_double
 }
 
 /// Splits a batch that exceeds the topic's or the frame's limit, and requeues the halves.
 fn split(part: Part, shared: &Arc<Shared>) {
-    let Part { lane, batch, .. } = part;
+    let Part {
+        accumulator, batch, ..
+    } = part;
     debug!(
-        partition = %lane.partition(),
+        partition = %accumulator.partition(),
         bytes = batch.finished().len(),
         records = batch.records,
         "a batch is too large and is split"
     );
     shared.metrics.retries.add(1);
     let outcome = Arc::clone(batch.completion.outcome());
-    put_back(&lane, &outcome, batch.split(), shared);
+    put_back(&accumulator, &outcome, batch.split(), shared);
 }
 
 /// Requeues `batches` without backoff, in place of the batch with this `outcome`.
 fn put_back(
-    lane: &Arc<Lane>,
+    accumulator: &Arc<Accumulator>,
     outcome: &Arc<BatchOutcome>,
     batches: Vec<SealedBatch>,
     shared: &Arc<Shared>,
 ) {
-    match lane.take_back_parts(outcome, batches) {
-        Ok(()) => shared.list(lane),
-        Err(gone) => fail_gone(gone, shared),
+    match accumulator.requeue_parts(outcome, batches) {
+        Ok(()) => shared.list(accumulator),
+        Err(gone) => fail_batches(gone, shared),
     }
 }
 
 /// Whether the error concerns the sequence number or the producer's id and epoch.
-fn is_about_order(code: ErrorCode) -> bool {
+fn is_sequence_error(code: ErrorCode) -> bool {
     matches!(
         code,
         ErrorCode::OutOfOrderSequenceNumber
@@ -318,7 +322,7 @@ fn leader_has_moved(code: ErrorCode) -> bool {
     )
 }
 
-fn leader_is_elsewhere(code: ErrorCode) -> bool {
+fn needs_metadata_refresh(code: ErrorCode) -> bool {
     matches!(
         code,
         ErrorCode::NotLeaderOrFollower
@@ -336,57 +340,64 @@ fn leader_is_elsewhere(code: ErrorCode) -> bool {
 fn retry(mut part: Part, failure: String, code: Option<ErrorCode>, shared: &Arc<Shared>) {
     let settings = &shared.settings;
     let age = part.batch.opened.elapsed();
-    part.batch.is_unknown |= !code.is_some_and(was_not_appended);
+    part.batch.may_be_written |= !code.is_some_and(was_not_appended);
     if part.batch.attempts > settings.retries || age >= settings.delivery_timeout {
         let error = match code {
             Some(code) if part.batch.attempts > settings.retries => ProduceError::Broker {
-                partition: part.lane.partition().clone(),
+                partition: part.accumulator.partition().clone(),
                 code,
                 message: failure,
             },
-            _ => timeout(&part.lane, &part.batch, Some(failure)),
+            _ => timeout(&part.accumulator, &part.batch, Some(failure)),
         };
-        give_up(part.lane, part.batch, error, shared);
+        give_up(part.accumulator, part.batch, error, shared);
         return;
     }
     debug!(
-        partition = %part.lane.partition(),
+        partition = %part.accumulator.partition(),
         attempts = part.batch.attempts,
         failure,
         "retrying a batch"
     );
     shared.metrics.retries.add(1);
     let mut backoff = settings.connection.retry_backoff;
-    if settings.retries >= PLENTY_OF_RETRIES
+    if settings.retries >= MIN_RETRIES_FOR_QUICK_RETRY
         && code.is_none_or(leader_has_moved)
         && shared
             .cluster
             .image()
-            .has_others(part.route.queue.node.broker)
+            .has_other_brokers(part.route.queue.node.broker)
     {
         backoff.first /= 1 << QUICK_RETRIES;
     }
     let wait = wait_after(backoff, part.batch.attempts.saturating_sub(1));
     part.batch.last_failure = Some(failure);
-    let Part { lane, batch, .. } = part;
-    match lane.take_back(batch, wait) {
-        Ok(()) => list_later(lane, wait, shared),
-        Err(gone) => fail_gone(gone, shared),
+    let Part {
+        accumulator, batch, ..
+    } = part;
+    match accumulator.requeue(batch, wait) {
+        Ok(()) => list_later(accumulator, wait, shared),
+        Err(gone) => fail_batches(gone, shared),
     }
 }
 
 /// Fails the batches of a deleted partition or an aborted transaction.
-pub(super) fn fail_gone(gone: Gone, shared: &Arc<Shared>) {
+pub(super) fn fail_batches(gone: FailedBatches, shared: &Arc<Shared>) {
     for (batch, error) in gone.each() {
         fail(batch, error, shared);
     }
 }
 
 /// Fails an in-flight batch, and reschedules its partition.
-fn give_up(lane: Arc<Lane>, batch: SealedBatch, error: ProduceError, shared: &Arc<Shared>) {
-    lane.given_up(&batch);
+fn give_up(
+    accumulator: Arc<Accumulator>,
+    batch: SealedBatch,
+    error: ProduceError,
+    shared: &Arc<Shared>,
+) {
+    accumulator.given_up(&batch);
     fail(batch, error, shared);
-    shared.list(&lane);
+    shared.list(&accumulator);
 }
 
 /// Fails a batch that was removed from its accumulator, and its transaction.
@@ -414,15 +425,19 @@ fn was_not_appended(code: ErrorCode) -> bool {
 }
 
 /// The error for an expired batch.
-pub(super) fn timeout(lane: &Lane, batch: &SealedBatch, failure: Option<String>) -> ProduceError {
+pub(super) fn timeout(
+    accumulator: &Accumulator,
+    batch: &SealedBatch,
+    failure: Option<String>,
+) -> ProduceError {
     ProduceError::DeliveryTimeout {
-        partition: lane.partition().clone(),
+        partition: accumulator.partition().clone(),
         attempts: batch.attempts,
         waited: batch.opened.elapsed(),
         reason: failure
             .or_else(|| batch.last_failure.clone())
             .unwrap_or_else(|| {
-                let reason = if lane.has_route() {
+                let reason = if accumulator.has_route() {
                     "it was never sent"
                 } else {
                     "no leader of the partition is known"
@@ -433,13 +448,13 @@ pub(super) fn timeout(lane: &Lane, batch: &SealedBatch, failure: Option<String>)
 }
 
 /// Reschedules a partition after its backoff.
-fn list_later(lane: Arc<Lane>, wait: Duration, shared: &Arc<Shared>) {
+fn list_later(accumulator: Arc<Accumulator>, wait: Duration, shared: &Arc<Shared>) {
     let later = Arc::downgrade(shared);
     let at = Instant::now() + wait;
     shared.spawn(async move {
         tokio::time::sleep_until(at).await;
         if let Some(shared) = later.upgrade() {
-            shared.list(&lane);
+            shared.list(&accumulator);
         }
     });
 }

@@ -10,19 +10,19 @@ use tokio::runtime::Handle;
 use tokio::sync::Notify;
 use tokio::task::AbortHandle;
 
-use super::clock::Lingering;
-use super::identity::IdentitySource;
-use super::lane::{Lane, Route};
+use super::accumulator::{Accumulator, Route};
+use super::clock::LingerQueue;
+use super::identity::ProducerIdState;
 use super::latency::Latencies;
 use super::memory::Memory;
 use super::node::{self, NodeQueue};
 use super::partitioner::CustomPartitioner;
-use super::settle::fail_gone;
+use super::settle::fail_batches;
 use super::transaction::Transactions;
 use crate::cluster::{Cluster, ClusterImage, Node, Topic};
 use crate::config::ProducerSettings;
 use crate::record::TopicPartition;
-use crate::troubles::NO_LEADER;
+use crate::stalls::NO_LEADER;
 
 /// Numbers the producers of this process.
 static PRODUCERS: AtomicU64 = AtomicU64::new(0);
@@ -30,7 +30,7 @@ static PRODUCERS: AtomicU64 = AtomicU64::new(0);
 thread_local! {
     /// Caches this thread's most recent topic, which saves most records a lock, a hash lookup and a
     /// reference count update. After a producer is dropped, it retains only empty accumulators.
-    static LAST_TOPIC: Cell<Option<Arc<TopicLanes>>> = const { Cell::new(None) };
+    static LAST_TOPIC: Cell<Option<Arc<TopicAccumulators>>> = const { Cell::new(None) };
 }
 
 pub(super) struct Shared {
@@ -42,18 +42,18 @@ pub(super) struct Shared {
     pub(super) cluster: Arc<Cluster>,
     pub(super) memory: Memory,
     pub(super) metrics: Counters,
-    pub(super) identity: IdentitySource,
+    pub(super) identity: ProducerIdState,
     /// Present if the producer has a `transactional.id`.
     pub(super) transactions: Option<Transactions>,
-    pub(super) lingering: Lingering,
+    pub(super) lingering: LingerQueue,
     pub(super) closed: AtomicBool,
     /// Set when a batch fills. The next `send` yields, so that a sender task on the same thread can
     /// send it while the next batch fills.
     pub(super) yield_due: AtomicBool,
-    topics: RwLock<HashMap<Arc<str>, Arc<TopicLanes>>>,
+    topics: RwLock<HashMap<Arc<str>, Arc<TopicAccumulators>>>,
     nodes: Mutex<HashMap<Node, Arc<NodeQueue>>>,
     /// Partitions with batches to send but no known leader.
-    leaderless: Mutex<Vec<Arc<Lane>>>,
+    leaderless: Mutex<Vec<Arc<Accumulator>>>,
     pub(super) metadata_wanted: Notify,
     /// The runtime of `Producer::new`: a task started during a caller's `send` must not end with
     /// that caller's runtime.
@@ -63,72 +63,87 @@ pub(super) struct Shared {
 
 /// A topic's accumulators, one per partition. Replaced when the topic grows or is recreated;
 /// partitions that still exist keep their accumulators.
-pub(super) struct TopicLanes {
+pub(super) struct TopicAccumulators {
     /// The number of the producer that they belong to.
     producer: u64,
     id: TopicId,
     /// The metadata version at creation. Older images are ignored.
     version: u64,
-    pub(super) lanes: Vec<Arc<Lane>>,
+    pub(super) accumulators: Vec<Arc<Accumulator>>,
     /// The partition that records without a key go to at the moment.
     pub(super) sticky: AtomicU32,
     pub(super) next_round: AtomicU32,
     /// The partitions that have a leader, sorted. Read only if `is_partly_available`.
-    led: RwLock<Vec<usize>>,
+    available: RwLock<Vec<usize>>,
     /// Some partitions have a leader, and some have none.
-    are_some_led: AtomicBool,
+    is_partly_available: AtomicBool,
     replaced: AtomicBool,
 }
 
-impl TopicLanes {
+impl TopicAccumulators {
     /// Whether this cached value is still what `shared.topic(name)` would return.
     fn are_of(&self, shared: &Shared, name: &str) -> bool {
         self.producer == shared.number
             && !self.replaced.load(Ordering::Acquire)
             && self
-                .lanes
+                .accumulators
                 .first()
-                .is_some_and(|lane| *lane.partition().topic == *name)
+                .is_some_and(|accumulator| *accumulator.partition().topic == *name)
     }
 
     /// Whether this covers all partitions of `topic`. Stale metadata may list fewer.
     fn fits(&self, topic: &Topic) -> bool {
-        self.id == topic.id && self.lanes.len() >= topic.partitions.len()
+        self.id == topic.id && self.accumulators.len() >= topic.partitions.len()
     }
 
     /// The round-robin partition for `turn`. Skips leaderless partitions, unless all are.
     #[inline]
     pub(super) fn in_turn(&self, turn: usize) -> usize {
-        if self.are_some_led.load(Ordering::Relaxed) {
-            let led = self.led.read().unwrap_or_else(PoisonError::into_inner);
-            if !led.is_empty() {
-                return led[turn % led.len()];
+        if self.is_partly_available.load(Ordering::Relaxed) {
+            let available = self
+                .available
+                .read()
+                .unwrap_or_else(PoisonError::into_inner);
+            if !available.is_empty() {
+                return available[turn % available.len()];
             }
         }
-        turn % self.lanes.len()
+        turn % self.accumulators.len()
     }
 
     /// Returns `index`, or an available partition if `index` has no leader.
     #[inline]
-    pub(super) fn or_led(&self, index: usize) -> usize {
-        match self.are_some_led.load(Ordering::Relaxed) && !self.lanes[index].has_route() {
+    pub(super) fn or_available(&self, index: usize) -> usize {
+        match self.is_partly_available.load(Ordering::Relaxed)
+            && !self.accumulators[index].has_route()
+        {
             true => self.in_turn(index),
             false => index,
         }
     }
 
     fn note_leaders(&self, topic: &Topic) {
-        let partitions = topic.partitions.iter().take(self.lanes.len()).enumerate();
-        let led = partitions.filter_map(|(index, it)| it.leader.map(|_| index));
-        let led: Vec<usize> = led.collect();
-        let are_some_led = !led.is_empty() && led.len() < self.lanes.len();
-        *self.led.write().unwrap_or_else(PoisonError::into_inner) = led;
-        self.are_some_led.store(are_some_led, Ordering::Relaxed);
+        let partitions = topic
+            .partitions
+            .iter()
+            .take(self.accumulators.len())
+            .enumerate();
+        let available = partitions.filter_map(|(index, it)| it.leader.map(|_| index));
+        let available: Vec<usize> = available.collect();
+        let is_partly_available =
+            !available.is_empty() && available.len() < self.accumulators.len();
+        *self
+            .available
+            .write()
+            .unwrap_or_else(PoisonError::into_inner) = available;
+        self.is_partly_available
+            .store(is_partly_available, Ordering::Relaxed);
     }
 
     /// The accumulator of a partition, if the topic is known to have it.
-    pub(super) fn lane(&self, partition: PartitionIndex) -> Option<&Arc<Lane>> {
-        self.lanes.get(usize::try_from(partition.get()).ok()?)
+    pub(super) fn accumulator(&self, partition: PartitionIndex) -> Option<&Arc<Accumulator>> {
+        self.accumulators
+            .get(usize::try_from(partition.get()).ok()?)
     }
 }
 
@@ -167,13 +182,13 @@ impl Shared {
             number: PRODUCERS.fetch_add(1, Ordering::Relaxed),
             partitioner,
             memory: Memory::new(settings.buffer_bytes),
-            lingering: Lingering::new(settings.linger),
+            lingering: LingerQueue::new(settings.linger),
             transactions: (settings.transactions.clone())
                 .map(|it| Transactions::new(it, Arc::clone(&cluster))),
             settings,
             cluster,
             metrics: Counters::default(),
-            identity: IdentitySource::default(),
+            identity: ProducerIdState::default(),
             closed: AtomicBool::new(false),
             yield_due: AtomicBool::new(false),
             topics: RwLock::new(HashMap::new()),
@@ -186,7 +201,7 @@ impl Shared {
     }
 
     /// The accumulators of a topic, if its metadata is known.
-    pub(super) fn topic(&self, name: &str) -> Option<Arc<TopicLanes>> {
+    pub(super) fn topic(&self, name: &str) -> Option<Arc<TopicAccumulators>> {
         let topics = self.topics.read().unwrap_or_else(PoisonError::into_inner);
         topics.get(name).cloned()
     }
@@ -197,7 +212,7 @@ impl Shared {
     pub(super) fn with_topic<T>(
         &self,
         name: &str,
-        act: impl FnOnce(&TopicLanes) -> T,
+        act: impl FnOnce(&TopicAccumulators) -> T,
     ) -> Option<T> {
         // Take the cached value out, because `act` runs the user's partitioner, which may re-enter.
         // Both `try_with` calls fail during thread teardown.
@@ -212,22 +227,22 @@ impl Shared {
     }
 
     /// The accumulators of all topics.
-    pub(super) fn lanes(&self) -> Vec<Arc<Lane>> {
+    pub(super) fn accumulators(&self) -> Vec<Arc<Accumulator>> {
         let topics = self.topics.read().unwrap_or_else(PoisonError::into_inner);
         topics
             .values()
-            .flat_map(|topic| topic.lanes.iter().cloned())
+            .flat_map(|topic| topic.accumulators.iter().cloned())
             .collect()
     }
 
     /// Schedules a partition that has batches to send: adds it to its node's ready list, or
     /// requests metadata if it has no leader.
-    pub(super) fn list(&self, lane: &Arc<Lane>) {
-        match lane.claim_listing() {
+    pub(super) fn list(&self, accumulator: &Arc<Accumulator>) {
+        match accumulator.claim_listing() {
             None => {}
-            Some(Some(queue)) => queue.push(Arc::clone(lane)),
+            Some(Some(queue)) => queue.push(Arc::clone(accumulator)),
             Some(None) => {
-                self.leaderless().push(Arc::clone(lane));
+                self.leaderless().push(Arc::clone(accumulator));
                 self.want_metadata();
             }
         }
@@ -242,80 +257,84 @@ impl Shared {
     }
 
     /// Requests metadata if a broker is unresponsive, since it may have been fenced.
-    pub(super) fn ask_about_silent_brokers(&self) {
+    pub(super) fn check_unresponsive_brokers(&self) {
         let image = self.cluster.image();
         let nodes = self.nodes.lock().unwrap_or_else(PoisonError::into_inner);
         for (node, queue) in nodes.iter() {
             let is_listed = image.brokers.contains_key(&node.broker);
-            if queue.is_silent() && is_listed && image.has_others(node.broker) {
+            if queue.is_silent() && is_listed && image.has_other_brokers(node.broker) {
                 self.want_metadata();
             }
         }
     }
 
     /// Whether a broker is unresponsive or unreachable, but still listed as live.
-    pub(super) fn misses_a_broker(&self, image: &ClusterImage) -> bool {
+    pub(super) fn has_unresponsive_broker(&self, image: &ClusterImage) -> bool {
         let nodes = self.nodes.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut missed = nodes.values().filter(|queue| queue.is_missed());
+        let mut missed = nodes.values().filter(|queue| queue.is_unresponsive());
         image.brokers.len() > 1 && missed.any(|it| image.brokers.contains_key(&it.node.broker))
     }
 
-    pub(super) fn has_leaderless_lanes(&self) -> bool {
+    pub(super) fn has_leaderless_partitions(&self) -> bool {
         !self.leaderless().is_empty()
     }
 
     /// Creates accumulators for a new topic or its new partitions. Removes the surplus ones if the
     /// topic was recreated with fewer partitions.
-    pub(super) fn learn_topic(self: &Arc<Self>, topic: &Topic, version: u64) -> Arc<TopicLanes> {
+    pub(super) fn learn_topic(
+        self: &Arc<Self>,
+        topic: &Topic,
+        version: u64,
+    ) -> Arc<TopicAccumulators> {
         let known = self.topic(&topic.name);
         if let Some(known) = known.clone().filter(|known| known.version > version) {
             return known;
         }
-        let lanes = known
+        let accumulators = known
             .filter(|known| known.fits(topic))
             .unwrap_or_else(|| self.replace_topic(topic, version));
-        self.route_topic(&lanes, topic);
-        lanes
+        self.route_topic(&accumulators, topic);
+        accumulators
     }
 
-    fn replace_topic(self: &Arc<Self>, topic: &Topic, version: u64) -> Arc<TopicLanes> {
+    fn replace_topic(self: &Arc<Self>, topic: &Topic, version: u64) -> Arc<TopicAccumulators> {
         let mut topics = self.topics.write().unwrap_or_else(PoisonError::into_inner);
         let known = topics.get(&topic.name);
         // Another caller may have been faster.
         if let Some(known) = known.filter(|it| it.version > version || it.fits(topic)) {
             return Arc::clone(known);
         }
-        let mut lanes = known.map_or_else(Vec::new, |known| {
+        let mut accumulators = known.map_or_else(Vec::new, |known| {
             known.replaced.store(true, Ordering::Release);
-            known.lanes.clone()
+            known.accumulators.clone()
         });
-        let gone = lanes.split_off(lanes.len().min(topic.partitions.len()));
-        for index in lanes.len()..topic.partitions.len() {
+        let gone = accumulators.split_off(accumulators.len().min(topic.partitions.len()));
+        for index in accumulators.len()..topic.partitions.len() {
             let index = i32::try_from(index).expect("partition counts are i32 on the wire");
             let partition =
                 TopicPartition::new(Arc::clone(&topic.name), PartitionIndex::new(index));
-            lanes.push(Arc::new(match self.transactions {
-                Some(_) => Lane::new(partition, None).outside_of_transactions(),
-                None => Lane::new(partition, self.identity.current()),
+            accumulators.push(Arc::new(match self.transactions {
+                Some(_) => Accumulator::new(partition, None).outside_of_transactions(),
+                None => Accumulator::new(partition, self.identity.current()),
             }));
         }
-        let lanes = Arc::new(TopicLanes {
+        let accumulators = Arc::new(TopicAccumulators {
             producer: self.number,
             id: topic.id,
             version,
-            lanes,
+            accumulators,
             sticky: AtomicU32::new(0),
             next_round: AtomicU32::new(0),
-            led: RwLock::default(),
-            are_some_led: AtomicBool::new(false),
+            available: RwLock::default(),
+            is_partly_available: AtomicBool::new(false),
             replaced: AtomicBool::new(false),
         });
-        topics.insert(Arc::clone(&topic.name), Arc::clone(&lanes));
+        topics.insert(Arc::clone(&topic.name), Arc::clone(&accumulators));
         drop(topics);
-        for lane in gone {
-            fail_gone(lane.partition_removed(topic.partitions.len()), self);
+        for accumulator in gone {
+            fail_batches(accumulator.partition_removed(topic.partitions.len()), self);
         }
-        lanes
+        accumulators
     }
 
     /// Routes every partition to its current leader.
@@ -327,45 +346,54 @@ impl Shared {
         }
         // To preserve order, nothing goes to a new leader while requests to the old one are in
         // flight. Abandon them if that broker is no longer live.
-        for queue in self.lanes().iter().filter_map(|lane| lane.held_up_by()) {
+        for queue in self
+            .accumulators()
+            .iter()
+            .filter_map(|accumulator| accumulator.blocking_old_leader())
+        {
             if !image.brokers.contains_key(&queue.node.broker) {
                 queue.given_up.notify_one();
             }
         }
         // A separate statement: in the `for` expression, the guard would live until the loop ends.
         let leaderless = std::mem::take(&mut *self.leaderless());
-        for lane in leaderless {
-            if image.is_leaderless(lane.partition()) {
-                let troubles = self.cluster.troubles();
-                troubles.refused(lane.partition(), &NO_LEADER);
+        for accumulator in leaderless {
+            if image.is_leaderless(accumulator.partition()) {
+                let stalls = self.cluster.stalls();
+                stalls.refused(accumulator.partition(), &NO_LEADER);
             }
-            lane.unlist();
-            self.list(&lane);
+            accumulator.unlist();
+            self.list(&accumulator);
         }
     }
 
-    fn route_topic(self: &Arc<Self>, lanes: &TopicLanes, topic: &Topic) {
-        lanes.note_leaders(topic);
-        for (lane, partition) in lanes.lanes.iter().zip(&topic.partitions) {
-            lane.set_route(partition.leader.map(|node| Route {
+    fn route_topic(self: &Arc<Self>, accumulators: &TopicAccumulators, topic: &Topic) {
+        accumulators.note_leaders(topic);
+        for (accumulator, partition) in accumulators.accumulators.iter().zip(&topic.partitions) {
+            accumulator.set_route(partition.leader.map(|node| Route {
                 queue: self.node_queue(node),
                 topic_id: topic.id,
                 leader_epoch: partition.leader_epoch,
             }));
-            self.list(lane);
+            self.list(accumulator);
         }
     }
 
     /// Follows a broker's hint that another shard, or another broker, has the partition.
-    pub(super) fn reroute(self: &Arc<Self>, lane: &Arc<Lane>, node: Node, old: &Route) {
+    pub(super) fn reroute(
+        self: &Arc<Self>,
+        accumulator: &Arc<Accumulator>,
+        node: Node,
+        old: &Route,
+    ) {
         let is_same_leader = node.broker == old.queue.node.broker;
-        lane.set_route(Some(Route {
+        accumulator.set_route(Some(Route {
             queue: self.node_queue(node),
             topic_id: old.topic_id,
             leader_epoch: old.leader_epoch.filter(|_| is_same_leader),
         }));
         self.want_metadata();
-        self.list(lane);
+        self.list(accumulator);
     }
 
     /// Returns a node's queue, spawning its sender task on first use.
@@ -396,12 +424,12 @@ impl Shared {
         for task in tasks {
             task.abort();
         }
-        for lane in self.lanes() {
-            lane.close();
+        for accumulator in self.accumulators() {
+            accumulator.close();
         }
     }
 
-    fn leaderless(&self) -> MutexGuard<'_, Vec<Arc<Lane>>> {
+    fn leaderless(&self) -> MutexGuard<'_, Vec<Arc<Accumulator>>> {
         self.leaderless
             .lock()
             .unwrap_or_else(PoisonError::into_inner)

@@ -28,7 +28,7 @@ use crate::producer::Producer;
 use crate::record::{ConsumerRecord, TopicPartition};
 
 /// After this many consecutive aborts of processed records, the failure is considered permanent.
-const MOST_ABORTS: u32 = 10;
+const MAX_CONSECUTIVE_ABORTS: u32 = 10;
 
 /// The commit interval when idle. Positions still advance past markers and aborted records.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
@@ -87,7 +87,7 @@ pub struct Transform {
 }
 
 /// Why a transaction takes no more records.
-enum Pause {
+enum CommitReason {
     Due,
     /// Partitions must be revoked.
     Rebalance,
@@ -121,7 +121,7 @@ impl Transform {
             consumer,
             output: Output {
                 producer,
-                refusal: OnceLock::new(),
+                record_error: OnceLock::new(),
             },
             commit_interval: settings.commit_interval,
             backoff,
@@ -151,14 +151,14 @@ impl Transform {
         let mut stop = pin!(stop);
         let (mut aborts, mut backoff) = (0, Backoff::new(self.backoff));
         let mut has_failed = false;
-        self.undo().await?;
+        self.roll_back().await?;
         loop {
             self.output.producer.begin()?;
             self.is_unsettled = true;
             self.has_processed = false;
             let (pause, committed) = match self.process(stop.as_mut(), &mut function).await {
                 Ok(pause) => (pause, self.commit().await),
-                Err(error) => (Pause::Due, Err(error)),
+                Err(error) => (CommitReason::Due, Err(error)),
             };
             match committed {
                 Ok(has_moved) if has_moved => {
@@ -168,9 +168,9 @@ impl Transform {
                 Ok(_) => {}
                 Err(TransformError::Transaction(last)) if last.remedy() == Remedy::Abort => {
                     warn!(error = %last, "a transaction is aborted: its records are processed again");
-                    self.undo().await?;
+                    self.roll_back().await?;
                     aborts += u32::from(self.has_processed);
-                    if aborts == MOST_ABORTS {
+                    if aborts == MAX_CONSECUTIVE_ABORTS {
                         return Err(TransformError::NoProgress { aborts, last });
                     }
                     if std::mem::replace(&mut has_failed, true) {
@@ -182,16 +182,16 @@ impl Transform {
                 }
                 Err(error) => {
                     // Abort now, so that consumers are not blocked until the next run.
-                    if let Err(error) = self.undo().await {
+                    if let Err(error) = self.roll_back().await {
                         warn!(%error, "the transaction is not aborted yet");
                     }
                     return Err(error);
                 }
             }
             match pause {
-                Pause::Due => {}
-                Pause::Rebalance => self.rebalance().await?,
-                Pause::Stop => return Ok(()),
+                CommitReason::Due => {}
+                CommitReason::Rebalance => self.rebalance().await?,
+                CommitReason::Stop => return Ok(()),
             }
         }
     }
@@ -204,23 +204,23 @@ impl Transform {
             ConsumerRecord,
             &Output,
         ) -> Result<(), Box<dyn Error + Send + Sync>>,
-    ) -> Result<Pause, TransformError> {
+    ) -> Result<CommitReason, TransformError> {
         // One poll's records may span many transactions, so reset the poll timeout and check for a
         // rebalance.
         if !self.waiting.is_empty() && self.consumer.must_rebalance().await? {
-            return Ok(Pause::Rebalance);
+            return Ok(CommitReason::Rebalance);
         }
         // The interval counts from the first record.
         let mut due: Option<Instant> = None;
         loop {
             if poll_fn(|context| Poll::Ready(stop.as_mut().poll(context).is_ready())).await {
-                return Ok(Pause::Stop);
+                return Ok(CommitReason::Stop);
             }
             if let Some(record) = self.waiting.pop_front() {
                 let due = *due.get_or_insert_with(|| Instant::now() + self.commit_interval);
                 self.apply(function, record).await?;
                 if Instant::now() >= due {
-                    return Ok(Pause::Due);
+                    return Ok(CommitReason::Due);
                 }
                 continue;
             }
@@ -229,12 +229,12 @@ impl Transform {
             });
             let polled = tokio::select! {
                 biased;
-                () = &mut stop => return Ok(Pause::Stop),
+                () = &mut stop => return Ok(CommitReason::Stop),
                 polled = self.consumer.poll_until_rebalance(wait) => polled?,
             };
             match polled {
-                None => return Ok(Pause::Rebalance),
-                Some(records) if records.is_empty() => return Ok(Pause::Due),
+                None => return Ok(CommitReason::Rebalance),
+                Some(records) if records.is_empty() => return Ok(CommitReason::Due),
                 Some(records) => self.waiting = records.into(),
             }
         }
@@ -253,9 +253,9 @@ impl Transform {
         let partition = TopicPartition::new(record.topic.clone(), record.partition);
         let offset = record.offset;
         let returned = function(record, &self.output).await;
-        let source = match (returned, self.output.refusal.take()) {
+        let source = match (returned, self.output.record_error.take()) {
             (Ok(()), None) => return Ok(()),
-            (Ok(()), Some(refusal)) => refusal.into(),
+            (Ok(()), Some(record_error)) => record_error.into(),
             (Err(source), Some(_)) => source,
             (Err(source), None) => match self.output.producer.transaction_failure() {
                 Some(failure) => return Err(failure.into()),
@@ -296,7 +296,7 @@ impl Transform {
 
     /// Returns whether the committed offsets advanced.
     async fn commit(&mut self) -> Result<bool, TransformError> {
-        let offsets = self.consumer.offsets_but(self.first_waiting());
+        let offsets = self.consumer.offsets_with_overrides(self.first_waiting());
         let has_moved = !offsets.are_committed();
         self.output.producer.commit_offsets(offsets)?;
         self.output.producer.commit().await?;
@@ -306,12 +306,12 @@ impl Transform {
 
     /// Aborts a transaction that is not known to have committed, and rewinds to the committed
     /// offsets.
-    async fn undo(&mut self) -> Result<(), TransformError> {
+    async fn roll_back(&mut self) -> Result<(), TransformError> {
         if self.is_unsettled {
             self.abort().await?;
             self.consumer.rewind().await?;
             self.waiting.clear();
-            self.output.refusal.take();
+            self.output.record_error.take();
             self.is_unsettled = false;
         }
         Ok(())

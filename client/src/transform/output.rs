@@ -11,7 +11,7 @@ use crate::producer::Producer;
 pub struct Output {
     pub(super) producer: Producer,
     /// Set if the current call produced a record that can never be sent.
-    pub(super) refusal: OnceLock<ProduceError>,
+    pub(super) record_error: OnceLock<ProduceError>,
 }
 
 impl Output {
@@ -26,8 +26,8 @@ impl Output {
         let sent = self.producer.send(record).await.map(drop);
         if let Err(error) = &sent {
             self.producer.fail_transaction(error.clone().into());
-            if error.lies_with_the_record() {
-                self.refusal.get_or_init(|| error.clone());
+            if error.is_caused_by_record() {
+                self.record_error.get_or_init(|| error.clone());
             }
         }
         sent

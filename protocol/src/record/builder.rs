@@ -11,7 +11,7 @@ use super::header::{
     Attributes, BATCH_HEADER_BYTES, BATCH_MAGIC, BATCH_PREFIX_BYTES, BatchHeader, CRC_COVERS_FROM,
 };
 use super::records::Header;
-use super::varint::{Numbers, put_varint, varint_length, varlong_length};
+use super::varint::{VarintBuffer, put_varint, varint_length, varlong_length};
 use crate::{Compression, ProducerEpoch, ProducerId, Sequence, Timestamp};
 
 /// The largest batch that is built, before compression: 1 GiB. The format's own limit is 2 GiB;
@@ -159,7 +159,7 @@ impl BatchBuilder {
         let out = &mut self.buffer;
         // Write the varints before the key, and before the value, in one piece each. All lengths
         // fit in an i32, since their sum is below `MAX_BATCH_BYTES`.
-        let mut numbers = Numbers::default();
+        let mut numbers = VarintBuffer::default();
         numbers.push(body as i64);
         numbers.push(0);
         numbers.push(timestamp_delta);
@@ -168,7 +168,7 @@ impl BatchBuilder {
             numbers.push(key.len() as i64);
             out.extend_from_slice(numbers.bytes());
             out.extend_from_slice(key);
-            numbers = Numbers::default();
+            numbers = VarintBuffer::default();
         } else {
             numbers.push(-1);
         }
@@ -181,13 +181,13 @@ impl BatchBuilder {
             put_headers(out, headers);
         }
         if self.buffer.len() - self.checksummed >= CHECKSUM_STRIDE {
-            self.follow_with_checksum();
+            self.update_crc();
         }
         Ok(Some(offset_delta))
     }
 
     /// Compressed batches are checksummed after compression.
-    fn follow_with_checksum(&mut self) {
+    fn update_crc(&mut self) {
         if self.compressor.codec() == Compression::None {
             let waiting = &self.buffer[self.checksummed..];
             self.records_crc = crc32c::crc32c_append(self.records_crc, waiting);

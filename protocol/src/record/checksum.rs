@@ -43,7 +43,7 @@ const CYCLE: usize = (1 << 31) - 1;
 /// If B is 2 GiB or longer.
 #[must_use]
 pub fn join(first: u32, second: u32, second_bytes: usize) -> u32 {
-    behind(first, second_bytes) ^ second
+    shift_crc(first, second_bytes) ^ second
 }
 
 /// Computes crc(A) from crc(AB) and crc(B).
@@ -53,7 +53,7 @@ pub fn join(first: u32, second: u32, second_bytes: usize) -> u32 {
 #[must_use]
 pub fn first_piece(both: u32, second: u32, second_bytes: usize) -> u32 {
     assert!(second_bytes <= CYCLE, "batches are smaller");
-    behind(both ^ second, CYCLE - second_bytes)
+    shift_crc(both ^ second, CYCLE - second_bytes)
 }
 
 /// Computes crc(B) from crc(AB) and crc(A).
@@ -62,11 +62,11 @@ pub fn first_piece(both: u32, second: u32, second_bytes: usize) -> u32 {
 /// If B is 2 GiB or longer.
 #[must_use]
 pub fn second_piece(both: u32, first: u32, second_bytes: usize) -> u32 {
-    behind(first, second_bytes) ^ both
+    shift_crc(first, second_bytes) ^ both
 }
 
 /// Multiplies a CRC by x^8 for each of `bytes` appended bytes.
-fn behind(piece: u32, bytes: usize) -> u32 {
+fn shift_crc(piece: u32, bytes: usize) -> u32 {
     assert!(bytes <= CYCLE, "batches are smaller");
     let ones = (0..POWERS.len()).filter(|index| (bytes >> index) & 1 == 1);
     ones.fold(piece, |piece, index| multiply(POWERS[index], piece))
@@ -85,13 +85,13 @@ mod tests {
             for split in [0, 1, length / 3, length] {
                 let split = split.min(length);
                 let (first, second) = bytes[..length].split_at(split);
-                let behind = second.len();
+                let shift_crc = second.len();
                 let (first, second) = (crc32c::crc32c(first), crc32c::crc32c(second));
                 let both = crc32c::crc32c(&bytes[..length]);
                 let context = format!("{split} of {length}");
-                assert_eq!(join(first, second, behind), both, "{context}");
-                assert_eq!(first_piece(both, second, behind), first, "{context}");
-                assert_eq!(second_piece(both, first, behind), second, "{context}");
+                assert_eq!(join(first, second, shift_crc), both, "{context}");
+                assert_eq!(first_piece(both, second, shift_crc), first, "{context}");
+                assert_eq!(second_piece(both, first, shift_crc), second, "{context}");
             }
         }
     }

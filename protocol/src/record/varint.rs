@@ -57,7 +57,7 @@ pub(crate) fn put_unsigned(out: &mut BytesMut, value: u64) {
 /// Buffers up to six varints for a single write. A capacity check per varint would cost more than
 /// encoding it.
 #[derive(Default)]
-pub(super) struct Numbers {
+pub(super) struct VarintBuffer {
     bytes: [u8; 32],
     length: usize,
 }
@@ -65,7 +65,7 @@ pub(super) struct Numbers {
 // A record's: length, attributes, timestamp, offset, and the lengths of key and value.
 const _: () = assert!(4 * MAX_VARINT_BYTES + 1 + MAX_VARLONG_BYTES <= 32);
 
-impl Numbers {
+impl VarintBuffer {
     /// Appends a number as [`put_varlong`] does.
     #[inline]
     pub(super) fn push(&mut self, value: i64) {

@@ -34,7 +34,7 @@ pub(crate) struct ConsumeArguments {
         value_name = "PLACE",
         allow_hyphen_values = true
     )]
-    from: Place,
+    from: StartPosition,
     /// Start with the last COUNT records of each partition.
     #[arg(long, value_name = "COUNT", conflicts_with = "from")]
     last: Option<u32>,
@@ -90,9 +90,9 @@ impl ConsumeArguments {
     }
 
     /// Where to begin.
-    pub(super) fn start(&self) -> Place {
+    pub(super) fn start(&self) -> StartPosition {
         self.last
-            .map_or(self.from, |count| Place::Last(count.into()))
+            .map_or(self.from, |count| StartPosition::Last(count.into()))
     }
 }
 
@@ -118,7 +118,7 @@ impl FromStr for TopicArgument {
 
 /// Where `consume` begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Place {
+pub(crate) enum StartPosition {
     Beginning,
     End,
     Offset(i64),
@@ -127,7 +127,7 @@ pub(crate) enum Place {
     Time(Moment),
 }
 
-impl FromStr for Place {
+impl FromStr for StartPosition {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
@@ -178,12 +178,12 @@ mod tests {
 
     #[test]
     fn places_are_read() {
-        let place = |text: &str| text.parse::<Place>();
-        assert_eq!(place("beginning"), Ok(Place::Beginning));
-        assert_eq!(place("end"), Ok(Place::End));
-        assert_eq!(place("17"), Ok(Place::Offset(17)));
-        assert_eq!(place("-17"), Ok(Place::Last(17)));
-        let time = Place::Time(Moment(1_700_000_000_000));
+        let place = |text: &str| text.parse::<StartPosition>();
+        assert_eq!(place("beginning"), Ok(StartPosition::Beginning));
+        assert_eq!(place("end"), Ok(StartPosition::End));
+        assert_eq!(place("17"), Ok(StartPosition::Offset(17)));
+        assert_eq!(place("-17"), Ok(StartPosition::Last(17)));
+        let time = StartPosition::Time(Moment(1_700_000_000_000));
         assert_eq!(place("@1700000000000"), Ok(time));
         assert_eq!(place("s@1700000000000"), Ok(time));
         for wrong in ["", "@", "start", "@soon", "1.5", "e@5", "-99999999999"] {
@@ -200,7 +200,7 @@ mod tests {
         let kcat = kcat.unwrap();
         assert_eq!(names(&kcat), ["orders"]);
         assert_eq!(kcat.partition, [2]);
-        assert_eq!(kcat.start(), Place::Last(10));
+        assert_eq!(kcat.start(), StartPosition::Last(10));
         assert_eq!((kcat.max_messages, kcat.exit_at_end), (Some(5), true));
         assert!(kcat.quiet);
         assert_eq!(kcat.template, Some("%s\n".parse().unwrap()));
@@ -217,10 +217,10 @@ mod tests {
 
     #[test]
     fn the_last_records_are_a_start_of_their_own() {
-        assert_eq!(arguments(&["t"]).unwrap().start(), Place::Beginning);
+        assert_eq!(arguments(&["t"]).unwrap().start(), StartPosition::Beginning);
         assert_eq!(
             arguments(&["t", "--last", "3"]).unwrap().start(),
-            Place::Last(3)
+            StartPosition::Last(3)
         );
         assert!(arguments(&["t", "--last", "3", "--from", "end"]).is_none());
     }

@@ -7,11 +7,11 @@ use std::time::{Duration, Instant};
 use anyhow::bail;
 use corelog_client::{ClientConfig, Consumer, GroupConsumer, Offset, SeekTo, TopicPartition};
 
-use super::arguments::{ConsumeArguments, Place};
+use super::arguments::{ConsumeArguments, StartPosition};
 use super::printer::Printer;
 use super::selection::{Selection, Subscription};
 use super::{POLL, admin, partition_of};
-use crate::args::{Contradiction, Global};
+use crate::args::{Global, UsageError};
 use crate::interrupt::Interrupt;
 use crate::output;
 
@@ -22,10 +22,10 @@ pub(super) async fn consume(
     interrupt: &mut Interrupt,
 ) -> anyhow::Result<ExitCode> {
     let reset = match arguments.start() {
-        Place::Beginning => "earliest",
-        Place::End => "latest",
-        Place::Offset(_) | Place::Last(_) | Place::Time(_) => {
-            return Err(Contradiction(format!(
+        StartPosition::Beginning => "earliest",
+        StartPosition::End => "latest",
+        StartPosition::Offset(_) | StartPosition::Last(_) | StartPosition::Time(_) => {
+            return Err(UsageError(format!(
                 "a group goes on from where it has come to, and {} cannot change that: \
                  `corelog group reset-offsets {group}` can. With --group, --from is `beginning` or `end`",
                 arguments.start_flag()
@@ -35,7 +35,7 @@ pub(super) async fn consume(
     };
     for name in ["group.id", "auto.offset.reset"] {
         if global.client_settings.iter().any(|it| it.name == name) {
-            return Err(Contradiction(format!(
+            return Err(UsageError(format!(
                 "-X {name} contradicts --group and --from, which say the same: leave it out"
             ))
             .into());
@@ -54,7 +54,7 @@ pub(super) async fn consume(
         () = interrupt.came() => return Ok(ExitCode::SUCCESS),
     };
     let (mut consumer, ends) = opened;
-    let mut reading = Reading {
+    let mut reading = GroupReader {
         left: arguments.max_messages.unwrap_or(u64::MAX),
         ends,
         printer,
@@ -121,7 +121,7 @@ async fn ends(
         .await?)
 }
 
-struct Reading {
+struct GroupReader {
     /// How many lines may still be printed.
     left: u64,
     ends: Option<HashMap<TopicPartition, Offset>>,
@@ -137,7 +137,7 @@ struct Reading {
 /// A member with no assignment after this long assumes that other members own all partitions.
 const ASSIGNED_WITHIN: Duration = Duration::from_secs(15);
 
-impl Reading {
+impl GroupReader {
     async fn read(&mut self, consumer: &mut GroupConsumer) -> anyhow::Result<()> {
         while self.left > 0 && !self.is_at_end(consumer)? {
             for record in consumer.poll(POLL).await? {

@@ -18,7 +18,7 @@ use corelog_client::{
 
 use crate::args::Global;
 use crate::interrupt::Interrupt;
-use arguments::{ConsumeArguments, Place};
+use arguments::{ConsumeArguments, StartPosition};
 use printer::Printer;
 use selection::Selection;
 
@@ -95,12 +95,12 @@ async fn admin(config: &ClientConfig) -> Result<Admin, ConnectError> {
 async fn starts(
     consumer: &Consumer,
     partitions: &[TopicPartition],
-    place: Place,
+    place: StartPosition,
 ) -> anyhow::Result<Vec<(TopicPartition, SeekTo)>> {
     let start = match place {
-        Place::Beginning => SeekTo::Beginning,
-        Place::End => SeekTo::End,
-        Place::Offset(offset) => {
+        StartPosition::Beginning => SeekTo::Beginning,
+        StartPosition::End => SeekTo::End,
+        StartPosition::Offset(offset) => {
             let beginnings = consumer.beginning_offsets(partitions).await?;
             let ends = consumer.end_offsets(partitions).await?;
             for partition in partitions {
@@ -114,8 +114,8 @@ async fn starts(
             }
             SeekTo::Offset(Offset::new(offset))
         }
-        Place::Time(time) => SeekTo::Timestamp(Timestamp::new(time.0)),
-        Place::Last(count) => {
+        StartPosition::Time(time) => SeekTo::Timestamp(Timestamp::new(time.0)),
+        StartPosition::Last(count) => {
             let beginnings = consumer.beginning_offsets(partitions).await?;
             let ends = consumer.end_offsets(partitions).await?;
             let starts = ends.into_iter().map(|(partition, end)| {

@@ -11,8 +11,8 @@ use tokio::task::JoinHandle;
 
 use super::arguments::ConsumeArguments;
 use super::template::Template;
-use crate::args::{Contradiction, Format};
-use crate::json_record::Printed;
+use crate::args::{Format, UsageError};
+use crate::json_record::OutputRecord;
 
 /// How long an interrupted command waits for a pending write, so that the last line is complete.
 const LAST_LINES: Duration = Duration::from_secs(1);
@@ -34,11 +34,11 @@ enum Form {
 }
 
 impl Printer {
-    pub(super) fn new(arguments: &ConsumeArguments, format: Format) -> Result<Self, Contradiction> {
+    pub(super) fn new(arguments: &ConsumeArguments, format: Format) -> Result<Self, UsageError> {
         let form = match (format, &arguments.template) {
             (Format::Json, None) => Form::Json,
             (Format::Json, Some(_)) => {
-                return Err(Contradiction(
+                return Err(UsageError(
                     "--template says how text is printed, and --format json prints none: leave one out"
                         .to_owned(),
                 ));
@@ -62,7 +62,7 @@ impl Printer {
         match &self.form {
             Form::Text { template, null } => template.write(record, null, &mut self.out),
             Form::Json => {
-                serde_json::to_writer(&mut self.out, &Printed::from(record))?;
+                serde_json::to_writer(&mut self.out, &OutputRecord::from(record))?;
                 self.out.push(b'\n');
             }
         }

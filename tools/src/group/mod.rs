@@ -133,7 +133,7 @@ async fn delete(admin: &Admin, names: &[String], format: Format) -> anyhow::Resu
 }
 
 #[derive(Serialize)]
-struct Forgotten<'a> {
+struct DeletedOffset<'a> {
     topic: &'a str,
     partition: i32,
 }
@@ -176,7 +176,7 @@ async fn delete_offsets(
     }
     let outcomes = admin.delete_group_offsets(group, &partitions).await?;
     let (forgotten, failures) = output::split(partitions.iter().map(|partition| {
-        outcomes[partition].clone().map(|()| Forgotten {
+        outcomes[partition].clone().map(|()| DeletedOffset {
             topic: &partition.topic,
             partition: partition.partition.get(),
         })

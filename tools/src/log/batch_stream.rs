@@ -73,7 +73,7 @@ impl Batch {
 
 /// The position from which the bytes do not parse as batches.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Broken {
+pub(crate) struct FramingError {
     pub(crate) position: u64,
     pub(crate) reason: BatchError,
 }
@@ -109,7 +109,7 @@ impl BatchStream {
         &mut self,
         mut bytes: &[u8],
         mut each: impl FnMut(&Batch),
-    ) -> Result<(), Broken> {
+    ) -> Result<(), FramingError> {
         while !bytes.is_empty() {
             bytes = match self.under_way.take() {
                 None => self.feed_head(bytes)?,
@@ -137,7 +137,7 @@ impl BatchStream {
         Ok(())
     }
 
-    fn feed_head<'a>(&mut self, bytes: &'a [u8]) -> Result<&'a [u8], Broken> {
+    fn feed_head<'a>(&mut self, bytes: &'a [u8]) -> Result<&'a [u8], FramingError> {
         let missing = BATCH_HEADER_BYTES - self.seen;
         let (part, rest) = bytes.split_at(missing.min(bytes.len()));
         self.head[self.seen..self.seen + part.len()].copy_from_slice(part);
@@ -177,7 +177,7 @@ impl BatchStream {
     }
 
     /// Ends the stream. Fails in the middle of a batch.
-    pub(crate) fn finish(&self) -> Result<(), Broken> {
+    pub(crate) fn finish(&self) -> Result<(), FramingError> {
         match &self.under_way {
             _ if self.seen == 0 => Ok(()),
             batch => Err(self.broken(BatchError::Truncated {
@@ -189,8 +189,8 @@ impl BatchStream {
         }
     }
 
-    fn broken(&self, reason: BatchError) -> Broken {
-        Broken {
+    fn broken(&self, reason: BatchError) -> FramingError {
+        FramingError {
             position: self.position,
             reason,
         }

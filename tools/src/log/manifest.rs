@@ -7,7 +7,7 @@ use corelog_broker::log::inspect::SegmentManifest;
 use corelog_protocol::Offset;
 
 use super::batch_stream::{Batch, BatchStream};
-use super::place::{PartitionFolder, SegmentFile};
+use super::place::{PartitionDirectory, SegmentFile};
 use super::sequential::SequentialFile;
 
 /// Offsets that no segment holds, up to the base offset of the next one.
@@ -91,7 +91,7 @@ fn first_batch(segment: &SegmentFile) -> io::Result<Option<Batch>> {
 
 /// Whether a repair has quarantined files of this partition. Without a manifest, startup accepts
 /// that as the cause of a hole.
-pub(crate) fn was_repaired(folder: &PartitionFolder) -> bool {
+pub(crate) fn was_repaired(folder: &PartitionDirectory) -> bool {
     let prefix = format!("{}-", folder.name());
     let kept = fs::read_dir(folder.path.join("../../quarantine"));
     let mut kept = kept.into_iter().flatten().flatten();

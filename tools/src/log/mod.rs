@@ -3,20 +3,20 @@
 //! No length read from disk is trusted: files are read in fixed-size chunks and memory use is
 //! bounded. Formats: `broker/docs/on_disk_format.md`.
 
-mod aborted_list;
 pub(crate) mod arguments;
 mod batch_search;
 mod batch_stream;
-mod begun_block;
 mod dump;
 mod headers;
 mod manifest;
+mod partial_block;
 mod place;
 mod repair;
 mod sequential;
 mod small_file;
 mod survey;
 mod swap;
+mod txn_index;
 mod verify;
 
 use std::process::ExitCode;

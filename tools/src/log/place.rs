@@ -29,20 +29,20 @@ impl NotALog {
 
 /// What the path is.
 #[derive(Debug)]
-pub(crate) enum Place {
+pub(crate) enum LogPath {
     /// A Corelog or Kafka data directory.
-    Data(DataFolder),
+    Data(DataDirectory),
     /// The directory of one partition.
-    Partition(PartitionFolder),
+    Partition(PartitionDirectory),
     /// One file.
     File(PathBuf),
 }
 
 /// A broker's directory.
 #[derive(Debug)]
-pub(crate) struct DataFolder {
+pub(crate) struct DataDirectory {
     pub(crate) root: PathBuf,
-    pub(crate) partitions: Vec<PartitionFolder>,
+    pub(crate) partitions: Vec<PartitionDirectory>,
     /// The files in the journal directory. Empty for Kafka.
     pub(crate) journal: Vec<PathBuf>,
     /// Unrecognized files.
@@ -51,7 +51,7 @@ pub(crate) struct DataFolder {
 
 /// The directory of one partition.
 #[derive(Debug)]
-pub(crate) struct PartitionFolder {
+pub(crate) struct PartitionDirectory {
     pub(crate) path: PathBuf,
     /// By base offset.
     pub(crate) segments: Vec<SegmentFile>,
@@ -76,7 +76,7 @@ impl SegmentFile {
     }
 }
 
-impl PartitionFolder {
+impl PartitionDirectory {
     pub(crate) fn name(&self) -> String {
         let name = self.path.file_name().unwrap_or(self.path.as_os_str());
         name.to_string_lossy().into_owned()
@@ -87,8 +87,8 @@ impl PartitionFolder {
         files.map(|segment| segment.bytes).sum()
     }
 
-    pub(crate) fn read(path: &Path) -> anyhow::Result<PartitionFolder> {
-        let mut folder = PartitionFolder {
+    pub(crate) fn read(path: &Path) -> anyhow::Result<PartitionDirectory> {
+        let mut folder = PartitionDirectory {
             path: path.to_owned(),
             segments: Vec::new(),
             swaps: Vec::new(),
@@ -147,8 +147,8 @@ fn regular(path: &Path, base_offset: Offset) -> anyhow::Result<Option<SegmentFil
     }))
 }
 
-impl Place {
-    pub(crate) fn find(path: &Path) -> anyhow::Result<Place> {
+impl LogPath {
+    pub(crate) fn find(path: &Path) -> anyhow::Result<LogPath> {
         let not_a_log = |problem| NotALog::new(path, problem);
         let metadata = match fs::metadata(path) {
             Ok(metadata) => metadata,
@@ -160,17 +160,17 @@ impl Place {
             }
         };
         if metadata.is_file() {
-            return Ok(Place::File(path.to_owned()));
+            return Ok(LogPath::File(path.to_owned()));
         }
         if !metadata.is_dir() {
             return Err(not_a_log("is neither a file nor a folder").into());
         }
         let entries = list(path)?;
         if path.join(DATA_FOLDER).is_dir() || is_corelogs(path) {
-            return Ok(Place::Data(DataFolder::ours(path, &entries)?));
+            return Ok(LogPath::Data(DataDirectory::ours(path, &entries)?));
         }
         if is_partition(path) {
-            return Ok(Place::Partition(PartitionFolder::read(path)?));
+            return Ok(LogPath::Partition(PartitionDirectory::read(path)?));
         }
         let partitions: Vec<_> = entries.iter().filter(|entry| is_partition(entry)).collect();
         if partitions.is_empty() {
@@ -178,9 +178,9 @@ impl Place {
         }
         let partitions = partitions
             .into_iter()
-            .map(|path| PartitionFolder::read(path))
+            .map(|path| PartitionDirectory::read(path))
             .collect::<anyhow::Result<_>>()?;
-        Ok(Place::Data(DataFolder {
+        Ok(LogPath::Data(DataDirectory {
             root: path.to_owned(),
             partitions,
             journal: Vec::new(),
@@ -189,8 +189,8 @@ impl Place {
     }
 }
 
-impl DataFolder {
-    fn ours(root: &Path, entries: &[PathBuf]) -> anyhow::Result<DataFolder> {
+impl DataDirectory {
+    fn ours(root: &Path, entries: &[PathBuf]) -> anyhow::Result<DataDirectory> {
         /// What a broker keeps beside journals and partitions.
         const KNOWN: [&str; 12] = [
             ".lock",
@@ -215,7 +215,7 @@ impl DataFolder {
             name.is_some_and(|name| name.starts_with(".reserve-"))
         };
         let strange = |path: &&PathBuf| !named(path, &KNOWN) && !is_reserve(path);
-        let mut folder = DataFolder {
+        let mut folder = DataDirectory {
             root: root.to_owned(),
             partitions: Vec::new(),
             journal: list_if_there(&root.join(JOURNAL_FOLDER))?,
@@ -223,7 +223,7 @@ impl DataFolder {
         };
         for path in list_if_there(&root.join(DATA_FOLDER))? {
             if path.is_dir() {
-                folder.partitions.push(PartitionFolder::read(&path)?);
+                folder.partitions.push(PartitionDirectory::read(&path)?);
             } else {
                 folder.strangers.push(path);
             }

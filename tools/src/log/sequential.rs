@@ -20,17 +20,17 @@ const ALIGNMENT: usize = 4096;
 
 /// A file being read from front to back.
 pub(crate) struct SequentialFile {
-    pieces: Receiver<io::Result<Piece>>,
+    pieces: Receiver<io::Result<Chunk>>,
     used: Sender<Vec<u8>>,
 }
 
 /// Some bytes of the file.
-pub(crate) struct Piece {
+pub(crate) struct Chunk {
     memory: Vec<u8>,
     bytes: Range<usize>,
 }
 
-impl Deref for Piece {
+impl Deref for Chunk {
     type Target = [u8];
 
     fn deref(&self) -> &[u8] {
@@ -58,12 +58,12 @@ impl SequentialFile {
     }
 
     /// The next bytes; `None` at the end.
-    pub(crate) fn next(&mut self) -> io::Result<Option<Piece>> {
+    pub(crate) fn next(&mut self) -> io::Result<Option<Chunk>> {
         self.pieces.recv().ok().transpose()
     }
 
     /// Gives a piece's memory back.
-    pub(crate) fn done(&mut self, piece: Piece) {
+    pub(crate) fn done(&mut self, piece: Chunk) {
         // The thread may have read everything.
         let _ = self.used.send(piece.memory);
     }
@@ -80,7 +80,7 @@ impl Reader {
         mut self,
         range: Range<u64>,
         free: &Receiver<Vec<u8>>,
-        pieces: &SyncSender<io::Result<Piece>>,
+        pieces: &SyncSender<io::Result<Chunk>>,
     ) {
         let mut position = range.start;
         while position < range.end {
@@ -98,7 +98,7 @@ impl Reader {
         }
     }
 
-    fn read(&mut self, mut memory: Vec<u8>, position: u64, end: u64) -> io::Result<Piece> {
+    fn read(&mut self, mut memory: Vec<u8>, position: u64, end: u64) -> io::Result<Chunk> {
         let aligned = memory.as_ptr().align_offset(ALIGNMENT).min(ALIGNMENT);
         let skip = (position % ALIGNMENT as u64) as usize;
         let room = &mut memory[aligned..aligned + READ_BYTES];
@@ -113,7 +113,7 @@ impl Reader {
         };
         let wanted = usize::try_from(end - at).unwrap_or(usize::MAX);
         let last = read.min(wanted).max(skip);
-        Ok(Piece {
+        Ok(Chunk {
             bytes: aligned + skip..aligned + last,
             memory,
         })

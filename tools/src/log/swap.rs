@@ -10,13 +10,13 @@ use std::io;
 use corelog_protocol::{LeaderEpoch, Offset};
 
 use super::batch_stream::BatchStream;
-use super::place::{PartitionFolder, SegmentFile};
+use super::place::{PartitionDirectory, SegmentFile};
 use super::sequential::SequentialFile;
 use super::survey::survey;
 
 /// How a swap file is resolved.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Fate {
+pub(crate) enum SwapOutcome {
     /// Intact: at the next startup it replaces its sources, which end at this offset.
     Completes { end: Offset },
     /// Corrupt, but all its sources still exist.
@@ -28,7 +28,7 @@ pub(crate) enum Fate {
 #[derive(Debug)]
 pub(crate) struct Swap {
     pub(crate) file: SegmentFile,
-    pub(crate) fate: Fate,
+    pub(crate) fate: SwapOutcome,
 }
 
 /// A partition's log as the next startup will have it.
@@ -43,7 +43,7 @@ impl SettledLog {
     /// Reads the swaps of a directory. The closed segments lie below `closed_end`, if that is
     /// known.
     pub(crate) fn of(
-        folder: &PartitionFolder,
+        folder: &PartitionDirectory,
         closed_end: Option<Offset>,
     ) -> io::Result<SettledLog> {
         let mut log = SettledLog {
@@ -54,17 +54,17 @@ impl SettledLog {
             let fate = fate(folder, file, closed_end)?;
             let base = file.base_offset;
             match &fate {
-                Fate::Completes { end } => {
+                SwapOutcome::Completes { end } => {
                     let replaced = base..*end;
                     log.segments
                         .retain(|it| !replaced.contains(&it.base_offset));
                     log.segments.push(file.clone());
                 }
-                Fate::IsTheSegment { .. } => {
+                SwapOutcome::IsTheSegment { .. } => {
                     log.segments.retain(|it| it.base_offset != base);
                     log.segments.push(file.clone());
                 }
-                Fate::IsNotNeeded { .. } => {}
+                SwapOutcome::IsNotNeeded { .. } => {}
             }
             log.swaps.push(Swap {
                 file: file.clone(),
@@ -77,13 +77,13 @@ impl SettledLog {
 }
 
 fn fate(
-    folder: &PartitionFolder,
+    folder: &PartitionDirectory,
     swap: &SegmentFile,
     closed_end: Option<Offset>,
-) -> io::Result<Fate> {
+) -> io::Result<SwapOutcome> {
     let problem = match walk(swap)? {
         Ok(end) if closed_end.is_none_or(|closed_end| end <= closed_end) => {
-            return Ok(Fate::Completes { end });
+            return Ok(SwapOutcome::Completes { end });
         }
         Ok(end) => format!("it ends at offset {end}, behind the closed segments"),
         Err(problem) => problem,
@@ -98,9 +98,9 @@ fn fate(
     let end = found.next_offset;
     let reached = reach_of_sources(folder, swap.base_offset, has_its_end.then_some(end))?;
     Ok(if reached.is_some_and(|reached| reached >= end) {
-        Fate::IsNotNeeded { problem }
+        SwapOutcome::IsNotNeeded { problem }
     } else {
-        Fate::IsTheSegment { problem }
+        SwapOutcome::IsTheSegment { problem }
     })
 }
 
@@ -145,7 +145,7 @@ fn walk(swap: &SegmentFile) -> io::Result<Result<Offset, String>> {
 /// The end offset of the contiguous segments from `base`, or `None` if the first is missing.
 /// Without `end`, any later hole could be a removed source, and also yields `None`.
 fn reach_of_sources(
-    folder: &PartitionFolder,
+    folder: &PartitionDirectory,
     base: Offset,
     end: Option<Offset>,
 ) -> io::Result<Option<Offset>> {

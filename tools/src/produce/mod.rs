@@ -18,8 +18,8 @@ use crate::args::Global;
 use crate::escapes::Escapable;
 use crate::existing;
 use crate::interrupt::Interrupt;
-use crate::json_record::Given;
-use crate::lines::{Portion, read_stdin};
+use crate::json_record::InputRecord;
+use crate::lines::{LineChunk, read_stdin};
 use crate::output;
 use arguments::{HeaderArgument, ProduceArguments};
 
@@ -72,7 +72,7 @@ pub(crate) async fn run(arguments: &ProduceArguments, global: &Global) -> anyhow
 async fn send_all(
     producer: &Producer,
     arguments: &ProduceArguments,
-    lines: &mut mpsc::Receiver<Portion>,
+    lines: &mut mpsc::Receiver<LineChunk>,
     sent: &mut Acknowledgements,
 ) -> anyhow::Result<()> {
     let mut line = 0;
@@ -130,7 +130,7 @@ async fn send(
     let given;
     let mut headers = Vec::new();
     if arguments.json {
-        given = Given::read(text).with_context(|| {
+        given = InputRecord::read(text).with_context(|| {
             format!("line {line} is no record as `corelog consume --format json` prints them")
         })?;
         record.key = given.key.as_deref();

@@ -13,7 +13,7 @@ use corelog_client::{Admin, BrokerId, PartitionIndex, Reassignment, Replicas};
 use indicatif::HumanBytes;
 use serde::Serialize;
 
-use self::plan::{Placed, Wish};
+use self::plan::{PartitionAssignment, PlacementGoal};
 use self::throttle::Rate;
 use crate::args::Format;
 use crate::replicas::{self, Partition, Progress, cell, ids};
@@ -138,9 +138,9 @@ pub(super) async fn run(
 }
 
 impl ReassignArguments {
-    fn wish(&self) -> Option<Wish> {
+    fn wish(&self) -> Option<PlacementGoal> {
         let brokers = |ids: &[i32]| ids.iter().copied().map(BrokerId::new).collect();
-        let wish = Wish {
+        let wish = PlacementGoal {
             onto: brokers(&self.replicas),
             away_from: brokers(&self.away_from),
             factor: self.replication_factor.map(usize::from),
@@ -156,7 +156,7 @@ impl ReassignArguments {
 async fn plan<'a>(
     admin: &Admin,
     chosen: &[Partition<'a>],
-    wish: &Wish,
+    wish: &PlacementGoal,
 ) -> anyhow::Result<Vec<(Partition<'a>, Vec<BrokerId>)>> {
     let cluster = admin.describe_replicas(None).await?;
     let keys: BTreeSet<_> = chosen.iter().map(|it| (it.topic, it.state.index)).collect();
@@ -166,14 +166,14 @@ async fn plan<'a>(
         .iter()
         .map(|it| (*it, true))
         .chain(others.map(|it| (it, false)));
-    let placed = all.map(|(partition, may_move)| Placed {
+    let placed = all.map(|(partition, may_move)| PartitionAssignment {
         topic: partition.topic,
         replicas: partition.target(),
         in_sync: &partition.state.in_sync,
         size_bytes: partition.size_bytes(),
         may_move,
     });
-    let mut placed: Vec<Placed<'_>> = placed.collect();
+    let mut placed: Vec<PartitionAssignment<'_>> = placed.collect();
     plan::place(&mut placed, &cluster.brokers, wish)?;
     let planned = chosen
         .iter()

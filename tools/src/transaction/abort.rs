@@ -8,7 +8,7 @@ use corelog_protocol::TransactionState;
 
 use super::arguments::AbortArguments;
 use super::hanging::will_end;
-use super::producers::{Found, Row, find};
+use super::producers::{PartitionProducer, Row, find};
 use super::state_name;
 use crate::args::Format;
 use crate::output;
@@ -49,7 +49,7 @@ pub(super) async fn run(
 }
 
 /// One of the partitions in which the id's transaction is open.
-async fn of_id(admin: &Admin, id: &str) -> anyhow::Result<Found> {
+async fn of_id(admin: &Admin, id: &str) -> anyhow::Result<PartitionProducer> {
     let described = admin.describe_transactions(&[id]).await.pop();
     let transaction = described.expect("there is a result for each id")?;
     if transaction.state != TransactionState::Ongoing {
@@ -71,7 +71,7 @@ async fn beginning_at(
     admin: &Admin,
     partition: TopicPartition,
     offset: Offset,
-) -> anyhow::Result<Found> {
+) -> anyhow::Result<PartitionProducer> {
     let (mut found, mut failures) = find(admin, std::slice::from_ref(&partition)).await?;
     if let Some(failure) = failures.pop() {
         return Err(failure.into());

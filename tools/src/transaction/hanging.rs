@@ -13,7 +13,7 @@ use corelog_client::{
 };
 use corelog_protocol::TransactionState;
 
-use super::producers::{Found, Row, find, partitions_of, write};
+use super::producers::{PartitionProducer, Row, find, partitions_of, write};
 use crate::args::Format;
 use crate::group::arguments::Scope;
 use crate::{existing, output};
@@ -78,7 +78,7 @@ async fn all_partitions(admin: &Admin) -> Result<Vec<TopicPartition>, AdminError
 /// know more.
 async fn known_transactions(
     admin: &Admin,
-    open: &[Found],
+    open: &[PartitionProducer],
 ) -> Result<Vec<TransactionDescription>, AdminError> {
     let producers: BTreeSet<_> = open.iter().map(|(_, it)| it.producer_id).collect();
     if producers.is_empty() {
@@ -107,7 +107,7 @@ async fn known_transactions(
 /// True if this transaction's marker ends what the producer has open in the partition.
 pub(super) fn will_end(
     transaction: &TransactionDescription,
-    (partition, producer): &Found,
+    (partition, producer): &PartitionProducer,
 ) -> bool {
     let is_its_epoch = match transaction.state {
         TransactionState::Ongoing => transaction.producer_epoch == producer.producer_epoch,

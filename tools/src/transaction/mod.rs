@@ -106,18 +106,18 @@ struct Described {
     producer_epoch: i16,
     timeout_ms: u128,
     started: Option<String>,
-    partitions: Vec<Place>,
+    partitions: Vec<TransactionPartition>,
 }
 
 #[derive(Serialize)]
-struct Place {
+struct TransactionPartition {
     topic: String,
     partition: i32,
 }
 
 impl From<TransactionDescription> for Described {
     fn from(it: TransactionDescription) -> Self {
-        let partitions = it.partitions.iter().map(|it| Place {
+        let partitions = it.partitions.iter().map(|it| TransactionPartition {
             topic: it.topic.to_string(),
             partition: it.partition.get(),
         });

@@ -14,7 +14,7 @@ use crate::table::Table;
 use crate::{existing, output};
 
 /// A producer in one partition.
-pub(super) type Found = (TopicPartition, ProducerDescription);
+pub(super) type PartitionProducer = (TopicPartition, ProducerDescription);
 
 pub(super) async fn run(
     admin: &Admin,
@@ -47,7 +47,7 @@ pub(super) async fn partitions_of(
 pub(super) async fn find(
     admin: &Admin,
     partitions: &[TopicPartition],
-) -> Result<(Vec<Found>, Vec<AdminError>), AdminError> {
+) -> Result<(Vec<PartitionProducer>, Vec<AdminError>), AdminError> {
     let mut described = admin.describe_producers(partitions).await?;
     let (mut found, mut failures) = (Vec::new(), Vec::new());
     for (partition, producers) in partitions
@@ -77,8 +77,8 @@ pub(super) struct Row {
     pub(super) start_offset: Option<i64>,
 }
 
-impl From<&Found> for Row {
-    fn from((partition, producer): &Found) -> Self {
+impl From<&PartitionProducer> for Row {
+    fn from((partition, producer): &PartitionProducer) -> Self {
         Self {
             topic: partition.topic.to_string(),
             partition: partition.partition.get(),

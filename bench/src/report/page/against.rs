@@ -1,12 +1,12 @@
 //! The HTML page for `--against`.
 
-use super::contest::{Contest, Entry, headline};
+use super::contest::{BarComparison, Entry, headline};
 use super::curves::{Curve, curves};
 use super::data::Data;
 use super::escape::Escaped;
 use super::run::{HOW_TO_READ, until};
 use super::runs::{self, top, under};
-use super::time_line::{Course, charts_to_scale};
+use super::time_line::{TimelineSeries, charts_to_scale};
 use super::words::{self, counted, times};
 use super::{facts, folded, section, whole};
 use crate::latency::Latencies;
@@ -35,7 +35,10 @@ pub(in crate::report) fn page(measured: &SideBySide) -> String {
                 "The same records on the same machine, in turn. Each bar is the median of {}; the best one is in bold.",
                 counted(rounds, "round")
             ),
-            &contests.iter().map(Contest::to_html).collect::<String>(),
+            &contests
+                .iter()
+                .map(BarComparison::to_html)
+                .collect::<String>(),
         ),
         latencies(measured),
         time_lines(measured),
@@ -49,7 +52,7 @@ pub(in crate::report) fn page(measured: &SideBySide) -> String {
     )
 }
 
-fn contest(pair: &Pair, names: &[String; 2]) -> Contest {
+fn contest(pair: &Pair, names: &[String; 2]) -> BarComparison {
     let spread = match (pair.ratio, pair.lowest_ratio, pair.highest_ratio) {
         (Some(ratio), Some(lowest), Some(highest)) => {
             format!(
@@ -66,7 +69,7 @@ fn contest(pair: &Pair, names: &[String; 2]) -> Contest {
         shown: figure.map_or_else(String::new, pair.show),
         beside,
     });
-    let mut contest = Contest::new(&pair.what, pair.unit, entries.collect());
+    let mut contest = BarComparison::new(&pair.what, pair.unit, entries.collect());
     let ratios = pair.lowest_ratio.zip(pair.highest_ratio);
     contest.is_open = ratios.is_some_and(|(lowest, highest)| lowest < 1.0 && highest > 1.0);
     contest
@@ -125,7 +128,7 @@ fn time_lines(measured: &SideBySide) -> String {
             Timeline::join(mine.map(|it| &it.timeline_mb_per_s))
         });
         let courses = measured.names.iter().zip(&joined);
-        let courses = courses.map(|(name, timeline)| Course {
+        let courses = courses.map(|(name, timeline)| TimelineSeries {
             title: name.clone(),
             detail: String::new(),
             timeline,

@@ -2,12 +2,12 @@
 
 use super::bars::bar;
 use super::escape::Escaped;
-use super::words::{self, Words, times};
+use super::words::{self, Caption, times};
 
 /// Ratios below this are treated as noise.
 const ABOUT_THE_SAME: f64 = 1.03;
 
-pub(super) struct Contest {
+pub(super) struct BarComparison {
     title: String,
     detail: String,
     entries: Vec<Entry>,
@@ -29,7 +29,7 @@ pub(super) struct Entry {
     pub(super) beside: String,
 }
 
-impl Contest {
+impl BarComparison {
     /// `what` and `unit` are those of a comparison's row.
     pub(super) fn new(what: &str, unit: &str, mut entries: Vec<Entry>) -> Self {
         let quantile = match unit {
@@ -37,7 +37,7 @@ impl Contest {
             "p99" => Some("1 record in 100 took longer than this"),
             _ => None,
         };
-        let Words {
+        let Caption {
             title, mut detail, ..
         } = match unit {
             "MB/s" => words::throughput(what, true),
@@ -115,7 +115,7 @@ impl Contest {
 
 /// A plain-text headline and lead that name the faster run, by the most important result that two
 /// runs share.
-pub(super) fn headline(contests: &[Contest]) -> (String, String) {
+pub(super) fn headline(contests: &[BarComparison]) -> (String, String) {
     let decided = || contests.iter().filter(|it| it.ranked().len() > 1);
     let Some(contest) = decided().find(|it| it.is_main).or_else(|| decided().next()) else {
         return (

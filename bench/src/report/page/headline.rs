@@ -4,7 +4,7 @@ use super::escape::Escaped;
 use super::words::{Time, beside, counted, is_beyond, times};
 use crate::quantity::Thousands;
 use crate::report::{Latency, RateCeiling, Report, Throughput};
-use crate::workload::ledger::Verdict;
+use crate::workload::tracker::Verdict;
 
 /// Plain text, for the page's title as well.
 pub(super) fn headline(report: &Report) -> String {

@@ -3,8 +3,8 @@
 use super::curves::{Curve, Machine, curves};
 use super::data::Data;
 use super::escape::Escaped;
-use super::time_line::{Course, charts};
-use super::words::{self, Time, Words, counted};
+use super::time_line::{TimelineSeries, charts};
+use super::words::{self, Caption, Time, counted};
 use super::{bars, facts, folded, headline, section, whole};
 use crate::quantity::Thousands;
 use crate::report::{Group, Knee, Latency, Rebalance, Report, Throughput, Until};
@@ -111,9 +111,9 @@ impl Throughput {
         })
     }
 
-    pub(super) fn course(&self, report: &Report) -> Course<'_> {
+    pub(super) fn course(&self, report: &Report) -> TimelineSeries<'_> {
         let words = self.words(report);
-        Course {
+        TimelineSeries {
             title: words.title,
             detail: words.detail,
             timeline: &self.timeline_mb_per_s,
@@ -125,7 +125,7 @@ impl Throughput {
 
 fn knees(knees: &[Knee]) -> String {
     let line = |knee: &Knee| {
-        let Words { title, detail, .. } = words::knee(&knee.title());
+        let Caption { title, detail, .. } = words::knee(&knee.title());
         let rate = match knee.highest_rate {
             Some(rate) => format!("{} records a second", Thousands(rate)),
             None => "None of the rates that were tried".to_owned(),

@@ -1,12 +1,12 @@
 //! The HTML page for `compare`.
 
-use super::contest::{Contest, Entry, headline};
+use super::contest::{BarComparison, Entry, headline};
 use super::curves::{Curve, curves};
 use super::data::Data;
 use super::escape::Escaped;
 use super::run::{HOW_TO_READ, PARTS};
 use super::time_line::charts_to_scale;
-use super::words::{self, Words, counted, times};
+use super::words::{self, Caption, counted, times};
 use super::{facts, folded, run, section, whole};
 use crate::report::Report;
 use crate::report::compare::{Comparison, Row, Run};
@@ -34,7 +34,10 @@ pub(in crate::report) fn page(comparison: &Comparison) -> String {
         section(
             "Figure by figure",
             "The longest bar is the largest figure; the best one is in bold.",
-            &contests.iter().map(Contest::to_html).collect::<String>(),
+            &contests
+                .iter()
+                .map(BarComparison::to_html)
+                .collect::<String>(),
         ),
         facts::remarks(
             runs.iter()
@@ -86,7 +89,7 @@ fn short_names(runs: &[Run]) -> Vec<String> {
     }
 }
 
-fn contest(row: &Row, names: &[String]) -> Contest {
+fn contest(row: &Row, names: &[String]) -> BarComparison {
     let first = row.figures[0].filter(|&first| first > 0.0);
     let entries = names.iter().zip(&row.figures).enumerate();
     let entries = entries.map(|(number, (name, &figure))| {
@@ -100,7 +103,7 @@ fn contest(row: &Row, names: &[String]) -> Contest {
             }),
         }
     });
-    Contest::new(&row.what, row.unit, entries.collect())
+    BarComparison::new(&row.what, row.unit, entries.collect())
 }
 
 fn latencies(comparison: &Comparison, names: &[String]) -> String {
@@ -128,7 +131,7 @@ fn latencies(comparison: &Comparison, names: &[String]) -> String {
 }
 
 /// The curves of one result. One noisy run marks all tails as unreliable, since they are compared.
-fn of_one(words: &Words, figures: Vec<(Curve<'_>, bool)>) -> String {
+fn of_one(words: &Caption, figures: Vec<(Curve<'_>, bool)>) -> String {
     let are_tails_void = figures.iter().any(|(_, is_void)| *is_void);
     let figures: Vec<_> = figures.into_iter().map(|(curve, _)| curve).collect();
     under(words, &curves(&figures, are_tails_void))
@@ -166,7 +169,7 @@ pub(super) fn time_lines(charts: &str) -> String {
 }
 
 /// `content` under a result's heading. Empty if `content` is.
-pub(super) fn under(words: &Words, content: &str) -> String {
+pub(super) fn under(words: &Caption, content: &str) -> String {
     if content.is_empty() {
         return String::new();
     }

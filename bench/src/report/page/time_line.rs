@@ -12,7 +12,7 @@ const FEWEST_STEPS: usize = 5;
 /// Room above the highest point.
 const HEADROOM: f64 = 1.08;
 
-pub(super) struct Course<'a> {
+pub(super) struct TimelineSeries<'a> {
     pub(super) title: String,
     pub(super) detail: String,
     pub(super) timeline: &'a Timeline,
@@ -22,7 +22,7 @@ pub(super) struct Course<'a> {
     pub(super) beside: Option<f64>,
 }
 
-impl Course<'_> {
+impl TimelineSeries<'_> {
     /// Labels the series with a run's name, for comparisons.
     pub(super) fn named(self, run: &str) -> Self {
         Self {
@@ -40,14 +40,17 @@ impl Course<'_> {
 }
 
 /// Small charts beside each other, each with its own scale.
-pub(super) fn charts(courses: &[Course<'_>], step_s: f64) -> String {
+pub(super) fn charts(courses: &[TimelineSeries<'_>], step_s: f64) -> String {
     let charts = courses.iter().map(|it| chart(it, step_s, it.highest()));
     together(charts.collect())
 }
 
 /// The same to one scale, for results that are compared.
-pub(super) fn charts_to_scale(courses: &[Course<'_>], step_s: f64) -> String {
-    let highest = courses.iter().map(Course::highest).fold(0.0, f64::max);
+pub(super) fn charts_to_scale(courses: &[TimelineSeries<'_>], step_s: f64) -> String {
+    let highest = courses
+        .iter()
+        .map(TimelineSeries::highest)
+        .fold(0.0, f64::max);
     let charts = courses.iter().map(|it| chart(it, step_s, highest));
     together(charts.collect())
 }
@@ -59,7 +62,7 @@ fn together(charts: String) -> String {
     }
 }
 
-fn chart(course: &Course<'_>, step_s: f64, highest: f64) -> String {
+fn chart(course: &TimelineSeries<'_>, step_s: f64, highest: f64) -> String {
     let rates = &course.timeline.0;
     if rates.len() < FEWEST_STEPS || highest <= 0.0 {
         return String::new();

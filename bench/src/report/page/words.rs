@@ -9,7 +9,7 @@ use crate::quantity::{ByteSize, Thousands};
 use crate::report::{Latency, RateCeiling, Report, Throughput};
 
 /// A result in words.
-pub(super) struct Words {
+pub(super) struct Caption {
     pub(super) title: String,
     /// In small print below the title.
     pub(super) detail: String,
@@ -17,7 +17,7 @@ pub(super) struct Words {
     pub(super) claim: String,
 }
 
-impl Words {
+impl Caption {
     fn new(title: &str, detail: impl Into<String>, claim: &str) -> Self {
         Self {
             title: title.to_owned(),
@@ -38,26 +38,26 @@ impl Words {
 }
 
 /// `waits`: producers wait for an acknowledgement.
-pub(super) fn throughput(what: &str, waits: bool) -> Words {
+pub(super) fn throughput(what: &str, waits: bool) -> Caption {
     if let Some((name, durability, batch)) = produced(what) {
         let batches = format!("batches of {batch}");
         let words = match durability {
-            _ if !waits => Words::new(
+            _ if !waits => Caption::new(
                 "Write without waiting for an answer",
                 batches,
                 "sent without waiting for an answer",
             ),
-            "sync" => Words::new(
+            "sync" => Caption::new(
                 "Write, each record safe on the disk",
                 format!("{batches}, flushed before the answer"),
                 "and every record is safe on the disk before its sender hears so",
             ),
-            "written" => Words::new(
+            "written" => Caption::new(
                 "Write, not flushed",
                 format!("{batches}; survives the broker's death, not a power cut"),
                 "written, and every record survives the broker's death",
             ),
-            _ => Words::new(
+            _ => Caption::new(
                 "Write into memory",
                 format!("{batches}; lost if the broker dies soon after"),
                 "taken into the broker's memory",
@@ -69,10 +69,10 @@ pub(super) fn throughput(what: &str, waits: bool) -> Words {
         let (name, members) = group.rsplit_once(", ").unwrap_or(("", group));
         let title = format!("Read as a consumer group of {members}");
         let detail = "each member has its share of the partitions";
-        return Words::new(&title, detail, "read by a consumer group").of_workload(name, "");
+        return Caption::new(&title, detail, "read by a consumer group").of_workload(name, "");
     }
     if let Some(name) = what.strip_suffix(" from the beginning") {
-        return Words::new(
+        return Caption::new(
             "Read from the beginning",
             "older records, which Corelog reads from the disk",
             "read, from the first record on",
@@ -80,7 +80,7 @@ pub(super) fn throughput(what: &str, waits: bool) -> Words {
         .of_workload(name, "consume");
     }
     if let Some(name) = what.strip_suffix(" from the tail") {
-        return Words::new(
+        return Caption::new(
             "Read the newest records",
             "from the broker's memory",
             "read by consumers that keep up",
@@ -89,7 +89,7 @@ pub(super) fn throughput(what: &str, waits: bool) -> Words {
     }
     if let Some(name) = what.strip_suffix(", catching up") {
         let name = name.rsplit_once(", ").map_or(name, |(name, _)| name);
-        return Words::new(
+        return Caption::new(
             "Read old records",
             "while other consumers read the new ones",
             "read of old records, while others read the new ones",
@@ -97,13 +97,13 @@ pub(super) fn throughput(what: &str, waits: bool) -> Words {
         .of_workload(name, "");
     }
     match what.rsplit_once(", ") {
-        Some((name, "sync" | "written" | "memory")) => Words::new(
+        Some((name, "sync" | "written" | "memory")) => Caption::new(
             "Read by consumers that each want everything",
             "all of them together",
             "read by consumers that each want everything",
         )
         .of_workload(name, "fan-out"),
-        _ => Words::new(what, "", &format!("for “{what}”")),
+        _ => Caption::new(what, "", &format!("for “{what}”")),
     }
 }
 
@@ -124,7 +124,7 @@ impl Throughput {
         produced(&self.what).is_some_and(|(_, durability, _)| durability == "sync")
     }
 
-    pub(super) fn words(&self, report: &Report) -> Words {
+    pub(super) fn words(&self, report: &Report) -> Caption {
         let workloads = report.workloads.iter();
         let whose = workloads.filter(|it| self.what.starts_with(&it.name));
         let whose = whose.max_by_key(|it| it.name.len());
@@ -144,13 +144,13 @@ fn promise(durability: &str) -> Option<&'static str> {
 }
 
 /// `sync, one at a time`, with a workload's name before it.
-pub(super) fn latency(what: &str) -> Words {
+pub(super) fn latency(what: &str) -> Caption {
     let Some((rest, pace)) = what.rsplit_once(", ") else {
-        return Words::new(what, "", "");
+        return Caption::new(what, "", "");
     };
     let (name, durability) = rest.rsplit_once(", ").unwrap_or(("", rest));
     let Some(title) = promise(durability) else {
-        return Words::new(what, "", "");
+        return Caption::new(what, "", "");
     };
     let rate = pace
         .strip_suffix(" records/s")
@@ -159,28 +159,28 @@ pub(super) fn latency(what: &str) -> Words {
         Some(rate) => format!("{} records a second", Thousands(rate)),
         None => pace.replace("one at", "one record at"),
     };
-    Words::new(title, pace, "").of_workload(name, "")
+    Caption::new(title, pace, "").of_workload(name, "")
 }
 
 /// `sync, p99 within 10.0 ms`: the highest rate at which that is so.
-pub(super) fn knee(what: &str) -> Words {
+pub(super) fn knee(what: &str) -> Caption {
     let (what, bound) = what
         .split_once(", p99 within ")
         .unwrap_or((what, "the bound"));
     let (name, durability) = what.rsplit_once(", ").unwrap_or(("", what));
     let title = promise(durability).unwrap_or(durability);
     let detail = format!("the highest rate at which 99 of 100 records take no longer than {bound}");
-    Words::new(title, detail, "").of_workload(name, "")
+    Caption::new(title, detail, "").of_workload(name, "")
 }
 
 impl Latency {
-    pub(super) fn words(&self) -> Words {
+    pub(super) fn words(&self) -> Caption {
         latency(&self.what)
     }
 }
 
 /// What a result is compared with.
-pub(super) struct Beside<'a> {
+pub(super) struct Baseline<'a> {
     /// The name used after a ratio such as `1.7 ×`.
     short: &'a str,
     pub(super) long: &'a str,
@@ -188,7 +188,7 @@ pub(super) struct Beside<'a> {
     pub(super) is_machine: bool,
 }
 
-pub(super) fn beside(name: &str) -> Beside<'_> {
+pub(super) fn beside(name: &str) -> Baseline<'_> {
     let (short, long, is_machine) = match name {
         "bare loop" => ("the bare loop", "the same writes without a broker", true),
         "loopback stream" => (
@@ -206,7 +206,7 @@ pub(super) fn beside(name: &str) -> Beside<'_> {
         "plain consumers" => (name, "consumers without a group", false),
         other => (other, other, false),
     };
-    Beside {
+    Baseline {
         short,
         long,
         is_machine,

@@ -5,11 +5,11 @@ use crate::cpu_time::CpuTime;
 use crate::latency::{Distribution, Latencies, LatencySummary, Point};
 use crate::machine::Machine;
 use crate::report::{
-    BrokerFigures, Busy, CpuPerGb, Group, Knee, KneeStep, Latency, LatencyCeiling, RateCeiling,
+    BrokerStats, Busy, CpuPerGb, Group, Knee, KneeStep, Latency, LatencyCeiling, RateCeiling,
     Rebalance, Report, Settings, Throughput, Until,
 };
 use crate::timeline::Timeline;
-use crate::workload::ledger::Verdict;
+use crate::workload::tracker::Verdict;
 
 fn latency(p50_us: f64) -> LatencySummary {
     LatencySummary {
@@ -117,7 +117,7 @@ pub(in crate::report) fn report() -> Report {
             ..Verdict::default()
         },
         notes: Vec::new(),
-        broker: Some(BrokerFigures {
+        broker: Some(BrokerStats {
             mesh_hops: 0,
             bytes_by_shard: vec![600, 400],
         }),

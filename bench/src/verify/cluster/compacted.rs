@@ -16,7 +16,7 @@ const LARGEST_BATCH: usize = 64 << 20;
 
 /// A replica's contents, with keys and records reduced to hashes.
 #[derive(Default)]
-struct Held {
+struct ReplicaContents {
     /// By offset, rising.
     records: Vec<(i64, u64)>,
     /// The latest committed write of each key below the end offset.
@@ -37,7 +37,7 @@ struct Write {
 /// the number of keys.
 pub(super) fn compare(replicas: &Replicas, faults: &mut Faults) -> Result<u64> {
     let end = replicas.end;
-    let all = replicas.read::<Held>(faults, |held, batch| held.take(batch, end))?;
+    let all = replicas.read::<ReplicaContents>(faults, |held, batch| held.take(batch, end))?;
     let is_settled = |key: &u64| all.iter().all(|(_, it)| !it.unsettled.contains(key));
     let mut keys = BTreeSet::new();
     for (_, held) in &all {
@@ -67,7 +67,7 @@ pub(super) fn compare(replicas: &Replicas, faults: &mut Faults) -> Result<u64> {
     Ok(keys.len() as u64)
 }
 
-impl Held {
+impl ReplicaContents {
     fn take(&mut self, batch: &BatchView<'_>, end: i64) -> Result<(), String> {
         if let Some(marker) = EndMarker::of(batch) {
             let writes = self.open.remove(&marker.producer_id).unwrap_or_default();

@@ -30,7 +30,7 @@ enum Target {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Harm {
+enum DamageKind {
     FlipBit,
     Shorten,
     Remove,
@@ -40,7 +40,7 @@ enum Harm {
 #[derive(Debug)]
 pub(super) struct Damage {
     target: Target,
-    harm: Harm,
+    harm: DamageKind,
     path: PathBuf,
     /// Of the flipped bit, or the new length.
     position: usize,
@@ -64,7 +64,12 @@ impl Damage {
             PartitionFolder,
         ];
         targets.shuffle(random);
-        let harms = [Harm::FlipBit, Harm::FlipBit, Harm::Shorten, Harm::Remove];
+        let harms = [
+            DamageKind::FlipBit,
+            DamageKind::FlipBit,
+            DamageKind::Shorten,
+            DamageKind::Remove,
+        ];
         let harm = harms[random.random_range(0..harms.len())];
         let all =
             files_below(data_dir).with_context(|| format!("cannot list {}", data_dir.display()))?;
@@ -89,7 +94,7 @@ impl Damage {
     fn inflict_on(
         path: &Path,
         target: Target,
-        harm: Harm,
+        harm: DamageKind,
         random: &mut StdRng,
     ) -> io::Result<Option<Self>> {
         let mut bytes = fs::read(path)?;
@@ -125,17 +130,17 @@ impl Damage {
         let open = || File::options().write(true).open(path);
         match harm {
             _ if target == Target::PartitionFolder => {
-                damage.harm = Harm::Remove;
+                damage.harm = DamageKind::Remove;
                 damage.path.pop();
                 fs::remove_dir_all(&damage.path)?;
             }
-            Harm::FlipBit => {
+            DamageKind::FlipBit => {
                 bytes[position] ^= 1 << random.random_range(0..8);
                 open()?.write_all_at(&bytes[position..=position], position as u64)?;
                 damage.flipped = bytes[position.saturating_sub(CONTEXT_BYTES)..=position].to_vec();
             }
-            Harm::Shorten => open()?.set_len(position as u64)?,
-            Harm::Remove => fs::remove_file(path)?,
+            DamageKind::Shorten => open()?.set_len(position as u64)?,
+            DamageKind::Remove => fs::remove_file(path)?,
         }
         Ok(Some(damage))
     }
@@ -143,9 +148,9 @@ impl Damage {
     /// The category in the report.
     pub(super) fn kind(&self) -> String {
         let harm = match self.harm {
-            Harm::FlipBit => "flipped bit in",
-            Harm::Shorten => "shortened",
-            Harm::Remove => "removed",
+            DamageKind::FlipBit => "flipped bit in",
+            DamageKind::Shorten => "shortened",
+            DamageKind::Remove => "removed",
         };
         let target = match self.target {
             Target::Segment => "segment",
@@ -167,7 +172,7 @@ impl Damage {
 
     /// Whether a segment still has the flipped bit.
     pub(super) fn is_in_a_segment(&self) -> bool {
-        if (self.target, self.harm) != (Target::Segment, Harm::FlipBit) {
+        if (self.target, self.harm) != (Target::Segment, DamageKind::FlipBit) {
             return false;
         }
         let mut found = vec![0; self.flipped.len()];
@@ -181,7 +186,7 @@ impl fmt::Display for Damage {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(out, "{} {}", self.kind(), self.path.display())?;
         match self.harm {
-            Harm::Remove => Ok(()),
+            DamageKind::Remove => Ok(()),
             _ => write!(out, " at byte {}", self.position),
         }
     }

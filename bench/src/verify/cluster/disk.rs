@@ -22,9 +22,9 @@ const FREEZE: &str = r#"fsfreeze --freeze "$1" && { echo; read -r _; fsfreeze --
 
 /// Proof that this thread has a private mount namespace. Threads started earlier do not see its
 /// mounts.
-pub(crate) struct OwnMounts(());
+pub(crate) struct MountNamespace(());
 
-impl OwnMounts {
+impl MountNamespace {
     pub(super) fn enter() -> Result<Self> {
         kernel::unshare_mounts()
             .context("--stall-every and --fill-every mount file systems: run them as root")?;
@@ -42,7 +42,7 @@ pub(super) struct Stalled(Child);
 
 impl Disk {
     /// Makes the directory, with a new ext4 in it.
-    pub(super) fn mount(_: &OwnMounts, folder: &Path, bytes: u64) -> Result<Self> {
+    pub(super) fn mount(_: &MountNamespace, folder: &Path, bytes: u64) -> Result<Self> {
         let image = folder.with_extension("image");
         let made = File::create(&image).and_then(|file| file.set_len(bytes));
         made.and_then(|()| fs::create_dir(folder))

@@ -12,7 +12,7 @@ use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 use tokio::sync::MutexGuard;
 
-use super::network::{Link, Trouble};
+use super::network::{Link, LinkFault};
 use super::node::{self, Node};
 use super::plan::Disturbance;
 use super::{Cluster, Kill, LOOK, REPLICAS};
@@ -170,9 +170,9 @@ impl Cluster {
             _ => [outwards, inwards].concat(),
         };
         let trouble = match random.random_range(0..5) {
-            0 => Trouble::Closed,
-            1 => Trouble::Delayed(Duration::from_millis(random.random_range(DELAY_MS))),
-            _ => Trouble::Held,
+            0 => LinkFault::Closed,
+            1 => LinkFault::Delayed(Duration::from_millis(random.random_range(DELAY_MS))),
+            _ => LinkFault::Held,
         };
         self.network.trouble(&links, trouble);
         self.last(random, &format!("links {links:?} {trouble:?}"))

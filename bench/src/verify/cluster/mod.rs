@@ -49,7 +49,7 @@ use node::Node;
 use plan::Disturbance;
 use replicas::Replicas;
 
-pub(crate) use disk::OwnMounts;
+pub(crate) use disk::MountNamespace;
 pub(crate) use node::serve_if_called;
 pub(crate) use plan::ClusterPlan;
 
@@ -85,10 +85,10 @@ pub(crate) struct Cluster {
     admin: Admin,
     /// Held from when a broker loses data until it has recovered: only one at a time may.
     losing_data: Mutex<()>,
-    diary: RefCell<Diary>,
+    diary: RefCell<EventLog>,
 }
 
-struct Diary {
+struct EventLog {
     /// Events, timestamped with both the history's clock and that of the broker logs.
     file: File,
     counts: BTreeMap<Disturbance, u64>,
@@ -121,15 +121,15 @@ pub(crate) struct ClusterReport {
 
 impl Cluster {
     /// Must be called before starting any thread that needs the brokers' files.
-    pub(crate) fn prepare(plan: &ClusterPlan) -> Result<Option<OwnMounts>> {
-        plan.needs_disks().then(OwnMounts::enter).transpose()
+    pub(crate) fn prepare(plan: &ClusterPlan) -> Result<Option<MountNamespace>> {
+        plan.needs_disks().then(MountNamespace::enter).transpose()
     }
 
     /// Starts the brokers in a directory, and waits until all are ready. `session` is that of
     /// groups' members.
     pub(crate) async fn start(
         (plan, of_cluster): (&VerifyPlan, &ClusterPlan),
-        (folder, mounts): (&Path, Option<OwnMounts>),
+        (folder, mounts): (&Path, Option<MountNamespace>),
         session: Duration,
         epoch: Epoch,
     ) -> Result<Self> {
@@ -182,7 +182,7 @@ impl Cluster {
             admin: operator(&servers).await?,
             servers,
             losing_data: Mutex::new(()),
-            diary: RefCell::new(Diary {
+            diary: RefCell::new(EventLog {
                 file: file.context("cannot write the list of disturbances")?,
                 counts: BTreeMap::new(),
                 damages: BTreeMap::new(),
@@ -352,7 +352,7 @@ impl Cluster {
         }
     }
 
-    fn diary(&self) -> RefMut<'_, Diary> {
+    fn diary(&self) -> RefMut<'_, EventLog> {
         self.diary.borrow_mut()
     }
 }

@@ -35,7 +35,7 @@ const PAUSE: Duration = Duration::from_millis(10);
 
 /// A fault on the traffic from one broker to another, whichever side connected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Trouble {
+pub(super) enum LinkFault {
     Held,
     Delayed(Duration),
     /// Existing and new connections are closed.
@@ -45,10 +45,10 @@ pub(super) enum Trouble {
 /// Source and destination broker ids.
 pub(super) type Link = (i32, i32);
 
-type Troubles = BTreeMap<Link, Trouble>;
+type LinkFaults = BTreeMap<Link, LinkFault>;
 
 #[derive(Default)]
-pub(super) struct Network(watch::Sender<Troubles>);
+pub(super) struct Network(watch::Sender<LinkFaults>);
 
 /// Takes connections until it is closed or dropped.
 pub(super) struct Proxy(JoinHandle<()>);
@@ -78,13 +78,13 @@ fn bound(address: SocketAddr) -> io::Result<TcpSocket> {
 
 impl Network {
     /// Applies the fault to `links` and clears it from all others.
-    pub(super) fn trouble(&self, links: &[Link], trouble: Trouble) {
+    pub(super) fn trouble(&self, links: &[Link], trouble: LinkFault) {
         let troubles = links.iter().map(|link| (*link, trouble)).collect();
         self.0.send_replace(troubles);
     }
 
     pub(super) fn mend(&self) {
-        self.0.send_replace(Troubles::new());
+        self.0.send_replace(LinkFaults::new());
     }
 
     /// Forwards connections from `port` to broker `id`.
@@ -114,7 +114,7 @@ async fn accept(
     listener: TcpListener,
     id: i32,
     broker: SocketAddr,
-    troubles: watch::Receiver<Troubles>,
+    troubles: watch::Receiver<LinkFaults>,
 ) {
     loop {
         match listener.accept().await {
@@ -132,7 +132,7 @@ async fn relay(
     mut caller: TcpStream,
     id: i32,
     broker: SocketAddr,
-    mut troubles: watch::Receiver<Troubles>,
+    mut troubles: watch::Receiver<LinkFaults>,
 ) -> io::Result<()> {
     let (from, greeting) = read_greeting(&mut caller).await?;
     let called = TcpStream::connect(broker).await?;
@@ -150,10 +150,10 @@ async fn relay(
         back,
         troubles.clone(),
     ));
-    let is_closed = |all: &Troubles| {
+    let is_closed = |all: &LinkFaults| {
         [there, back]
             .iter()
-            .any(|link| all.get(link) == Some(&Trouble::Closed))
+            .any(|link| all.get(link) == Some(&LinkFault::Closed))
     };
     tokio::select! {
         _ = troubles.wait_for(is_closed) => {}
@@ -180,7 +180,7 @@ async fn pass(
     mut source: OwnedReadHalf,
     mut sink: OwnedWriteHalf,
     link: Link,
-    mut troubles: watch::Receiver<Troubles>,
+    mut troubles: watch::Receiver<LinkFaults>,
 ) {
     let (enter, mut under_way) = mpsc::channel(READS_HELD);
     let reading = async {
@@ -199,9 +199,9 @@ async fn pass(
     };
     let writing = async move {
         while let Some((sent, bytes)) = under_way.recv().await {
-            let passes = troubles.wait_for(|all| all.get(&link) != Some(&Trouble::Held));
+            let passes = troubles.wait_for(|all| all.get(&link) != Some(&LinkFault::Held));
             match passes.await.map(|all| all.get(&link).copied()) {
-                Ok(Some(Trouble::Delayed(delay))) => tokio::time::sleep_until(sent + delay).await,
+                Ok(Some(LinkFault::Delayed(delay))) => tokio::time::sleep_until(sent + delay).await,
                 Ok(None) => {}
                 Ok(Some(_)) | Err(_) => return,
             }

@@ -3,7 +3,7 @@
 //! An end offset must not be below one returned before the request. Nor may it be below an
 //! acknowledged or polled record, with one exception (`broker/docs/replication.md`): a newly elected
 //! leader serves at once, while the old leader's lease may last for up to a second. Such a response
-//! is kept as an [`OldEnd`], and is a fault unless the log shows a leader change there.
+//! is kept as an [`StaleEndOffset`], and is a fault unless the log shows a leader change there.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -16,16 +16,16 @@ const CERTAINTY: Duration = Duration::from_secs(1);
 
 /// How leadership can change in a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Succession {
+pub(crate) enum LeaderChange {
     /// Leader transfer only: the old lease ends before the new leader starts.
-    HandOver,
+    Transfer,
     /// Elections too, which the old leader may not know about.
     Election,
 }
 
 #[derive(Clone)]
-pub(super) struct Ends {
-    succession: Succession,
+pub(super) struct EndOffsetTracker {
+    succession: LeaderChange,
     due: usize,
     /// Observed end offsets that a deposed leader may not know yet, ascending.
     recent: VecDeque<(Moment, usize)>,
@@ -33,7 +33,7 @@ pub(super) struct Ends {
 
 /// A response below an end offset that was observed less than [`CERTAINTY`] before the request.
 #[derive(Clone, Copy)]
-pub(super) struct OldEnd {
+pub(super) struct StaleEndOffset {
     pub(super) end: usize,
     pub(super) told_at: Moment,
     /// When a higher end offset was first observed.
@@ -41,13 +41,13 @@ pub(super) struct OldEnd {
 }
 
 /// What was known when the end of a partition was asked for.
-pub(crate) struct EndQuestion {
+pub(crate) struct EndOffsetQuery {
     pub(super) partition: usize,
-    pub(super) known: Ends,
+    pub(super) known: EndOffsetTracker,
 }
 
-impl Ends {
-    pub(super) fn new(succession: Succession) -> Self {
+impl EndOffsetTracker {
+    pub(super) fn new(succession: LeaderChange) -> Self {
         Self {
             succession,
             due: 0,
@@ -59,9 +59,9 @@ impl Ends {
     pub(super) fn show(&mut self, end: usize, at: Moment) {
         self.ripen(at);
         match self.succession {
-            Succession::HandOver => self.tell(end),
-            Succession::Election if end > self.highest() => self.recent.push_back((at, end)),
-            Succession::Election => {}
+            LeaderChange::Transfer => self.tell(end),
+            LeaderChange::Election if end > self.highest() => self.recent.push_back((at, end)),
+            LeaderChange::Election => {}
         }
     }
 

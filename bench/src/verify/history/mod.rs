@@ -19,9 +19,9 @@ use std::time::Duration;
 use corelog_protocol::{Acks, LeaderEpoch};
 
 use super::faults::{FaultKind, Faults};
-use ends::{EndQuestion, Ends, OldEnd};
+use ends::{EndOffsetQuery, EndOffsetTracker, StaleEndOffset};
 
-pub(super) use ends::Succession;
+pub(super) use ends::LeaderChange;
 
 /// Maximum distance by which a read may exceed all earlier ones. Bounds the growth of the read
 /// table.
@@ -111,8 +111,8 @@ struct Reader {
 #[derive(Clone)]
 struct Partition {
     reads: Vec<Option<Read>>,
-    ends: Ends,
-    old_ends: Vec<OldEnd>,
+    ends: EndOffsetTracker,
+    old_ends: Vec<StaleEndOffset>,
     /// One past the highest acknowledged offset, at any `acks`.
     acknowledged: usize,
     /// The group has received all records below this offset.
@@ -131,10 +131,10 @@ struct Partition {
 }
 
 impl Partition {
-    fn new(succession: Succession) -> Self {
+    fn new(succession: LeaderChange) -> Self {
         Self {
             reads: Vec::new(),
-            ends: Ends::new(succession),
+            ends: EndOffsetTracker::new(succession),
             old_ends: Vec::new(),
             acknowledged: 0,
             given_to_group: 0,
@@ -150,7 +150,7 @@ impl Partition {
 
 /// The known committed offset at the time of a request: a lower bound for the response.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Known {
+pub(super) struct CommittedOffsetQuery {
     partition: usize,
     offset: usize,
 }
@@ -169,7 +169,7 @@ impl History {
         partitions: usize,
         producers: usize,
         acks: Acks,
-        succession: Succession,
+        succession: LeaderChange,
     ) -> Self {
         Self {
             acks,
@@ -290,21 +290,21 @@ impl History {
     }
 
     /// Call before requesting a partition's end offset.
-    pub(super) fn ask_end(&mut self, partition: usize, at: Moment) -> EndQuestion {
+    pub(super) fn ask_end(&mut self, partition: usize, at: Moment) -> EndOffsetQuery {
         let ends = &mut self.partitions[partition].ends;
         ends.ripen(at);
         let known = ends.clone();
-        EndQuestion { partition, known }
+        EndOffsetQuery { partition, known }
     }
 
-    pub(super) fn tell_end(&mut self, question: EndQuestion, end: usize, at: Moment) {
-        let EndQuestion { partition, known } = question;
+    pub(super) fn tell_end(&mut self, question: EndOffsetQuery, end: usize, at: Moment) {
+        let EndOffsetQuery { partition, known } = question;
         let (state, due) = (&mut self.partitions[partition], known.due());
         if end < due {
             let what = || format!("partition {partition}, at {at}: {end}, after it was {due}");
             self.faults.note(FaultKind::EndWentBack, what);
         } else if let Some(passed_at) = known.passed_at(end) {
-            state.old_ends.push(OldEnd {
+            state.old_ends.push(StaleEndOffset {
                 end,
                 told_at: at,
                 passed_at,
@@ -329,13 +329,18 @@ impl History {
     }
 
     /// Call before requesting the group's committed offset.
-    pub(super) fn ask_committed(&self, partition: usize) -> Known {
+    pub(super) fn ask_committed(&self, partition: usize) -> CommittedOffsetQuery {
         let offset = self.partitions[partition].committed;
-        Known { partition, offset }
+        CommittedOffsetQuery { partition, offset }
     }
 
-    pub(super) fn tell_committed(&mut self, known: Known, committed: usize, at: Moment) {
-        let Known { partition, offset } = known;
+    pub(super) fn tell_committed(
+        &mut self,
+        known: CommittedOffsetQuery,
+        committed: usize,
+        at: Moment,
+    ) {
+        let CommittedOffsetQuery { partition, offset } = known;
         let state = &mut self.partitions[partition];
         let told = format!("partition {partition}, at {at}: the group is at {committed}");
         if committed < offset && state.commit_in_doubt != Some(committed) {

@@ -53,11 +53,11 @@ const SOUND: [Step; 21] = [
 const SOUND_LOG: &str = "abAc";
 
 fn play(acks: Acks, steps: &[Step], log: &str) -> History {
-    play_with(Succession::Election, acks, steps, log)
+    play_with(LeaderChange::Election, acks, steps, log)
 }
 
 /// A `|` in the log is where a new leader has begun.
-fn play_with(succession: Succession, acks: Acks, steps: &[Step], log: &str) -> History {
+fn play_with(succession: LeaderChange, acks: Acks, steps: &[Step], log: &str) -> History {
     let mut history = History::new(1, 2, acks, succession);
     let has = |is: fn(&Step) -> bool| steps.iter().any(is);
     let alone = has(|it| matches!(it, Polled(..))).then(|| history.add_reader(ReaderKind::Alone));
@@ -261,14 +261,14 @@ fn an_end_below_an_acknowledgement_is_allowed_only_in_the_second_after_an_electi
         (kinds, verdict.old_ends)
     };
     let (allowed, fault) = ((Vec::<FaultKind>::new(), 1), (vec![EndWentBack], 0));
-    let elected = Succession::Election;
+    let elected = LeaderChange::Election;
     assert_eq!(judged(elected, &[End(1)], "a|bc"), allowed);
     // The new leader has committed what the old one wrote.
     assert_eq!(judged(elected, &[End(1)], "ab|c"), allowed);
     assert_eq!(judged(elected, &[End(1)], "abc"), fault);
     assert_eq!(judged(elected, &[Later, End(1)], "a|bc"), fault);
     assert_eq!(judged(elected, &[End(2), End(1)], "a|bc"), fault);
-    assert_eq!(judged(Succession::HandOver, &[End(1)], "a|bc"), fault);
+    assert_eq!(judged(LeaderChange::Transfer, &[End(1)], "a|bc"), fault);
 }
 
 #[test]

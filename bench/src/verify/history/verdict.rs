@@ -24,7 +24,7 @@ pub(crate) struct Verdict {
 }
 
 /// By producer and number: the first offset at which each record stands.
-type Places = Vec<Vec<Option<u32>>>;
+type RecordOffsets = Vec<Vec<Option<u32>>>;
 
 impl History {
     pub(crate) fn judge(&self) -> Verdict {
@@ -32,7 +32,7 @@ impl History {
             faults: self.faults.clone(),
             ..Verdict::default()
         };
-        let mut places: Places = self.sends.iter().map(|it| vec![None; it.len()]).collect();
+        let mut places: RecordOffsets = self.sends.iter().map(|it| vec![None; it.len()]).collect();
         for partition in 0..self.partitions.len() {
             self.judge_log(partition, &mut places, &mut verdict);
         }
@@ -47,7 +47,7 @@ impl History {
 
     /// Checks for duplicates and per-producer order. That implies per-key order, since a key has
     /// one producer and one partition.
-    fn judge_log(&self, partition: usize, places: &mut Places, verdict: &mut Verdict) {
+    fn judge_log(&self, partition: usize, places: &mut RecordOffsets, verdict: &mut Verdict) {
         verdict.new_epochs += self.partitions[partition].epoch_starts.len() as u64;
         let mut newest = vec![0; self.sends.len()];
         for (offset, record) in (0..).zip(&self.partitions[partition].last) {
@@ -74,7 +74,7 @@ impl History {
     }
 
     /// Checks that every acknowledged record is at its acknowledged offset.
-    fn judge_sends(&self, places: &Places, verdict: &mut Verdict) {
+    fn judge_sends(&self, places: &RecordOffsets, verdict: &mut Verdict) {
         for (producer, (sends, places)) in (0..).zip(self.sends.iter().zip(places)) {
             for (number, (send, place)) in (0..).zip(sends.iter().zip(places)) {
                 verdict.sent += 1;

@@ -20,9 +20,9 @@ use corelog_client::{Admin, ClientConfig, NewTopic, PartitionIndex, TopicPartiti
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::JoinSet;
 
-use super::cluster::{Cluster, ClusterPlan, OwnMounts};
+use super::cluster::{Cluster, ClusterPlan, MountNamespace};
 use super::faults::FaultKind;
-use super::history::{History, Moment, Succession};
+use super::history::{History, LeaderChange, Moment};
 use super::{LOOK, VerifyPlan};
 use crate::interrupt;
 use crate::progress::Progress;
@@ -113,7 +113,7 @@ pub(crate) fn run(plan: &VerifyPlan, of_cluster: &ClusterPlan) -> Result<Replica
 async fn verify(
     plan: &VerifyPlan,
     of_cluster: &ClusterPlan,
-    own: Option<(&Path, Option<OwnMounts>)>,
+    own: Option<(&Path, Option<MountNamespace>)>,
     progress: &Progress,
 ) -> Result<ReplicatedReport> {
     let epoch = Epoch::now();
@@ -129,8 +129,8 @@ async fn verify(
     let partitions = usize::try_from(plan.partitions).context("partitions")?;
     let is_gentle = cluster.is_some() && of_cluster.is_gentle();
     let succession = match is_gentle {
-        true => Succession::HandOver,
-        false => Succession::Election,
+        true => LeaderChange::Transfer,
+        false => LeaderChange::Election,
     };
     let run = Arc::new(Run {
         plan: plan.clone(),

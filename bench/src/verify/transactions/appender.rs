@@ -11,10 +11,10 @@ use futures_util::FutureExt;
 use rand::Rng;
 use rand::rngs::StdRng;
 
-use super::client::{Ending, Link, Order};
+use super::client::{ClientCommand, ClientControl, ClientExit};
 use super::history::{Number, Outcome, Owner, Pass, TransactionId};
 use super::reader::Reader;
-use super::seat::Role;
+use super::supervisor::Role;
 use super::{Run, TIMEOUT, Topic, value_of};
 use crate::workload::payload::Payloads;
 
@@ -35,7 +35,7 @@ const TURNS_BEFORE_CRASH: u32 = 8;
 
 struct Appender<'a> {
     run: &'a Run,
-    link: &'a Link,
+    link: &'a ClientControl,
     owner: Owner,
     producer: Producer,
     reader: Reader,
@@ -49,7 +49,7 @@ struct Appender<'a> {
     due: Instant,
 }
 
-pub(super) async fn work(run: &Run, owner: Owner, link: &Link) -> Result<Ending> {
+pub(super) async fn work(run: &Run, owner: Owner, link: &ClientControl) -> Result<ClientExit> {
     let id = Role::Appender.transactional_id(owner.id);
     let mut random = run.random(&format!("{id} {}", owner.generation));
     let reader = start_reader(run, &mut random).await?;
@@ -73,19 +73,19 @@ pub(super) async fn work(run: &Run, owner: Owner, link: &Link) -> Result<Ending>
         has_written: false,
         due: Instant::now(),
     };
-    while link.order() != Some(Order::Finish) {
+    while link.order() != Some(ClientCommand::Finish) {
         match appender.transact().await {
             Ok(None) => {}
             Ok(Some(ending)) => return Ok(ending),
             Err(error) => {
                 return match error.downcast_ref() {
-                    Some(TransactionError::Fenced { .. }) => Ok(Ending::Fenced),
+                    Some(TransactionError::Fenced { .. }) => Ok(ClientExit::Fenced),
                     _ => Err(error),
                 };
             }
         }
     }
-    Ok(Ending::Finished)
+    Ok(ClientExit::Finished)
 }
 
 async fn start_reader(run: &Run, random: &mut StdRng) -> Result<Reader> {
@@ -106,7 +106,7 @@ async fn start_reader(run: &Run, random: &mut StdRng) -> Result<Reader> {
 
 impl Appender<'_> {
     /// Runs one transaction. Returns `Some` if the client must crash.
-    async fn transact(&mut self) -> Result<Option<Ending>> {
+    async fn transact(&mut self) -> Result<Option<ClientExit>> {
         let lists = u16::try_from(self.run.plan.partitions).context("partitions")?;
         let lists: Vec<u16> = (0..self.random.random_range(1..=LONGEST))
             .map(|_| self.random.random_range(0..lists))
@@ -132,9 +132,11 @@ impl Appender<'_> {
             }
         }
         match order {
-            Some(Order::Abandon) if self.has_written => return Ok(Some(Ending::Crashed)),
+            Some(ClientCommand::Abandon) if self.has_written => {
+                return Ok(Some(ClientExit::Crashed));
+            }
             _ if !is_whole => self.abort_unwillingly(transaction).await?,
-            Some(Order::CrashInCommit) => return self.crash_in_commit(transaction).await,
+            Some(ClientCommand::CrashInCommit) => return self.crash_in_commit(transaction).await,
             _ if self.random.random_bool(ABORTED) => self.abort(transaction).await?,
             _ => self.commit(transaction).await?,
         }
@@ -202,7 +204,7 @@ impl Appender<'_> {
     }
 
     /// Returns `None` if the commit finished first, in which case the next transaction tries again.
-    async fn crash_in_commit(&mut self, transaction: TransactionId) -> Result<Option<Ending>> {
+    async fn crash_in_commit(&mut self, transaction: TransactionId) -> Result<Option<ClientExit>> {
         let (run, turns) = (self.run, self.random.random_range(0..TURNS_BEFORE_CRASH));
         let crash = async {
             for _ in 0..turns {
@@ -214,7 +216,7 @@ impl Appender<'_> {
             committed = self.commit(transaction) => committed.map(|()| None),
             () = crash => {
                 run.events().crashes_in_commit += 1;
-                Ok(Some(Ending::Crashed))
+                Ok(Some(ClientExit::Crashed))
             }
         }
     }

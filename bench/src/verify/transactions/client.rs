@@ -16,14 +16,14 @@ use super::lock;
 
 /// Crashes when it is dropped.
 pub(super) struct Client {
-    thread: Option<JoinHandle<Result<Ending>>>,
+    thread: Option<JoinHandle<Result<ClientExit>>>,
     runtime: Handle,
-    link: Arc<Link>,
+    link: Arc<ClientControl>,
 }
 
 /// Why a client has ended, if not by an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Ending {
+pub(super) enum ClientExit {
     Finished,
     Crashed,
     /// Fenced by another client with the same transactional id.
@@ -32,7 +32,7 @@ pub(super) enum Ending {
 
 /// What a client is to do at the next opportunity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Order {
+pub(super) enum ClientCommand {
     /// Exit cleanly between transactions.
     Finish,
     /// Crash after asking for a commit, before the response.
@@ -43,14 +43,14 @@ pub(super) enum Order {
 
 /// State shared by a client and its supervisor.
 #[derive(Default)]
-pub(super) struct Link {
-    order: Mutex<Option<Order>>,
+pub(super) struct ClientControl {
+    order: Mutex<Option<ClientCommand>>,
     has_its_id: AtomicBool,
     crash: Notify,
 }
 
-impl Link {
-    pub(super) fn order(&self) -> Option<Order> {
+impl ClientControl {
+    pub(super) fn order(&self) -> Option<ClientCommand> {
         *lock(&self.order)
     }
 
@@ -68,17 +68,17 @@ pub(super) struct Stopped {
 impl Client {
     pub(super) fn start(
         name: String,
-        work: impl AsyncFnOnce(&Link) -> Result<Ending> + Send + 'static,
+        work: impl AsyncFnOnce(&ClientControl) -> Result<ClientExit> + Send + 'static,
     ) -> Result<Self> {
         let runtime = Builder::new_current_thread().enable_all().build();
         let runtime = runtime.context("cannot start a client's runtime")?;
-        let (handle, link) = (runtime.handle().clone(), Arc::new(Link::default()));
+        let (handle, link) = (runtime.handle().clone(), Arc::new(ClientControl::default()));
         let its_link = Arc::clone(&link);
         let thread = std::thread::Builder::new().name(name).spawn(move || {
             runtime.block_on(async {
                 tokio::select! {
                     ending = work(&its_link) => ending,
-                    () = its_link.crash.notified() => Ok(Ending::Crashed),
+                    () = its_link.crash.notified() => Ok(ClientExit::Crashed),
                 }
             })
         });
@@ -97,7 +97,7 @@ impl Client {
         self.thread.as_ref().is_none_or(JoinHandle::is_finished)
     }
 
-    pub(super) fn order(&self, order: Order) {
+    pub(super) fn order(&self, order: ClientCommand) {
         *lock(&self.link.order) = Some(order);
     }
 
@@ -119,7 +119,7 @@ impl Client {
     }
 
     /// Blocks until it [has ended](Self::has_ended).
-    pub(super) fn ending(mut self) -> Result<Ending> {
+    pub(super) fn ending(mut self) -> Result<ClientExit> {
         let thread = self.thread.take().expect("only this takes the thread");
         thread.join().map_err(|_| anyhow!("it panicked"))?
     }
@@ -145,7 +145,7 @@ mod tests {
     async fn counting() -> (Client, Arc<AtomicU64>) {
         let count = Arc::new(AtomicU64::new(0));
         let counter = Arc::clone(&count);
-        let client = Client::start("counting".into(), async move |_: &Link| {
+        let client = Client::start("counting".into(), async move |_: &ClientControl| {
             tokio::spawn(async move {
                 loop {
                     counter.fetch_add(1, Ordering::SeqCst);
@@ -180,7 +180,7 @@ mod tests {
     async fn a_crash_takes_the_tasks_with_it() {
         let (client, count) = counting().await;
         client.crash();
-        assert_eq!(client.ending().unwrap(), Ending::Crashed);
+        assert_eq!(client.ending().unwrap(), ClientExit::Crashed);
         assert_eq!(Arc::strong_count(&count), 1);
     }
 }

@@ -68,7 +68,7 @@ pub(super) struct History {
     /// By number.
     elements: Vec<Element>,
     /// By partition and offset.
-    lists: Vec<Vec<Place>>,
+    lists: Vec<Vec<OffsetEntry>>,
     /// By transactional id: the newest generation that has committed.
     owners: Vec<u32>,
     /// Numbers that were read, and have no output that was read.
@@ -116,9 +116,9 @@ const OUTPUT_LAST: u8 = 1 << 4;
 
 /// What readers found at an offset: a number, or one of two sentinels.
 #[derive(Clone, Copy, PartialEq, Eq)]
-struct Place(u32);
+struct OffsetEntry(u32);
 
-impl Place {
+impl OffsetEntry {
     const UNREAD: Self = Self(u32::MAX);
     /// A reader went past it: a marker, or a record that is aborted.
     const PASSED: Self = Self(u32::MAX - 1);
@@ -235,12 +235,14 @@ impl History {
     fn pass_over(&mut self, partition: usize, offsets: Range<u64>) {
         let list = &mut self.lists[partition];
         if list.len() <= offsets.end as usize {
-            list.resize(offsets.end as usize + 1, Place::UNREAD);
+            list.resize(offsets.end as usize + 1, OffsetEntry::UNREAD);
         }
         for offset in offsets {
             match list[offset as usize] {
-                Place::UNREAD | Place::PASSED => list[offset as usize] = Place::PASSED,
-                Place(number) => self.faults.note(FaultKind::PollSkipped, || {
+                OffsetEntry::UNREAD | OffsetEntry::PASSED => {
+                    list[offset as usize] = OffsetEntry::PASSED
+                }
+                OffsetEntry(number) => self.faults.note(FaultKind::PollSkipped, || {
                     format!("partition {partition}, offset {offset}, where another read {number}")
                 }),
             }
@@ -250,13 +252,13 @@ impl History {
     /// Checks that all readers see the same number at an offset.
     fn find_at(&mut self, partition: usize, offset: usize, number: Number) {
         let at = || format!("partition {partition}, offset {offset}");
-        match std::mem::replace(&mut self.lists[partition][offset], Place(number)) {
-            Place::UNREAD => {}
-            Place::PASSED => self.faults.note(FaultKind::PollSkipped, || {
+        match std::mem::replace(&mut self.lists[partition][offset], OffsetEntry(number)) {
+            OffsetEntry::UNREAD => {}
+            OffsetEntry::PASSED => self.faults.note(FaultKind::PollSkipped, || {
                 format!("{}, where another read {number}", at())
             }),
-            Place(same) if same == number => {}
-            Place(other) => self.faults.note(FaultKind::InconsistentOffsets, || {
+            OffsetEntry(same) if same == number => {}
+            OffsetEntry(other) => self.faults.note(FaultKind::InconsistentOffsets, || {
                 format!("{} was {other} and is {number}", at())
             }),
         }

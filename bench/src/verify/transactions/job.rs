@@ -5,9 +5,9 @@ use anyhow::{Context, Result};
 use corelog_client::{PartitionIndex, ProducerRecord, TransactionError, Transform, TransformError};
 use rand::Rng;
 
-use super::client::{Ending, Link, Order};
+use super::client::{ClientCommand, ClientControl, ClientExit};
 use super::history::Owner;
-use super::seat::Role;
+use super::supervisor::Role;
 use super::{LOOK, Run, TIMEOUT, Topic, value_of};
 
 /// Short: a job is in a commit for much of its time.
@@ -16,17 +16,17 @@ const COMMIT_INTERVAL_MS: u32 = 20;
 const RECORDS_FOR_A_FAILURE: u32 = 3_000;
 
 #[derive(Debug)]
-struct OnPurpose;
+struct InjectedError;
 
-impl std::fmt::Display for OnPurpose {
+impl std::fmt::Display for InjectedError {
     fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         out.write_str("the function fails on purpose")
     }
 }
 
-impl std::error::Error for OnPurpose {}
+impl std::error::Error for InjectedError {}
 
-pub(super) async fn work(run: &Run, owner: Owner, link: &Link) -> Result<Ending> {
+pub(super) async fn work(run: &Run, owner: Owner, link: &ClientControl) -> Result<ClientExit> {
     let id = Role::Job.transactional_id(owner.id);
     let mut random = run.random(&format!("{id} {}", owner.generation));
     let config = run
@@ -41,7 +41,7 @@ pub(super) async fn work(run: &Run, owner: Owner, link: &Link) -> Result<Ending>
     let mut payloads = run.payloads.clone();
     let ended = loop {
         let finish = async {
-            while link.order() != Some(Order::Finish) {
+            while link.order() != Some(ClientCommand::Finish) {
                 tokio::time::sleep(LOOK).await;
             }
         };
@@ -60,12 +60,12 @@ pub(super) async fn work(run: &Run, owner: Owner, link: &Link) -> Result<Ending>
                 .send(made.value(value_of(&mut payloads, number)))
                 .await?;
             if random.random_ratio(1, RECORDS_FOR_A_FAILURE) {
-                return Err(OnPurpose.into());
+                return Err(InjectedError.into());
             }
             Ok(())
         });
         match running.await {
-            Err(TransformError::Function { source, .. }) if source.is::<OnPurpose>() => {
+            Err(TransformError::Function { source, .. }) if source.is::<InjectedError>() => {
                 run.events().functions_failed += 1;
             }
             Err(error) if error.is_retriable() => {}
@@ -73,8 +73,8 @@ pub(super) async fn work(run: &Run, owner: Owner, link: &Link) -> Result<Ending>
         }
     };
     match ended.and(transform.close().await) {
-        Ok(()) => Ok(Ending::Finished),
-        Err(TransformError::Transaction(TransactionError::Fenced { .. })) => Ok(Ending::Fenced),
+        Ok(()) => Ok(ClientExit::Finished),
+        Err(TransformError::Transaction(TransactionError::Fenced { .. })) => Ok(ClientExit::Fenced),
         Err(error) => Err(error.into()),
     }
 }

@@ -12,7 +12,7 @@
 //! | `history` | the checker, without I/O |
 //! | `appender`, `job` | the two kinds of transactional client |
 //! | `client` | a client's thread, which can be paused, resumed and crashed |
-//! | `seat` | restarts and client faults for one transactional id |
+//! | `supervisor` | restarts and client faults for one transactional id |
 //! | `reader` | `read_committed` consumers |
 //! | `topics` | topic settings |
 //! | `proxy` | request delays |
@@ -29,7 +29,7 @@ mod outages;
 mod proxy;
 mod reader;
 mod report;
-mod seat;
+mod supervisor;
 mod topics;
 
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -53,7 +53,7 @@ use history::{History, Number, Pass};
 use proxy::Proxy;
 use reader::Reader;
 use report::Events;
-use seat::Role;
+use supervisor::Role;
 use topics::Topic;
 
 pub(crate) use report::TransactionsReport;
@@ -236,7 +236,7 @@ struct Clients {
 impl Clients {
     fn start(run: &Arc<Run>) -> Self {
         let seats = |role, count| -> Vec<_> {
-            let keep = |index| tokio::spawn(seat::keep(Arc::clone(run), role, index));
+            let keep = |index| tokio::spawn(supervisor::keep(Arc::clone(run), role, index));
             (0..count).map(keep).collect()
         };
         Self {
@@ -276,8 +276,8 @@ async fn wait_for_all_events(run: &Run) {
 }
 
 async fn join_all(seats: Vec<JoinHandle<Result<()>>>) -> Result<()> {
-    for seat in seats {
-        seat.await.context("a seat's task panicked")??;
+    for supervisor in seats {
+        supervisor.await.context("a seat's task panicked")??;
     }
     Ok(())
 }

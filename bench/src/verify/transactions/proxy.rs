@@ -48,7 +48,7 @@ pub(super) struct Trap {
 
 /// Counts of one API's trapped requests.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
-pub(crate) struct Late {
+pub(crate) struct DelayedRequestStats {
     pub(crate) held: u64,
     /// Requests that the broker responded to. The others found it killed.
     pub(crate) delivered: u64,
@@ -60,7 +60,7 @@ pub(crate) struct Late {
 struct Shared {
     broker: OnceLock<SocketAddr>,
     traps: Mutex<BTreeMap<ApiKey, Trap>>,
-    late: Mutex<BTreeMap<ApiKey, Late>>,
+    late: Mutex<BTreeMap<ApiKey, DelayedRequestStats>>,
 }
 
 impl Proxy {
@@ -96,7 +96,7 @@ impl Proxy {
         lock(&self.shared.traps).clear();
     }
 
-    pub(super) fn late(&self) -> BTreeMap<ApiKey, Late> {
+    pub(super) fn late(&self) -> BTreeMap<ApiKey, DelayedRequestStats> {
         lock(&self.shared.late).clone()
     }
 }

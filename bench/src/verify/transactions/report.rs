@@ -9,8 +9,8 @@ use serde::Serialize;
 
 use super::history::Totals;
 use super::outages::TRAPPED;
-use super::proxy::{Late, Proxy};
-use super::seat::Role;
+use super::proxy::{DelayedRequestStats, Proxy};
+use super::supervisor::Role;
 use super::{Run, lock};
 use crate::machine::peak_memory_bytes;
 use crate::quantity::{ByteSize, Thousands};
@@ -35,13 +35,13 @@ pub(super) struct Events {
     /// From a kill to the next commit.
     pub(super) recoveries: Vec<Duration>,
     pub(super) fenced_without_successor: u64,
-    appenders: Mishaps,
-    jobs: Mishaps,
+    appenders: ClientFaultStats,
+    jobs: ClientFaultStats,
 }
 
 /// Faults injected into the clients of one role.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
-pub(super) struct Mishaps {
+pub(super) struct ClientFaultStats {
     pub(super) crashes: u64,
     pub(super) stalls: u64,
     pub(super) zombies: u64,
@@ -50,7 +50,7 @@ pub(super) struct Mishaps {
 }
 
 impl Events {
-    pub(super) fn of(&mut self, role: Role) -> &mut Mishaps {
+    pub(super) fn of(&mut self, role: Role) -> &mut ClientFaultStats {
         match role {
             Role::Appender => &mut self.appenders,
             Role::Job => &mut self.jobs,
@@ -59,7 +59,7 @@ impl Events {
 
     /// The required scenarios that have not occurred. `late` is `None` for a cluster, which counts
     /// its own faults.
-    fn lacking(&self, late: Option<&BTreeMap<ApiKey, Late>>) -> Vec<String> {
+    fn lacking(&self, late: Option<&BTreeMap<ApiKey, DelayedRequestStats>>) -> Vec<String> {
         let needed = [
             (self.commits, "transaction was committed"),
             (self.aborts_with_records, "record in the log was aborted"),
@@ -82,7 +82,7 @@ impl Events {
             .collect()
     }
 
-    fn judge(&self, late: Option<&BTreeMap<ApiKey, Late>>, faults: &mut Faults) {
+    fn judge(&self, late: Option<&BTreeMap<ApiKey, DelayedRequestStats>>, faults: &mut Faults) {
         for lacking in self.lacking(late) {
             faults.note(FaultKind::NotTested, || lacking);
         }
@@ -124,11 +124,11 @@ pub(crate) struct TransactionsReport {
     /// From a kill to the next commit, at the median and at most.
     recovery_median_ms: Option<f64>,
     recovery_max_ms: Option<f64>,
-    appenders: Mishaps,
-    jobs: Mishaps,
+    appenders: ClientFaultStats,
+    jobs: ClientFaultStats,
     fenced_without_successor: u64,
     /// By API.
-    late: BTreeMap<String, Late>,
+    late: BTreeMap<String, DelayedRequestStats>,
     #[serde(skip_serializing_if = "Option::is_none")]
     cluster: Option<ClusterReport>,
     /// Of this process, without the broker.
@@ -280,10 +280,10 @@ impl fmt::Display for TransactionsReport {
 mod tests {
     use super::*;
 
-    fn eventful() -> (Events, BTreeMap<ApiKey, Late>) {
-        let mishaps = Mishaps {
+    fn eventful() -> (Events, BTreeMap<ApiKey, DelayedRequestStats>) {
+        let mishaps = ClientFaultStats {
             zombies_fenced: 1,
-            ..Mishaps::default()
+            ..ClientFaultStats::default()
         };
         let events = Events {
             commits: 1,
@@ -295,7 +295,7 @@ mod tests {
             jobs: mishaps,
             ..Events::default()
         };
-        let late = Late {
+        let late = DelayedRequestStats {
             held: 1,
             delivered: 1,
             delivered_bytes: 1,
@@ -303,7 +303,7 @@ mod tests {
         (events, TRAPPED.map(|api| (api, late)).into())
     }
 
-    fn judged(events: &Events, late: &BTreeMap<ApiKey, Late>) -> Faults {
+    fn judged(events: &Events, late: &BTreeMap<ApiKey, DelayedRequestStats>) -> Faults {
         let mut faults = Faults::default();
         events.judge(Some(late), &mut faults);
         faults

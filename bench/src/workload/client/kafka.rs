@@ -25,7 +25,7 @@ use rdkafka::producer::{
 use rdkafka::{ClientContext, Message, TopicPartitionList};
 use tokio::sync::Notify;
 
-use super::{LEAST_MESSAGE, Received, SenderOptions, Standing, TopicOptions};
+use super::{ExistingTopic, LEAST_MESSAGE, Received, SenderOptions, TopicOptions};
 use crate::latency::Latencies;
 use crate::plan::IN_FLIGHT;
 use crate::topics::Change;
@@ -47,7 +47,7 @@ const NEVER: &str = "9223372036854775807";
 
 /// State updated by the delivery callbacks.
 #[derive(Default)]
-struct Told {
+struct DeliveryReports {
     acknowledged: AtomicU64,
     /// Acknowledgement times of timed records, in arrival order.
     timed: Mutex<VecDeque<(usize, Instant)>>,
@@ -56,7 +56,7 @@ struct Told {
 }
 
 #[derive(Clone, Default)]
-struct Acknowledgements(Arc<Told>);
+struct Acknowledgements(Arc<DeliveryReports>);
 
 impl ClientContext for Acknowledgements {}
 
@@ -83,7 +83,7 @@ impl ProducerContext<NoCustomPartitioner> for Acknowledgements {
 /// A producer that tracks its acknowledgements.
 pub(crate) struct KafkaSender<'a> {
     producer: ThreadedProducer<Acknowledgements>,
-    told: Arc<Told>,
+    told: Arc<DeliveryReports>,
     sent: u64,
     acknowledged: u64,
     /// Numbers the timed records, from 1 on.
@@ -394,7 +394,7 @@ impl KafkaAdmin {
         Ok(Self(admin))
     }
 
-    pub(crate) async fn topic(&self, name: &str) -> Result<Option<Standing>> {
+    pub(crate) async fn topic(&self, name: &str) -> Result<Option<ExistingTopic>> {
         let told = self.0.inner().fetch_metadata(None, ANSWER)?;
         let Some(found) = told.topics().iter().find(|it| it.name() == name) else {
             return Ok(None);
@@ -407,7 +407,7 @@ impl KafkaAdmin {
             // The least that an acknowledgement promises there.
             (None, _) => Durability::Written,
         };
-        Ok(Some(Standing {
+        Ok(Some(ExistingTopic {
             partitions: found.partitions().len(),
             durability: Some(durability),
         }))

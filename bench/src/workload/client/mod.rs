@@ -1,6 +1,7 @@
 //! A common interface to the clients of all targets: send records with ordered acknowledgements,
 //! and read from given offsets.
 
+mod ack_tracker;
 #[cfg(feature = "kafka")]
 pub(crate) mod kafka;
 pub(crate) mod native;
@@ -8,7 +9,6 @@ pub(crate) mod native;
 pub(crate) mod nats;
 #[cfg(feature = "redis")]
 pub(crate) mod redis;
-mod tally;
 
 use std::time::{Duration, Instant};
 
@@ -46,7 +46,7 @@ pub(crate) struct TopicOptions<'a> {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Standing {
+pub(crate) struct ExistingTopic {
     pub(crate) partitions: usize,
     /// `None` where the broker does not say.
     pub(crate) durability: Option<Durability>,
@@ -212,7 +212,7 @@ pub(crate) enum Admin {
 }
 
 impl Admin {
-    pub(crate) async fn topic(&self, name: &str) -> Result<Option<Standing>> {
+    pub(crate) async fn topic(&self, name: &str) -> Result<Option<ExistingTopic>> {
         let found = each!(self, client => client.topic(name).await);
         found.context("cannot list the topics")
     }

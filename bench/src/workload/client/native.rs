@@ -10,8 +10,8 @@ use corelog_client::{
     ProducerRecord, SeekTo, SettledRecords, Timestamp, TopicPartition,
 };
 
-use super::tally::Tally;
-use super::{LEAST_MESSAGE, Received, SenderOptions, Standing, TopicOptions};
+use super::ack_tracker::AckTracker;
+use super::{ExistingTopic, LEAST_MESSAGE, Received, SenderOptions, TopicOptions};
 
 use crate::latency::Latencies;
 use crate::plan::IN_FLIGHT;
@@ -34,7 +34,7 @@ pub(crate) struct NativeSender<'a> {
     producer: Producer,
     /// The acknowledgements awaited, in the order of sending.
     pending: Deliveries,
-    tally: Tally<'a>,
+    ack_tracker: AckTracker<'a>,
     /// Timestamp of the last timed record, reused until the next one to avoid a clock read per
     /// record.
     time: Option<Timestamp>,
@@ -59,7 +59,7 @@ impl<'a> NativeSender<'a> {
         Ok(Self {
             producer: producer.context("cannot start a producer")?,
             pending: Deliveries::new(),
-            tally: Tally::new(options.record_size, progress),
+            ack_tracker: AckTracker::new(options.record_size, progress),
             time: None,
         })
     }
@@ -106,17 +106,17 @@ impl<'a> NativeSender<'a> {
     }
 
     fn sent(&self) -> u64 {
-        self.tally.acknowledged() + self.pending.len() as u64
+        self.ack_tracker.acknowledged() + self.pending.len() as u64
     }
 
     /// Records acknowledged so far.
     pub(crate) fn acknowledged(&self) -> u64 {
-        self.tally.acknowledged()
+        self.ack_tracker.acknowledged()
     }
 
     /// Times the record that is sent next.
     pub(crate) fn time_next(&mut self, now: Instant) {
-        self.tally.time(self.sent(), now);
+        self.ack_tracker.time(self.sent(), now);
         self.time = Some(Timestamp::now());
     }
 
@@ -126,7 +126,7 @@ impl<'a> NativeSender<'a> {
         while let Some(settled) = self.pending.take_settled() {
             records += acknowledged(settled)?;
         }
-        self.tally.enter(records);
+        self.ack_tracker.enter(records);
         Ok(())
     }
 
@@ -136,7 +136,7 @@ impl<'a> NativeSender<'a> {
         while let Some(settled) = self.pending.next().await {
             records += acknowledged(settled)?;
         }
-        self.tally.enter(records);
+        self.ack_tracker.enter(records);
         Ok(())
     }
 
@@ -152,7 +152,7 @@ impl<'a> NativeSender<'a> {
         let closed = self.producer.close(CLOSING).await;
         closed.context("cannot close a producer")?;
         match self.producer.metrics().errors {
-            0 => Ok(self.tally.into_latencies()),
+            0 => Ok(self.ack_tracker.into_latencies()),
             errors => bail!("{errors} records were not acknowledged"),
         }
     }
@@ -246,10 +246,10 @@ impl NativeAdmin {
         Ok(Self(admin.context("cannot reach the brokers")?))
     }
 
-    pub(crate) async fn topic(&self, name: &str) -> Result<Option<Standing>> {
+    pub(crate) async fn topic(&self, name: &str) -> Result<Option<ExistingTopic>> {
         let topics = self.0.list_topics().await?;
         let found = topics.into_iter().find(|topic| topic.name == name);
-        Ok(found.map(|topic| Standing {
+        Ok(found.map(|topic| ExistingTopic {
             partitions: topic.partitions,
             durability: Some(topic.durability),
         }))

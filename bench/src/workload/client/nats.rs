@@ -20,8 +20,8 @@ use corelog_protocol::Durability;
 use futures_util::FutureExt;
 use futures_util::stream::{BoxStream, SelectAll, StreamExt};
 
-use super::tally::Tally;
-use super::{Received, SenderOptions, Standing, TopicOptions};
+use super::ack_tracker::AckTracker;
+use super::{ExistingTopic, Received, SenderOptions, TopicOptions};
 use crate::latency::Latencies;
 use crate::plan::IN_FLIGHT;
 
@@ -61,7 +61,7 @@ pub(crate) struct NatsSender<'a> {
     /// In-flight limit, equal to the records in the other clients' in-flight batches.
     most_pending: usize,
     sent: u64,
-    tally: Tally<'a>,
+    ack_tracker: AckTracker<'a>,
 }
 
 impl<'a> NatsSender<'a> {
@@ -79,7 +79,7 @@ impl<'a> NatsSender<'a> {
             pending: VecDeque::new(),
             most_pending,
             sent: 0,
-            tally: Tally::new(options.record_size, progress),
+            ack_tracker: AckTracker::new(options.record_size, progress),
         })
     }
 
@@ -120,11 +120,11 @@ impl<'a> NatsSender<'a> {
     }
 
     pub(crate) fn acknowledged(&self) -> u64 {
-        self.tally.acknowledged()
+        self.ack_tracker.acknowledged()
     }
 
     pub(crate) fn time_next(&mut self, now: Instant) {
-        self.tally.time(self.sent, now);
+        self.ack_tracker.time(self.sent, now);
     }
 
     pub(crate) async fn take_ready(&mut self) -> Result<()> {
@@ -136,7 +136,7 @@ impl<'a> NatsSender<'a> {
             self.pending.pop_front();
             records += 1;
         }
-        self.tally.enter(records);
+        self.ack_tracker.enter(records);
         Ok(())
     }
 
@@ -153,14 +153,14 @@ impl<'a> NatsSender<'a> {
 
     pub(crate) async fn close(mut self) -> Result<Latencies> {
         self.take_all().await?;
-        Ok(self.tally.into_latencies())
+        Ok(self.ack_tracker.into_latencies())
     }
 
     /// Waits for the oldest, and takes what came with it.
     async fn take_first(&mut self) -> Result<()> {
         if let Some(first) = self.pending.pop_front() {
             first.await.context("a record was not acknowledged")?;
-            self.tally.enter(1);
+            self.ack_tracker.enter(1);
         }
         self.take_ready().await
     }
@@ -272,7 +272,7 @@ impl NatsAdmin {
     }
 
     /// Existing streams are never reused, because their subjects differ.
-    pub(crate) async fn topic(&self, _name: &str) -> Result<Option<Standing>> {
+    pub(crate) async fn topic(&self, _name: &str) -> Result<Option<ExistingTopic>> {
         Ok(None)
     }
 

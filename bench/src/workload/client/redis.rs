@@ -14,8 +14,8 @@ use redis::aio::MultiplexedConnection;
 use redis::{AsyncConnectionConfig, Client, Pipeline, RedisResult, Value, cmd, pipe};
 use tokio::task::JoinHandle;
 
-use super::tally::Tally;
-use super::{Received, SenderOptions, Standing, TopicOptions};
+use super::ack_tracker::AckTracker;
+use super::{ExistingTopic, Received, SenderOptions, TopicOptions};
 use crate::latency::Latencies;
 use crate::plan::IN_FLIGHT;
 
@@ -71,7 +71,7 @@ pub(crate) struct RedisSender<'a> {
     filling: Batch,
     in_flight: VecDeque<(JoinHandle<RedisResult<()>>, u64)>,
     sent: u64,
-    tally: Tally<'a>,
+    ack_tracker: AckTracker<'a>,
 }
 
 impl<'a> RedisSender<'a> {
@@ -89,7 +89,7 @@ impl<'a> RedisSender<'a> {
             filling: Batch::new(),
             in_flight: VecDeque::new(),
             sent: 0,
-            tally: Tally::new(options.record_size, progress),
+            ack_tracker: AckTracker::new(options.record_size, progress),
         })
     }
 
@@ -132,11 +132,11 @@ impl<'a> RedisSender<'a> {
     }
 
     pub(crate) fn acknowledged(&self) -> u64 {
-        self.tally.acknowledged()
+        self.ack_tracker.acknowledged()
     }
 
     pub(crate) fn time_next(&mut self, now: Instant) {
-        self.tally.time(self.sent, now);
+        self.ack_tracker.time(self.sent, now);
     }
 
     pub(crate) async fn take_ready(&mut self) -> Result<()> {
@@ -165,7 +165,7 @@ impl<'a> RedisSender<'a> {
 
     pub(crate) async fn close(mut self) -> Result<Latencies> {
         self.take_all().await?;
-        Ok(self.tally.into_latencies())
+        Ok(self.ack_tracker.into_latencies())
     }
 
     /// Sends a batch that has lingered long enough, if there is room for it; it fills on otherwise.
@@ -199,7 +199,7 @@ impl<'a> RedisSender<'a> {
         if let Some((sending, records)) = self.in_flight.pop_front() {
             let outcome = sending.await.context("a batch was not sent")?;
             outcome.context("a record was not acknowledged")?;
-            self.tally.enter(records);
+            self.ack_tracker.enter(records);
         }
         Ok(())
     }
@@ -339,7 +339,7 @@ impl RedisAdmin {
     }
 
     /// Existing streams are never reused, because their entry ids are timestamps.
-    pub(crate) async fn topic(&self, _name: &str) -> Result<Option<Standing>> {
+    pub(crate) async fn topic(&self, _name: &str) -> Result<Option<ExistingTopic>> {
         Ok(None)
     }
 

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 
-use super::{Gathering, LOOK, PATIENCE};
+use super::{GroupRun, LOOK, PATIENCE};
 
 /// How long to wait for a record in every partition. After that any record suffices, since large
 /// records are sent rarely.
@@ -28,7 +28,7 @@ pub(crate) struct Change {
 
 /// Makes the extra member join and leave, with a load phase before, between and after, then stops
 /// the load. `None` if aborted.
-pub(crate) async fn conduct(gathering: &Gathering, stretch: Duration) -> Result<Option<Change>> {
+pub(crate) async fn conduct(gathering: &GroupRun, stretch: Duration) -> Result<Option<Change>> {
     let newcomer = &gathering.newcomer;
     let members = gathering.members;
     let began = Instant::now();
@@ -69,7 +69,7 @@ pub(crate) async fn conduct(gathering: &Gathering, stretch: Duration) -> Result<
 
 /// Time from `since` until the assignment became balanced. `None` if aborted.
 async fn even(
-    gathering: &Gathering,
+    gathering: &GroupRun,
     members: usize,
     since: &OnceLock<Instant>,
     what: &str,
@@ -92,7 +92,7 @@ async fn even(
     Ok(None)
 }
 
-impl Gathering {
+impl GroupRun {
     /// Returns the current window's longest pause and starts a new window.
     fn longest_pause_and_on(&self) -> Option<Duration> {
         let (mut shares, now) = (self.shares(), Instant::now());
@@ -102,7 +102,7 @@ impl Gathering {
     }
 }
 
-async fn go_on(gathering: &Gathering, stretch: Duration) {
+async fn go_on(gathering: &GroupRun, stretch: Duration) {
     let until = Instant::now() + stretch;
     while Instant::now() < until && !gathering.is_broken_off() {
         tokio::time::sleep(LOOK).await;

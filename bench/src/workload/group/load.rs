@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 use corelog_client::PartitionIndex;
 
-use super::{Gathering, LOOK};
+use super::{GroupRun, LOOK};
 use crate::workload::client::Sender;
 use crate::workload::payload::{Epoch, Payloads, Stamp};
 
@@ -26,7 +26,7 @@ pub(crate) async fn send(
     number: u32,
     rate: f64,
     payloads: &mut Payloads,
-    gathering: &Gathering,
+    gathering: &GroupRun,
 ) -> Result<Sent> {
     sender.prepare(topic).await?;
     while !gathering.is_going() && !gathering.is_broken_off() {

@@ -9,10 +9,10 @@ use corelog_client::{
     ConsumerRecord, GroupConsumer, Listening, Rebalance, RebalanceListener, SeekTo, TopicPartition,
 };
 
-use super::{Gathering, LOOK, PATIENCE};
+use super::{GroupRun, LOOK, PATIENCE};
 use crate::workload::consume::Consumed;
-use crate::workload::ledger::Ledger;
 use crate::workload::payload::Payloads;
+use crate::workload::tracker::RecordTracker;
 
 /// Poll timeout, and so the interval between completion checks.
 const POLL: Duration = Duration::from_millis(20);
@@ -20,11 +20,11 @@ const POLL: Duration = Duration::from_millis(20);
 pub(crate) struct Member<'a> {
     consumer: GroupConsumer,
     number: usize,
-    gathering: &'a Arc<Gathering>,
+    gathering: &'a Arc<GroupRun>,
     payloads: &'a Payloads,
     progress: &'a AtomicU64,
     consumed: Consumed,
-    ledger: Ledger,
+    tracker: RecordTracker,
 }
 
 impl<'a> Member<'a> {
@@ -32,7 +32,7 @@ impl<'a> Member<'a> {
     pub(crate) fn new(
         mut consumer: GroupConsumer,
         number: usize,
-        gathering: &'a Arc<Gathering>,
+        gathering: &'a Arc<GroupRun>,
         payloads: &'a Payloads,
         progress: &'a AtomicU64,
     ) -> Self {
@@ -47,25 +47,25 @@ impl<'a> Member<'a> {
             payloads,
             progress,
             consumed: Consumed::start(),
-            ledger: Ledger::default(),
+            tracker: RecordTracker::default(),
         }
     }
 
     /// Waits for all members to join, then reads everything.
-    pub(crate) async fn attend(mut self, topic: &str) -> Result<(Consumed, Ledger)> {
+    pub(crate) async fn attend(mut self, topic: &str) -> Result<(Consumed, RecordTracker)> {
         self.subscribe(topic)?;
         if self.assemble().await? {
-            self.read(Gathering::is_read).await?;
+            self.read(GroupRun::is_read).await?;
         }
         self.leave().await
     }
 
     /// Joins when it is told to, and leaves when it is told to.
-    pub(crate) async fn come_and_go(mut self, topic: &str) -> Result<(Consumed, Ledger)> {
+    pub(crate) async fn come_and_go(mut self, topic: &str) -> Result<(Consumed, RecordTracker)> {
         let newcomer = &self.gathering.newcomer;
         while !newcomer.may_join.load(Ordering::Acquire) {
             if self.gathering.is_broken_off() {
-                return Ok((self.consumed, self.ledger));
+                return Ok((self.consumed, self.tracker));
             }
             tokio::time::sleep(LOOK).await;
         }
@@ -116,7 +116,7 @@ impl<'a> Member<'a> {
         Ok(true)
     }
 
-    async fn read(&mut self, is_over: impl Fn(&Gathering) -> bool) -> Result<()> {
+    async fn read(&mut self, is_over: impl Fn(&GroupRun) -> bool) -> Result<()> {
         while !is_over(self.gathering) && !self.gathering.is_broken_off() {
             let records = self.poll(POLL).await?;
             if records.is_empty() {
@@ -129,7 +129,7 @@ impl<'a> Member<'a> {
             let mut bytes = 0;
             for record in &records {
                 let value = record.value.as_deref().unwrap_or_default();
-                self.ledger
+                self.tracker
                     .enter(record.partition.get(), self.payloads.check(value));
                 bytes += value.len() as u64;
             }
@@ -155,19 +155,19 @@ impl<'a> Member<'a> {
         }
     }
 
-    async fn leave(self) -> Result<(Consumed, Ledger)> {
+    async fn leave(self) -> Result<(Consumed, RecordTracker)> {
         self.consumer
             .close()
             .await
             .context("a member cannot leave its group")?;
-        Ok((self.consumed, self.ledger))
+        Ok((self.consumed, self.tracker))
     }
 }
 
 /// Reports assignments and revocations to the shared state.
 struct Listener {
     number: usize,
-    gathering: Arc<Gathering>,
+    gathering: Arc<GroupRun>,
 }
 
 impl Listener {

@@ -21,9 +21,9 @@ use std::time::{Duration, Instant};
 
 use corelog_client::TopicPartition;
 
-use super::consume::Stretch;
+use super::consume::OffsetRange;
 use crate::interrupt;
-use shares::Shares;
+use shares::GroupProgress;
 
 /// Poll interval for the shared state.
 const LOOK: Duration = Duration::from_millis(1);
@@ -32,12 +32,12 @@ const LOOK: Duration = Duration::from_millis(1);
 const PATIENCE: Duration = Duration::from_secs(30);
 
 /// What all clients around one group share.
-pub(crate) struct Gathering {
+pub(crate) struct GroupRun {
     /// Members at the start.
     members: usize,
     /// The range to read in each partition. Empty ranges if a live load follows.
-    stretches: Vec<Stretch>,
-    shares: Mutex<Shares>,
+    stretches: Vec<OffsetRange>,
+    shares: Mutex<GroupProgress>,
     /// Set once the assignment is balanced and reading has started.
     going: AtomicBool,
     /// Producers that may still send.
@@ -59,14 +59,14 @@ struct Newcomer {
     left: OnceLock<Instant>,
 }
 
-impl Gathering {
-    pub(crate) fn new(members: usize, stretches: &[Stretch], producers: usize) -> Arc<Self> {
-        let length = stretches.iter().map(Stretch::length).sum();
+impl GroupRun {
+    pub(crate) fn new(members: usize, stretches: &[OffsetRange], producers: usize) -> Arc<Self> {
+        let length = stretches.iter().map(OffsetRange::length).sum();
         let starts = stretches.iter().map(|stretch| stretch.start.get());
         Arc::new(Self {
             members,
             stretches: stretches.to_vec(),
-            shares: Mutex::new(Shares::new(starts, Instant::now())),
+            shares: Mutex::new(GroupProgress::new(starts, Instant::now())),
             going: AtomicBool::new(false),
             sending: AtomicUsize::new(producers),
             sent: AtomicU64::new(length),
@@ -78,19 +78,19 @@ impl Gathering {
 
     /// A guard that each client holds until it is done. Take it before anything in the client can
     /// fail.
-    pub(crate) fn attendance(&self) -> Attendance<'_> {
-        Attendance {
+    pub(crate) fn attendance(&self) -> ClientGuard<'_> {
+        ClientGuard {
             gathering: self,
             is_done: false,
         }
     }
 
-    fn shares(&self) -> MutexGuard<'_, Shares> {
+    fn shares(&self) -> MutexGuard<'_, GroupProgress> {
         self.shares.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// What is to be read of a partition.
-    fn stretch(&self, partition: &TopicPartition) -> Option<&Stretch> {
+    fn stretch(&self, partition: &TopicPartition) -> Option<&OffsetRange> {
         let index = usize::try_from(partition.partition.get()).ok()?;
         self.stretches.get(index)
     }
@@ -125,19 +125,19 @@ impl Gathering {
     }
 }
 
-/// Marks the run as failed if dropped before [`done`](Attendance::done).
-pub(crate) struct Attendance<'a> {
-    gathering: &'a Gathering,
+/// Marks the run as failed if dropped before [`done`](ClientGuard::done).
+pub(crate) struct ClientGuard<'a> {
+    gathering: &'a GroupRun,
     is_done: bool,
 }
 
-impl Attendance<'_> {
+impl ClientGuard<'_> {
     pub(crate) fn done(mut self) {
         self.is_done = true;
     }
 }
 
-impl Drop for Attendance<'_> {
+impl Drop for ClientGuard<'_> {
     fn drop(&mut self) {
         if !self.is_done {
             self.gathering.failed.store(true, Ordering::Release);
@@ -151,7 +151,7 @@ mod tests {
 
     #[test]
     fn the_others_hear_of_a_client_that_fails_but_not_of_one_that_is_done() {
-        let gathering = Gathering::new(2, &[], 0);
+        let gathering = GroupRun::new(2, &[], 0);
         gathering.attendance().done();
         assert!(!gathering.is_broken_off());
         drop(gathering.attendance());
@@ -160,7 +160,7 @@ mod tests {
 
     #[test]
     fn a_group_is_not_done_while_a_producer_may_send() {
-        let gathering = Gathering::new(2, &[], 1);
+        let gathering = GroupRun::new(2, &[], 1);
         assert!(!gathering.is_read());
         gathering.sending.fetch_sub(1, Ordering::AcqRel);
         assert!(gathering.is_read());

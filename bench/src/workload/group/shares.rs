@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 /// The partitions of the group's topic, by index.
-pub(super) struct Shares {
+pub(super) struct GroupProgress {
     partitions: Vec<Partition>,
     /// Distinct records delivered.
     delivered: u64,
@@ -24,7 +24,7 @@ struct Partition {
     flows: bool,
 }
 
-impl Shares {
+impl GroupProgress {
     pub(super) fn new(starts: impl Iterator<Item = i64>, now: Instant) -> Self {
         let partition = |next| Partition {
             owner: None,
@@ -170,8 +170,8 @@ mod tests {
         Duration::from_millis(millis)
     }
 
-    fn shares(partitions: i32, now: Instant) -> Shares {
-        Shares::new((0..partitions).map(|_| 100), now)
+    fn shares(partitions: i32, now: Instant) -> GroupProgress {
+        GroupProgress::new((0..partitions).map(|_| 100), now)
     }
 
     #[test]

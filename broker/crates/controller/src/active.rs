@@ -10,40 +10,42 @@ use corelog_peer::{Call, Reply, Request};
 use corelog_protocol::{BrokerId, ErrorCode};
 use corelog_runtime::{now, timeout};
 
+use super::batch::ControllerEvent;
+use super::bootstrap::VOTERS;
 use super::calls::{
-    AskingHeartbeat, ChangeVoters, Execute, Executed, Heartbeat, Join, Register, ViewCluster,
+    ChangeVoters, Execute, ExecuteResponse, Heartbeat, Join, LeaseHeartbeat, Register, ViewCluster,
 };
 use super::decide::brokers::{check_directory, check_level};
-use super::decide::unregister::refuse_running;
-use super::forming::VOTERS;
+use super::decide::unregister::reject_running;
 use super::member::Controller;
 use super::node::{id_in_use, identify};
 use super::quorum::{MembersError, Quorum, Role};
 use super::store::{Member, NodeNumber};
-use super::turn::Work;
 
 /// How long a response waits for the other brokers to apply the change, because the client may
 /// contact any of them next. Raised to a sixth of the session timeout where that is longer, as on
 /// slow machines.
-const SPREAD_TIMEOUT: Duration = Duration::from_millis(500);
+const PROPAGATION_TIMEOUT: Duration = Duration::from_millis(500);
 /// New partitions wait up to two more session timeouts, capped at this total. The forwarding
 /// broker's `RESPONSE_TIMEOUT` is twice as long.
 const CREATION_TIMEOUT_MAX: Duration = Duration::from_secs(10);
 /// The brokers of a new cluster register within this time of the first one. A node that has not
 /// registered by then may be a dedicated controller.
-const GATHERING: Duration = Duration::from_secs(3);
+const INITIAL_REGISTRATION_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Controller {
     pub(super) async fn answer(&self, request: Request) -> Reply {
         match request.kind {
             kind if Quorum::answers(kind) => self.quorum.answer(request).await,
             Heartbeat::KIND => {
-                let heard = async |beat| self.hear(beat);
+                let heard = async |beat| self.handle_heartbeat(beat);
                 request.answer::<Heartbeat>(heard).await
             }
-            AskingHeartbeat::KIND => {
-                let voucher = async |call: AskingHeartbeat| self.voucher(self.hear(call.beat));
-                request.answer::<AskingHeartbeat>(voucher).await
+            LeaseHeartbeat::KIND => {
+                let confirmation = async |call: LeaseHeartbeat| {
+                    self.confirmation(self.handle_heartbeat(call.beat))
+                };
+                request.answer::<LeaseHeartbeat>(confirmation).await
             }
             Execute::KIND => {
                 let decided = async |call: Execute| self.decide(call.command).await;
@@ -56,7 +58,7 @@ impl Controller {
             }
             Register::KIND => {
                 request
-                    .answer::<Register>(async |it| self.enrol(it).await)
+                    .answer::<Register>(async |it| self.handle_register(it).await)
                     .await
             }
             ChangeVoters::KIND => {
@@ -65,14 +67,17 @@ impl Controller {
             }
             ViewCluster::KIND => {
                 request
-                    .answer::<ViewCluster>(async |_| self.own_view())
+                    .answer::<ViewCluster>(async |_| self.local_view())
                     .await
             }
             _ => request.unknown(),
         }
     }
 
-    pub(super) async fn decide(&self, command: Command) -> Result<Executed, ControllerError> {
+    pub(super) async fn decide(
+        &self,
+        command: Command,
+    ) -> Result<ExecuteResponse, ControllerError> {
         let concerns_others = command.concerns_other_brokers();
         let creates_partitions = command.creates_user_partitions();
         let (removed, abandons) = match command {
@@ -83,11 +88,11 @@ impl Controller {
             _ => (None, false),
         };
         if let Some(member) = removed
-            && self.runs(member).await
+            && self.is_running(member).await
         {
             self.check_active()?;
-            return Ok(Executed {
-                outcome: refuse_running(member.broker),
+            return Ok(ExecuteResponse {
+                outcome: reject_running(member.broker),
                 offset: self.image().offset,
             });
         }
@@ -96,34 +101,34 @@ impl Controller {
             validate_only: false,
         } = &command
         {
-            self.gather_brokers(topics).await;
+            self.wait_for_initial_brokers(topics).await;
         }
         // A replacement disk that has joined under this id stays in the quorum: its registration is
         // rejected until the old disk is abandoned.
-        let is_new_disk = |it: &Member| abandons && self.registered_folder(*it) != it.directory;
+        let is_new_disk = |it: &Member| abandons && self.registered_directory(*it) != it.directory;
         let removed = removed.filter(|member| !is_new_disk(member));
-        let done = self.submit(Work::Command(command)).await?;
+        let done = self.submit(ControllerEvent::Command(command)).await?;
         let (mut outcome, offset) = (done.outcome.expect("a command has an outcome"), done.offset);
         if let Some(member) = removed {
-            outcome = self.expel(member, outcome).await?;
+            outcome = self.remove_member(member, outcome).await?;
         }
         if done.has_changed && concerns_others && self.image().brokers.len() > 1 {
             let session = self.own.config.broker_session_timeout;
             let live: Vec<BrokerId> = self.image().live_brokers().map(|it| it.id).collect();
-            let patience = SPREAD_TIMEOUT.max(session / 6);
-            let _ = timeout(patience, self.spread(offset)).await;
+            let time_limit = PROPAGATION_TIMEOUT.max(session / 6);
+            let _ = timeout(time_limit, self.wait_for_propagation(offset)).await;
             if creates_partitions {
-                let more = (session * 2).min(CREATION_TIMEOUT_MAX.saturating_sub(patience));
-                let _ = timeout(more, self.spread_creation(offset, &live)).await;
+                let more = (session * 2).min(CREATION_TIMEOUT_MAX.saturating_sub(time_limit));
+                let _ = timeout(more, self.wait_for_new_partitions(offset, &live)).await;
             }
         }
-        Ok(Executed { outcome, offset })
+        Ok(ExecuteResponse { outcome, offset })
     }
 
     /// In a new cluster, waits for nodes that have joined the quorum but not yet registered,
     /// because a topic keeps the replication factor it is created with. Internal topics do not
     /// wait: they grow later.
-    async fn gather_brokers(&self, topics: &[NewTopic]) {
+    async fn wait_for_initial_brokers(&self, topics: &[NewTopic]) {
         let default = usize::from(self.own.config.default_replication_factor);
         let factor = |topic: &NewTopic| match topic.replication_factor {
             Some(factor) => usize::try_from(factor).unwrap_or(0),
@@ -136,7 +141,7 @@ impl Controller {
         let is_short = || {
             let (image, members) = (self.image(), self.quorum.members());
             let is_missing = |it: &Member| !image.brokers.contains_key(&it.broker);
-            image.replicates()
+            image.supports_replication()
                 && image.brokers.len() < wanted
                 && members.nodes.values().any(is_missing)
         };
@@ -149,7 +154,11 @@ impl Controller {
                     watch.changed().await;
                 }
             };
-            let _ = timeout(GATHERING.saturating_sub(founded.elapsed()), gathered).await;
+            let _ = timeout(
+                INITIAL_REGISTRATION_TIMEOUT.saturating_sub(founded.elapsed()),
+                gathered,
+            )
+            .await;
         }
         if is_short() {
             tracing::warn!(
@@ -160,7 +169,7 @@ impl Controller {
         }
     }
 
-    async fn spread(&self, offset: i64) {
+    async fn wait_for_propagation(&self, offset: i64) {
         while !self
             .sessions
             .borrow()
@@ -173,11 +182,11 @@ impl Controller {
     /// Like [`Controller::wait_for_propagation`], but also waits for `live` brokers that were
     /// fenced meanwhile (say, for a slow disk) and still send heartbeats, since they still respond
     /// to clients.
-    async fn spread_creation(&self, offset: i64, live: &[BrokerId]) {
+    async fn wait_for_new_partitions(&self, offset: i64, live: &[BrokerId]) {
         let is_everywhere = || {
             let sessions = self.sessions.borrow();
             let lags = |broker: &BrokerId| {
-                sessions.lives(*broker, now())
+                sessions.is_alive(*broker, now())
                     && sessions
                         .last(*broker)
                         .is_some_and(|it| it.beat.applied < offset)
@@ -192,7 +201,11 @@ impl Controller {
     /// Removes an unregistered broker from the quorum. A voter stays until it is made a learner or
     /// a new disk replaces it. Until then it is a member without a registration, like a dedicated
     /// controller.
-    async fn expel(&self, member: Member, outcome: Outcome) -> Result<Outcome, ControllerError> {
+    async fn remove_member(
+        &self,
+        member: Member,
+        outcome: Outcome,
+    ) -> Result<Outcome, ControllerError> {
         let broker = member.broker;
         match &outcome {
             // A new disk runs under the id, or the broker has started meanwhile.
@@ -200,7 +213,7 @@ impl Controller {
                 Ok(outcome)
             }
             Outcome::UnregisterBroker(Ok(_)) => {
-                if let Err(error) = self.quorum.expel(member).await {
+                if let Err(error) = self.quorum.remove_member(member).await {
                     tracing::warn!(
                         "broker {broker} is unregistered, but could not be removed from the quorum: {error}"
                     );
@@ -210,7 +223,7 @@ impl Controller {
             Outcome::UnregisterBroker(Err(error))
                 if error.code == ErrorCode::BrokerIdNotRegistered =>
             {
-                self.quorum.expel(member).await?;
+                self.quorum.remove_member(member).await?;
                 Ok(Outcome::UnregisterBroker(Ok(0)))
             }
             _ => Ok(outcome),
@@ -219,16 +232,17 @@ impl Controller {
 
     /// Whether a process runs on the node's data directory. Probes it, because a starting node
     /// sends no heartbeats yet.
-    async fn runs(&self, member: Member) -> bool {
+    async fn is_running(&self, member: Member) -> bool {
         let broker = member.broker;
-        if broker == self.own.config.broker_id || self.sessions.borrow().lives(broker, now()) {
+        if broker == self.own.config.broker_id || self.sessions.borrow().is_alive(broker, now()) {
             return true;
         }
-        self.answers(broker, self.registered_folder(member)).await
+        self.answers(broker, self.registered_directory(member))
+            .await
     }
 
     /// The directory id registered under the member's broker id, or else the member's own.
-    fn registered_folder(&self, member: Member) -> DirectoryId {
+    fn registered_directory(&self, member: Member) -> DirectoryId {
         let image = self.image();
         let registered = image.brokers.get(&member.broker).map(|it| it.directory);
         (registered.filter(|it| *it != DirectoryId::UNKNOWN)).unwrap_or(member.directory)
@@ -278,15 +292,15 @@ impl Controller {
         brokers.len() < VOTERS
     }
 
-    pub(super) async fn enrol(&self, call: Register) -> Result<(), ControllerError> {
+    pub(super) async fn handle_register(&self, call: Register) -> Result<(), ControllerError> {
         let (node, registration) = (call.node, &call.registration);
         let broker = registration.id;
         self.check_active()?;
         if !self.is_member(node, broker) {
-            let words = no_member(broker);
+            let message = not_a_member_message(broker);
             return Err(ControllerError::refused(
                 ErrorCode::InvalidRegistration,
-                words,
+                message,
             ));
         }
         self.check_formed()?;
@@ -303,7 +317,7 @@ impl Controller {
         {
             return Err(id_in_use(broker, &before.peer_address()));
         }
-        self.submit(Work::Register(call)).await.map(drop)
+        self.submit(ControllerEvent::Register(call)).await.map(drop)
     }
 
     /// Rejects a new cluster's first registration until the metadata is as well replicated as
@@ -315,7 +329,7 @@ impl Controller {
         let members = self.quorum.members();
         let mut listed = self.own.config.cluster_nodes.iter();
         let wanting = members.nodes.values().filter(|it| it.wants_vote).count();
-        let words = match listed.find(|(broker, _)| self.member(*broker).is_none()) {
+        let message = match listed.find(|(broker, _)| self.member(*broker).is_none()) {
             Some((broker, address)) => format!(
                 "waiting for node {broker} at {address} to join the new cluster: shorten the list of node {} to \
                  begin without it",
@@ -326,7 +340,7 @@ impl Controller {
             }
             None => return Ok(()),
         };
-        Err(ControllerError::refused(ErrorCode::NotController, words))
+        Err(ControllerError::refused(ErrorCode::NotController, message))
     }
 
     pub(super) async fn set_vote(&self, change: VoterChange) -> Result<(), ControllerError> {
@@ -340,19 +354,19 @@ impl Controller {
         if let Some((member, named)) = member.zip(directory)
             && member.directory != named
         {
-            let words = format!(
+            let message = format!(
                 "node {broker} has the directory id {}, not {named}",
                 member.directory
             );
-            return Err(ControllerError::refused(ErrorCode::VoterNotFound, words));
+            return Err(ControllerError::refused(ErrorCode::VoterNotFound, message));
         }
         Ok(self.quorum.set_wants_vote(broker, votes).await?)
     }
 
     fn check_active(&self) -> Result<(), ControllerError> {
         match self.quorum.role() {
-            Role::Leads { .. } => Ok(()),
-            Role::Follows(_) => Err(ControllerError::NoController),
+            Role::Leader { .. } => Ok(()),
+            Role::Follower(_) => Err(ControllerError::NoController),
         }
     }
 
@@ -372,7 +386,7 @@ impl Controller {
     }
 }
 
-pub(super) fn no_member(broker: BrokerId) -> String {
+pub(super) fn not_a_member_message(broker: BrokerId) -> String {
     format!(
         "the cluster does not know this data folder as node {broker} any more: the node was removed, another folder \
          has taken its place, or the cluster was recovered without it. Start it with an empty folder, or with its \
@@ -385,7 +399,7 @@ impl From<MembersError> for ControllerError {
         match error {
             MembersError::Propose(error) => error.into(),
             MembersError::NoMember(_) => Self::refused(ErrorCode::VoterNotFound, error.to_string()),
-            MembersError::Refused(words) => Self::refused(ErrorCode::InvalidRequest, words),
+            MembersError::Refused(message) => Self::refused(ErrorCode::InvalidRequest, message),
         }
     }
 }

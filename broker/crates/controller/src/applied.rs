@@ -9,13 +9,13 @@ use corelog_runtime::WaitFor;
 const NOTHING: i64 = i64::MIN;
 
 /// Lives on the metadata thread; the shards report to it.
-pub(super) struct Applied {
+pub(super) struct AppliedOffsets {
     by_shard: RefCell<Vec<i64>>,
     /// The minimum of `by_shard`; `i64::MAX` on a dedicated controller, which has no shards.
     by_all: WaitFor<i64>,
 }
 
-impl Applied {
+impl AppliedOffsets {
     pub(super) fn new(shards: u16) -> Self {
         Self {
             by_shard: RefCell::new(vec![NOTHING; shards.into()]),

@@ -15,7 +15,7 @@ use super::store::{Member, NodeNumber};
 pub(super) struct Identify {}
 
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-pub(super) struct Identity {
+pub(super) struct NodeInfo {
     pub broker: BrokerId,
     pub directory: DirectoryId,
     pub incarnation: Incarnation,
@@ -24,14 +24,14 @@ pub(super) struct Identity {
     /// Its `cluster.nodes`.
     pub nodes: ClusterNodes,
     /// `None` if its data directory is empty.
-    pub cluster: Option<Belonging>,
+    pub cluster: Option<ClusterInfo>,
     #[serde(default)]
     pub features: FeatureLevels,
 }
 
 /// What a node knows of its cluster.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-pub(super) struct Belonging {
+pub(super) struct ClusterInfo {
     pub id: String,
     pub members: usize,
     /// How many times the cluster was recovered from a lost quorum.
@@ -84,7 +84,7 @@ pub(super) struct Heartbeat {
     pub deletions_finished: Option<i64>,
     /// Why the broker asks to be fenced.
     #[serde(rename = "trouble")]
-    pub trouble: Option<String>,
+    pub fault: Option<String>,
     /// Why the broker asks to be demoted: to lead only partitions that no other broker can.
     #[serde(default)]
     pub degradation: Option<String>,
@@ -93,13 +93,13 @@ pub(super) struct Heartbeat {
 impl Heartbeat {
     /// The reported fault, or else the degradation.
     pub(super) fn problem(&self) -> Option<String> {
-        self.trouble.clone().or_else(|| self.degradation.clone())
+        self.fault.clone().or_else(|| self.degradation.clone())
     }
 }
 
 /// The active controller's response to a heartbeat. Other voters respond with `None`.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(super) struct Heard {
+pub(super) struct HeartbeatResponse {
     pub is_member: bool,
     /// The offset of the controller's image.
     pub offset: i64,
@@ -112,13 +112,13 @@ pub(super) struct Heard {
 /// A heartbeat that also requests a `Confirmation`, to renew leader leases. Sent once the feature
 /// level allows replication.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct AskingHeartbeat {
+pub(super) struct LeaseHeartbeat {
     pub beat: Heartbeat,
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(super) struct Voucher {
-    pub heard: Option<Heard>,
+pub(super) struct Confirmation {
+    pub heard: Option<HeartbeatResponse>,
     /// The responding node.
     pub node: NodeNumber,
     /// The index of its last log entry, committed or not.
@@ -132,7 +132,7 @@ pub(super) struct Execute {
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Executed {
+pub(super) struct ExecuteResponse {
     pub outcome: Outcome,
     /// The offset of an image that includes the command's effect.
     pub offset: i64,
@@ -156,14 +156,14 @@ macro_rules! calls {
 }
 
 calls! {
-    Identify = IDENTIFY => Identity,
+    Identify = IDENTIFY => NodeInfo,
     Join = 21 => Result<NodeNumber, ControllerError>,
     Register = 22 => Result<(), ControllerError>,
-    Heartbeat = 23 => Option<Heard>,
-    Execute = 24 => Result<Executed, ControllerError>,
+    Heartbeat = 23 => Option<HeartbeatResponse>,
+    Execute = 24 => Result<ExecuteResponse, ControllerError>,
     ViewCluster = 25 => ClusterView,
     ChangeVoters = 26 => Result<(), ControllerError>,
-    AskingHeartbeat = 30 => Voucher,
+    LeaseHeartbeat = 30 => Confirmation,
 }
 
 #[cfg(test)]
@@ -180,6 +180,6 @@ mod tests {
         assert_matches_fixtures::<Execute>();
         assert_matches_fixtures::<ViewCluster>();
         assert_matches_fixtures::<VoterChange>();
-        assert_matches_fixtures::<AskingHeartbeat>();
+        assert_matches_fixtures::<LeaseHeartbeat>();
     }
 }

@@ -11,14 +11,14 @@ canaries! {
     EntryNotFlushed,
     /// A replica stays in the ISR or ELR after a shutdown that the topic's durability does not
     /// survive.
-    LostTailStaysInSets,
+    LostTailStaysElectable,
     /// A replica stays in the ISR or ELR although its broker has a new data directory.
-    EmptyDiskStaysInSets,
+    EmptyDiskStaysElectable,
     /// A replica leads without a log comparison after its broker crashed or was restored from an
     /// older data directory.
     LogsNotCompared,
     /// Heartbeats never report the faults of shards.
-    ShardsNotVouchedFor,
+    ShardHealthIgnored,
     /// A broker that receives no metadata does not report it, and so is not fenced.
     StalledMetadataIgnored,
     /// A broker that cannot append keeps its leaderships.
@@ -28,11 +28,11 @@ canaries! {
     /// A controller that receives no heartbeats does not resign, and fences all other brokers.
     UnreachableControllerStays,
     /// One voter's confirmation, instead of a majority's, renews a leader lease.
-    OneVoterVouches,
+    OneVoterConfirms,
     /// Every member counts as caught up, and so may become a voter.
     VoterBeforeCatchUp,
     /// A node with an empty data directory gets its broker's previous node number.
-    NumberUsedAgain,
+    NodeNumberReused,
     /// Startup recovers partitions using the local metadata, before catching up with the
     /// controller.
     OldMetadataTrusted,

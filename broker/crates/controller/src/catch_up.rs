@@ -13,16 +13,16 @@ use corelog_runtime::timeout;
 use futures_util::FutureExt;
 use futures_util::future::select;
 
-use super::active::no_member;
-use super::calls::Heard;
+use super::active::not_a_member_message;
+use super::calls::HeartbeatResponse;
 use super::canary::{Canary, is_planted};
 use super::member::Controller;
-use super::node::{EnterError, Waiting};
+use super::node::{JoinError, StartupWait};
 use super::quorum::Role;
 
 /// How often the startup status message is refreshed.
-const PAUSE: Duration = Duration::from_millis(100);
-const NAMED: usize = 10;
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+const PARTITIONS_LISTED_MAX: usize = 10;
 
 /// This node's quorum membership, according to the controller.
 #[derive(PartialEq, Eq, Debug)]
@@ -35,13 +35,13 @@ pub(super) enum Membership {
 impl Controller {
     /// Returns once the local image includes everything that a controller had at some point after
     /// this process started.
-    pub(super) async fn catch_up(&self) -> Result<Membership, EnterError> {
+    pub(super) async fn catch_up(&self) -> Result<Membership, JoinError> {
         if self.has_caught_up() || is_planted(Canary::OldMetadataTrusted) {
             return Ok(Membership::Current);
         }
         // Heartbeats tell the controller this node's address, and the responses carry its offset.
         let _heartbeats = self.announce();
-        let (mut watch, mut waiting) = (self.quorum.watch(), Waiting::new(&self.own));
+        let (mut watch, mut waiting) = (self.quorum.watch(), StartupWait::new(&self.own));
         let mut seen = self.image();
         loop {
             let image = self.image();
@@ -53,7 +53,9 @@ impl Controller {
             match self.answered.get() {
                 Some(heard) if self.is_replaced(heard) => return Ok(Membership::Replaced),
                 Some(heard) if !heard.is_member => {
-                    return Err(EnterError::Refused(no_member(self.own.config.broker_id)));
+                    return Err(JoinError::Refused(not_a_member_message(
+                        self.own.config.broker_id,
+                    )));
                 }
                 _ if self.has_caught_up() => return Ok(Membership::Current),
                 _ => {}
@@ -63,7 +65,11 @@ impl Controller {
                 None => self.why_no_controller(),
             });
             let changed = pin!(watch.changed());
-            let _ = timeout(PAUSE, select(self.has_answer.notified(), changed)).await;
+            let _ = timeout(
+                RETRY_INTERVAL,
+                select(self.response_received.notified(), changed),
+            )
+            .await;
         }
     }
 
@@ -75,13 +81,13 @@ impl Controller {
     }
 
     fn has_caught_up(&self) -> bool {
-        let holds = |it: Heard| it.is_member && it.offset <= self.image().offset;
-        matches!(self.quorum.role(), Role::Leads { .. })
+        let holds = |it: HeartbeatResponse| it.is_member && it.offset <= self.image().offset;
+        matches!(self.quorum.role(), Role::Leader { .. })
             || self.quorum.committed().is_some() && self.answered.get().is_some_and(holds)
     }
 
     /// A dedicated controller has no registered directory id.
-    pub(super) fn is_replaced(&self, heard: Heard) -> bool {
+    pub(super) fn is_replaced(&self, heard: HeartbeatResponse) -> bool {
         let registered = match self.own.shards {
             0 => DirectoryId::UNKNOWN,
             _ => self.own.directory,
@@ -98,7 +104,7 @@ impl Controller {
 
     /// Reports that the data directory has no record of its registered incarnation. Logs the
     /// consequences, and shows any data loss in `/health` until the process ends.
-    pub fn report_older_folder(&self) {
+    pub fn report_stale_directory(&self) {
         let (image, me) = (self.image(), self.own.config.broker_id);
         let cause = "this data folder is older than the broker's last run, or has lost its file `last_runs`";
         let mut only_here = image.topics().flat_map(|topic| {
@@ -106,7 +112,7 @@ impl Controller {
             let only_here = partitions.filter(move |(_, it)| it.replicas[..] == [me]);
             only_here.map(|(index, _)| topic.partition_folder(index))
         });
-        let named: Vec<String> = only_here.by_ref().take(NAMED).collect();
+        let named: Vec<String> = only_here.by_ref().take(PARTITIONS_LISTED_MAX).collect();
         if named.is_empty() {
             return tracing::warn!("{cause}: its replicas copy what they lack from other brokers");
         }
@@ -114,13 +120,13 @@ impl Controller {
             0 => String::new(),
             more => format!(" and {more} more"),
         };
-        let words = format!(
+        let message = format!(
             "{cause}: records written since then are lost in the partitions that have no other replica ({}{more}). \
              They go on from what this folder holds; if a newer copy of the folder exists, stop the broker and \
              restore that",
             named.join(", ")
         );
-        tracing::error!("{words}");
-        self.lost_records.replace(Some(words));
+        tracing::error!("{message}");
+        self.lost_records.replace(Some(message));
     }
 }

@@ -5,6 +5,7 @@ mod add_partitions;
 mod alter_settings;
 mod availability;
 pub(super) mod brokers;
+mod builder;
 mod comparison;
 mod create_topics;
 mod demotion;
@@ -15,10 +16,9 @@ mod in_sync;
 mod leaders;
 mod placement;
 mod reassignments;
-mod revision;
+mod summary;
 mod topic_configs;
 pub(super) mod unregister;
-mod words;
 
 use std::collections::HashSet;
 use std::ops::RangeInclusive;
@@ -35,14 +35,14 @@ use corelog_metadata::{
 use corelog_protocol::{BrokerId, ErrorCode, ProducerId, TopicId};
 
 pub(super) use self::demotion::{Demotion, demote};
-pub(super) use self::elections::end_lone_recoveries;
+pub(super) use self::elections::end_single_replica_recoveries;
 pub(super) use self::leaders::rebalance;
 pub(super) use self::reassignments::grow_internal_topics;
-use self::words::{PartitionsInWords, brokers_in_words};
+use self::summary::{PartitionList, format_brokers};
 
 /// Defaults and limits from the broker's configuration.
 #[derive(Clone, Debug)]
-pub(crate) struct Rules {
+pub(crate) struct ControllerConfig {
     /// `num.partitions`
     pub num_partitions: u32,
     /// The default replication factors of user topics and of the two internal topics.
@@ -51,7 +51,7 @@ pub(crate) struct Rules {
     pub transactions_factor: u16,
     /// `default.replication.factor` is set explicitly, so too few brokers fail a topic creation
     /// instead of lowering the factor.
-    pub insists_on_factor: bool,
+    pub is_factor_explicit: bool,
     pub topic_partitions_max: u32,
     pub partitions_max: u32,
     /// The default group configs, and the limits on overrides.
@@ -60,14 +60,14 @@ pub(crate) struct Rules {
     pub heartbeats: RangeInclusive<Duration>,
 }
 
-impl From<&BrokerConfig> for Rules {
+impl From<&BrokerConfig> for ControllerConfig {
     fn from(config: &BrokerConfig) -> Self {
         Self {
             num_partitions: config.num_partitions,
             default_factor: config.default_replication_factor,
             offsets_factor: config.offsets_topic_replication_factor,
             transactions_factor: config.transaction_state_log_replication_factor,
-            insists_on_factor: config.is_chosen("default.replication.factor"),
+            is_factor_explicit: config.is_chosen("default.replication.factor"),
             topic_partitions_max: config.topic_partitions_max,
             partitions_max: config.partitions_max,
             groups: GroupConfig::of_broker(config),
@@ -79,7 +79,7 @@ impl From<&BrokerConfig> for Rules {
     }
 }
 
-impl Rules {
+impl ControllerConfig {
     /// The topic's default replication factor, given enough brokers.
     fn replication_factor(&self, topic: &str) -> usize {
         usize::from(match topic {
@@ -93,8 +93,8 @@ impl Rules {
     /// during a restart is as safe as any other.
     fn replication_factor_in(&self, image: &MetadataImage, topic: &str) -> usize {
         let wanted = self.replication_factor(topic);
-        match image.replicates() {
-            _ if self.insists_on_factor && !is_internal(topic) => wanted,
+        match image.supports_replication() {
+            _ if self.is_factor_explicit && !is_internal(topic) => wanted,
             true => wanted.min(image.brokers.len().max(1)),
             false => 1,
         }
@@ -109,7 +109,7 @@ pub(crate) struct Decision {
 }
 
 impl Decision {
-    fn unless(mut self, validate_only: bool) -> Self {
+    fn discard_records_if(mut self, validate_only: bool) -> Self {
         if validate_only {
             self.records.clear();
         }
@@ -136,7 +136,7 @@ impl Decision {
 
 /// The outcome of a command that needs a higher feature level than the cluster has. Computed on the
 /// receiving broker, because the controller may run a build that cannot decode the command.
-pub(super) fn answer_below_level(
+pub(super) fn outcome_below_feature_level(
     config: &BrokerConfig,
     image: &MetadataImage,
     command: &Command,
@@ -148,12 +148,16 @@ pub(super) fn answer_below_level(
             | Command::Drain { .. }
             | Command::Finalize { .. }
     );
-    if image.replicates() || !is_of_replication {
+    if image.supports_replication() || !is_of_replication {
         return None;
     }
-    match decide(&Rules::from(config), image, &[], command, &mut || {
-        TopicId::ZERO
-    })
+    match decide(
+        &ControllerConfig::from(config),
+        image,
+        &[],
+        command,
+        &mut || TopicId::ZERO,
+    )
     .outcome
     {
         Outcome::Finalize(Ok(level)) if level > image.feature_level => None,
@@ -164,7 +168,7 @@ pub(super) fn answer_below_level(
 /// Evaluates `command` against `image`. `members` lists the quorum's members with the feature
 /// levels in their last heartbeats. `new_id` generates topic ids.
 pub(crate) fn decide(
-    rules: &Rules,
+    rules: &ControllerConfig,
     image: &MetadataImage,
     members: &[(BrokerId, Option<FeatureLevels>)],
     command: &Command,
@@ -180,7 +184,7 @@ pub(crate) fn decide(
             topics,
             validate_only,
         } => topic_configs::alter_topic_configs(image, topics, *validate_only)
-            .and_then(image, elections::settle_all),
+            .and_then(image, elections::reconcile_all),
         Command::CreatePartitions {
             topics,
             validate_only,
@@ -213,13 +217,13 @@ pub(crate) fn decide(
             owners,
             validate_only,
         } => alter_settings::alter_settings(rules, image, owners, *validate_only)
-            .and_then(image, elections::settle_all),
+            .and_then(image, elections::reconcile_all),
         Command::UnregisterBroker {
             id,
             abandon_partitions,
         } => unregister::unregister(image, *id, *abandon_partitions),
         Command::ChangeInSync { proposals } => in_sync::change_in_sync(image, proposals),
-        Command::HandedOver { partitions } => leaders::handed_over(image, partitions),
+        Command::HandedOver { partitions } => leaders::complete_leader_transfers(image, partitions),
         Command::ReplicaDamaged {
             broker,
             incarnation,
@@ -234,18 +238,20 @@ pub(crate) fn decide(
             elections,
             unclean,
             validate_only,
-        } => leaders::elect_leaders(image, elections.as_deref(), *unclean).unless(*validate_only),
+        } => leaders::elect_leaders(image, elections.as_deref(), *unclean)
+            .discard_records_if(*validate_only),
         Command::Reassign {
             partitions,
             may_change_factor,
             validate_only,
-        } => reassignments::reassign(image, partitions, *may_change_factor).unless(*validate_only),
+        } => reassignments::reassign(image, partitions, *may_change_factor)
+            .discard_records_if(*validate_only),
         Command::Drain {
             broker,
             drain,
             validate_only,
         } => {
-            let decision = drain::drain(image, *broker, *drain).unless(*validate_only);
+            let decision = drain::drain(image, *broker, *drain).discard_records_if(*validate_only);
             match drain {
                 Drain::Undo => decision.and_then(image, |next| grow_internal_topics(rules, next)),
                 _ => decision,
@@ -255,7 +261,7 @@ pub(crate) fn decide(
             level,
             validate_only,
         } => features::finalize(image, *level, members)
-            .unless(*validate_only)
+            .discard_records_if(*validate_only)
             .and_then(image, |next| grow_internal_topics(rules, next)),
     }
 }
@@ -274,7 +280,7 @@ fn allocate_producer_ids(image: &MetadataImage) -> Decision {
     }
 }
 
-fn held_partitions(image: &MetadataImage) -> usize {
+fn total_partitions(image: &MetadataImage) -> usize {
     image
         .topics_by_id()
         .map(|topic| topic.partitions.len())
@@ -282,7 +288,7 @@ fn held_partitions(image: &MetadataImage) -> usize {
 }
 
 /// Enforces the per-topic partition limit.
-fn check_topic_bound(rules: &Rules, topic: &str, wanted: i64) -> Result<(), TopicError> {
+fn check_topic_bound(rules: &ControllerConfig, topic: &str, wanted: i64) -> Result<(), TopicError> {
     let most = rules.topic_partitions_max;
     if (1..=i64::from(most)).contains(&wanted) {
         return Ok(());
@@ -296,7 +302,7 @@ fn check_topic_bound(rules: &Rules, topic: &str, wanted: i64) -> Result<(), Topi
 
 /// Enforces `partitions.max` in a cluster that has `held` partitions.
 fn check_cluster_bound(
-    rules: &Rules,
+    rules: &ControllerConfig,
     topic: &str,
     held: usize,
     added: i64,

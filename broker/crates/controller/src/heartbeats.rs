@@ -14,35 +14,35 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use corelog_metadata::{DirectoryId, FeatureLevels};
-use corelog_peer::{LinkError, Seat};
+use corelog_peer::{Endpoint, LinkError};
 use corelog_protocol::BrokerId;
 use corelog_runtime::{Instant, Task, WaitFor, now, sleep, sleep_until, spawn};
-use corelog_types::LEASE;
+use corelog_types::LEASE_DURATION;
 use futures_util::future::select;
 
-use super::active::no_member;
-use super::calls::{AskingHeartbeat, Heard, Heartbeat, Voucher};
+use super::active::not_a_member_message;
+use super::batch::ControllerEvent;
+use super::calls::{Confirmation, Heartbeat, HeartbeatResponse, LeaseHeartbeat};
 use super::canary::{Canary, is_planted};
-use super::condition::Condition;
-use super::decide::end_lone_recoveries;
+use super::decide::end_single_replica_recoveries;
+use super::health::BrokerHealth;
 use super::member::Controller;
 use super::node::identify;
 use super::quorum::Role;
 use super::sessions::Sessions;
 use super::store::NodeNumber;
-use super::turn::Work;
 
 /// The delay before a disconnected node is probed again after an inconclusive probe. Doubles each
 /// time.
-const FIRST_PAUSE: Duration = Duration::from_millis(2);
+const INITIAL_BACKOFF: Duration = Duration::from_millis(2);
 
 /// Heartbeats are sent at least this often, regardless of `broker.heartbeat.interval.ms`, so that
 /// leases do not expire in between.
-const ASK_INTERVAL: Duration = LEASE.checked_div(4).expect("not by zero");
+const LEASE_RENEWAL_INTERVAL: Duration = LEASE_DURATION.checked_div(4).expect("not by zero");
 
 /// The latest heartbeat, shared by the per-voter senders. A slow voter skips some and delays no
 /// other.
-struct Newest {
+struct LatestHeartbeat {
     beat: RefCell<Heartbeat>,
     number: WaitFor<u64>,
 }
@@ -53,17 +53,20 @@ impl Controller {
     pub fn send_heartbeats(
         &self,
         deletions_finished: Option<i64>,
-        vouch: impl FnMut() -> Condition + 'static,
+        probe_shards: impl FnMut() -> BrokerHealth + 'static,
     ) {
         self.keep(
             self.clone()
-                .beat(self.first_beat(deletions_finished), vouch),
+                .beat(self.first_beat(deletions_finished), probe_shards),
         );
     }
 
     /// Sends heartbeats before the shards have started, until the returned task is dropped.
     pub(super) fn announce(&self) -> Task<()> {
-        spawn(self.clone().beat(self.first_beat(None), Condition::default))
+        spawn(
+            self.clone()
+                .beat(self.first_beat(None), BrokerHealth::default),
+        )
     }
 
     fn first_beat(&self, deletions_finished: Option<i64>) -> Heartbeat {
@@ -76,26 +79,29 @@ impl Controller {
             features: FeatureLevels::OWN,
             applied: self.applied.lowest(),
             deletions_finished,
-            trouble: None,
+            fault: None,
             degradation: None,
         }
     }
 
     /// Calls `tell(time, offset)` whenever the voters confirm that nothing beyond `offset` was
     /// committed at `time`. It must not block.
-    pub fn pass_vouchers_on(&self, tell: impl Fn(Instant, i64) + 'static) {
+    pub fn on_confirmation(&self, tell: impl Fn(Instant, i64) + 'static) {
         let this = self.clone();
         self.keep(async move {
-            let (mut watch, mut told) = (this.quorum.watch(), None);
+            let (mut watch, mut last_sent) = (this.quorum.watch(), None);
             loop {
-                select(this.vouched.notified(), pin!(watch.changed())).await;
+                select(this.confirmation_received.notified(), pin!(watch.changed())).await;
                 let Some(applied) = this.quorum.committed() else {
                     continue;
                 };
                 let members = this.quorum.members();
-                let as_of = this.vouchers.borrow_mut().as_of(applied.index, &members);
-                if let Some(at) = as_of.filter(|_| as_of > told) {
-                    told = as_of;
+                let as_of = this
+                    .confirmations
+                    .borrow_mut()
+                    .as_of(applied.index, &members);
+                if let Some(at) = as_of.filter(|_| as_of > last_sent) {
+                    last_sent = as_of;
                     this.self_check.confirmed_at.set(as_of);
                     tell(at, this.image().offset);
                 }
@@ -105,15 +111,15 @@ impl Controller {
 
     /// Calls `tell(until, has_fault)` for each heartbeat that reports a fault or finds the metadata
     /// outdated. The state lasts until `until` unless renewed. It must not block.
-    pub fn pass_trouble_on(&self, tell: impl Fn(Instant, bool) + 'static) {
+    pub fn on_fault(&self, tell: impl Fn(Instant, bool) + 'static) {
         let this = self.clone();
         self.keep(async move {
             loop {
-                this.troubled.notified().await;
-                let has_trouble = this.self_check.condition.borrow().trouble.is_some();
+                this.fault_reported.notified().await;
+                let has_fault = this.self_check.health.borrow().fault.is_some();
                 tell(
                     now() + this.own.config.broker_heartbeat_interval * 2,
-                    has_trouble,
+                    has_fault,
                 );
             }
         });
@@ -121,56 +127,55 @@ impl Controller {
 
     /// Sends a heartbeat every interval, and at once when the applied offset advances, the
     /// controller changes or shutdown begins.
-    async fn beat(self, first: Heartbeat, mut vouch: impl FnMut() -> Condition) {
-        let newest = Rc::new(Newest {
+    async fn beat(self, first: Heartbeat, mut probe_shards: impl FnMut() -> BrokerHealth) {
+        let newest = Rc::new(LatestHeartbeat {
             beat: RefCell::new(first),
             number: WaitFor::new(0),
         });
-        let mut lines = BTreeMap::<BrokerId, Task<()>>::new();
-        let (mut watch, mut due, mut told) = (self.quorum.watch(), now(), None);
+        let mut senders = BTreeMap::<BrokerId, Task<()>>::new();
+        let (mut watch, mut due, mut last_sent) = (self.quorum.watch(), now(), None);
         let mut ask_again = None;
         loop {
-            let (applied, is_at_rest) = (self.applied.lowest(), self.is_at_rest());
-            let is_leaving = self.is_leaving.is_set();
-            let is_due = !is_at_rest && now() >= due;
+            let (applied, is_idle_standalone) = (self.applied.lowest(), self.is_idle_standalone());
+            let is_shutting_down = self.is_shutting_down.is_set();
+            let is_due = !is_idle_standalone && now() >= due;
             if is_due {
-                let Condition {
-                    trouble,
-                    degradation,
-                    ..
-                } = self.check_self(vouch());
-                if let Some(trouble) = trouble.as_ref().filter(|_| self.own.progress.is_waiting()) {
-                    let words = format!("this broker stays fenced: {trouble}");
-                    self.own.progress.wait(words);
+                let BrokerHealth {
+                    fault, degradation, ..
+                } = self.check_self(probe_shards());
+                if let Some(fault) = fault.as_ref().filter(|_| self.own.progress.is_waiting()) {
+                    let message = format!("this broker stays fenced: {fault}");
+                    self.own.progress.wait(message);
                 }
-                if (trouble.is_some() || self.is_outdated()) && self.asks() {
-                    self.troubled.notify_waiters();
+                if (fault.is_some() || self.is_outdated()) && self.uses_leases() {
+                    self.fault_reported.notify_waiters();
                 }
-                newest.beat.borrow_mut().trouble = trouble;
+                newest.beat.borrow_mut().fault = fault;
                 newest.beat.borrow_mut().degradation = degradation;
                 due = now() + self.own.config.broker_heartbeat_interval;
             }
-            let news = Some((applied, self.quorum.role(), is_leaving));
-            if is_due || told != news || ask_again.is_some_and(|at| now() >= at) {
-                told = news;
-                ask_again = (self.asks() && !is_at_rest).then(|| now() + ASK_INTERVAL);
+            let current = Some((applied, self.quorum.role(), is_shutting_down));
+            if is_due || last_sent != current || ask_again.is_some_and(|at| now() >= at) {
+                last_sent = current;
+                ask_again = (self.uses_leases() && !is_idle_standalone)
+                    .then(|| now() + LEASE_RENEWAL_INTERVAL);
                 if ask_again.is_some() {
-                    self.note(self.voucher(None), now());
+                    self.note(self.confirmation(None), now());
                 }
-                if is_leaving && ask_again.is_some() {
-                    newest.beat.borrow_mut().trouble = Some("it is stopping".to_owned());
+                if is_shutting_down && ask_again.is_some() {
+                    newest.beat.borrow_mut().fault = Some("it is stopping".to_owned());
                 }
                 newest.beat.borrow_mut().applied = applied;
                 let beat = newest.beat.borrow().clone();
-                self.hear(beat);
-                let listeners = self.listeners();
-                lines.retain(|to, _| listeners.contains(to));
-                self.unreached
+                self.handle_heartbeat(beat);
+                let heartbeat_targets = self.heartbeat_targets();
+                senders.retain(|to, _| heartbeat_targets.contains(to));
+                self.unreachable_voters
                     .borrow_mut()
-                    .retain(|to| listeners.contains(to));
-                for to in listeners {
+                    .retain(|to| heartbeat_targets.contains(to));
+                for to in heartbeat_targets {
                     let line = || spawn(self.clone().tell(to, Rc::clone(&newest)));
-                    lines.entry(to).or_insert_with(line);
+                    senders.entry(to).or_insert_with(line);
                 }
                 newest.number.advance(newest.number.current() + 1);
             }
@@ -181,12 +186,12 @@ impl Controller {
                 }
             };
             let leaves = async {
-                match is_leaving {
+                match is_shutting_down {
                     true => pending().await,
-                    false => self.is_leaving.wait().await,
+                    false => self.is_shutting_down.wait().await,
                 }
             };
-            let next = (!is_at_rest).then(|| ask_again.map_or(due, |at| at.min(due)));
+            let next = (!is_idle_standalone).then(|| ask_again.map_or(due, |at| at.min(due)));
             let (changed, time) = (watch.changed(), until(next));
             let (more, leaves) = (pin!(more), pin!(leaves));
             select(select(more, leaves), select(pin!(changed), pin!(time))).await;
@@ -195,7 +200,7 @@ impl Controller {
 
     /// The voters. Without a known controller the voter set may be stale too, so all of
     /// `cluster.nodes` is added.
-    fn listeners(&self) -> BTreeSet<BrokerId> {
+    fn heartbeat_targets(&self) -> BTreeSet<BrokerId> {
         let (members, active) = (self.quorum.members(), self.active());
         let voters = members.voters.iter().flatten();
         let voters = voters.filter_map(|node| Some(members.nodes.get(node)?.broker));
@@ -206,18 +211,18 @@ impl Controller {
         all.filter(|it| *it != self.own.config.broker_id).collect()
     }
 
-    async fn tell(self, to: BrokerId, newest: Rc<Newest>) {
-        let mut told = 0;
-        while newest.number.reached(told + 1).await.is_ok() {
+    async fn tell(self, to: BrokerId, newest: Rc<LatestHeartbeat>) {
+        let mut last_sent = 0;
+        while newest.number.reached(last_sent + 1).await.is_ok() {
             if self.active() == Some(to) && self.address_of(to).is_none() {
-                self.ask_the_way(to).await;
+                self.discover_controller(to).await;
             }
-            told = newest.number.current();
+            last_sent = newest.number.current();
             let beat = newest.beat.borrow().clone();
             let answer = self.send(to, beat).await;
             match answer {
-                Ok(_) => self.unreached.borrow_mut().remove(&to),
-                Err(_) => self.unreached.borrow_mut().insert(to),
+                Ok(_) => self.unreachable_voters.borrow_mut().remove(&to),
+                Err(_) => self.unreachable_voters.borrow_mut().insert(to),
             };
             match answer {
                 Err(LinkError::Refused(_)) => self.self_check.stopped.borrow_mut().insert(to),
@@ -228,10 +233,12 @@ impl Controller {
                     .answered
                     .replace(Some(heard))
                     .is_none_or(|it| it.is_member);
-                self.self_check.answered_at.set(heard.is_member.then(now));
-                self.has_answer.notify_waiters();
+                self.self_check
+                    .last_response_at
+                    .set(heard.is_member.then(now));
+                self.response_received.notify_waiters();
                 if was_member && !heard.is_member && !self.is_replaced(heard) {
-                    tracing::error!("{}", no_member(self.own.config.broker_id));
+                    tracing::error!("{}", not_a_member_message(self.own.config.broker_id));
                 }
             }
         }
@@ -239,7 +246,7 @@ impl Controller {
 
     /// Asks other members for the controller's address. A dedicated controller has no registration,
     /// and may be missing from this node's `cluster.nodes`.
-    async fn ask_the_way(&self, controller: BrokerId) {
+    async fn discover_controller(&self, controller: BrokerId) {
         for member in self.quorum.members().nodes.values() {
             if let Some(address) = self.peers.address(member.broker)
                 && let Ok(there) = identify(&self.peers, &address).await
@@ -251,40 +258,50 @@ impl Controller {
         }
     }
 
-    async fn send(&self, to: BrokerId, beat: Heartbeat) -> Result<Option<Heard>, LinkError> {
-        let (patience, asked) = (self.own.config.broker_session_timeout / 2, now());
-        if !self.asks() {
-            return self.peers.call(to, Seat::Metadata, &beat, patience).await;
+    async fn send(
+        &self,
+        to: BrokerId,
+        beat: Heartbeat,
+    ) -> Result<Option<HeartbeatResponse>, LinkError> {
+        let (time_limit, asked) = (self.own.config.broker_session_timeout / 2, now());
+        if !self.uses_leases() {
+            return self
+                .peers
+                .call(to, Endpoint::Metadata, &beat, time_limit)
+                .await;
         }
-        let call = AskingHeartbeat { beat };
-        let voucher = self.peers.call(to, Seat::Metadata, &call, patience).await?;
-        self.note(voucher, asked);
-        Ok(voucher.heard)
+        let call = LeaseHeartbeat { beat };
+        let confirmation = self
+            .peers
+            .call(to, Endpoint::Metadata, &call, time_limit)
+            .await?;
+        self.note(confirmation, asked);
+        Ok(confirmation.heard)
     }
 
     /// Below this feature level, some node may not support `LeaseHeartbeat`.
-    fn asks(&self) -> bool {
-        self.image().replicates()
+    fn uses_leases(&self) -> bool {
+        self.image().supports_replication()
     }
 
-    pub(super) fn voucher(&self, heard: Option<Heard>) -> Voucher {
-        Voucher {
+    pub(super) fn confirmation(&self, heard: Option<HeartbeatResponse>) -> Confirmation {
+        Confirmation {
             heard,
             node: self.quorum.node(),
             last_index: self.quorum.last_index(),
         }
     }
 
-    fn note(&self, voucher: Voucher, asked: Instant) {
-        if voucher.last_index > self.quorum.last_index() {
+    fn note(&self, confirmation: Confirmation, asked: Instant) {
+        if confirmation.last_index > self.quorum.last_index() {
             self.self_check.behind_at.set(Some(now()));
         }
-        let mut vouchers = self.vouchers.borrow_mut();
-        vouchers.note(voucher.node, asked, voucher.last_index);
-        self.vouched.notify_waiters();
+        let mut confirmations = self.confirmations.borrow_mut();
+        confirmations.note(confirmation.node, asked, confirmation.last_index);
+        self.confirmation_received.notify_waiters();
     }
 
-    pub(super) fn hear(&self, beat: Heartbeat) -> Option<Heard> {
+    pub(super) fn handle_heartbeat(&self, beat: Heartbeat) -> Option<HeartbeatResponse> {
         let (broker, image) = (beat.broker, self.image());
         let is_member = self.is_member(beat.node, broker);
         let address = beat.address.clone();
@@ -292,13 +309,18 @@ impl Controller {
             let registered = image.brokers.get(&broker);
             registered.map_or(DirectoryId::UNKNOWN, |it| it.directory)
         });
-        if is_member && self.sessions.borrow_mut().hear(beat, &image, now()) {
+        if is_member
+            && self
+                .sessions
+                .borrow_mut()
+                .handle_heartbeat(beat, &image, now())
+        {
             if broker != self.own.config.broker_id {
                 self.peers.learn(broker, address);
             }
             self.heard.notify_waiters();
         }
-        matches!(self.quorum.role(), Role::Leads { .. }).then_some(Heard {
+        matches!(self.quorum.role(), Role::Leader { .. }).then_some(HeartbeatResponse {
             is_member,
             offset: image.offset,
             replaced_in,
@@ -320,14 +342,14 @@ impl Controller {
 
     /// Probes a node whose connection has closed. If the connection is refused or another process
     /// responds, the node is dead, and its session ends without waiting for the timeout.
-    pub(super) async fn look_for(&self, broker: BrokerId) {
+    pub(super) async fn probe_disconnected(&self, broker: BrokerId) {
         let last = |sessions: &Sessions| {
             let session = sessions
                 .last(broker)
-                .filter(|_| sessions.lives(broker, now()))?;
+                .filter(|_| sessions.is_alive(broker, now()))?;
             Some((session.beat.incarnation, session.beat.address.clone()))
         };
-        let mut pause = FIRST_PAUSE;
+        let mut pause = INITIAL_BACKOFF;
         while pause < self.own.config.broker_session_timeout {
             let Some((incarnation, address)) = last(&self.sessions.borrow()) else {
                 return;
@@ -354,17 +376,17 @@ impl Controller {
         loop {
             let heard = self.heard.notified();
             let was = role.replace(self.quorum.role());
-            let leads = matches!(role, Some(Role::Leads { .. }));
+            let leads = matches!(role, Some(Role::Leader { .. }));
             let is_due = {
                 let (mut sessions, members) = (self.sessions.borrow_mut(), self.quorum.members());
                 sessions.retain(|broker| members.nodes.values().any(|it| it.broker == broker));
                 // A paused controller has missed heartbeats.
-                let has_slept = looked.elapsed() > config.broker_session_timeout * 3 / 4;
+                let was_paused = looked.elapsed() > config.broker_session_timeout * 3 / 4;
                 // An idle standalone broker sends no heartbeats, so its session must not expire.
-                if was != role || has_slept || self.is_at_rest() {
+                if was != role || was_paused || self.is_idle_standalone() {
                     sessions.begin(now());
                 }
-                leads && !sessions.verdicts(&self.image(), now()).is_empty()
+                leads && !sessions.actions(&self.image(), now()).is_empty()
             };
             looked = now();
             if leads
@@ -376,13 +398,13 @@ impl Controller {
             }
             if is_due {
                 // Failed actions are retried in the next iteration.
-                let _ = self.submit(Work::Sessions).await;
+                let _ = self.submit(ControllerEvent::Sessions).await;
             }
             if leads {
                 self.end_recoveries(&mut searched).await;
             }
-            let next =
-                (leads && !self.is_at_rest()).then(|| now() + config.broker_heartbeat_interval);
+            let next = (leads && !self.is_idle_standalone())
+                .then(|| now() + config.broker_heartbeat_interval);
             let (changed, time) = (watch.changed(), until(next));
             select(heard, select(pin!(changed), pin!(time))).await;
         }
@@ -410,14 +432,15 @@ impl Controller {
         if !is_due {
             return;
         }
-        if end_lone_recoveries(&image).is_empty() || self.submit(Work::EndRecoveries).await.is_ok()
+        if end_single_replica_recoveries(&image).is_empty()
+            || self.submit(ControllerEvent::EndRecoveries).await.is_ok()
         {
             *searched = Some(image.offset);
         }
     }
 
     /// This node is the only quorum member and the only unfenced broker.
-    fn is_at_rest(&self) -> bool {
+    fn is_idle_standalone(&self) -> bool {
         let (image, me) = (self.image(), self.own.config.broker_id);
         self.quorum.members().nodes.len() == 1
             && image.brokers.values().all(|it| it.fenced != (it.id == me))

@@ -20,34 +20,34 @@
 
 mod active;
 mod applied;
+mod batch;
+mod bootstrap;
 #[cfg(test)]
 mod call_fixtures;
 mod calls;
 pub mod canary;
 mod catch_up;
-mod condition;
+mod confirmations;
 mod decide;
-mod forming;
+mod election_stats;
+mod health;
 mod heartbeats;
-mod leaving;
 mod member;
 mod node;
+pub mod observer;
 mod quorum;
 mod sessions;
-mod standing;
+mod shutdown;
+mod status;
 mod store;
-mod tally;
 #[doc(hidden)]
 pub mod testing;
-mod turn;
-mod vouchers;
 mod warnings;
-pub mod witness;
 
-pub use condition::{Condition, Stall};
+pub use health::{BrokerHealth, StallTimer};
 pub use member::Controller;
-pub use node::{EnterError, Node, Own};
-pub use store::{Member, MetadataError, SNAPSHOT, SNAPSHOT_MAX_BYTES, SnapshotOwner, StoredCopy};
+pub use node::{JoinError, LocalNode, Node};
+pub use store::{Member, MetadataError, OfflineStore, SNAPSHOT, SNAPSHOT_MAX_BYTES, SnapshotOwner};
 
 /// The simulations do little but allocate.
 #[cfg(test)]

@@ -14,71 +14,73 @@ use corelog_config::ListenAddress;
 use corelog_metadata::cluster::{ClusterView, ControllerError, VoterChange};
 use corelog_metadata::command::{Command, Outcome};
 use corelog_metadata::{BrokerRegistration, LastRun, MetadataImage};
-use corelog_peer::{Call, Peers, Seat};
+use corelog_peer::{Call, Endpoint, Peers};
 use corelog_protocol::{BrokerId, ShardId};
 use corelog_runtime::{Event, Instant, Notify, Task, now, oneshot, queue, sleep, spawn, timeout};
-use corelog_telemetry::metrics::Decided;
+use corelog_telemetry::metrics::ControllerStats;
 use futures_util::FutureExt;
 use futures_util::future::{Either, LocalBoxFuture, select};
 
-use super::active::no_member;
-use super::applied::Applied;
-use super::calls::{ChangeVoters, Execute, Executed, Heard, Register, ViewCluster};
-use super::condition::SelfCheck;
-use super::decide::{Rules, answer_below_level};
-use super::node::{EnterError, IDENTIFY_TIMEOUT, Own, Waiting};
+use super::active::not_a_member_message;
+use super::applied::AppliedOffsets;
+use super::batch::{BATCH_EVENTS_MAX, ControllerEvent, EventLoop, EventResult, QueuedEvent};
+use super::calls::{
+    ChangeVoters, Execute, ExecuteResponse, HeartbeatResponse, Register, ViewCluster,
+};
+use super::confirmations::Confirmations;
+use super::decide::{ControllerConfig, outcome_below_feature_level};
+use super::health::SelfCheck;
+use super::node::{IDENTIFY_TIMEOUT, JoinError, LocalNode, StartupWait};
 use super::quorum::{Quorum, Role};
 use super::sessions::Sessions;
 use super::store::MetadataError;
-use super::turn::{Done, Job, TURN_JOBS, Turns, Work};
-use super::vouchers::Vouchers;
 
 /// How long a command waits for an active controller; enough for several elections.
-const PATIENCE: Duration = Duration::from_secs(5);
+const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a command waits for the controller's response.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(20);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long to keep waiting for a deposed controller, which still responds to commands that it had
 /// committed.
-const LAST_WORDS: Duration = Duration::from_millis(500);
+const DEPOSED_GRACE_PERIOD: Duration = Duration::from_millis(500);
 /// The delay before the same controller is retried.
-const PAUSE: Duration = Duration::from_millis(100);
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A shared handle, confined to the metadata thread.
 #[derive(Clone)]
 pub struct Controller(Rc<Shared>);
 
 pub struct Shared {
-    pub(super) own: Rc<Own>,
+    pub(super) own: Rc<LocalNode>,
     pub(super) peers: Rc<Peers>,
     pub(super) quorum: Quorum,
     pub(super) sessions: Rc<RefCell<Sessions>>,
-    pub(super) decided: Rc<Cell<Decided>>,
+    pub(super) decided: Rc<Cell<ControllerStats>>,
     /// Notified when a session changes.
     pub(super) heard: Notify,
-    pub(super) applied: Applied,
+    pub(super) applied: AppliedOffsets,
     /// The controller's last heartbeat response.
-    pub(super) answered: Cell<Option<Heard>>,
+    pub(super) answered: Cell<Option<HeartbeatResponse>>,
     /// Notified when the controller responds to a heartbeat.
-    pub(super) has_answer: Notify,
+    pub(super) response_received: Notify,
     /// The nodes to which the last heartbeat failed.
-    pub(super) unreached: RefCell<BTreeSet<BrokerId>>,
-    pub(super) vouchers: RefCell<Vouchers>,
+    pub(super) unreachable_voters: RefCell<BTreeSet<BrokerId>>,
+    pub(super) confirmations: RefCell<Confirmations>,
     /// Notified when a voter responds to a heartbeat.
-    pub(super) vouched: Notify,
+    pub(super) confirmation_received: Notify,
     pub(super) self_check: SelfCheck,
     /// Notified when a heartbeat is about to report a fault, or the metadata [is
     /// outdated](Controller::is_outdated).
-    pub(super) troubled: Notify,
+    pub(super) fault_reported: Notify,
     /// Once set, heartbeats ask for the broker to be fenced.
-    pub(super) is_leaving: Event,
+    pub(super) is_shutting_down: Event,
     /// When a new cluster's first broker registered, if this node was the controller.
     pub(super) founded: Cell<Option<Instant>>,
     /// The `/health` message if a listed node belongs to another cluster.
     pub(super) other_cluster: RefCell<Option<String>>,
     /// The `/health` message if startup found that unreplicated partitions have lost records.
     pub(super) lost_records: RefCell<Option<String>>,
-    jobs: RefCell<Option<queue::Sender<Job>>>,
-    turns: RefCell<Option<Task<()>>>,
+    jobs: RefCell<Option<queue::Sender<QueuedEvent>>>,
+    event_loop: RefCell<Option<Task<()>>>,
     /// Background tasks. They hold references to the controller until it is closed.
     tasks: RefCell<Vec<Task<()>>>,
     is_stopping: Cell<bool>,
@@ -93,20 +95,20 @@ impl Deref for Controller {
 }
 
 impl Controller {
-    pub(super) fn start(own: Rc<Own>, peers: Rc<Peers>, quorum: Quorum) -> Self {
+    pub(super) fn start(own: Rc<LocalNode>, peers: Rc<Peers>, quorum: Quorum) -> Self {
         let sessions =
             Sessions::new(own.config.broker_session_timeout, now()).rebalancing(&own.config);
         let sessions = Rc::new(RefCell::new(sessions));
-        let (jobs, waiting) = queue::bounded(TURN_JOBS);
+        let (jobs, waiting) = queue::bounded(BATCH_EVENTS_MAX);
         let decided = Rc::default();
-        let turns = Turns {
+        let event_loop = EventLoop {
             decided: Rc::clone(&decided),
             quorum: quorum.clone(),
-            rules: Rules::from(&*own.config),
+            rules: ControllerConfig::from(&*own.config),
             sessions: Rc::clone(&sessions),
         };
         let this = Self(Rc::new(Shared {
-            applied: Applied::new(own.shards),
+            applied: AppliedOffsets::new(own.shards),
             own,
             peers,
             quorum,
@@ -114,18 +116,18 @@ impl Controller {
             decided,
             heard: Notify::new(),
             answered: Cell::default(),
-            has_answer: Notify::new(),
-            unreached: RefCell::default(),
-            vouchers: RefCell::default(),
-            vouched: Notify::new(),
+            response_received: Notify::new(),
+            unreachable_voters: RefCell::default(),
+            confirmations: RefCell::default(),
+            confirmation_received: Notify::new(),
             self_check: SelfCheck::default(),
-            troubled: Notify::new(),
-            is_leaving: Event::new(),
+            fault_reported: Notify::new(),
+            is_shutting_down: Event::new(),
             founded: Cell::default(),
             other_cluster: RefCell::default(),
             lost_records: RefCell::default(),
             jobs: RefCell::new(Some(jobs)),
-            turns: RefCell::new(Some(spawn(turns.take(waiting)))),
+            event_loop: RefCell::new(Some(spawn(event_loop.take(waiting)))),
             tasks: RefCell::default(),
             is_stopping: Cell::new(false),
         }));
@@ -192,15 +194,15 @@ impl Controller {
     }
 
     /// According to the controller's last heartbeat response.
-    pub(super) fn is_expelled(&self) -> bool {
+    pub(super) fn is_removed_from_quorum(&self) -> bool {
         self.answered.get().is_some_and(|it| !it.is_member)
     }
 
     /// The active controller, if this node knows of one.
     pub(super) fn active(&self) -> Option<BrokerId> {
         match self.quorum.role() {
-            Role::Leads { .. } => Some(self.own.config.broker_id),
-            Role::Follows(leader) => leader,
+            Role::Leader { .. } => Some(self.own.config.broker_id),
+            Role::Follower(leader) => leader,
         }
     }
 
@@ -220,25 +222,27 @@ impl Controller {
     }
 
     async fn execute_unboxed(&self, command: Command) -> Result<Outcome, ControllerError> {
-        if let Some(outcome) = answer_below_level(&self.own.config, &self.image(), &command) {
+        if let Some(outcome) =
+            outcome_below_feature_level(&self.own.config, &self.image(), &command)
+        {
             return Ok(outcome);
         }
         let (call, began) = (Execute { command }, now());
-        let Executed { outcome, offset } = loop {
+        let ExecuteResponse { outcome, offset } = loop {
             match self.ask(&call, || self.decide(call.command.clone())).await {
                 // Safe to retry: at worst a block of ids goes unused.
                 Err(ControllerError::Unanswered)
                     if call.command == Command::AllocateProducerIds
-                        && began.elapsed() < PATIENCE
+                        && began.elapsed() < CONTROLLER_TIMEOUT
                         && !self.is_stopping.get() =>
                 {
-                    sleep(PAUSE).await;
+                    sleep(RETRY_INTERVAL).await;
                 }
                 answer => break answer?,
             }
         };
         let arrived = self.until(|image| image.offset >= offset);
-        let arrived = timeout(PATIENCE, arrived).await;
+        let arrived = timeout(CONTROLLER_TIMEOUT, arrived).await;
         arrived.map_err(|_| ControllerError::Unanswered)?;
         match self.applied.by_all(offset).await {
             true => Ok(outcome),
@@ -248,24 +252,26 @@ impl Controller {
 
     /// Executes a command during the startup of a [standalone](Controller::is_alone) broker,
     /// without waiting for the shards.
-    pub fn execute_alone(
+    pub fn execute_standalone(
         &self,
         command: Command,
     ) -> LocalBoxFuture<'_, Result<Outcome, ControllerError>> {
         Box::pin(async move {
-            let done = self.submit(Work::Command(command)).await?;
+            let done = self.submit(ControllerEvent::Command(command)).await?;
             Ok(done.outcome.expect("a command has an outcome"))
         })
     }
 
     /// Registers a [standalone](Controller::is_alone) broker. It leads all its partitions in new
     /// epochs.
-    pub fn register_alone(
+    pub fn register_standalone(
         &self,
         broker: BrokerRegistration,
-    ) -> LocalBoxFuture<'_, Result<(), EnterError>> {
+    ) -> LocalBoxFuture<'_, Result<(), JoinError>> {
         Box::pin(async move {
-            let done = self.submit(Work::RegisterAlone(broker)).await;
+            let done = self
+                .submit(ControllerEvent::RegisterStandalone(broker))
+                .await;
             let failed = |error| MetadataError::from(io::Error::other(error));
             Ok(done.map(drop).map_err(failed)?)
         })
@@ -277,7 +283,7 @@ impl Controller {
         &'a self,
         broker: BrokerRegistration,
         last_runs: &'a [LastRun],
-    ) -> LocalBoxFuture<'a, Result<(), EnterError>> {
+    ) -> LocalBoxFuture<'a, Result<(), JoinError>> {
         Box::pin(self.register_unboxed(broker, last_runs))
     }
 
@@ -285,9 +291,9 @@ impl Controller {
         &self,
         broker: BrokerRegistration,
         last_runs: &[LastRun],
-    ) -> Result<(), EnterError> {
+    ) -> Result<(), JoinError> {
         let (id, incarnation) = (broker.id, broker.incarnation);
-        let mut waiting = Waiting::new(&self.own);
+        let mut waiting = StartupWait::new(&self.own);
         self.own
             .progress
             .wait("registering with the cluster".to_owned());
@@ -306,7 +312,7 @@ impl Controller {
                     .find(|it| Some(it.incarnation) == replaces),
                 replaces,
             };
-            let answer = self.ask(&call, || self.enrol(call.clone())).await;
+            let answer = self.ask(&call, || self.handle_register(call.clone())).await;
             if let Some(error) = self.quorum.failed().now_or_never() {
                 return Err(error.into());
             }
@@ -314,12 +320,17 @@ impl Controller {
                 Ok(()) => {
                     waiting.tell("catching up with the cluster".to_owned());
                     // Registering again is a no-op, unless the registration was removed meanwhile.
-                    if timeout(PATIENCE, self.until(serves)).await.is_ok() {
+                    if timeout(CONTROLLER_TIMEOUT, self.until(serves))
+                        .await
+                        .is_ok()
+                    {
                         return Ok(());
                     }
                 }
                 // A removed node hears from the controller only through heartbeat responses.
-                Err(_) if self.is_expelled() => return Err(EnterError::Refused(no_member(id))),
+                Err(_) if self.is_removed_from_quorum() => {
+                    return Err(JoinError::Refused(not_a_member_message(id)));
+                }
                 Err(ControllerError::NoController) => waiting.pause(self.why_no_controller()).await,
                 Err(error) => waiting.after(error).await?,
             }
@@ -339,15 +350,18 @@ impl Controller {
     /// The controller's view if it responds, otherwise this node's.
     pub fn view(&self) -> LocalBoxFuture<'_, ClusterView> {
         Box::pin(async move {
-            if let Role::Follows(Some(leader)) = self.quorum.role() {
-                let asked =
-                    self.peers
-                        .call(leader, Seat::Metadata, &ViewCluster {}, IDENTIFY_TIMEOUT);
+            if let Role::Follower(Some(leader)) = self.quorum.role() {
+                let asked = self.peers.call(
+                    leader,
+                    Endpoint::Metadata,
+                    &ViewCluster {},
+                    IDENTIFY_TIMEOUT,
+                );
                 if let Ok(view) = asked.await {
                     return view;
                 }
             }
-            self.own_view()
+            self.local_view()
         })
     }
 
@@ -365,34 +379,38 @@ impl Controller {
                 return Err(ControllerError::Storage { message });
             }
             let answer = match self.quorum.role() {
-                Role::Leads { .. } => here().await,
-                Role::Follows(Some(leader)) => self.ask_there(leader, call).await,
-                Role::Follows(None) => Err(ControllerError::NoController),
+                Role::Leader { .. } => here().await,
+                Role::Follower(Some(leader)) => self.call_remote_controller(leader, call).await,
+                Role::Follower(None) => Err(ControllerError::NoController),
             };
             match answer {
                 Err(ControllerError::NoController)
-                    if began.elapsed() < PATIENCE && !self.is_stopping.get() =>
+                    if began.elapsed() < CONTROLLER_TIMEOUT && !self.is_stopping.get() =>
                 {
-                    let _ = timeout(PAUSE, watch.changed()).await;
+                    let _ = timeout(RETRY_INTERVAL, watch.changed()).await;
                 }
                 answer => return answer,
             }
         }
     }
 
-    async fn ask_there<T, C>(&self, leader: BrokerId, call: &C) -> Result<T, ControllerError>
+    async fn call_remote_controller<T, C>(
+        &self,
+        leader: BrokerId,
+        call: &C,
+    ) -> Result<T, ControllerError>
     where
         C: Call<Answer = Result<T, ControllerError>>,
     {
         let asked = self
             .peers
-            .call(leader, Seat::Metadata, call, ANSWER_TIMEOUT);
+            .call(leader, Endpoint::Metadata, call, RESPONSE_TIMEOUT);
         let deposed = async {
             let mut watch = self.quorum.watch();
             while self.active() == Some(leader) {
                 watch.changed().await;
             }
-            sleep(LAST_WORDS).await;
+            sleep(DEPOSED_GRACE_PERIOD).await;
         };
         match select(pin!(asked), pin!(deposed)).await {
             Either::Left((Ok(Err(ControllerError::Stopping)), _)) => {
@@ -407,11 +425,14 @@ impl Controller {
     }
 
     /// Queues an event for this node's event loop, and waits for the result.
-    pub(super) async fn submit(&self, work: Work) -> Result<Done, ControllerError> {
+    pub(super) async fn submit(
+        &self,
+        work: ControllerEvent,
+    ) -> Result<EventResult, ControllerError> {
         let jobs = self.jobs.borrow().clone();
         let jobs = jobs.ok_or(ControllerError::Stopping)?;
         let (reply, answer) = oneshot::channel();
-        let sent = jobs.send(Job { work, reply }).await;
+        let sent = jobs.send(QueuedEvent { work, reply }).await;
         sent.map_err(|_| ControllerError::Stopping)?;
         // A sender held across the await would keep the event loop alive at shutdown.
         drop(jobs);
@@ -434,7 +455,7 @@ impl Controller {
     }
 
     /// From now on, commands fail instead of waiting for an election.
-    pub fn begin_stop(&self) {
+    pub fn begin_shutdown(&self) {
         self.is_stopping.set(true);
     }
 
@@ -442,12 +463,12 @@ impl Controller {
     /// for a shard fail with [`ControllerError::Stopping`].
     pub fn close(&self) -> LocalBoxFuture<'_, Result<(), MetadataError>> {
         Box::pin(async move {
-            self.begin_stop();
+            self.begin_shutdown();
             self.jobs.take();
             self.tasks.take();
             self.applied.close();
-            if let Some(turns) = self.turns.take() {
-                turns.await;
+            if let Some(event_loop) = self.event_loop.take() {
+                event_loop.await;
             }
             self.quorum.close().await
         })

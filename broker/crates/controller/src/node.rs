@@ -11,33 +11,33 @@ use std::time::Duration;
 use corelog_config::{BrokerConfig, ListenAddress};
 use corelog_metadata::cluster::ControllerError;
 use corelog_metadata::{BrokerDefaults, DirectoryId, FeatureLevels, Incarnation};
-use corelog_peer::{Arrivals, Call, LinkError, Peers, Reply, Request};
+use corelog_peer::{Call, IncomingConnections, LinkError, Peers, Reply, Request};
 use corelog_protocol::{BrokerId, ErrorCode};
 use corelog_runtime::{Event, Instant, Progress, Storage, now, sleep, spawn, timeout};
 use futures_util::future::{LocalBoxFuture, join_all};
 
-use super::calls::{AskingHeartbeat, Belonging, Heartbeat, Identify, Identity, Join};
+use super::batch::random_id;
+use super::bootstrap::{BootstrapStep, ProbedNode, next_step, next_step_to_rejoin, wants_vote};
+use super::calls::{ClusterInfo, Heartbeat, Identify, Join, LeaseHeartbeat, NodeInfo};
 use super::decide::brokers::RegistrationError;
-use super::forming::{Asked, Step, next_step, next_step_to_rejoin, wants_vote};
 use super::member::Controller;
 use super::quorum::{Quorum, QuorumOptions};
 use super::store::{EmptyStore, Member, MetadataError, MetadataStore, Opened, State};
-use super::turn::random_id;
-use crate::witness::{self, Sight};
+use crate::observer::{self, ObservedEvent};
 
 /// A node that does not respond to `Identify` within this time counts as unreachable.
 pub(super) const IDENTIFY_TIMEOUT: Duration = Duration::from_secs(1);
 /// Long enough to commit a membership change.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long an incoming RPC waits for this node to become a member.
-const ENTER_PATIENCE: Duration = Duration::from_millis(400);
+const MEMBERSHIP_TIMEOUT: Duration = Duration::from_millis(400);
 /// How often a single-member cluster probes the other nodes in `cluster.nodes`.
-const NEIGHBOURS_INTERVAL: Duration = Duration::from_secs(3);
+const PEER_PROBE_INTERVAL: Duration = Duration::from_secs(3);
 /// The delay between attempts while startup waits for other nodes.
-const PAUSE: Duration = Duration::from_millis(100);
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The identity and configuration of this process.
-pub struct Own {
+pub struct LocalNode {
     pub config: Arc<BrokerConfig>,
     pub directory: DirectoryId,
     pub incarnation: Incarnation,
@@ -50,7 +50,7 @@ pub struct Own {
 
 /// Why a node could not join its cluster.
 #[derive(Debug, thiserror::Error)]
-pub enum EnterError {
+pub enum JoinError {
     #[error(transparent)]
     Metadata(#[from] MetadataError),
     /// Rejected by, or in conflict with, other nodes. The message names the remedy.
@@ -59,7 +59,7 @@ pub enum EnterError {
 }
 
 pub struct Node {
-    own: Rc<Own>,
+    own: Rc<LocalNode>,
     peers: Rc<Peers>,
     /// Set as soon as the data directory has one.
     cluster_id: RefCell<Option<String>>,
@@ -72,7 +72,7 @@ pub struct Node {
 }
 
 impl Node {
-    pub fn new(own: Own) -> Rc<Self> {
+    pub fn new(own: LocalNode) -> Rc<Self> {
         Rc::new(Self {
             peers: Peers::new(&own.config),
             own: Rc::new(own),
@@ -84,7 +84,7 @@ impl Node {
         })
     }
 
-    pub fn own(&self) -> &Own {
+    pub fn own(&self) -> &LocalNode {
         &self.own
     }
 
@@ -100,8 +100,8 @@ impl Node {
         self: &Rc<Self>,
         storage: Storage,
         cluster_id: Option<String>,
-        arrivals: Arrivals,
-    ) -> LocalBoxFuture<'_, Result<Controller, EnterError>> {
+        arrivals: IncomingConnections,
+    ) -> LocalBoxFuture<'_, Result<Controller, JoinError>> {
         Box::pin(self.enter_unboxed(storage, cluster_id, arrivals))
     }
 
@@ -109,8 +109,8 @@ impl Node {
         self: &Rc<Self>,
         storage: Storage,
         cluster_id: Option<String>,
-        arrivals: Arrivals,
-    ) -> Result<Controller, EnterError> {
+        arrivals: IncomingConnections,
+    ) -> Result<Controller, JoinError> {
         let config = &self.own.config;
         self.own.progress.begin("reading the metadata", 0);
         let defaults = BrokerDefaults::from(&**config);
@@ -129,48 +129,51 @@ impl Node {
             Opened::Empty(empty) if empty.is_replacement() => cluster_id.clone(),
             Opened::Empty(empty) => empty.former_cluster().map(str::to_owned),
         });
-        spawn(Rc::clone(self).answer_peers(arrivals)).detach();
+        spawn(Rc::clone(self).serve_peers(arrivals)).detach();
 
         // This client sends no cluster id unless `cluster.id` is set, so nodes of any cluster
         // respond.
-        let asking = Peers::new(config);
+        let probe_client = Peers::new(config);
         let store = match opened {
             Opened::Store(store) => {
-                witness::show(|| Sight::Opened(store.image()));
-                let asked = self.ask_others(&asking).await;
-                self.check_neighbours(&asking, &store, &asked).await?;
-                match self.outdated_sole_voter(&asking, &store, asked).await {
+                observer::emit(|| ObservedEvent::Opened(store.image()));
+                let probed = self.probe_peers(&probe_client).await;
+                self.check_peers(&probe_client, &store, &probed).await?;
+                match self
+                    .outdated_sole_voter(&probe_client, &store, probed)
+                    .await
+                {
                     None => *store,
                     Some(reason) => {
                         let cluster_id = Some(store.cluster_id().to_owned());
                         store.close().await?;
                         let empty = self.replacement(&storage, &reason);
-                        self.form(&asking, empty, cluster_id).await?
+                        self.form(&probe_client, empty, cluster_id).await?
                     }
                 }
             }
-            Opened::Empty(empty) => self.form(&asking, *empty, cluster_id).await?,
+            Opened::Empty(empty) => self.form(&probe_client, *empty, cluster_id).await?,
         };
-        self.take_part(store, asking).await
+        self.start_quorum(store, probe_client).await
     }
 
-    async fn take_part(
+    async fn start_quorum(
         self: &Rc<Self>,
         store: MetadataStore,
-        asking: Rc<Peers>,
-    ) -> Result<Controller, EnterError> {
+        probe_client: Rc<Peers>,
+    ) -> Result<Controller, JoinError> {
         let config = &self.own.config;
         self.cluster_id.replace(Some(store.cluster_id().to_owned()));
         self.peers.set_cluster_id(store.cluster_id());
         let mut options =
-            QuorumOptions::beside_snapshots_every(config.metadata_snapshot_interval_bytes);
+            QuorumOptions::for_snapshot_interval(config.metadata_snapshot_interval_bytes);
         if self.opened.borrow().is_some() {
             options.restart_timeout = config.controller_quorum_restart_timeout;
         }
         let quorum = Quorum::start(store, Rc::clone(&self.peers), options).await?;
         let controller = Controller::start(Rc::clone(&self.own), Rc::clone(&self.peers), quorum);
         if config.cluster_nodes.len() > 1 {
-            controller.keep(Rc::clone(self).watch_neighbours(asking, controller.clone()));
+            controller.keep(Rc::clone(self).watch_peers(probe_client, controller.clone()));
         }
         self.controller.replace(Some(controller.clone()));
         self.is_forming.set(false);
@@ -186,21 +189,21 @@ impl Node {
         }
     }
 
-    fn identity(&self) -> Identity {
+    fn identity(&self) -> NodeInfo {
         let controller = self.controller();
         let controller = controller.as_ref();
         let committed = match controller {
             Some(controller) => controller.quorum.committed(),
             None => self.opened.borrow().as_ref().and_then(|it| it.id),
         };
-        Identity {
+        NodeInfo {
             broker: self.own.config.broker_id,
             directory: self.own.directory,
             incarnation: self.own.incarnation,
             may_vote: self.own.config.is_controller(),
             nodes: self.own.config.cluster_nodes.clone(),
             features: FeatureLevels::OWN,
-            cluster: self.cluster_id.borrow().clone().map(|id| Belonging {
+            cluster: self.cluster_id.borrow().clone().map(|id| ClusterInfo {
                 id,
                 members: controller.map_or(0, |it| it.quorum.members().nodes.len()),
                 recoveries: controller.map_or(0, |it| it.quorum.node().recoveries()),
@@ -215,31 +218,31 @@ impl Node {
 
     async fn form(
         &self,
-        asking: &Peers,
+        probe_client: &Peers,
         mut empty: EmptyStore,
         cluster_id: Option<String>,
-    ) -> Result<MetadataStore, EnterError> {
+    ) -> Result<MetadataStore, JoinError> {
         self.is_forming.set(true);
         let wanted = empty.former_cluster().map(str::to_owned).or(cluster_id);
-        let (mut waiting, first_id) = (Waiting::new(&self.own), empty.directory());
+        let (mut waiting, first_id) = (StartupWait::new(&self.own), empty.directory());
         loop {
             let listed = self.own.config.cluster_nodes.address(self.member().broker);
-            self.refuse_twin(asking, listed).await?;
-            let (me, asked) = (self.identity(), self.ask_others(asking).await);
+            self.reject_duplicate_id(probe_client, listed).await?;
+            let (me, probed) = (self.identity(), self.probe_peers(probe_client).await);
             let step = match empty.is_replacement() {
-                true => next_step_to_rejoin(wanted.as_deref(), &asked),
-                false => next_step(&me, wanted.as_deref(), &asked),
+                true => next_step_to_rejoin(wanted.as_deref(), &probed),
+                false => next_step(&me, wanted.as_deref(), &probed),
             };
             match step {
-                Step::Found => {
+                BootstrapStep::Bootstrap => {
                     let id = wanted.unwrap_or_else(|| random_id().to_string());
-                    let others = asked.iter().filter_map(|it| it.answer.as_ref().ok());
+                    let others = probed.iter().filter_map(|it| it.answer.as_ref().ok());
                     let level = others.fold(me.features.highest, |level, it| {
                         level.min(it.features.highest)
                     });
                     return Ok(empty.found(&id, level).await?);
                 }
-                Step::Join {
+                BootstrapStep::Join {
                     cluster_id,
                     controller: (controller, address),
                 } => {
@@ -247,14 +250,14 @@ impl Node {
                         cluster_id,
                         member: Member {
                             directory: empty.directory(),
-                            wants_vote: wants_vote(&me, &asked),
+                            wants_vote: wants_vote(&me, &probed),
                             ..self.member()
                         },
                         folder: self.own.directory,
                         features: me.features,
                         address: self.own.address.clone(),
                     };
-                    match asking
+                    match probe_client
                         .call_at(Some(controller), &address, &join, JOIN_TIMEOUT)
                         .await
                     {
@@ -268,76 +271,76 @@ impl Node {
                             tracing::warn!(
                                 "asking to join as a new node, because the controller responded: {error}"
                             );
-                            empty.draw_directory();
+                            empty.regenerate_directory_id();
                         }
                         Ok(Err(error)) => waiting.after(error).await?,
                         Err(error) => {
-                            let words =
+                            let message =
                                 format!("waiting for the controller at {address} ({error})");
-                            waiting.pause(words).await;
+                            waiting.pause(message).await;
                         }
                     }
                 }
-                Step::Wait(words) => waiting.pause(words).await,
-                Step::Refuse(words) => return Err(EnterError::Refused(words)),
+                BootstrapStep::Wait(message) => waiting.pause(message).await,
+                BootstrapStep::Fail(message) => return Err(JoinError::Refused(message)),
             }
         }
     }
 
     /// Checks before an existing member starts: a copy of its data directory would vote twice, and
     /// a formerly standalone broker would run beside the cluster that it was meant to join.
-    async fn check_neighbours(
+    async fn check_peers(
         &self,
-        asking: &Peers,
+        probe_client: &Peers,
         store: &MetadataStore,
-        asked: &[Asked],
-    ) -> Result<(), EnterError> {
+        probed: &[ProbedNode],
+    ) -> Result<(), JoinError> {
         let me = self.member().broker;
         let listed = self.own.config.cluster_nodes.address(me);
-        refuse_if_recovered(store, asked)?;
+        reject_if_recovered(store, probed)?;
         if store.state().members.nodes.len() != 1 {
             let image = store.image();
             let registered = image.brokers.get(&me).map(|it| it.peer_address());
             let before = registered.as_ref().filter(|it| Some(*it) != listed);
-            self.refuse_twin(asking, before).await?;
-            return self.refuse_twin(asking, listed).await;
+            self.reject_duplicate_id(probe_client, before).await?;
+            return self.reject_duplicate_id(probe_client, listed).await;
         }
-        match other_cluster(store.cluster_id(), asked) {
-            Some((members, words)) if members > 1 => Err(EnterError::Refused(words)),
+        match other_cluster(store.cluster_id(), probed) {
+            Some((members, message)) if members > 1 => Err(JoinError::Refused(message)),
             _ => Ok(()),
         }
     }
 
     /// Probes the listed nodes until one joins this cluster. They may have been down during this
     /// node's startup, and belong to another cluster.
-    async fn watch_neighbours(self: Rc<Self>, asking: Rc<Peers>, controller: Controller) {
+    async fn watch_peers(self: Rc<Self>, probe_client: Rc<Peers>, controller: Controller) {
         while controller.quorum.members().nodes.len() == 1 {
-            let asked = self.ask_others(&asking).await;
+            let probed = self.probe_peers(&probe_client).await;
             let other =
-                other_cluster(&controller.image().cluster_id, &asked).map(|(_, words)| words);
+                other_cluster(&controller.image().cluster_id, &probed).map(|(_, message)| message);
             if controller.other_cluster.replace(other.clone()) != other
-                && let Some(words) = other
+                && let Some(message) = other
             {
-                tracing::error!("{words}");
+                tracing::error!("{message}");
             }
-            sleep(NEIGHBOURS_INTERVAL).await;
+            sleep(PEER_PROBE_INTERVAL).await;
         }
         controller.other_cluster.take();
     }
 
     /// Fails if another process at `address` has this node's broker id.
-    async fn refuse_twin(
+    async fn reject_duplicate_id(
         &self,
-        asking: &Peers,
+        probe_client: &Peers,
         address: Option<&ListenAddress>,
-    ) -> Result<(), EnterError> {
+    ) -> Result<(), JoinError> {
         let Some(address) = address else {
             return Ok(());
         };
         let me = self.member().broker;
-        match identify(asking, address).await {
+        match identify(probe_client, address).await {
             Ok(there) if there.broker == me && there.incarnation != self.own.incarnation => {
-                Err(EnterError::Refused(id_in_use(me, address).to_string()))
+                Err(JoinError::Refused(id_in_use(me, address).to_string()))
             }
             _ => Ok(()),
         }
@@ -345,13 +348,13 @@ impl Node {
 
     /// Sends `Identify` to the other listed nodes. Each handshake names its target, because the
     /// response says where to connect next and must be authenticated.
-    async fn ask_others(&self, asking: &Peers) -> Vec<Asked> {
+    async fn probe_peers(&self, probe_client: &Peers) -> Vec<ProbedNode> {
         let nodes = self.own.config.cluster_nodes.iter();
         let others = nodes.filter(|(broker, _)| *broker != self.member().broker);
-        let asked = others.map(async |(broker, address)| Asked {
+        let probed = others.map(async |(broker, address)| ProbedNode {
             broker,
             address: address.clone(),
-            answer: asking
+            answer: probe_client
                 .call_at(Some(broker), address, &Identify {}, IDENTIFY_TIMEOUT)
                 .await
                 .map_err(|error| match error {
@@ -359,26 +362,26 @@ impl Node {
                     error => error.to_string(),
                 }),
         });
-        join_all(asked).await
+        join_all(probed).await
     }
 
-    async fn answer_peers(self: Rc<Self>, mut arrivals: Arrivals) {
+    async fn serve_peers(self: Rc<Self>, mut arrivals: IncomingConnections) {
         while let Some(incoming) = arrivals.next().await {
             let node = Rc::clone(&self);
             let served = async move {
                 // Probe only after connections that carried heartbeats. A probe closes a connection
                 // too, so two nodes would otherwise probe each other forever.
-                let has_beaten = Cell::new(false);
+                let saw_heartbeat = Cell::new(false);
                 let answer = |request: Request| {
-                    let beats = [Heartbeat::KIND, AskingHeartbeat::KIND].contains(&request.kind);
-                    has_beaten.set(has_beaten.get() || beats);
+                    let beats = [Heartbeat::KIND, LeaseHeartbeat::KIND].contains(&request.kind);
+                    saw_heartbeat.set(saw_heartbeat.get() || beats);
                     Rc::clone(&node).answer(request)
                 };
                 let whose = corelog_peer::serve(Rc::clone(&node.peers), incoming, answer).await;
                 if let (Some(broker), Some(controller)) = (whose, node.controller())
-                    && has_beaten.get()
+                    && saw_heartbeat.get()
                 {
-                    controller.look_for(broker).await;
+                    controller.probe_disconnected(broker).await;
                 }
             };
             spawn(served).detach();
@@ -390,27 +393,27 @@ impl Node {
             return request.answer::<Identify>(async |_| self.identity()).await;
         }
         if self.is_forming.get() && Quorum::is_election(request.kind) {
-            return Quorum::answer_without_log(request).await;
+            return Quorum::respond_without_log(request).await;
         }
         // The controller may call a newly admitted node before it has persisted its node number.
         if !self.has_entered.is_set() {
-            let _ = timeout(ENTER_PATIENCE, self.has_entered.wait()).await;
+            let _ = timeout(MEMBERSHIP_TIMEOUT, self.has_entered.wait()).await;
         }
         match self.controller() {
             Some(controller) => controller.answer(request).await,
-            None => request.too_early("this node is not a member of the cluster yet"),
+            None => request.not_ready("this node is not a member of the cluster yet"),
         }
     }
 }
 
 /// Old voters that start after the cluster was recovered without them would form a second cluster.
-fn refuse_if_recovered(store: &MetadataStore, asked: &[Asked]) -> Result<(), EnterError> {
+fn reject_if_recovered(store: &MetadataStore, probed: &[ProbedNode]) -> Result<(), JoinError> {
     let is_later =
-        |it: &Belonging| it.id == store.cluster_id() && it.recoveries > store.node().recoveries();
-    for Asked { broker, answer, .. } in asked {
+        |it: &ClusterInfo| it.id == store.cluster_id() && it.recoveries > store.node().recoveries();
+    for ProbedNode { broker, answer, .. } in probed {
         let cluster = answer.as_ref().ok().and_then(|it| it.cluster.as_ref());
         if cluster.is_some_and(is_later) {
-            return Err(EnterError::Refused(format!(
+            return Err(JoinError::Refused(format!(
                 "the cluster was recovered without this node, as node {broker} says: run `corelog cluster recover \
                  --join` on this data folder, which keeps its partitions, and start again"
             )));
@@ -421,23 +424,23 @@ fn refuse_if_recovered(store: &MetadataStore, asked: &[Asked]) -> Result<(), Ent
 
 /// Finds the largest foreign cluster among the listed nodes. Returns its member count and an error
 /// message.
-fn other_cluster(own: &str, asked: &[Asked]) -> Option<(usize, String)> {
-    let clusters = asked
+fn other_cluster(own: &str, probed: &[ProbedNode]) -> Option<(usize, String)> {
+    let clusters = probed
         .iter()
         .filter_map(|it| Some((it.broker, it.answer.as_ref().ok()?.cluster.as_ref()?)));
     let (broker, other) = clusters
         .filter(|(_, it)| it.id != own)
         .max_by_key(|(_, it)| it.members)?;
-    let words = format!(
+    let message = format!(
         "node {broker} belongs to cluster `{}`, and this data folder to cluster `{own}`: two clusters cannot \
          become one. Start the node that is to join with an empty data folder",
         other.id
     );
-    Some((other.members, words))
+    Some((other.members, message))
 }
 
 /// Sends `Identify` to whichever node listens at the address.
-pub(super) async fn identify(peers: &Peers, at: &ListenAddress) -> Result<Identity, LinkError> {
+pub(super) async fn identify(peers: &Peers, at: &ListenAddress) -> Result<NodeInfo, LinkError> {
     peers
         .call_at(None, at, &Identify {}, IDENTIFY_TIMEOUT)
         .await
@@ -449,14 +452,14 @@ pub(super) fn id_in_use(id: BrokerId, by: &ListenAddress) -> ControllerError {
 }
 
 /// Paces the retries of a startup that waits for other nodes, and reports the reason.
-pub(super) struct Waiting<'a> {
-    own: &'a Own,
+pub(super) struct StartupWait<'a> {
+    own: &'a LocalNode,
     told: String,
     in_use_since: Option<Instant>,
 }
 
-impl<'a> Waiting<'a> {
-    pub(super) fn new(own: &'a Own) -> Self {
+impl<'a> StartupWait<'a> {
+    pub(super) fn new(own: &'a LocalNode) -> Self {
         Self {
             own,
             told: String::new(),
@@ -465,7 +468,7 @@ impl<'a> Waiting<'a> {
     }
 
     /// Sleeps after a retriable error, and fails after any other.
-    pub(super) async fn after(&mut self, error: ControllerError) -> Result<(), EnterError> {
+    pub(super) async fn after(&mut self, error: ControllerError) -> Result<(), JoinError> {
         let is_final = match &error {
             // The previous holder of the id may have just died, with its session still open.
             ControllerError::Refused {
@@ -479,22 +482,22 @@ impl<'a> Waiting<'a> {
             _ => false,
         };
         if is_final {
-            return Err(EnterError::Refused(error.to_string()));
+            return Err(JoinError::Refused(error.to_string()));
         }
         self.pause(error.to_string()).await;
         Ok(())
     }
 
-    pub(super) async fn pause(&mut self, words: String) {
-        self.tell(words);
-        sleep(PAUSE).await;
+    pub(super) async fn pause(&mut self, message: String) {
+        self.tell(message);
+        sleep(RETRY_INTERVAL).await;
     }
 
-    pub(super) fn tell(&mut self, words: String) {
-        if words != self.told {
-            tracing::info!("{words}");
-            self.own.progress.wait(words.clone());
-            self.told = words;
+    pub(super) fn tell(&mut self, message: String) {
+        if message != self.told {
+            tracing::info!("{message}");
+            self.own.progress.wait(message.clone());
+            self.told = message;
         }
     }
 }

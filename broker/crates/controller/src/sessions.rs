@@ -18,7 +18,7 @@ use super::decide::{Demotion, demote};
 
 /// A degraded broker may look healthy only because it has no load. So it is avoided as a leader for
 /// two session timeouts, doubling after each relapse up to this many.
-const MOST_SESSIONS_AVOIDED: u32 = 64;
+const AVOIDED_SESSIONS_MAX: u32 = 64;
 
 pub(super) struct Sessions {
     /// `broker.session.timeout.ms`
@@ -47,7 +47,7 @@ pub(super) struct Session {
 
 /// A metadata change that the sessions call for.
 #[derive(PartialEq, Debug)]
-pub(super) enum Verdict {
+pub(super) enum SessionAction {
     Fence {
         broker: BrokerId,
         why: String,
@@ -104,7 +104,12 @@ impl Sessions {
 
     /// Records a heartbeat. Returns false for a second process under the id of a live registered
     /// broker.
-    pub(super) fn hear(&mut self, beat: Heartbeat, image: &MetadataImage, now: Instant) -> bool {
+    pub(super) fn handle_heartbeat(
+        &mut self,
+        beat: Heartbeat,
+        image: &MetadataImage,
+        now: Instant,
+    ) -> bool {
         let registered = image.brokers.get(&beat.broker);
         let is_taken = registered.is_some_and(|it| {
             it.incarnation != beat.incarnation
@@ -142,7 +147,7 @@ impl Sessions {
         self.heard.get(&broker)
     }
 
-    pub(super) fn lives(&self, broker: BrokerId, now: Instant) -> bool {
+    pub(super) fn is_alive(&self, broker: BrokerId, now: Instant) -> bool {
         self.last(broker).is_some_and(|it| self.is_fresh(it, now))
     }
 
@@ -152,17 +157,19 @@ impl Sessions {
         image.live_brokers().all(has_applied)
     }
 
-    pub(super) fn verdicts(&self, image: &MetadataImage, now: Instant) -> Vec<Verdict> {
+    pub(super) fn actions(&self, image: &MetadataImage, now: Instant) -> Vec<SessionAction> {
         let of_brokers = image.brokers.values().filter_map(|it| match it.fenced {
-            true => self.may_serve(it, now).then_some(Verdict::Unfence(it.id)),
-            false => Some(Verdict::Fence {
+            true => self
+                .may_serve(it, now)
+                .then_some(SessionAction::Unfence(it.id)),
+            false => Some(SessionAction::Fence {
                 broker: it.id,
-                why: self.fault(it, now)?,
+                why: self.fence_reason(it, now)?,
             }),
         });
         let rebalance = self
             .is_rebalance_due(image, now)
-            .then_some(Verdict::Rebalance);
+            .then_some(SessionAction::Rebalance);
         let demotions = image
             .live_brokers()
             .filter_map(|it| self.demotion(image, it, now));
@@ -174,7 +181,7 @@ impl Sessions {
     }
 
     fn avoidance_after(&self, last: Option<&Session>, beat: &Heartbeat, now: Instant) -> Duration {
-        let longest = self.timeout * MOST_SESSIONS_AVOIDED;
+        let longest = self.timeout * AVOIDED_SESSIONS_MAX;
         let is_remembered = |it: &&Session| {
             it.degraded_at
                 .is_some_and(|at| now.duration_since(at) < longest * 2)
@@ -236,7 +243,7 @@ impl Sessions {
         image: &MetadataImage,
         broker: &BrokerRegistration,
         now: Instant,
-    ) -> Option<Verdict> {
+    ) -> Option<SessionAction> {
         let session = self
             .of(broker)
             .filter(|_| !is_planted(Canary::DegradedBrokerLeads))?;
@@ -256,13 +263,13 @@ impl Sessions {
             is_forced: demotion.is_forced || !has_begun,
             ..demotion.clone()
         };
-        (!demote(image, &probe).is_empty()).then_some(Verdict::Demote { demotion, why })
+        (!demote(image, &probe).is_empty()).then_some(SessionAction::Demote { demotion, why })
     }
 
     /// A new controller first waits one session timeout, to learn which brokers are alive.
     fn is_rebalance_due(&self, image: &MetadataImage, now: Instant) -> bool {
         let is_over = |interval| now.duration_since(self.rebalanced_at) >= interval;
-        image.replicates()
+        image.supports_replication()
             && image.live_brokers().nth(1).is_some()
             && now.duration_since(self.since) >= self.timeout
             && self.rebalance_interval.is_some_and(is_over)
@@ -284,30 +291,32 @@ impl Sessions {
         self.of(broker).is_some_and(|session| {
             self.is_fresh(session, now)
                 && session.at >= self.since
-                && session.beat.trouble.is_none()
+                && session.beat.fault.is_none()
                 && session.beat.applied >= broker.broker_epoch
         })
     }
 
-    fn fault(&self, broker: &BrokerRegistration, now: Instant) -> Option<String> {
+    fn fence_reason(&self, broker: &BrokerRegistration, now: Instant) -> Option<String> {
         let session = self.of(broker);
         let silence = now.duration_since(session.map_or(self.since, |it| it.at.max(self.since)));
         match session {
             Some(session) if session.is_gone => Some("its process has ended".to_owned()),
-            _ if silence >= self.timeout => {
-                Some(format!("it sent no heartbeat for {} ms", silence.as_millis()))
-            }
-            Some(session) if session.at >= self.since => session.beat.trouble.clone(),
+            _ if silence >= self.timeout => Some(format!(
+                "it sent no heartbeat for {} ms",
+                silence.as_millis()
+            )),
+            Some(session) if session.at >= self.since => session.beat.fault.clone(),
             _ => None,
         }
     }
 
     /// A deleted topic's tombstone stays while any registered broker's journal may reference it.
-    fn forgettable(&self, image: &MetadataImage) -> Option<Verdict> {
+    fn forgettable(&self, image: &MetadataImage) -> Option<SessionAction> {
         let earliest = image.earliest_deletion()?;
         let finished = |broker| self.of(broker)?.beat.deletions_finished;
         let through_offset = image.brokers.values().map(finished).min()??;
-        (earliest <= through_offset).then_some(Verdict::ForgetDeletedTopics { through_offset })
+        (earliest <= through_offset)
+            .then_some(SessionAction::ForgetDeletedTopics { through_offset })
     }
 }
 

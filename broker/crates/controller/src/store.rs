@@ -18,13 +18,13 @@ mod fields;
 mod folder;
 mod format1;
 mod item;
-mod ledger;
 mod log_file;
+mod log_state;
 mod members;
 mod open;
 mod recovery;
-mod room;
 mod snapshot;
+mod space;
 mod state;
 
 #[cfg(test)]
@@ -44,14 +44,14 @@ pub(crate) use self::error::SnapshotError;
 pub use self::folder::{SNAPSHOT, SNAPSHOT_MAX_BYTES};
 use self::folder::{create_log, log_path, replace_snapshot};
 use self::item::Item;
-use self::ledger::Ledger;
-use self::log_file::{HELD_BYTES, LogFile};
+use self::log_file::{LogFile, RESERVED_BYTES};
+use self::log_state::RaftLogState;
 pub use self::members::Member;
 pub(crate) use self::members::{Members, NodeNumber};
 pub(crate) use self::open::Opened;
-pub use self::recovery::StoredCopy;
-pub use self::snapshot::Identity as SnapshotOwner;
-use self::snapshot::{Identity, LogStart, Snapshot};
+pub use self::recovery::OfflineStore;
+pub use self::snapshot::StoreIdentity as SnapshotOwner;
+use self::snapshot::{LogStart, Snapshot, StoreIdentity};
 pub(crate) use self::state::State;
 
 /// This node's metadata, open for writing. One per broker, on the metadata thread.
@@ -61,12 +61,12 @@ pub(crate) use self::state::State;
 pub(crate) struct MetadataStore {
     storage: Storage,
     defaults: BrokerDefaults,
-    identity: Identity,
-    ledger: Ledger,
+    identity: StoreIdentity,
+    log_state: RaftLogState,
     state: State,
     log: LogFile,
     /// The first truncated index, until the truncation is persisted.
-    unwritten_cut: Option<u64>,
+    pending_truncation: Option<u64>,
     snapshot_interval: ByteSize,
     /// The log size at which the next snapshot is due. Postponed after an attempt on a full disk.
     snapshot_at: u64,
@@ -75,7 +75,7 @@ pub(crate) struct MetadataStore {
 
 impl MetadataStore {
     pub(crate) fn node(&self) -> NodeNumber {
-        self.ledger.node()
+        self.log_state.node()
     }
 
     pub(crate) fn cluster_id(&self) -> &str {
@@ -87,17 +87,17 @@ impl MetadataStore {
     }
 
     pub(crate) fn vote(&self) -> Option<Vote> {
-        self.ledger.vote()
+        self.log_state.vote()
     }
 
     /// The last entry in the snapshot; `None` on a new node that has received nothing yet.
     pub(crate) fn snapshot_id(&self) -> Option<EntryId> {
-        self.ledger.snapshot_id()
+        self.log_state.snapshot_id()
     }
 
     /// All entries after the snapshot, committed or not.
     pub(crate) fn entries(&self) -> &[Entry] {
-        self.ledger.entries()
+        self.log_state.entries()
     }
 
     /// As of the last entry, committed or not.
@@ -134,9 +134,9 @@ impl MetadataStore {
         committed: Option<EntryId>,
     ) -> Result<(), MetadataError> {
         self.check_not_stopped()?;
-        let news = self.ledger.news(vote, entries, committed)?;
-        let cut = self.unwritten_cut.map(Item::Cut);
-        let items: Vec<Item> = cut.into_iter().chain(news).collect();
+        let new_items = self.log_state.new_items(vote, entries, committed)?;
+        let cut = self.pending_truncation.map(Item::Truncate);
+        let items: Vec<Item> = cut.into_iter().chain(new_items).collect();
         if items.is_empty() {
             return Ok(());
         }
@@ -156,9 +156,9 @@ impl MetadataStore {
             (written, _) => written,
         };
         self.end_change(written)?;
-        self.unwritten_cut = None;
+        self.pending_truncation = None;
         for item in items {
-            self.ledger
+            self.log_state
                 .take(item)
                 .expect("it was checked before it was written");
         }
@@ -168,20 +168,20 @@ impl MetadataStore {
     /// Truncates the entries following `after`. Becomes durable with the next write.
     pub(crate) fn truncate(&mut self, after: Option<EntryId>) -> Result<(), MetadataError> {
         let from = after.map_or(0, |id| id.index + 1);
-        if from < self.ledger.next_index() {
-            self.ledger.take(Item::Cut(from))?;
-            self.unwritten_cut = Some(from);
+        if from < self.log_state.next_index() {
+            self.log_state.take(Item::Truncate(from))?;
+            self.pending_truncation = Some(from);
         }
         Ok(())
     }
 
     /// Fails if this disk lacks space for the log entry or for the partitions that it creates.
-    pub(crate) async fn check_room(
+    pub(crate) async fn check_space(
         &mut self,
         records: &[MetadataRecord],
     ) -> Result<(), MetadataError> {
         self.check_not_stopped()?;
-        Ok(room::check(&self.storage, &mut self.log, self.identity.broker, records).await?)
+        Ok(space::check(&self.storage, &mut self.log, self.identity.broker, records).await?)
     }
 
     /// Whether the log has grown by the snapshot interval.
@@ -192,9 +192,9 @@ impl MetadataStore {
     /// Replaces the log with a snapshot of [`MetadataStore::state`]. Later entries are carried in
     /// the snapshot file.
     pub(crate) async fn take_snapshot(&mut self) -> Result<(), MetadataError> {
-        let taken = self.begin_log(self.state.clone()).await;
+        let taken = self.roll_log(self.state.clone()).await;
         if taken.is_err() {
-            self.snapshot_at = self.log.position() + HELD_BYTES;
+            self.snapshot_at = self.log.position() + RESERVED_BYTES;
         }
         taken
     }
@@ -209,7 +209,7 @@ impl MetadataStore {
                 found: state.image.cluster_id.to_string(),
             });
         }
-        self.begin_log(state.clone()).await?;
+        self.roll_log(state.clone()).await?;
         Ok(state)
     }
 
@@ -219,13 +219,13 @@ impl MetadataStore {
 
     /// Creates the next log file, then the snapshot that references it, each durable before the
     /// next step.
-    async fn begin_log(&mut self, state: State) -> Result<(), MetadataError> {
+    async fn roll_log(&mut self, state: State) -> Result<(), MetadataError> {
         self.check_not_stopped()?;
-        let ledger = self.ledger.behind(&state)?;
+        let log_state = self.log_state.behind(&state)?;
         let start = LogStart::of_empty(self.log.number() + 1);
         let snapshot = Snapshot {
             identity: self.identity.clone(),
-            ledger,
+            log_state,
             state,
             log: start,
         };
@@ -248,14 +248,14 @@ impl MetadataStore {
             }
         };
         let old = std::mem::replace(&mut self.log, LogFile::new(file, start));
-        (self.ledger, self.state) = (snapshot.ledger, snapshot.state);
-        self.unwritten_cut = None;
+        (self.log_state, self.state) = (snapshot.log_state, snapshot.state);
+        self.pending_truncation = None;
         self.snapshot_at = self.snapshot_interval.get();
         let old_path = log_path(old.number());
         let tidied = async {
             old.close().await?;
             self.storage.remove_file(&old_path).await?;
-            self.log.hold_space_if_there_is(0).await
+            self.log.try_reserve_space(0).await
         };
         if let Err(error) = tidied.await {
             tracing::warn!(%error, "the old metadata log may stay until the next start");

@@ -77,7 +77,10 @@ fn of_absent_replicas(
 fn of_minimum<'a>(topics: impl Iterator<Item = &'a Arc<TopicImage>>) -> Option<String> {
     let mut strict = topics.filter_map(|topic| {
         let mut factors = topic.partitions.iter().map(|it| it.target().count());
-        Some((&topic.name, factors.find(|it| topic.needs_all_of(*it))?))
+        Some((
+            &topic.name,
+            factors.find(|it| topic.min_isr_requires_all(*it))?,
+        ))
     });
     let (name, factor) = strict.next()?;
     let others = match strict.count() {

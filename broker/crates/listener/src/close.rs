@@ -6,9 +6,9 @@ use std::time::Duration;
 use corelog_protocol::ErrorCode;
 use corelog_protocol::kafka::{KafkaApi, ReadError, WriteError};
 use corelog_protocol::native::{FrameError, FrameKind};
-use corelog_types::Refusal;
+use corelog_types::ApiError;
 
-use super::wrong_port::KafkaOpening;
+use super::wrong_port::KafkaRequestPrefix;
 
 /// Why a connection closes. The first reason reported wins.
 #[derive(Debug, thiserror::Error)]
@@ -26,16 +26,14 @@ pub(super) enum Close {
     #[error("the first frame must be Hello, but its API is {api}")]
     HelloExpected { api: u16 },
     #[error("Hello was rejected: {}", .0.message)]
-    HelloRefused(Refusal),
+    HelloRejected(ApiError),
     #[error("no Hello came within {0:?}")]
     HelloTimedOut(Duration),
     #[error("a partial frame stalled for {0:?}")]
     FrameTimedOut(Duration),
     #[error("the peer read no bytes for {0:?}")]
     SendTimedOut(Duration),
-    #[error(
-        "the peer left records unread for {0:?} while other readers waited for memory"
-    )]
+    #[error("the peer left records unread for {0:?} while other readers waited for memory")]
     HeldMemory(Duration),
     #[error("the connection was idle for {0:?}")]
     Idle(Duration),
@@ -49,7 +47,7 @@ pub(super) enum Close {
     /// An acks=0 produce has no response, so closing the connection is the only way to report lost
     /// records. Kafka does the same.
     #[error("a produce with acks=0 failed: {}: {}", .0.code, .0.message)]
-    UnansweredFailure(Refusal),
+    AcksZeroFailure(ApiError),
     #[error("the broker is stopping")]
     Stopping,
     #[error("expected a Kafka request, but received {0}")]
@@ -57,7 +55,7 @@ pub(super) enum Close {
     #[error("this port is for Kafka's clients, and a native client has connected")]
     NativeClient,
     #[error("this port is for native clients, and a client of Kafka's has connected")]
-    KafkaClient(KafkaOpening),
+    KafkaClient(KafkaRequestPrefix),
     #[error(
         "a Kafka request claims {claimed} bytes, allowed are 10 to {max} (socket.request.max.bytes)"
     )]
@@ -76,19 +74,19 @@ pub(super) enum Close {
         error: ReadError,
     },
     #[error("a Kafka request {} is invalid: {what}", .api.name())]
-    Senseless { api: KafkaApi, what: String },
+    InvalidRequest { api: KafkaApi, what: String },
     /// The coordinator will always reject the producer on this connection. A live producer
     /// reconnects.
     #[error(
         "a Kafka request {} came over a connection that is too old for its producer's coordinator",
         .api.name()
     )]
-    Late { api: KafkaApi },
+    StaleConnection { api: KafkaApi },
     /// Kafka clients prefer a connected broker for Metadata, and would never find the new leaders.
     #[error("this broker's metadata is outdated, so the client is to ask another")]
     OutdatedMetadata,
     #[error("the response to a Kafka request {} cannot be encoded: {error}", .api.name())]
-    Unanswerable {
+    UnencodableResponse {
         api: KafkaApi,
         #[source]
         error: WriteError,
@@ -97,7 +95,7 @@ pub(super) enum Close {
 
 /// What happens to in-flight requests and unsent responses when a connection closes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Ending {
+pub(super) enum CloseMode {
     /// Complete the in-flight requests and respond, within the drain timeout.
     Drain,
     /// As `Drain`, but reads are abandoned: they may be waiting for records for minutes.
@@ -109,23 +107,25 @@ pub(super) enum Ending {
 }
 
 impl Close {
-    pub(super) fn ending(&self) -> Ending {
+    pub(super) fn close_mode(&self) -> CloseMode {
         match self {
             // The peer may have closed only its sending half and still be reading.
-            Self::PeerClosed => Ending::Drain,
-            Self::Stopping => Ending::DrainWrites,
-            Self::SocketFailed(_) | Self::SendTimedOut(_) | Self::HeldMemory(_) => Ending::Abandon,
+            Self::PeerClosed => CloseMode::Drain,
+            Self::Stopping => CloseMode::DrainWrites,
+            Self::SocketFailed(_) | Self::SendTimedOut(_) | Self::HeldMemory(_) => {
+                CloseMode::Abandon
+            }
             Self::Truncated { .. }
             | Self::BadFrame(_)
             | Self::NotARequest(_)
             | Self::HelloExpected { .. }
-            | Self::HelloRefused(_)
+            | Self::HelloRejected(_)
             | Self::HelloTimedOut(_)
             | Self::FrameTimedOut(_)
             | Self::Idle(_)
             | Self::TooManyConnections { .. }
             | Self::NoFileLeft { .. }
-            | Self::UnansweredFailure(_)
+            | Self::AcksZeroFailure(_)
             | Self::OtherProtocol(_)
             | Self::NativeClient
             | Self::KafkaClient(_)
@@ -134,15 +134,15 @@ impl Close {
             | Self::UnknownApi { .. }
             | Self::ApiVersion { .. }
             | Self::BadRequest { .. }
-            | Self::Senseless { .. }
-            | Self::Late { .. }
+            | Self::InvalidRequest { .. }
+            | Self::StaleConnection { .. }
             | Self::OutdatedMetadata
-            | Self::Unanswerable { .. } => Ending::Flush,
+            | Self::UnencodableResponse { .. } => CloseMode::Flush,
         }
     }
 
     /// The error frame to send before closing; `None` if the peer would not read it.
-    pub(super) fn refusal(&self) -> Option<Refusal> {
+    pub(super) fn rejection(&self) -> Option<ApiError> {
         let code = match self {
             Self::PeerClosed
             | Self::SocketFailed(_)
@@ -160,12 +160,12 @@ impl Close {
             | Self::UnknownApi { .. }
             | Self::ApiVersion { .. }
             | Self::BadRequest { .. }
-            | Self::Senseless { .. }
-            | Self::Late { .. }
+            | Self::InvalidRequest { .. }
+            | Self::StaleConnection { .. }
             | Self::OutdatedMetadata
-| Self::Unanswerable { .. } => return None,
-            Self::HelloRefused(refusal) | Self::UnansweredFailure(refusal) => {
-                return Some(refusal.clone());
+| Self::UnencodableResponse { .. } => return None,
+            Self::HelloRejected(rejection) | Self::AcksZeroFailure(rejection) => {
+                return Some(rejection.clone());
             }
             Self::BadFrame(FrameError::Crc { .. }) => ErrorCode::CorruptMessage,
             Self::BadFrame(
@@ -180,7 +180,7 @@ impl Close {
                 ErrorCode::ThrottlingQuotaExceeded
             }
         };
-        Some(Refusal::new(code, self.to_string()))
+        Some(ApiError::new(code, self.to_string()))
     }
 
     /// The `reason` label of `corelog_bad_frames_total`, for malformed or unexpected frames.
@@ -208,8 +208,8 @@ impl Close {
             Self::UnknownApi { .. } => "unknown_api",
             Self::ApiVersion { .. } => "api_version",
             Self::BadRequest { .. } => "damaged",
-            Self::Senseless { .. } => "senseless",
-            Self::Unanswerable { .. } => "unanswerable",
+            Self::InvalidRequest { .. } => "senseless",
+            Self::UnencodableResponse { .. } => "unanswerable",
             _ => return None,
         })
     }
@@ -221,12 +221,12 @@ impl Close {
             Self::TooManyConnections { .. } => "max_connections",
             Self::NoFileLeft { .. } => "open_files",
             Self::HelloTimedOut(_) => "hello_timed_out",
-            Self::HelloRefused(_) => "hello_refused",
+            Self::HelloRejected(_) => "hello_refused",
             _ => return None,
         })
     }
 
-    pub(super) fn is_silence(&self) -> bool {
+    pub(super) fn is_timeout(&self) -> bool {
         matches!(
             self,
             Self::HelloTimedOut(_)

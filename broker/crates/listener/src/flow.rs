@@ -10,15 +10,15 @@ use std::rc::Rc;
 use std::task::Poll;
 
 use corelog_runtime::Instant;
-use corelog_shard::Crowded;
+use corelog_shard::Backpressure;
 use corelog_telemetry::metrics::{RequestKind, ShardMetrics};
 
-use super::close::{Close, Ending};
+use super::close::{Close, CloseMode};
 use super::options::ListenerOptions;
 use super::wake::WakeSlot;
-use super::watch::{Phase, Tick, Timeouts, Watch};
+use super::watch::{Phase, Tick, TimeoutTracker, Timeouts};
 
-pub(super) struct Flow {
+pub(super) struct FlowControl {
     /// Counts the server's sweeps.
     clock: Rc<Cell<Tick>>,
     max_requests: usize,
@@ -26,12 +26,12 @@ pub(super) struct Flow {
     requests_in_flight: Cell<usize>,
     bytes_in_flight: Cell<usize>,
     /// In-flight read-only requests, which may be long-polling.
-    reads_under_way: Cell<usize>,
+    reads_in_flight: Cell<usize>,
     /// Partitions whose queues must drain before another request is read.
-    crowded: RefCell<Vec<Crowded>>,
+    backpressure: RefCell<Vec<Backpressure>>,
     /// The number of unsent responses and pushes that hold records.
     held: Cell<usize>,
-    watch: Watch,
+    watch: TimeoutTracker,
     close: OnceCell<Close>,
     /// Wakes the receiver on close, whatever it is waiting for.
     end: WakeSlot,
@@ -43,21 +43,21 @@ pub(super) struct Flow {
     metrics: Rc<ShardMetrics>,
 }
 
-impl Flow {
+impl FlowControl {
     pub(super) fn new(
         clock: Rc<Cell<Tick>>,
         options: &ListenerOptions,
         metrics: Rc<ShardMetrics>,
     ) -> Rc<Self> {
         Rc::new(Self {
-            watch: Watch::new(clock.get()),
+            watch: TimeoutTracker::new(clock.get()),
             clock,
             max_requests: options.max_in_flight_requests,
             max_bytes: options.max_in_flight_bytes,
             requests_in_flight: Cell::new(0),
             bytes_in_flight: Cell::new(0),
-            reads_under_way: Cell::new(0),
-            crowded: RefCell::default(),
+            reads_in_flight: Cell::new(0),
+            backpressure: RefCell::default(),
             held: Cell::new(0),
             close: OnceCell::new(),
             end: WakeSlot::default(),
@@ -68,24 +68,24 @@ impl Flow {
     }
 
     /// Switches from the handshake timeout to the frame and idle timeouts.
-    pub(super) fn greeted(&self) {
-        self.watch.greeted(self.clock.get());
+    pub(super) fn handshake_done(&self) {
+        self.watch.handshake_done(self.clock.get());
     }
 
     /// Counts a read until the guard is dropped.
-    pub(super) fn read_under_way(self: &Rc<Self>) -> ReadUnderWay {
-        self.reads_under_way.set(self.reads_under_way.get() + 1);
-        ReadUnderWay(Rc::clone(self))
+    pub(super) fn read_in_flight(self: &Rc<Self>) -> ReadInFlight {
+        self.reads_in_flight.set(self.reads_in_flight.get() + 1);
+        ReadInFlight(Rc::clone(self))
     }
 
-    pub(super) fn reads_under_way(&self) -> usize {
-        self.reads_under_way.get()
+    pub(super) fn reads_in_flight(&self) -> usize {
+        self.reads_in_flight.get()
     }
 
     /// Stops reading requests until the partition's queue has capacity. This propagates
     /// backpressure to the client.
-    pub(super) fn hold_back_until(&self, crowded: Crowded) {
-        self.crowded.borrow_mut().push(crowded);
+    pub(super) fn mute_until(&self, backpressure: Backpressure) {
+        self.backpressure.borrow_mut().push(backpressure);
     }
 
     /// Starts closing the connection. Must be called at most once.
@@ -106,8 +106,8 @@ impl Flow {
     }
 
     /// `None` unless the connection is closing.
-    pub(super) fn ending(&self) -> Option<Ending> {
-        self.close.get().map(Close::ending)
+    pub(super) fn close_mode(&self) -> Option<CloseMode> {
+        self.close.get().map(Close::close_mode)
     }
 
     /// Awaits `future`, or returns `None` if the connection starts closing.
@@ -129,9 +129,9 @@ impl Flow {
     ///
     /// One request may overshoot the byte limit, so that any request can be served.
     pub(super) async fn admit(self: &Rc<Self>, bytes: usize, received: Instant) -> InFlight {
-        for crowded in self.crowded.take() {
-            self.enter(Phase::HeldBack);
-            crowded.room().await;
+        for backpressure in self.backpressure.take() {
+            self.enter(Phase::Muted);
+            backpressure.room().await;
         }
         poll_fn(|context| {
             if self.requests_in_flight.get() < self.max_requests
@@ -139,7 +139,7 @@ impl Flow {
             {
                 return Poll::Ready(());
             }
-            self.enter(Phase::HeldBack);
+            self.enter(Phase::Muted);
             self.room.park(context);
             Poll::Pending
         })
@@ -161,7 +161,7 @@ impl Flow {
             if self.requests_in_flight.get() == 0 {
                 return Poll::Ready(());
             }
-            self.enter(Phase::HeldBack);
+            self.enter(Phase::Muted);
             self.room.park(context);
             Poll::Pending
         })
@@ -187,7 +187,7 @@ impl Flow {
         self.note_progress();
     }
 
-    /// Counts a reply or push that holds records, from here until [`Flow::note_released`].
+    /// Counts a reply or push that holds records, from here until [`FlowControl::note_released`].
     pub(super) fn note_held(&self) {
         let before = self.held.replace(self.held.get() + 1);
         if before == 0 {
@@ -211,28 +211,28 @@ impl Flow {
     pub(super) fn overdue(
         &self,
         is_used: bool,
-        pressed: bool,
+        memory_pressure: bool,
         timeouts: &Timeouts,
     ) -> Option<Close> {
         let is_used = is_used || self.requests_in_flight.get() > 0;
         self.watch
-            .overdue(self.clock.get(), is_used, pressed, timeouts)
+            .overdue(self.clock.get(), is_used, memory_pressure, timeouts)
     }
 }
 
 /// Held by the future of a read.
-pub(super) struct ReadUnderWay(Rc<Flow>);
+pub(super) struct ReadInFlight(Rc<FlowControl>);
 
-impl Drop for ReadUnderWay {
+impl Drop for ReadInFlight {
     fn drop(&mut self) {
-        let reads = &self.0.reads_under_way;
+        let reads = &self.0.reads_in_flight;
         reads.set(reads.get() - 1);
     }
 }
 
 /// A request's share of its connection's limits, held until its reply is sent.
 pub(super) struct InFlight {
-    flow: Rc<Flow>,
+    flow: Rc<FlowControl>,
     bytes: usize,
     /// Taken before admission, so that request latency includes waits for memory and backpressure.
     received: Instant,

@@ -21,7 +21,7 @@ const SMALL_REMAINDER: usize = 4 * 1024;
 pub(super) const HEAD_STEP: usize = 4 * 1024;
 const _: () = assert!(HEAD_STEP <= READ_STEP);
 /// The most to allocate before a header arrives, however long the previous frame was.
-const MAX_ROOM_AHEAD: usize = 2 * 1024 * 1024;
+const MAX_PREALLOCATION: usize = 2 * 1024 * 1024;
 
 /// How much of the current frame to charge to the shard's receive budget.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -108,7 +108,10 @@ impl<F: Framing> FrameBuffer<F> {
     /// Hands the [current frame](Self::begun_frame) to the caller, which must consume all of it,
     /// first from this buffer and then from the socket. Returns its length.
     pub(super) fn begin_parts(&mut self) -> usize {
-        debug_assert!(self.begun_frame().is_some(), "the frame is at most twice as long as the last");
+        debug_assert!(
+            self.begun_frame().is_some(),
+            "the frame is at most twice as long as the last"
+        );
         self.last_frame = self.frame_length.take().expect("a frame is begun");
         self.last_frame
     }
@@ -134,7 +137,7 @@ impl<F: Framing> FrameBuffer<F> {
             self.buffer.reserve(room);
             return (&mut self.buffer).limit(room);
         }
-        self.buffer_with_room().limit(usize::MAX)
+        self.buffer_with_capacity().limit(usize::MAX)
     }
 
     /// `None` between frames, and until [`HEAD_STEP`] bytes of a frame have arrived.
@@ -152,7 +155,7 @@ impl<F: Framing> FrameBuffer<F> {
     }
 
     /// Reserves capacity for the next read and returns the buffer.
-    pub(super) fn buffer_with_room(&mut self) -> &mut BytesMut {
+    pub(super) fn buffer_with_capacity(&mut self) -> &mut BytesMut {
         let room = match self.frame_length {
             Some(length) => (length - self.buffer.len()).min(self.step()),
             // Reuse the capacity left over from the previous small frame.
@@ -161,7 +164,7 @@ impl<F: Framing> FrameBuffer<F> {
             }
             // Size the buffer like the previous frame, so that a steady producer's next frame takes
             // one allocation and, if it has arrived, one read.
-            None => READ_STEP.max(self.last_frame.min(MAX_ROOM_AHEAD)),
+            None => READ_STEP.max(self.last_frame.min(MAX_PREALLOCATION)),
         };
         self.buffer.reserve(room);
         &mut self.buffer

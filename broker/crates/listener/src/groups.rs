@@ -5,11 +5,11 @@ use std::fmt::Display;
 use std::hash::Hash;
 use std::time::Duration;
 
-use corelog_coordinator::group::coordinator::{Answer, Command, Commit};
+use corelog_coordinator::group::coordinator::{Command, Commit, Response};
 use corelog_metadata::{TOPIC_NAME_BYTES_MAX, TopicImage};
 use corelog_protocol::{ErrorCode, LeaderEpoch, PartitionIndex};
 use corelog_shard::Router;
-use corelog_types::{GroupId, MemberId, Refusal};
+use corelog_types::{ApiError, GroupId, MemberId};
 
 use super::options::ListenerOptions;
 
@@ -22,9 +22,9 @@ const OFFSET_BYTES: usize = 80;
 /// The most offsets per OffsetDelete, whose tombstones must also fit in one batch.
 const DELETED_AT_ONCE_MAX: usize = 4096;
 
-pub(super) fn group_id(group: &str) -> Result<GroupId, Refusal> {
+pub(super) fn group_id(group: &str) -> Result<GroupId, ApiError> {
     match group {
-        "" => Err(Refusal::new(
+        "" => Err(ApiError::new(
             ErrorCode::InvalidGroupId,
             "the group id is empty: set group.id",
         )),
@@ -34,25 +34,25 @@ pub(super) fn group_id(group: &str) -> Result<GroupId, Refusal> {
 
 /// Like [`group_id`], but accepts the empty id. Consumers with manually assigned partitions may
 /// commit under it, and old ones do by default.
-pub(super) fn group_id_or_none(group: &str) -> Result<GroupId, Refusal> {
+pub(super) fn group_id_or_none(group: &str) -> Result<GroupId, ApiError> {
     GroupId::try_from(group)
-        .map_err(|error| Refusal::new(ErrorCode::InvalidGroupId, format!("group id: {error}")))
+        .map_err(|error| ApiError::new(ErrorCode::InvalidGroupId, format!("group id: {error}")))
 }
 
-pub(super) fn member_id(member: &str) -> Result<MemberId, Refusal> {
+pub(super) fn member_id(member: &str) -> Result<MemberId, ApiError> {
     MemberId::try_from(member)
-        .map_err(|error| Refusal::new(ErrorCode::InvalidRequest, format!("member id: {error}")))
+        .map_err(|error| ApiError::new(ErrorCode::InvalidRequest, format!("member id: {error}")))
 }
 
 /// Kafka's records store string lengths in 16 bits.
 const TEXT_BYTES_MAX: usize = i16::MAX as usize;
 
 /// Rejects a string that is too long for a `__consumer_offsets` record.
-pub(super) fn check_text(what: &str, text: &str) -> Result<(), Refusal> {
+pub(super) fn check_text(what: &str, text: &str) -> Result<(), ApiError> {
     if text.len() <= TEXT_BYTES_MAX {
         return Ok(());
     }
-    Err(Refusal::new(
+    Err(ApiError::new(
         ErrorCode::InvalidRequest,
         format!(
             "{what} has {} bytes, at most {TEXT_BYTES_MAX} are allowed",
@@ -63,7 +63,7 @@ pub(super) fn check_text(what: &str, text: &str) -> Result<(), Refusal> {
 
 /// Rejects duplicate topics and partitions. Otherwise only the request's size would bound the
 /// memory used and the response.
-pub(super) fn check_named_once<T, P>(topics: impl Iterator<Item = (T, P)>) -> Result<(), Refusal>
+pub(super) fn check_named_once<T, P>(topics: impl Iterator<Item = (T, P)>) -> Result<(), ApiError>
 where
     T: Eq + Hash + Display,
     P: Iterator<Item = PartitionIndex>,
@@ -71,7 +71,7 @@ where
     let mut named: HashMap<T, HashSet<PartitionIndex>> = HashMap::new();
     for (topic, partitions) in topics {
         if named.contains_key(&topic) {
-            return Err(Refusal::new(
+            return Err(ApiError::new(
                 ErrorCode::InvalidRequest,
                 format!("topic {topic} is named twice"),
             ));
@@ -79,7 +79,7 @@ where
         let of_topic = named.entry(topic).or_default();
         let mut partitions = partitions;
         if let Some(twice) = partitions.find(|partition| !of_topic.insert(*partition)) {
-            return Err(Refusal::new(
+            return Err(ApiError::new(
                 ErrorCode::InvalidRequest,
                 format!("partition {twice} is named twice in one topic"),
             ));
@@ -96,16 +96,16 @@ pub(super) fn commit_of(
     leader_epoch: Option<LeaderEpoch>,
     metadata: String,
     options: &ListenerOptions,
-) -> Result<Commit, Refusal> {
+) -> Result<Commit, ApiError> {
     if topic.partition(partition).is_none() {
-        return Err(Refusal::new(
+        return Err(ApiError::new(
             ErrorCode::UnknownTopicOrPartition,
             format!("topic `{}` has no partition {partition}", topic.name),
         ));
     }
     let most = options.offset_metadata_max_bytes;
     if metadata.len() > most {
-        return Err(Refusal::new(
+        return Err(ApiError::new(
             ErrorCode::OffsetMetadataTooLarge,
             format!(
                 "the metadata has {} bytes, offset.metadata.max.bytes is {most}",
@@ -124,7 +124,7 @@ pub(super) fn commit_of(
 }
 
 /// Rejects a commit that would not fit in a batch.
-pub(super) fn check_commit_bytes(group: &GroupId, commits: &[Commit]) -> Result<(), Refusal> {
+pub(super) fn check_commit_bytes(group: &GroupId, commits: &[Commit]) -> Result<(), ApiError> {
     let bytes: usize = commits
         .iter()
         .map(|commit| {
@@ -134,7 +134,7 @@ pub(super) fn check_commit_bytes(group: &GroupId, commits: &[Commit]) -> Result<
     if bytes <= COMMIT_BYTES_MAX {
         return Ok(());
     }
-    Err(Refusal::new(
+    Err(ApiError::new(
         ErrorCode::InvalidCommitOffsetSize,
         format!(
             "the commit takes {bytes} bytes in the log, at most {COMMIT_BYTES_MAX} are allowed: commit \
@@ -147,11 +147,11 @@ pub(super) fn check_commit_bytes(group: &GroupId, commits: &[Commit]) -> Result<
 /// counts.
 pub(super) fn check_deletion<'a>(
     topics: impl Iterator<Item = (&'a str, usize)>,
-) -> Result<(), Refusal> {
+) -> Result<(), ApiError> {
     let mut offsets = 0;
     for (name, partitions) in topics {
         if name.len() > TOPIC_NAME_BYTES_MAX {
-            return Err(Refusal::new(
+            return Err(ApiError::new(
                 ErrorCode::InvalidTopicException,
                 format!(
                     "a topic's name has at most {TOPIC_NAME_BYTES_MAX} bytes, not {}",
@@ -162,7 +162,7 @@ pub(super) fn check_deletion<'a>(
         offsets += partitions;
     }
     if offsets > DELETED_AT_ONCE_MAX {
-        return Err(Refusal::new(
+        return Err(ApiError::new(
             ErrorCode::InvalidRequest,
             format!(
                 "the request names {offsets} partitions, at most {DELETED_AT_ONCE_MAX} are allowed: \
@@ -174,24 +174,28 @@ pub(super) fn check_deletion<'a>(
 }
 
 /// Sends a command to the group's coordinator.
-pub(super) async fn ask(router: &Router, group: &str, command: Command) -> Result<Answer, Refusal> {
+pub(super) async fn ask(
+    router: &Router,
+    group: &str,
+    command: Command,
+) -> Result<Response, ApiError> {
     let group_id = group_id_or_none(group)?;
     router.group(group_id, command, Duration::ZERO).await.result
 }
 
 /// Deletes a group and its offsets, however many there are.
-pub(super) async fn delete(router: &Router, group: &str) -> Result<(), Refusal> {
+pub(super) async fn delete(router: &Router, group: &str) -> Result<(), ApiError> {
     let mut has_begun = false;
     loop {
         match ask(router, group, Command::Delete).await {
-            Ok(Answer::Deleted { is_complete: true }) => return Ok(()),
-            Ok(Answer::Deleted { is_complete: false }) => has_begun = true,
+            Ok(Response::Deleted { is_complete: true }) => return Ok(()),
+            Ok(Response::Deleted { is_complete: false }) => has_begun = true,
             Ok(other) => unreachable!("unexpected response: {other:?}"),
             // The rest was deleted concurrently.
-            Err(refusal) if has_begun && refusal.code == ErrorCode::GroupIdNotFound => {
+            Err(rejection) if has_begun && rejection.code == ErrorCode::GroupIdNotFound => {
                 return Ok(());
             }
-            Err(refusal) => return Err(refusal),
+            Err(rejection) => return Err(rejection),
         }
     }
 }

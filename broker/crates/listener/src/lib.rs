@@ -11,10 +11,10 @@ mod flow;
 mod frame_buffer;
 mod groups;
 pub mod kafka;
+mod local_address;
 pub mod native;
 mod options;
 mod partition_reads;
-mod reached_by;
 mod receive_budget;
 mod receiver;
 mod server;
@@ -27,12 +27,12 @@ mod wrong_port;
 
 use std::time::Duration;
 
-pub use native::Entrance;
-pub use options::{ListenerOptions, refused_politely};
+pub use native::Acceptor;
+pub use options::{ListenerOptions, max_pending_rejections};
 pub use receive_budget::ReceiveBudget;
 
 /// The cap on request timeouts.
-const LONGEST_TIMEOUT: Duration = Duration::from_secs(15 * 60);
+const MAX_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 
 /// The simulations do little but allocate.
 #[cfg(test)]

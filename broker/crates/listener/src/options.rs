@@ -45,11 +45,11 @@ pub struct ListenerOptions {
     pub drain_timeout: Duration,
 }
 
-const REFUSED_POLITELY: usize = 64;
+const MAX_PENDING_REJECTIONS: usize = 64;
 
 /// How many connections above the limit of `connections` may stay open to receive their error.
-pub fn refused_politely(connections: usize) -> usize {
-    (connections / 8).clamp(4, REFUSED_POLITELY)
+pub fn max_pending_rejections(connections: usize) -> usize {
+    (connections / 8).clamp(4, MAX_PENDING_REJECTIONS)
 }
 
 impl Default for ListenerOptions {

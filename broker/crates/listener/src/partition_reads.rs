@@ -10,7 +10,7 @@
 
 use std::time::Duration;
 
-use corelog_log::Room;
+use corelog_log::MemoryWait;
 use corelog_protocol::FetchPartition;
 use corelog_protocol::IsolationLevel;
 use corelog_replica::partition::{self, FetchCommand, FetchOutcome, Fetched};
@@ -27,7 +27,7 @@ const MAX_WAIT: Duration = Duration::from_secs(5 * 60);
 
 /// A response may use the shard's fetch memory divided by this, so that a few large fetches cannot
 /// starve the rest. A single larger batch is returned alone.
-const LENDING_SHARE: usize = 4;
+const FETCH_MEMORY_SHARE: usize = 4;
 
 pub(super) struct PartitionReads {
     router: Router,
@@ -42,7 +42,7 @@ pub(super) struct PartitionReads {
 
 /// A fetch's size limits and maximum wait.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Appetite {
+pub(super) struct FetchParams {
     pub(super) min_bytes: usize,
     pub(super) max_bytes: usize,
     pub(super) max_wait: Duration,
@@ -56,22 +56,22 @@ impl PartitionReads {
         reader: Option<Reader>,
         partitions: Vec<FetchPartition>,
         isolation: IsolationLevel,
-        appetite: Appetite,
+        fetch_params: FetchParams,
         options: &ListenerOptions,
     ) -> Self {
-        let max_bytes = appetite
+        let max_bytes = fetch_params
             .max_bytes
             .min(options.max_fetch_bytes)
-            .min(router.lending().limit() / LENDING_SHARE);
+            .min(router.lending().limit() / FETCH_MEMORY_SHARE);
         Self {
             router,
             reader,
             partitions,
             isolation,
-            min_bytes: appetite.min_bytes.min(max_bytes),
+            min_bytes: fetch_params.min_bytes.min(max_bytes),
             max_bytes,
-            only_first_exceeds: appetite.only_first_exceeds,
-            deadline: corelog_runtime::now() + appetite.max_wait.min(MAX_WAIT),
+            only_first_exceeds: fetch_params.only_first_exceeds,
+            deadline: corelog_runtime::now() + fetch_params.max_wait.min(MAX_WAIT),
         }
     }
 
@@ -110,7 +110,8 @@ impl PartitionReads {
     /// replica.
     fn is_final(&self, outcome: &FetchOutcome) -> bool {
         let parts = |fetched: &Fetched| fetched.diverging_epoch.is_some();
-        outcome.result.as_ref().map_or(true, parts) || self.router.nearer_replica(outcome).is_some()
+        outcome.result.as_ref().map_or(true, parts)
+            || self.router.preferred_read_replica(outcome).is_some()
     }
 
     /// Builds a read that does not long-poll, limited by the given size and the partition's
@@ -126,7 +127,7 @@ impl PartitionReads {
             min_bytes: 0,
             deadline: corelog_runtime::now(),
             isolation: self.isolation,
-            room: Room::Awaited,
+            room: MemoryWait::Awaited,
         }
     }
 
@@ -151,7 +152,11 @@ impl PartitionReads {
 
     /// Counts the records of the final read only; reads below `min_bytes` are discarded.
     fn count_sent(&self, outcomes: &[FetchOutcome]) {
-        debug_assert_eq!(outcomes.len(), self.partitions.len(), "one outcome per partition");
+        debug_assert_eq!(
+            outcomes.len(),
+            self.partitions.len(),
+            "one outcome per partition"
+        );
         for (partition, outcome) in self.partitions.iter().zip(outcomes) {
             if let Ok(fetched) = &outcome.result {
                 let id = topic_partition(partition);
@@ -193,8 +198,8 @@ impl PartitionReads {
                 min_bytes: self.min_bytes.saturating_sub(brought),
                 may_exceed: is_first || !self.only_first_exceeds,
                 room: match is_first {
-                    true => Room::Awaited,
-                    false => Room::IfFree,
+                    true => MemoryWait::Awaited,
+                    false => MemoryWait::IfFree,
                 },
                 ..self.command(partition, room)
             };

@@ -10,7 +10,7 @@ use bytes::BufMut;
 use corelog_runtime::ReadHalf;
 
 use super::close::Close;
-use super::flow::{Flow, InFlight};
+use super::flow::{FlowControl, InFlight};
 use super::frame_buffer::{FrameBuffer, FrameCharge, Framing};
 use super::receive_budget::{ReceiveBudget, ReceiveCharge};
 use super::watch::Phase;
@@ -20,10 +20,10 @@ const MAX_DISCARDED_BYTES: usize = 1024 * 1024;
 const DISCARD_CHUNK: usize = 16 * 1024;
 
 /// Yield to the shard's other tasks after reading this much without blocking.
-const TURN_BYTES: usize = 1024 * 1024;
+const YIELD_BYTES: usize = 1024 * 1024;
 
 pub(super) struct Receiver<F> {
-    flow: Rc<Flow>,
+    flow: Rc<FlowControl>,
     budget: Rc<ReceiveBudget>,
     frames: FrameBuffer<F>,
     socket: ReadHalf,
@@ -37,7 +37,7 @@ pub(super) struct Receiver<F> {
 
 impl<F: Framing> Receiver<F> {
     pub(super) fn new(
-        flow: Rc<Flow>,
+        flow: Rc<FlowControl>,
         budget: Rc<ReceiveBudget>,
         frames: FrameBuffer<F>,
         socket: ReadHalf,
@@ -105,7 +105,7 @@ impl<F: Framing> Receiver<F> {
     /// # Errors
     /// The stream ended or failed.
     pub(super) async fn fill(&mut self, mut part: impl BufMut) -> Result<Option<()>, Close> {
-        self.give_way().await;
+        self.maybe_yield().await;
         self.in_parts += self.frames.move_to(&mut part);
         while part.has_remaining_mut() {
             self.flow.note_reading(self.in_parts);
@@ -133,7 +133,10 @@ impl<F: Framing> Receiver<F> {
         self.charge_for(FrameCharge::Whole { length: bytes })
             .await?;
         let charge = self.charge.take()?;
-        debug_assert!(charge.bytes() >= bytes, "an admitted frame is charged in full");
+        debug_assert!(
+            charge.bytes() >= bytes,
+            "an admitted frame is charged in full"
+        );
         let in_flight = self.flow.admit(bytes, received);
         Some((charge, self.flow.unless_closing(in_flight).await?))
     }
@@ -147,14 +150,14 @@ impl<F: Framing> Receiver<F> {
         };
         if charge.bytes() < length {
             // The wait is not the peer's fault, so no timeout runs.
-            self.flow.enter(Phase::HeldBack);
+            self.flow.enter(Phase::Muted);
             self.flow.unless_closing(charge.reserve(length)).await?;
         }
         Some(())
     }
 
-    async fn give_way(&mut self) {
-        if self.turn >= TURN_BYTES {
+    async fn maybe_yield(&mut self) {
+        if self.turn >= YIELD_BYTES {
             self.turn = 0;
             corelog_runtime::yield_now().await;
         }
@@ -162,7 +165,7 @@ impl<F: Framing> Receiver<F> {
 
     /// Reads from the socket. An idle connection holds no buffer while it waits.
     async fn read(&mut self) -> Result<Option<usize>, Close> {
-        self.give_way().await;
+        self.maybe_yield().await;
         let charged = self.charge.as_ref().map_or(0, ReceiveCharge::bytes);
         let Self {
             budget,

@@ -18,13 +18,13 @@ use corelog_protocol::{ErrorCode, ShardId};
 use corelog_runtime::{
     AcceptedSocket, Connection as Socket, Event, Instant, Listener, Notify, ShutdownSignal,
 };
-use corelog_shard::{ConnectionLimit, ConnectionPermit, HandedOff, Listening, Router};
-use corelog_telemetry::log_limit::LogLimit;
+use corelog_shard::{ConnectionLimit, ConnectionPermit, ListenerKind, MigratedConnection, Router};
+use corelog_telemetry::log_rate_limiter::LogRateLimiter;
 use futures_util::future::{Either, select};
 
 use super::close::Close;
-use super::flow::Flow;
-use super::options::{ListenerOptions, refused_politely};
+use super::flow::FlowControl;
+use super::options::{ListenerOptions, max_pending_rejections};
 use super::receive_budget::ReceiveBudget;
 use super::watch::{Tick, Timeouts};
 use super::wrong_port::right_port;
@@ -34,18 +34,18 @@ use super::wrong_port::right_port;
 pub(super) const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// How long a closing connection waits for the peer to read the remaining responses, and then again
 /// for it to close.
-pub(super) const LAST_WORDS_TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How a connection reached this shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Origin {
     Accepted,
     /// Migrated from another shard; it does not migrate again.
-    HandedOff,
+    MigratedConnection,
 }
 
 /// A Kafka or native connection.
-pub(super) trait Served: Sized + 'static {
+pub(super) trait ProtocolConnection: Sized + 'static {
     /// Protocol-specific state shared by a shard's connections.
     type Shared;
 
@@ -65,11 +65,11 @@ pub(super) trait Served: Sized + 'static {
 
     /// Closes the connection if a timeout has expired. `memory_pressure`: other fetches are waiting
     /// for memory.
-    fn sweep(&self, pressed: bool);
+    fn sweep(&self, memory_pressure: bool);
 }
 
 /// State shared by a shard's connections.
-pub(super) struct Server<C: Served> {
+pub(super) struct Server<C: ProtocolConnection> {
     pub(super) router: Router,
     pub(super) options: ListenerOptions,
     pub(super) config: Arc<BrokerConfig>,
@@ -81,14 +81,14 @@ pub(super) struct Server<C: Served> {
     next_id: Cell<u64>,
     next_shard: Cell<u16>,
     tick: Rc<Cell<Tick>>,
-    log_limit: RefCell<LogLimit>,
+    log_rate_limiter: RefCell<LogRateLimiter>,
     /// Set while there are connections to sweep.
     occupied: Event,
     closed: Notify,
     stopping: ShutdownSignal,
 }
 
-impl<C: Served> Server<C> {
+impl<C: ProtocolConnection> Server<C> {
     pub(super) fn new(
         router: Router,
         options: ListenerOptions,
@@ -107,7 +107,7 @@ impl<C: Served> Server<C> {
             connections: RefCell::default(),
             next_id: Cell::new(0),
             tick: Rc::default(),
-            log_limit: RefCell::default(),
+            log_rate_limiter: RefCell::default(),
             occupied: Event::new(),
             closed: Notify::new(),
             stopping: ShutdownSignal::new(),
@@ -115,7 +115,11 @@ impl<C: Served> Server<C> {
     }
 
     /// Passes new connections to `on_accept` until [`Server::stop`]. Runs on one shard.
-    pub(super) async fn accept(&self, listener: Listener, mut welcome: impl FnMut(AcceptedSocket)) {
+    pub(super) async fn accept(
+        &self,
+        listener: Listener,
+        mut on_accept: impl FnMut(AcceptedSocket),
+    ) {
         loop {
             let stop = pin!(self.stopping.wait());
             let accepted = match select(stop, pin!(listener.accept())).await {
@@ -123,7 +127,7 @@ impl<C: Served> Server<C> {
                 Either::Right((accepted, _)) => accepted,
             };
             match accepted {
-                Ok(socket) => welcome(socket),
+                Ok(socket) => on_accept(socket),
                 Err(error) => {
                     self.log(|suppressed| {
                         tracing::warn!(%error, suppressed, "cannot accept a connection");
@@ -148,7 +152,7 @@ impl<C: Served> Server<C> {
         if above == 0 {
             return Some((permit, None));
         }
-        let refusal = match self.options.open_files_limit {
+        let rejection = match self.options.open_files_limit {
             Some(open_files) => Close::NoFileLeft {
                 limit: limit_of,
                 open_files,
@@ -156,12 +160,12 @@ impl<C: Served> Server<C> {
             None => Close::TooManyConnections { limit: limit_of },
         };
         // Too many connections are already being rejected.
-        if above > refused_politely(limit_of) {
-            let reason = refusal.rejection_reason().unwrap_or_default();
+        if above > max_pending_rejections(limit_of) {
+            let reason = rejection.rejection_reason().unwrap_or_default();
             metrics.connections_rejected.increment(reason);
             return None;
         }
-        Some((permit, Some(refusal)))
+        Some((permit, Some(rejection)))
     }
 
     /// Drains all connections and waits until they are closed.
@@ -180,9 +184,9 @@ impl<C: Served> Server<C> {
         self.stopping.triggered()
     }
 
-    pub(super) fn new_flow(&self) -> Rc<Flow> {
+    pub(super) fn new_flow(&self) -> Rc<FlowControl> {
         let metrics = Rc::clone(self.router.metrics());
-        Flow::new(Rc::clone(&self.tick), &self.options, metrics)
+        FlowControl::new(Rc::clone(&self.tick), &self.options, metrics)
     }
 
     /// Selects the shard for a new connection: the requested one if it exists, else round-robin. A
@@ -206,7 +210,7 @@ impl<C: Served> Server<C> {
         bytes_read: BytesMut,
         permit: ConnectionPermit,
         origin: Origin,
-        refusal: Option<Close>,
+        rejection: Option<Close>,
     ) {
         let server = Rc::clone(self);
         let serve = async move {
@@ -224,8 +228,8 @@ impl<C: Served> Server<C> {
             }
             let connection = C::new(Rc::clone(&server), socket.peer_addr(), permit.accepted());
             let _registered = server.register(&connection);
-            if let Some(refusal) = refusal {
-                connection.close(refusal);
+            if let Some(rejection) = rejection {
+                connection.close(rejection);
             } else if server.stopping.triggered() {
                 connection.close(Close::Stopping);
             }
@@ -270,7 +274,7 @@ impl<C: Served> Server<C> {
         } else {
             tracing::debug!(%peer, reason = %close, "connection ends");
         }
-        if close.is_silence() {
+        if close.is_timeout() {
             metrics.connections_idle_closed.increment();
         }
     }
@@ -283,19 +287,23 @@ impl<C: Served> Server<C> {
     }
 
     fn log(&self, write: impl FnOnce(u64)) {
-        if let Some(suppressed) = self.log_limit.borrow_mut().allow(corelog_runtime::now()) {
+        if let Some(suppressed) = self
+            .log_rate_limiter
+            .borrow_mut()
+            .allow(corelog_runtime::now())
+        {
             write(suppressed);
         }
     }
 }
 
 /// Deregisters a connection on drop.
-struct Registered<C: Served> {
+struct Registered<C: ProtocolConnection> {
     server: Rc<Server<C>>,
     id: u64,
 }
 
-impl<C: Served> Drop for Registered<C> {
+impl<C: ProtocolConnection> Drop for Registered<C> {
     fn drop(&mut self) {
         let server = &self.server;
         let removed = server.connections.borrow_mut().remove(&self.id);
@@ -309,28 +317,28 @@ impl<C: Served> Drop for Registered<C> {
 }
 
 /// Checks timeouts periodically. A listener without connections causes no wake-ups.
-pub(super) async fn sweep<C: Served>(server: Rc<Server<C>>) {
+pub(super) async fn sweep<C: ProtocolConnection>(server: Rc<Server<C>>) {
     loop {
         server.occupied.wait().await;
         corelog_runtime::sleep(server.timeouts.interval).await;
         server.tick.set(server.tick.get() + 1);
         let connections: Vec<_> = server.connections.borrow().values().cloned().collect();
-        let pressed = server.router.is_lent_memory_awaited();
+        let memory_pressure = server.router.is_fetch_memory_contended();
         for connection in connections {
-            connection.sweep(pressed);
+            connection.sweep(memory_pressure);
         }
     }
 }
 
 /// Serves one protocol's connections that migrate here from other shards.
-pub(super) async fn adopt<C: Served>(server: Rc<Server<C>>, listening: Listening) {
+pub(super) async fn adopt<C: ProtocolConnection>(server: Rc<Server<C>>, listening: ListenerKind) {
     loop {
-        let HandedOff {
+        let MigratedConnection {
             socket,
             bytes_read,
             permit,
             ..
-        } = server.router.next_handed_off(listening).await;
-        server.serve(socket, bytes_read, permit, Origin::HandedOff, None);
+        } = server.router.next_migrated_connection(listening).await;
+        server.serve(socket, bytes_read, permit, Origin::MigratedConnection, None);
     }
 }

@@ -5,7 +5,7 @@ use corelog_metadata::command::{Command, CreatedTopic, NewTopic, Outcome, TopicE
 use corelog_metadata::is_internal;
 use corelog_protocol::ErrorCode;
 use corelog_shard::Router;
-use corelog_types::Refusal;
+use corelog_types::ApiError;
 
 /// Creates topics for a client. Returns one result per topic, in order.
 ///
@@ -15,7 +15,7 @@ pub(super) async fn create(
     router: &Router,
     topics: Vec<NewTopic>,
     validate_only: bool,
-) -> Result<Vec<Result<CreatedTopic, TopicError>>, Refusal> {
+) -> Result<Vec<Result<CreatedTopic, TopicError>>, ApiError> {
     let names: Vec<String> = topics.iter().map(|topic| topic.name.clone()).collect();
     let topics = topics.into_iter().filter(|it| !is_internal(&it.name));
     let command = Command::CreateTopics {
@@ -28,13 +28,13 @@ pub(super) async fn create(
     };
     let mut results = results.into_iter();
     let results = names.iter().filter_map(|name| match is_internal(name) {
-        true => Some(Err(is_the_clusters_own(name))),
+        true => Some(Err(internal_topic_error(name))),
         false => results.next(),
     });
     Ok(results.collect())
 }
 
-fn is_the_clusters_own(name: &str) -> TopicError {
+fn internal_topic_error(name: &str) -> TopicError {
     let message = format!(
         "topic `{name}` is the cluster's own: it is made when it is needed, with the settings that it \
          needs"
@@ -44,9 +44,9 @@ fn is_the_clusters_own(name: &str) -> TopicError {
 
 /// Converts a controller failure to an API error. The caller has already matched the expected
 /// outcome.
-pub(super) fn wrong_outcome(outcome: Result<Outcome, ControllerError>) -> Refusal {
+pub(super) fn wrong_outcome(outcome: Result<Outcome, ControllerError>) -> ApiError {
     match outcome {
-        Err(error) => Refusal::new(error.code(), error.to_string()),
+        Err(error) => ApiError::new(error.code(), error.to_string()),
         Ok(outcome) => unreachable!("the controller answers a command with its kind: {outcome:?}"),
     }
 }

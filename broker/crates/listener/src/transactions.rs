@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, HashSet};
 
 use corelog_coordinator::group::consumer::compile_pattern;
-use corelog_coordinator::transaction::{Answer, Command, Description};
+use corelog_coordinator::transaction::{Command, Description, Response};
 use corelog_metadata::{MetadataImage, TopicImage};
 use corelog_protocol::{Acks, ErrorCode, PartitionIndex, TransactionState};
 use corelog_shard::Router;
-use corelog_types::{Identity, Refusal, TopicPartition, TransactionalId};
+use corelog_types::{ApiError, ProducerIdAndEpoch, TopicPartition, TransactionalId};
 
 /// The most ids per DescribeTransactions request.
 pub(super) const DESCRIBED_MAX: usize = 2000;
@@ -27,9 +27,9 @@ pub(super) struct Filter<'a> {
 }
 
 /// Rejects acks=0 in a transaction: the producer could commit without noticing lost batches.
-pub(super) fn check_acks(acks: Acks) -> Result<(), Refusal> {
+pub(super) fn check_acks(acks: Acks) -> Result<(), ApiError> {
     match acks {
-        Acks::None => Err(Refusal::new(
+        Acks::None => Err(ApiError::new(
             ErrorCode::InvalidRequiredAcks,
             "a transaction cannot be written with acks=0: set acks=all",
         )),
@@ -38,14 +38,14 @@ pub(super) fn check_acks(acks: Acks) -> Result<(), Refusal> {
 }
 
 /// Sends a command to the transactional id's coordinator.
-pub(super) async fn ask(router: &Router, id: &str, command: Command) -> Result<Answer, Refusal> {
+pub(super) async fn ask(router: &Router, id: &str, command: Command) -> Result<Response, ApiError> {
     let id = TransactionalId::try_from(id)?;
     router.transaction(id, command).await.result
 }
 
-pub(super) async fn describe(router: &Router, id: &str) -> Result<Description, Refusal> {
+pub(super) async fn describe(router: &Router, id: &str) -> Result<Description, ApiError> {
     match ask(router, id, Command::Describe).await? {
-        Answer::Described(description) => Ok(description),
+        Response::Described(description) => Ok(description),
         other => unreachable!("unexpected response: {other:?}"),
     }
 }
@@ -54,11 +54,11 @@ pub(super) async fn describe(router: &Router, id: &str) -> Result<Description, R
 pub(super) async fn list(
     router: &Router,
     filter: &Filter<'_>,
-) -> Result<Vec<Description>, Refusal> {
+) -> Result<Vec<Description>, ApiError> {
     let pattern = filter.pattern.filter(|it| !it.is_empty());
     let pattern = pattern.map(compile_pattern).transpose();
     let pattern =
-        pattern.map_err(|it| Refusal::new(ErrorCode::InvalidRegularExpression, it.to_string()))?;
+        pattern.map_err(|it| ApiError::new(ErrorCode::InvalidRegularExpression, it.to_string()))?;
     let now_ms = corelog_runtime::unix_millis();
     let started_before = filter
         .older_than_ms
@@ -83,9 +83,9 @@ pub(super) fn is_open(description: &Description) -> bool {
 }
 
 /// The producer id and epoch in the response to an Init or End.
-pub(super) fn producer_of(answer: Answer) -> Identity {
+pub(super) fn producer_of(answer: Response) -> ProducerIdAndEpoch {
     match answer {
-        Answer::Producer(producer) => producer,
+        Response::Producer(producer) => producer,
         other => unreachable!("unexpected response: {other:?}"),
     }
 }

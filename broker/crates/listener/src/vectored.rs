@@ -4,7 +4,7 @@ use std::io::{self, IoSlice};
 
 use corelog_runtime::WriteHalf;
 
-use super::flow::Flow;
+use super::flow::FlowControl;
 
 /// The most bytes per write, unless a single slice is longer. The peer must read this much within
 /// the send timeout.
@@ -17,7 +17,7 @@ pub(super) const MAX_SLICES: usize = 1024;
 /// # Errors
 /// The socket write failed.
 pub(super) async fn send_slices(
-    flow: &Flow,
+    flow: &FlowControl,
     socket: &mut WriteHalf,
     slices: &mut [IoSlice<'_>],
 ) -> io::Result<()> {

@@ -23,14 +23,14 @@ pub(super) enum Phase {
     /// Part of a frame has arrived and the rest is awaited.
     MidFrame,
     /// The broker has stopped reading, because of in-flight limits or memory.
-    HeldBack,
+    Muted,
 }
 
 /// A sweep's number.
 pub(super) type Tick = u64;
 
 #[derive(Debug)]
-pub(super) struct Watch {
+pub(super) struct TimeoutTracker {
     phase: Cell<Phase>,
     since: Cell<Tick>,
     /// The current frame's received bytes at `since`, in units of [`PROGRESS_BYTES`].
@@ -40,7 +40,7 @@ pub(super) struct Watch {
     holding_since: Cell<Option<Tick>>,
 }
 
-impl Watch {
+impl TimeoutTracker {
     pub(super) fn new(now: Tick) -> Self {
         Self {
             phase: Cell::new(Phase::AwaitingHello),
@@ -52,7 +52,7 @@ impl Watch {
     }
 
     /// The Hello was accepted.
-    pub(super) fn greeted(&self, now: Tick) {
+    pub(super) fn handshake_done(&self, now: Tick) {
         self.phase.set(Phase::BetweenFrames);
         self.since.set(now);
     }
@@ -98,7 +98,7 @@ impl Watch {
         &self,
         now: Tick,
         is_used: bool,
-        pressed: bool,
+        memory_pressure: bool,
         limits: &Timeouts,
     ) -> Option<Close> {
         if let Some(since) = self.sending_since.get()
@@ -108,7 +108,7 @@ impl Watch {
         }
         // A request queued behind a stalled send may hold fetch memory too.
         let since = self.holding_since.get().or(self.sending_since.get());
-        if pressed
+        if memory_pressure
             && let Some(since) = since
             && limits.held.has_passed(since, now)
         {
@@ -202,22 +202,22 @@ mod tests {
         })
     }
 
-    fn greeted_watch() -> Watch {
-        let watch = Watch::new(0);
-        watch.greeted(0);
+    fn watch_after_handshake() -> TimeoutTracker {
+        let watch = TimeoutTracker::new(0);
+        watch.handshake_done(0);
         watch
     }
 
     /// The sweep, counted from the start of the wait, at which `watch` is found overdue.
-    fn first_overdue(watch: &Watch, is_used: bool) -> Option<Tick> {
+    fn first_overdue(watch: &TimeoutTracker, is_used: bool) -> Option<Tick> {
         (0..100).find(|&now| watch.overdue(now, is_used, false, &timeouts()).is_some())
     }
 
     #[test]
-    fn each_phase_has_its_own_time_out() {
+    fn each_phase_has_its_own_timeout() {
         let timeouts = timeouts();
         assert_eq!(timeouts.interval, Duration::from_millis(250));
-        let watch = Watch::new(0);
+        let watch = TimeoutTracker::new(0);
         assert_eq!(first_overdue(&watch, false), Some(5));
         watch.enter_frame(30, 4);
         assert_eq!(
@@ -225,7 +225,7 @@ mod tests {
             Some(5),
             "half a Hello is none"
         );
-        watch.greeted(0);
+        watch.handshake_done(0);
         watch.enter_frame(30, 0);
         assert_eq!(first_overdue(&watch, true), Some(9));
         watch.enter(Phase::BetweenFrames, 0);
@@ -238,7 +238,7 @@ mod tests {
 
     #[test]
     fn progress_starts_the_wait_again() {
-        let watch = greeted_watch();
+        let watch = watch_after_handshake();
         watch.enter_frame(100, 0);
         watch.enter_frame(PROGRESS_BYTES, 8);
         assert_eq!(first_overdue(&watch, false), Some(17));
@@ -246,7 +246,7 @@ mod tests {
 
     #[test]
     fn a_byte_now_and_then_is_no_progress() {
-        let watch = greeted_watch();
+        let watch = watch_after_handshake();
         watch.enter_frame(1, 0);
         for now in 1..9 {
             watch.enter_frame(1 + now as usize, now);
@@ -256,16 +256,16 @@ mod tests {
 
     #[test]
     fn a_connection_that_is_used_or_held_back_is_not_idle() {
-        let watch = greeted_watch();
+        let watch = watch_after_handshake();
         watch.enter(Phase::BetweenFrames, 0);
         assert_eq!(first_overdue(&watch, true), None);
-        watch.enter(Phase::HeldBack, 0);
+        watch.enter(Phase::Muted, 0);
         assert_eq!(first_overdue(&watch, false), None);
     }
 
     #[test]
     fn a_connection_that_was_answered_is_idle_from_then_on() {
-        let watch = greeted_watch();
+        let watch = watch_after_handshake();
         watch.enter(Phase::BetweenFrames, 0);
         watch.served(30);
         assert_eq!(first_overdue(&watch, false), Some(30 + 17));
@@ -280,10 +280,10 @@ mod tests {
 
     #[test]
     fn a_peer_that_holds_records_is_overdue_only_while_others_wait_for_memory() {
-        let watch = greeted_watch();
-        watch.enter(Phase::HeldBack, 0);
+        let watch = watch_after_handshake();
+        watch.enter(Phase::Muted, 0);
         watch.set_holding(Some(1));
-        let overdue = |now, pressed| watch.overdue(now, true, pressed, &timeouts());
+        let overdue = |now, memory_pressure| watch.overdue(now, true, memory_pressure, &timeouts());
         assert!(overdue(1 + 4, true).is_none());
         assert!(matches!(overdue(1 + 5, true), Some(Close::HeldMemory(_))));
         assert!(overdue(1 + 5, false).is_none());
@@ -295,8 +295,8 @@ mod tests {
 
     #[test]
     fn a_peer_that_takes_no_bytes_is_overdue_in_any_phase() {
-        let watch = greeted_watch();
-        watch.enter(Phase::HeldBack, 0);
+        let watch = watch_after_handshake();
+        watch.enter(Phase::Muted, 0);
         watch.set_sending(Some(2));
         assert_eq!(first_overdue(&watch, true), Some(2 + 13));
         watch.set_sending(None);

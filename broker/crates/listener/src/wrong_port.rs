@@ -10,7 +10,7 @@ use corelog_protocol::native::FRAME_MAGIC;
 use corelog_protocol::{BrokerId, ErrorCode};
 
 use super::close::Close;
-use super::reached_by::is_every_address;
+use super::local_address::is_wildcard_address;
 
 /// Whether the stream starts with a native frame. Its magic number follows the length, where a
 /// Kafka request has its API key, and no key is that high.
@@ -20,13 +20,13 @@ pub(super) fn is_native(bytes: &[u8]) -> bool {
 
 /// The first fields of a Kafka request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct KafkaOpening {
+pub(super) struct KafkaRequestPrefix {
     api: KafkaApi,
     version: i16,
     correlation_id: i32,
 }
 
-impl KafkaOpening {
+impl KafkaRequestPrefix {
     /// Length, API, version and correlation id.
     const BYTES: usize = 12;
 
@@ -48,7 +48,7 @@ impl KafkaOpening {
     }
 
     /// A LISTENER_NOT_FOUND response, if the request is ApiVersions, which most clients send first.
-    pub(super) fn refusal(self) -> Option<Bytes> {
+    pub(super) fn rejection(self) -> Option<Bytes> {
         if self.api != KafkaApi::ApiVersions {
             return None;
         }
@@ -99,7 +99,7 @@ pub(super) fn right_port(
 
 /// Formats an address; only the port if `host` is a wildcard.
 fn place(host: &str, port: u16) -> String {
-    match is_every_address(host) {
+    match is_wildcard_address(host) {
         true => format!("port {port}"),
         false => ListenAddress::new(host.trim_matches(['[', ']']), port).to_string(),
     }
@@ -117,15 +117,15 @@ mod tests {
     const OPENING: [u8; 12] = [0, 0, 0, 36, 0, 18, 0, 3, 0, 0, 0, 7];
 
     #[test]
-    fn the_beginnings_of_both_dialects_are_told_apart() {
-        let opening = KafkaOpening::read(&OPENING).unwrap();
+    fn the_beginnings_of_both_protocols_are_told_apart() {
+        let opening = KafkaRequestPrefix::read(&OPENING).unwrap();
         assert_eq!(opening.api, KafkaApi::ApiVersions);
         assert!(!is_native(&OPENING));
         let native = [80, 0, 0, 0, 0x6e, 0xc0, 1, 1, 1, 0, 0, 0];
         assert!(is_native(&native));
-        assert_eq!(KafkaOpening::read(&native), None);
+        assert_eq!(KafkaRequestPrefix::read(&native), None);
         for neither in [&[0; 12][..], &[0xa5; 12], b"GET / HTTP/1.1", &OPENING[..11]] {
-            assert_eq!(KafkaOpening::read(neither), None, "{neither:?}");
+            assert_eq!(KafkaRequestPrefix::read(neither), None, "{neither:?}");
             assert!(!is_native(neither), "{neither:?}");
         }
     }
@@ -135,23 +135,29 @@ mod tests {
         for version in [0, 3, 31] {
             let mut bytes = OPENING;
             bytes[7] = version;
-            let refusal = KafkaOpening::read(&bytes).unwrap().refusal().unwrap();
+            let rejection = KafkaRequestPrefix::read(&bytes)
+                .unwrap()
+                .rejection()
+                .unwrap();
             assert_eq!(
-                refusal[..8],
-                [&[0, 0, 0], &refusal[3..4], &[0, 0, 0, 7]].concat()
+                rejection[..8],
+                [&[0, 0, 0], &rejection[3..4], &[0, 0, 0, 7]].concat()
             );
-            assert_eq!(usize::from(refusal[3]), refusal.len() - 4);
+            assert_eq!(usize::from(rejection[3]), rejection.len() - 4);
             let spoken = if version == 31 { 0 } else { version };
-            let response = ApiVersionsResponse::decode(&refusal[8..], i16::from(spoken)).unwrap();
+            let response = ApiVersionsResponse::decode(&rejection[8..], i16::from(spoken)).unwrap();
             assert_eq!(response.error_code, ErrorCode::ListenerNotFound.code());
         }
         let metadata = [0, 0, 0, 36, 0, 3, 0, 3, 0, 0, 0, 7];
-        assert_eq!(KafkaOpening::read(&metadata).unwrap().refusal(), None);
+        assert_eq!(
+            KafkaRequestPrefix::read(&metadata).unwrap().rejection(),
+            None
+        );
     }
 
     #[test]
     fn the_right_port_is_named() {
-        let kafka = Close::KafkaClient(KafkaOpening::read(&OPENING).unwrap());
+        let kafka = Close::KafkaClient(KafkaRequestPrefix::read(&OPENING).unwrap());
         let image = MetadataImage::empty(BrokerDefaults::default());
         let mut config = BrokerConfig::default();
         let named =

@@ -11,17 +11,17 @@ use corelog_types::TopicPartition;
 use futures_util::future::LocalBoxFuture;
 
 use super::partition::folder;
-use super::paths::{ASIDE_FOLDER, DATA_FOLDER};
+use super::paths::{DATA_FOLDER, QUARANTINE_DIR};
 use super::{LogError, LogFailure, ShardLog};
 
 /// Why a replica was quarantined. Determines the suffix of its directory's name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Aside {
+pub enum QuarantineReason {
     Damaged,
     Diverged,
 }
 
-impl Aside {
+impl QuarantineReason {
     fn ending(self) -> &'static str {
         match self {
             Self::Damaged => ".damaged",
@@ -32,7 +32,7 @@ impl Aside {
 
 /// What to do with the directory of a replica that was quarantined as corrupt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum DamagedCopy {
+pub enum CorruptCopyAction {
     Wait,
     Remove,
     /// Rename it to `.diverged`, which only an operator removes.
@@ -51,7 +51,7 @@ impl ShardLog {
         &'a self,
         id: TopicPartition,
         folder: &'a str,
-        why: Aside,
+        why: QuarantineReason,
     ) -> LocalBoxFuture<'a, Result<PathBuf, LogError>> {
         Box::pin(self.set_aside_unboxed(id, folder, why))
     }
@@ -60,25 +60,25 @@ impl ShardLog {
         &self,
         id: TopicPartition,
         folder: &str,
-        why: Aside,
+        why: QuarantineReason,
     ) -> Result<PathBuf, LogError> {
         let _under_way = self.begin_deletion()?.ok_or_else(LogFailure::closed)?;
         let name = format!("{folder}.{}{}", unix_millis(), why.ending());
         let (from, to) = (
             Path::new(DATA_FOLDER).join(folder),
-            Path::new(ASIDE_FOLDER).join(name),
+            Path::new(QUARANTINE_DIR).join(name),
         );
         let storage = &self.resources().storage;
         // The corruption may be that `data` itself is gone.
-        for parent in [ASIDE_FOLDER, DATA_FOLDER].map(Path::new) {
+        for parent in [QUARANTINE_DIR, DATA_FOLDER].map(Path::new) {
             let created = storage.create_dir_all(parent).await;
             created.map_err(LogError::io("create", parent))?;
         }
         if self.logs().get(id).is_some() {
             // Write out the tail, so that the quarantined copy is complete unless the disk is full.
-            self.checkpoint_if_room().await?;
+            self.checkpoint_unless_disk_full().await?;
         }
-        if let Some(log) = self.logs().put_to_rest(id) {
+        if let Some(log) = self.logs().detach(id) {
             let resources = self.resources();
             if log.dirty_bytes() > 0 {
                 let (from, end) = (log.state().checkpointed().next_offset, log.log_end_offset());
@@ -94,9 +94,9 @@ impl ShardLog {
             // A running checkpoint may still write to the log's files.
             drop(resources.checkpoints.turn().await);
             let _released = folder::release(&log).await;
-            self.move_folder(&from, &to).await?;
+            self.move_dir(&from, &to).await?;
         } else {
-            self.move_folder(&from, &to).await?;
+            self.move_dir(&from, &to).await?;
         }
         self.declare_empty(id).await?;
         Ok(to)
@@ -111,31 +111,36 @@ impl ShardLog {
     /// Calls `decide` with the original directory name of each corrupt replica in quarantine, and
     /// carries out the result.
     #[doc(hidden)]
-    pub async fn dispose_of_damaged(
+    pub async fn dispose_of_corrupt(
         &self,
-        mut decide: impl FnMut(&str) -> DamagedCopy,
+        mut decide: impl FnMut(&str) -> CorruptCopyAction,
     ) -> Result<(), LogError> {
         let Some(_under_way) = self.begin_deletion()? else {
             return Ok(());
         };
-        let (storage, aside) = (&self.resources().storage, Path::new(ASIDE_FOLDER));
+        let (storage, aside) = (&self.resources().storage, Path::new(QUARANTINE_DIR));
         let entries = match storage.list(aside).await {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
             entries => entries.map_err(LogError::io("list", aside))?,
         };
         for entry in entries {
-            let stamped = entry.name.strip_suffix(Aside::Damaged.ending());
+            let stamped = entry.name.strip_suffix(QuarantineReason::Damaged.ending());
             let parts = stamped.and_then(|it| it.rsplit_once('.'));
             let Some((folder, time)) = parts.filter(|_| entry.is_dir) else {
                 continue;
             };
             let path = aside.join(&entry.name);
             match decide(folder) {
-                DamagedCopy::Wait => {}
-                DamagedCopy::Remove => folder::remove_folder(storage, &path, None).await?,
-                DamagedCopy::Keep => {
-                    let kept = aside.join(format!("{folder}.{time}{}", Aside::Diverged.ending()));
-                    self.move_folder(&path, &kept).await?;
+                CorruptCopyAction::Wait => {}
+                CorruptCopyAction::Remove => {
+                    folder::remove_partition_dir(storage, &path, None).await?
+                }
+                CorruptCopyAction::Keep => {
+                    let kept = aside.join(format!(
+                        "{folder}.{time}{}",
+                        QuarantineReason::Diverged.ending()
+                    ));
+                    self.move_dir(&path, &kept).await?;
                     tracing::error!(
                         partition = folder,
                         path = %kept.display(),
@@ -149,7 +154,7 @@ impl ShardLog {
     }
 
     /// Renames a directory durably. A missing source is not an error.
-    async fn move_folder(&self, from: &Path, to: &Path) -> Result<(), LogError> {
+    async fn move_dir(&self, from: &Path, to: &Path) -> Result<(), LogError> {
         let storage = &self.resources().storage;
         // The target's parent directory must be durable before the rename is.
         let synced = storage.sync_dir(Path::new("")).await;
@@ -158,7 +163,7 @@ impl ShardLog {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             moved => moved.map_err(LogError::io("move", from))?,
         }
-        for parent in [ASIDE_FOLDER, DATA_FOLDER].map(Path::new) {
+        for parent in [QUARANTINE_DIR, DATA_FOLDER].map(Path::new) {
             let synced = storage.sync_dir(parent).await;
             synced.map_err(LogError::io("sync", parent))?;
         }

@@ -12,13 +12,13 @@ canaries! {
     /// The journal is recycled although the segments were not synced.
     RecycleBeforeSegmentSync,
     /// The journal relies on a segment's fsync although that fsync was skipped.
-    JournalRidesAlong,
+    JournalFsyncSkipped,
     /// The segment fsync that the journal relies on starts before the journal write completes.
     FlushedTooEarly,
     /// An append reservation joins the tail without the existing bytes of its first block.
-    BegunBlockLeftBehind,
+    PartialBlockNotCopied,
     /// An append reservation joins the tail without a check of its alignment.
-    GuessNotChecked,
+    AlignmentNotChecked,
     /// Startup assumes that an existing `partition.metadata` of a new partition is durable.
     ClaimNotSynced,
     /// Data older than `flush_age` is not fsynced.
@@ -26,7 +26,7 @@ canaries! {
     /// Recovery ignores the early copies of the newest groups.
     EarlyCopyNotRead,
     /// Recovery trusts unsynced writes even after a power loss.
-    AnyBootIsThisOne,
+    RebootIgnored,
     /// Recovery does not verify the extents of unsynced groups.
     ExtentsNotRead,
     /// Recovery ignores fsynced groups that are corrupt.
@@ -34,7 +34,7 @@ canaries! {
     /// Recovery ignores fsynced groups that are missing.
     MissingGroupsIgnored,
     /// Recovery ignores the partitions that an unreadable group may have contained.
-    DoubtsForgotten,
+    UnverifiedIgnored,
     /// Recovery does not persist the suspect partitions.
     SuspectsForgotten,
     /// A new log start offset is acknowledged before it is fsynced.
@@ -50,29 +50,29 @@ canaries! {
     /// Recovery does not update the producer state from replayed batches.
     ProducersNotReplayed,
     /// No disk space is reserved for a full disk.
-    NothingHeldBack,
+    NoDiskReserve,
     /// A queued checkpoint is written after the final one, when the logs are closed.
-    CheckpointBehindTheLast,
+    CheckpointAfterFinal,
     /// Recovery ignores partitions that the checkpoints omit.
-    LeftOutForgotten,
+    OmittedIgnored,
     /// The last stable offset advances past a marker that is not fsynced.
     StablePastUnflushedMarker,
     /// A checkpoint recycles the journal without persisting the transaction indexes.
-    AbortedListLostAtCheckpoint,
+    TxnIndexLostAtCheckpoint,
     /// Recovery ignores transactions that replayed batches open.
     OpenTransactionLostAtReplay,
     /// A cleaned segment keeps the transaction indexes of its sources.
-    OldListWithNewSegment,
+    StaleTxnIndexKept,
     /// A new leader does not record its epoch.
     EpochNotNoted,
     /// Journal entries do not flag offset gaps.
     GapsNotFlagged,
     /// A truncation leaves the high watermark where it was.
-    HighWatermarkNotCut,
+    HighWatermarkNotTruncated,
     /// Compaction drops a tombstone before a checkpoint records that.
     TombstoneDroppedUnannounced,
     /// A truncation leaves the producer state unchanged.
-    ProducersNotCut,
+    ProducersNotTruncated,
     /// Follower appends do not update the producer state.
     CopiedProducersNotNoted,
     /// Follower appends do not verify CRCs.

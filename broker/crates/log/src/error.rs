@@ -4,7 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use corelog_protocol::Offset;
-use corelog_runtime::{is_full, is_media_error, is_short_of_files};
+use corelog_runtime::{is_full, is_media_error, is_out_of_descriptors};
 use corelog_types::TopicPartition;
 
 use super::canary::{Canary, is_planted};
@@ -116,8 +116,8 @@ impl LogError {
     /// Whether the disk was full or the process was out of file descriptors, so that a retry may
     /// succeed.
     #[doc(hidden)]
-    pub fn may_pass(&self) -> bool {
-        let passes = |source: &io::Error| is_full(source) || is_short_of_files(source);
+    pub fn is_retriable(&self) -> bool {
+        let passes = |source: &io::Error| is_full(source) || is_out_of_descriptors(source);
         matches!(self, LogError::Io { source, .. } if passes(source))
     }
 
@@ -241,7 +241,7 @@ pub enum ReadError {
 impl ReadError {
     /// Whether the data is lost on this disk: it returned wrong bytes or a media error.
     #[doc(hidden)]
-    pub fn is_damage(&self) -> bool {
+    pub fn is_corruption(&self) -> bool {
         match self {
             ReadError::OutOfRange { .. } => false,
             ReadError::Corrupt { .. } => true,

@@ -12,9 +12,9 @@ use corelog_protocol::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence}
 use corelog_types::TopicPartition;
 
 use super::checkpoint::format as checkpoint;
-use super::journal::{begun_blocks, format};
+use super::journal::{format, partial_blocks};
 use super::paths;
-use super::producers::{BeforeCut, Producers};
+use super::producers::{Producers, RebuiltProducers};
 use super::segments::{OFFSET_ENTRY_BYTES, SegmentIndex, TIME_ENTRY_BYTES};
 use super::transactions::ENTRY_BYTES;
 use super::{PartitionStart, Suspect};
@@ -159,7 +159,7 @@ impl ProducersOfLog {
     /// Starts from the checkpointed state, truncated to `end`.
     pub fn new(checkpointed: &RememberedProducers, end: Offset) -> ProducersOfLog {
         let mut producers = Producers::decode(&checkpointed.0, i64::MIN);
-        producers.cut_back(end, BeforeCut::default());
+        producers.truncate_to(end, RebuiltProducers::default());
         ProducersOfLog { producers, end }
     }
 
@@ -180,11 +180,11 @@ impl ProducersOfLog {
 
     /// Replaces the state of every producer that `others` contains.
     pub fn replace_by(&mut self, others: ProducersOfLog) {
-        let before = BeforeCut {
+        let before = RebuiltProducers {
             found: others.producers,
-            ..BeforeCut::default()
+            ..RebuiltProducers::default()
         };
-        self.producers.cut_back(self.end, before);
+        self.producers.truncate_to(self.end, before);
     }
 
     /// Encodes the resulting state.
@@ -402,7 +402,7 @@ pub type SavedBlocks = (u64, u64, BTreeMap<TopicPartition, Vec<u8>>);
 
 /// Reads a `.blocks` file; `None` when it is corrupt.
 pub fn saved_blocks(bytes: &[u8]) -> Option<SavedBlocks> {
-    let (generation, blocks) = begun_blocks::read(bytes)?;
+    let (generation, blocks) = partial_blocks::read(bytes)?;
     Some((generation.number, generation.salt, blocks))
 }
 

@@ -28,6 +28,7 @@ mod compaction;
 mod error;
 pub mod inspect;
 mod journal;
+pub mod observer;
 mod opening;
 mod options;
 mod partition;
@@ -47,14 +48,13 @@ pub mod testing;
 mod tests;
 mod transactions;
 mod truncation;
-pub mod witness;
 
-pub use aside::{Aside, DamagedCopy};
-pub use compaction::Pace;
+pub use aside::{CorruptCopyAction, QuarantineReason};
+pub use compaction::Throttler;
 pub use error::{AppendError, LogError, LogFailure, ReadError, RearrangeError, RecoveryError};
-pub use opening::{CreatedLogs, NewPartition, View};
+pub use opening::{CreatedLogs, DirSnapshot, NewPartition};
 pub use options::{CompactionConfig, CompactionOptions, JournalOptions, LogConfig, LogOptions};
-pub use partition::Berth;
+pub use partition::AppendReservation;
 pub use partition::folder::{PARTITION_METADATA, owner_named_in, remove_deleted_topics};
 pub use partition::{
     AppendInfo, LogExtent, PartitionLog, PartitionStart, Retained, RetentionRules, SegmentOverview,
@@ -62,13 +62,15 @@ pub use partition::{
 pub use paths::{DATA_FOLDER, ShardFile};
 pub use producers::{Producer, Producers, Run};
 pub use quarantine::quarantine_in;
-pub use reading::{LogSlice, Portion, ReadBatches, Room};
+pub use reading::{LogSlice, MemoryWait, ReadBatches, ReadLimits};
 pub use recovery::{
-    Absence, CheckpointDigest, KnownTopics, LOG_START_CHECKPOINT, LogStarts, Recovered,
+    AbsenceReason, CheckpointDigest, KnownTopics, LOG_START_CHECKPOINT, LogStarts, Recovered,
     RecoveryRules, Suspect, encode_log_start, read_log_starts, recover, recover_telling,
     recover_with_rules,
 };
-pub use resources::{FlushPace, LEAST_HELD_BACK, Lending, Loan, LogStats, failure_mark};
+pub use resources::{
+    FetchMemory, FetchPermit, FlushPace, LogStats, MIN_RESERVED_BYTES, failure_marker,
+};
 pub use shard_log::ShardLog;
 
 use corelog_runtime::random_u64;
@@ -98,7 +100,7 @@ impl Generation {
 
     /// Whether the machine has not rebooted since this generation began.
     fn is_since(self, boot: Option<u32>) -> bool {
-        is_planted(Canary::AnyBootIsThisOne) || boot.is_some_and(|boot| self.salt as u32 == boot)
+        is_planted(Canary::RebootIgnored) || boot.is_some_and(|boot| self.salt as u32 == boot)
     }
 }
 

@@ -18,28 +18,28 @@ use futures_util::future::LocalBoxFuture;
 use super::canary::{Canary, is_planted};
 use super::compaction::finish_interrupted;
 use super::partition::folder::{
-    self, EPOCH_CHECKPOINT, LARGEST_SMALL_FILE, PARTITION_METADATA, partition_metadata,
+    self, EPOCH_CHECKPOINT, MAX_SMALL_FILE_BYTES, PARTITION_METADATA, partition_metadata,
 };
 use super::partition::{
-    Chunk, Opened, PartitionLog, PartitionStart, Tail, active_since, first_dirty,
+    Chunk, LoadedLog, PartitionLog, PartitionStart, Tail, active_since, first_dirty,
 };
 use super::paths::DATA_FOLDER;
 use super::producers::Producers;
 use super::recovery::adoption::{self, Origin};
 use super::segments::{
-    DELETED_SUFFIX, LARGEST_SEGMENT, Segment, base_offset_of, checksums, log_file_name,
+    DELETED_SUFFIX, MAX_SEGMENT_BYTES, Segment, base_offset_of, checksums, log_file_name,
     was_never_used,
 };
 use super::transactions::{self, Checkpointed, Transactions};
 use super::{LogConfig, LogError, ShardLog};
-use unknown_transactions::{Learning, may_hold_foreign_transactions};
+use unknown_transactions::{TransactionRecovery, may_hold_foreign_transactions};
 
 /// New partitions that share their fsyncs. Bounds how long other work waits for the shard's
 /// blocking thread.
 const CREATED_TOGETHER: usize = 1000;
 
 /// The prefetched contents of a partition directory, from which its log is opened.
-pub struct View {
+pub struct DirSnapshot {
     owner: PartRead,
     entries: io::Result<Vec<DirEntry>>,
     /// The log's partial last block, if any.
@@ -80,14 +80,14 @@ impl ShardLog {
     pub fn look_into<'a>(
         &'a self,
         folders: Vec<(String, Option<&'a PartitionStart>)>,
-    ) -> LocalBoxFuture<'a, Vec<View>> {
+    ) -> LocalBoxFuture<'a, Vec<DirSnapshot>> {
         Box::pin(self.look_into_unboxed(folders))
     }
 
     async fn look_into_unboxed(
         &self,
         folders: Vec<(String, Option<&PartitionStart>)>,
-    ) -> Vec<View> {
+    ) -> Vec<DirSnapshot> {
         let folders: Vec<_> = folders
             .into_iter()
             .map(|(folder, start)| (Path::new(DATA_FOLDER).join(folder), start))
@@ -95,15 +95,15 @@ impl ShardLog {
         let storage = &self.resources().storage;
         let mut parts: Vec<Part> = folders
             .iter()
-            .map(|(folder, _)| (folder.join(PARTITION_METADATA), 0, LARGEST_SMALL_FILE))
+            .map(|(folder, _)| (folder.join(PARTITION_METADATA), 0, MAX_SMALL_FILE_BYTES))
             .collect();
         let begun: Vec<Option<Part>> = folders
             .iter()
-            .map(|(folder, start)| begun_block(folder, (*start)?))
+            .map(|(folder, start)| partial_block(folder, (*start)?))
             .collect();
         parts.extend(begun.iter().flatten().cloned());
         let known = folders.iter().filter(|(_, start)| start.is_some());
-        let epochs = known.map(|(it, _)| (it.join(EPOCH_CHECKPOINT), 0, LARGEST_SMALL_FILE));
+        let epochs = known.map(|(it, _)| (it.join(EPOCH_CHECKPOINT), 0, MAX_SMALL_FILE_BYTES));
         let mut epochs = storage.read_parts(epochs.collect()).await.into_iter();
         let epochs: Vec<_> = folders
             .iter()
@@ -116,7 +116,7 @@ impl ShardLog {
         let listed = storage.list_folders(paths).await;
         let views = owners.into_iter().zip(listed).zip(begun).zip(epochs);
         views
-            .map(|(((owner, entries), begun), epochs)| View {
+            .map(|(((owner, entries), begun), epochs)| DirSnapshot {
                 owner,
                 entries,
                 begun: begun.and_then(|_| read.next()),
@@ -132,7 +132,7 @@ impl ShardLog {
         folder: &'a str,
         config: LogConfig,
         start: Option<PartitionStart>,
-        view: View,
+        view: DirSnapshot,
     ) -> LocalBoxFuture<'a, Result<Rc<PartitionLog>, LogError>> {
         Box::pin(self.open_viewed_unboxed(id, folder, config, start, view))
     }
@@ -143,12 +143,12 @@ impl ShardLog {
         folder: &str,
         config: LogConfig,
         start: Option<PartitionStart>,
-        mut view: View,
+        mut view: DirSnapshot,
     ) -> Result<Rc<PartitionLog>, LogError> {
         let resources = self.resources();
         resources.check()?;
         let is_new = start.is_none();
-        let opening = Opening {
+        let opening = LogLoader {
             shard: self,
             id,
             folder: Path::new(DATA_FOLDER).join(folder),
@@ -163,18 +163,20 @@ impl ShardLog {
         {
             log.rewrite_epochs_file().await;
         }
-        let learning = match lists {
-            Lists::Known(doubtful) => {
-                log.mend_lists(doubtful).await;
+        let txn_recovery = match lists {
+            TxnIndexState::Known(unverified_indexes) => {
+                log.repair_txn_indexes(unverified_indexes).await;
                 None
             }
-            Lists::Unknown(files) => Some(Learning::read(self, &log, files).await?),
+            TxnIndexState::Unknown(files) => {
+                Some(TransactionRecovery::read(self, &log, files).await?)
+            }
         };
         self.logs().insert(&log);
         if lacks_manifest && resources.checkpoints.keep_manifests.get() {
-            resources.checkpoints.ask();
+            resources.checkpoints.request();
         }
-        resources.disk_room.provide_for_logs(self.logs().len());
+        resources.disk_space.reserve_for_logs(self.logs().len());
         resources
             .producers
             .add_transactions(log.open_transactions());
@@ -183,9 +185,9 @@ impl ShardLog {
             // Recovery can replay appends to an adopted log only if a checkpoint covers that log.
             self.checkpoint_now().await?;
             folder::claim_if_free(&resources.storage, id, log.folder()).await?;
-        } else if let Some(learning) = learning {
-            learning.finish(self, &log).await?;
-        } else if lists::are_misnamed(&log) {
+        } else if let Some(txn_recovery) = txn_recovery {
+            txn_recovery.finish(self, &log).await?;
+        } else if lists::differ_from_checkpoint(&log) {
             // Recovery would append to the index files at their outdated checkpointed lengths.
             self.checkpoint_now().await?;
         }
@@ -251,7 +253,7 @@ impl ShardLog {
         });
         let logs = logs.collect();
         let open = self.logs().len();
-        self.resources().disk_room.provide_for_logs(open);
+        self.resources().disk_space.reserve_for_logs(open);
         Ok(logs)
     }
 
@@ -259,7 +261,7 @@ impl ShardLog {
         let interval = partition.config.index_interval_bytes;
         let open_files = &self.segments().open_files;
         let active = Segment::create(open_files, &folder, Offset::ZERO, interval);
-        let opened = Opened {
+        let opened = LoadedLog {
             config: partition.config,
             start: PartitionStart::empty(),
             segments: BTreeMap::from([(Offset::ZERO, Rc::new(active))]),
@@ -274,7 +276,7 @@ impl ShardLog {
         &self,
         id: TopicPartition,
         folder: PathBuf,
-        opened: Opened,
+        opened: LoadedLog,
         first_dirty: Offset,
     ) -> PartitionLog {
         PartitionLog::new(
@@ -319,29 +321,29 @@ async fn sync_new_claims(
 }
 
 /// The location of the log's partial last block, or `None` if the log ends at a block boundary.
-fn begun_block(folder: &Path, start: &PartitionStart) -> Option<Part> {
+fn partial_block(folder: &Path, start: &PartitionStart) -> Option<Part> {
     let begun = usize::try_from(start.position % BLOCK as u64).expect("less than a block");
     let path = folder.join(log_file_name(start.segment_base));
     (begun > 0).then(|| (path, start.position - begun as u64, begun))
 }
 
 /// The remaining work on the transaction indexes of a newly opened log.
-enum Lists {
-    Known(lists::Doubtful),
+enum TxnIndexState {
+    Known(lists::UnverifiedIndexes),
     /// They must be rebuilt from the batches. Holds the base offsets of the segments that have
     /// another broker's index file.
     Unknown(Vec<Offset>),
 }
 
 /// Loads one partition's log from its directory.
-struct Opening<'a> {
+struct LogLoader<'a> {
     shard: &'a ShardLog,
     id: TopicPartition,
     folder: PathBuf,
     config: LogConfig,
 }
 
-impl Opening<'_> {
+impl LogLoader<'_> {
     fn storage(&self) -> &Storage {
         &self.shard.resources().storage
     }
@@ -369,8 +371,8 @@ impl Opening<'_> {
     async fn open(
         self,
         start: Option<PartitionStart>,
-        view: View,
-    ) -> Result<(Rc<PartitionLog>, Lists), LogError> {
+        view: DirSnapshot,
+    ) -> Result<(Rc<PartitionLog>, TxnIndexState), LogError> {
         let storage = self.storage();
         let owner = folder::owner_in(&self.folder, view.owner)?;
         if let Some(owner) = &owner {
@@ -426,11 +428,12 @@ impl Opening<'_> {
             let unknown = Transactions::new(start.transactions.end, BTreeMap::new());
             (
                 unknown,
-                Lists::Unknown(files.map(|(base, _)| *base).collect()),
+                TxnIndexState::Unknown(files.map(|(base, _)| *base).collect()),
             )
         } else {
-            let (transactions, doubtful) = lists::find(&start, &segments, &lengths, is_new);
-            (transactions, Lists::Known(doubtful))
+            let (transactions, unverified_indexes) =
+                lists::find(&start, &segments, &lengths, is_new);
+            (transactions, TxnIndexState::Known(unverified_indexes))
         };
         let first_dirty = match &self.config.compaction {
             Some(_) => {
@@ -442,7 +445,7 @@ impl Opening<'_> {
         let active = &segments[&start.segment_base];
         let tail = self.restore_tail(active, &start, view.begun).await?;
         let active_since = active_since(self.shard.resources().options.producer_expiration);
-        let opened = Opened {
+        let opened = LoadedLog {
             producers: Producers::decode(&start.producers, active_since),
             transactions,
             config: self.config,
@@ -500,13 +503,13 @@ impl Opening<'_> {
     ) -> Result<BTreeMap<Offset, Rc<Segment>>, LogError> {
         let mut segments = BTreeMap::new();
         let mut needless = Vec::new();
-        let mut companions = Vec::new();
+        let mut sidecars = Vec::new();
         for entry in &entries {
             let path = self.folder.join(&entry.name);
             if path.extension().is_some_and(|it| it == DELETED_SUFFIX) {
                 self.shard.segments().removal.take_over(path);
-            } else if let Some(base) = folder::accompanied_base(&path) {
-                companions.push((base, path, entry.len));
+            } else if let Some(base) = folder::sidecar_base(&path) {
+                sidecars.push((base, path, entry.len));
             } else if let Some(base) = base_offset_of(&entry.name) {
                 match self
                     .segment(&path, base, entry, start, segments.is_empty())
@@ -519,7 +522,7 @@ impl Opening<'_> {
                 }
             }
         }
-        for (base, path, length) in companions {
+        for (base, path, length) in sidecars {
             let of_active = base == start.segment_base;
             let of_closed_only = path
                 .extension()
@@ -594,9 +597,9 @@ impl Opening<'_> {
                 entry.len
             )));
         }
-        if size > LARGEST_SEGMENT {
+        if size > MAX_SEGMENT_BYTES {
             return Err(self.suspect(format!(
-                "{} holds {size} bytes and a segment at most {LARGEST_SEGMENT}",
+                "{} holds {size} bytes and a segment at most {MAX_SEGMENT_BYTES}",
                 path.display()
             )));
         }
@@ -615,7 +618,7 @@ impl Opening<'_> {
         read: Option<PartRead>,
     ) -> Result<Tail, LogError> {
         let mut tail = Tail::default();
-        let Some((path, block, begun)) = begun_block(&self.folder, start) else {
+        let Some((path, block, begun)) = partial_block(&self.folder, start) else {
             return Ok(tail);
         };
         let read = match read {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use corelog_config::TopicConfig;
 use corelog_protocol::Durability;
 
-use super::partition::LARGEST_CHUNK;
+use super::partition::MAX_CHUNK_BYTES;
 use super::{FlushPace, LogError};
 use corelog_runtime::BLOCK;
 
@@ -19,7 +19,7 @@ pub(super) const EMPTIED_SHARE: usize = 4;
 /// Segment files opened at a time: with glommio, each takes a second descriptor for a moment.
 pub(super) const OPENED_AT_ONCE: usize = 8;
 /// Descriptors held briefly: small files, directories being fsynced, and compaction output.
-const PASSING_FILES: usize = 8;
+const TRANSIENT_FILES: usize = 8;
 /// The descriptor of the journal's early copy file.
 const EARLY_COPIES: usize = 1;
 
@@ -135,7 +135,7 @@ impl LogOptions {
     /// The most file descriptors that a shard's logs use with these limits.
     pub fn descriptors(open_files: usize, journal_files: usize) -> usize {
         let segments = open_files + open_files / EMPTIED_SHARE + OPENED_AT_ONCE;
-        segments + journal_files + EARLY_COPIES + PASSING_FILES
+        segments + journal_files + EARLY_COPIES + TRANSIENT_FILES
     }
 
     pub(crate) fn check(&self) -> Result<(), LogError> {
@@ -154,7 +154,8 @@ impl LogOptions {
         }
         if self.removal_step_bytes == 0 {
             return Err(LogError::Options(
-                "removal_step_bytes=0 must be at least 1: deleted files would never be freed".to_owned(),
+                "removal_step_bytes=0 must be at least 1: deleted files would never be freed"
+                    .to_owned(),
             ));
         }
         if self.bypass_bytes > journal.file_bytes / 4 {
@@ -171,7 +172,7 @@ impl LogOptions {
     /// file of other bytes, and must fit one file.
     pub(crate) fn largest_chunk(&self) -> usize {
         let eighth = usize::try_from(self.journal.file_bytes / 8).unwrap_or(usize::MAX);
-        LARGEST_CHUNK.min(eighth - eighth % BLOCK)
+        MAX_CHUNK_BYTES.min(eighth - eighth % BLOCK)
     }
 
     /// A tail of this size is written out even if little of it is dirty, because a few dirty bytes
@@ -236,7 +237,7 @@ impl Default for CompactionConfig {
 }
 
 /// A smaller index would be full after a few batches, and close the segment.
-const LEAST_INDEX_BYTES: u64 = 4096;
+const MIN_INDEX_BYTES: u64 = 4096;
 
 impl From<&TopicConfig> for LogConfig {
     fn from(topic: &TopicConfig) -> LogConfig {
@@ -247,7 +248,7 @@ impl From<&TopicConfig> for LogConfig {
             segment_jitter: topic.segment_jitter_ms,
             file_delete_delay: topic.file_delete_delay_ms,
             index_interval_bytes: topic.index_interval_bytes.get(),
-            segment_index_bytes: topic.segment_index_bytes.get().max(LEAST_INDEX_BYTES),
+            segment_index_bytes: topic.segment_index_bytes.get().max(MIN_INDEX_BYTES),
             flush_interval: topic.flush_ms,
             flush_bytes: topic.flush_bytes.map(|bytes| bytes.get()),
             flush_records: topic.flush_messages,

@@ -5,7 +5,7 @@ use corelog_types::TopicPartition;
 
 use super::Generation;
 use super::journal::format::{EntryHeader, EntryKind};
-use super::journal::{GroupBuilder, GroupStamp};
+use super::journal::{GroupBuilder, GroupMetadata};
 use super::segments::SegmentIndex;
 
 /// The sparse index of a segment of equal batches.
@@ -33,7 +33,7 @@ impl Index {
 /// Encodes journal groups repeatedly.
 pub struct JournalGroup<'a> {
     builder: GroupBuilder<&'a [u8]>,
-    stamp: GroupStamp,
+    stamp: GroupMetadata,
     out: Vec<u8>,
 }
 
@@ -42,7 +42,7 @@ impl<'a> JournalGroup<'a> {
         let generation = Generation { number: 1, salt: 7 };
         Self {
             builder: GroupBuilder::new(),
-            stamp: GroupStamp {
+            stamp: GroupMetadata {
                 shard: 0,
                 generation,
                 sequence: 1,

@@ -9,7 +9,7 @@ pub(crate) const JOURNAL_FOLDER: &str = "journal";
 /// The parent of the partition directories, inside the data directory.
 pub const DATA_FOLDER: &str = "data";
 /// The directory of quarantined replicas, inside the data directory.
-pub(super) const ASIDE_FOLDER: &str = "quarantine";
+pub(super) const QUARANTINE_DIR: &str = "quarantine";
 
 /// A shard's file in the journal directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -13,7 +13,7 @@ use corelog_runtime::unix_millis;
 use futures_util::future::LocalBoxFuture;
 
 use super::partition::{PartitionLog, folder};
-use super::paths::ASIDE_FOLDER;
+use super::paths::QUARANTINE_DIR;
 use super::segments::log_file_name;
 use super::{LogError, ReadError, ShardLog};
 
@@ -59,7 +59,7 @@ impl PartitionLog {
             return Ok(path);
         };
         // If this fails, the partial copy is still valid data and is reported like a complete one.
-        let _ = folder::remove_folder(&self.resources.storage, &path, None).await;
+        let _ = folder::remove_partition_dir(&self.resources.storage, &path, None).await;
         Err(error)
     }
 
@@ -67,7 +67,7 @@ impl PartitionLog {
         let name = self.folder().file_name().unwrap_or_default().display();
         let mut time = unix_millis();
         loop {
-            let path = Path::new(ASIDE_FOLDER).join(format!("{name}.{time}.cut"));
+            let path = Path::new(QUARANTINE_DIR).join(format!("{name}.{time}.cut"));
             if !self.resources.storage.exists(&path).await? {
                 return Ok(path);
             }
@@ -78,7 +78,7 @@ impl PartitionLog {
     async fn copy_into(&self, path: &Path, mut from: Offset) -> Result<(), CopyError> {
         let (storage, end) = (&self.resources.storage, self.log_end_offset());
         storage.create_dir_all(path).await?;
-        for parent in ["", ASIDE_FOLDER] {
+        for parent in ["", QUARANTINE_DIR] {
             storage.sync_dir(Path::new(parent)).await?;
         }
         while from.max(self.log_start_offset()) < end {
@@ -103,7 +103,7 @@ impl ShardLog {
     /// copy of records.
     #[doc(hidden)]
     pub async fn quarantined(&self) -> Result<Vec<String>, LogError> {
-        let path = Path::new(ASIDE_FOLDER);
+        let path = Path::new(QUARANTINE_DIR);
         let entries = match self.resources().storage.list(path).await {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
             entries => entries.map_err(LogError::io("list", path))?,
@@ -115,7 +115,7 @@ impl ShardLog {
 
 /// The `quarantine` directory within `data_dir`.
 pub fn quarantine_in(data_dir: &Path) -> PathBuf {
-    data_dir.join(ASIDE_FOLDER)
+    data_dir.join(QUARANTINE_DIR)
 }
 
 /// Whether an entry may hold the only copy of records. False for old metadata, and for the output

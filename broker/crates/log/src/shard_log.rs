@@ -14,15 +14,15 @@ use futures_util::future::LocalBoxFuture;
 use super::canary::{Canary, is_planted};
 use super::checkpoint::Checkpointer;
 use super::compaction::Compaction;
-use super::journal::{Commit, JournalFiles};
+use super::journal::{GroupCommitter, JournalFiles};
 use super::partition::{OpenLogs, PartitionLog, folder, write_out_large_tails};
 use super::paths::{DATA_FOLDER, JOURNAL_FOLDER};
-use super::resources::{Lending, LogStats, Resources, UnderWay, failure_mark};
+use super::resources::{FetchMemory, LogStats, Resources, TaskTracker, failure_marker};
 use super::segments::Segments;
-use super::{Generation, LogError, LogFailure, LogOptions, Room};
+use super::{Generation, LogError, LogFailure, LogOptions, MemoryWait};
 
 /// How often a replica's removal checks whether its checkpoint is blocked on a full disk.
-const LOOK_FOR_ROOM: Duration = Duration::from_secs(1);
+const DISK_FULL_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The logs of one shard. Clones are cheap and share the same state.
 #[derive(Clone)]
@@ -34,12 +34,12 @@ pub struct ShardLog {
 struct Parts {
     compaction: Compaction,
     checkpointer: Rc<Checkpointer>,
-    commit: Rc<Commit>,
+    commit: Rc<GroupCommitter>,
     journal: Rc<JournalFiles>,
     logs: Rc<OpenLogs>,
     segments: Rc<Segments>,
     resources: Rc<Resources>,
-    deletions: UnderWay,
+    deletions: TaskTracker,
 }
 
 impl ShardLog {
@@ -76,10 +76,10 @@ impl ShardLog {
         let journal = Rc::new(journal.await?);
         let segments = Segments::new(&resources);
         let logs = Rc::new(OpenLogs::default());
-        resources.disk_room.hold_reserve().await?;
+        resources.disk_space.hold_reserve().await?;
         let checkpointer = Checkpointer::new(&resources, &segments, &logs, &journal);
         let compaction = Compaction::new(&resources, &segments, &logs);
-        let commit = Commit::new(&resources, &logs, &journal).await;
+        let commit = GroupCommitter::new(&resources, &logs, &journal).await;
         let parts = Rc::new(Parts {
             compaction,
             checkpointer,
@@ -88,7 +88,7 @@ impl ShardLog {
             logs,
             segments,
             resources,
-            deletions: UnderWay::default(),
+            deletions: TaskTracker::default(),
         });
         let shard_log = ShardLog { parts };
         shard_log.start_tasks();
@@ -113,7 +113,7 @@ impl ShardLog {
         tasks.spawn(Rc::clone(checkpointer).write_when_due());
         tasks.spawn(Rc::clone(&segments.removal).run());
         tasks.spawn(wake_all_at_the_end(Rc::clone(&self.parts)));
-        tasks.spawn(failure_mark::leave_at_failure(Rc::clone(resources)));
+        tasks.spawn(failure_marker::leave_at_failure(Rc::clone(resources)));
     }
 
     /// Deletes a partition: journals the deletion, then removes its files. During shutdown this is
@@ -131,7 +131,7 @@ impl ShardLog {
             return Ok(());
         };
         log.mark_deleted();
-        let has_room = || resources.disk_room.missing_for_checkpoint().is_none();
+        let has_room = || resources.disk_space.blocked_checkpoint_path().is_none();
         resources.commits.record_deletion(id, has_room).await?;
         // Wait before taking the checkpoint lock: the compaction may itself be waiting for a
         // checkpoint, through memory or a truncation.
@@ -164,7 +164,7 @@ impl ShardLog {
     /// removed. If the disk is too full for that, the files are removed first to free space; no
     /// append is accepted until the checkpoint is written.
     #[doc(hidden)]
-    pub fn give_up_partition<'a>(
+    pub fn remove_replica<'a>(
         &'a self,
         id: TopicPartition,
         folder: &'a str,
@@ -205,7 +205,7 @@ impl ShardLog {
         }
         // That group may have bypass writes to the partition's segments.
         resources.commits.flush_through(last_group).await?;
-        self.checkpoint_if_room().await?;
+        self.checkpoint_unless_disk_full().await?;
         if let Some(log) = &log {
             log.compaction.ended().await;
             drop(resources.checkpoints.turn().await);
@@ -215,13 +215,13 @@ impl ShardLog {
 
     /// Waits for a checkpoint, unless the disk is too full for one: the caller may be blocking the
     /// deletion that frees space.
-    pub(super) async fn checkpoint_if_room(&self) -> Result<(), LogFailure> {
+    pub(super) async fn checkpoint_unless_disk_full(&self) -> Result<(), LogFailure> {
         let resources = self.resources();
         let mut checkpoint = pin!(resources.checkpoints.anew());
         loop {
-            match timeout(LOOK_FOR_ROOM, checkpoint.as_mut()).await {
+            match timeout(DISK_FULL_POLL_INTERVAL, checkpoint.as_mut()).await {
                 Ok(written) => return written,
-                Err(_) if resources.disk_room.missing_for_checkpoint().is_some() => return Ok(()),
+                Err(_) if resources.disk_space.blocked_checkpoint_path().is_some() => return Ok(()),
                 Err(_) => {}
             }
         }
@@ -255,7 +255,7 @@ impl ShardLog {
     #[doc(hidden)]
     pub async fn failed(&self) -> LogFailure {
         let end = &self.resources().end;
-        end.comes().await;
+        end.wait_stopped().await;
         end.failure().unwrap_or_else(LogFailure::closed)
     }
 
@@ -282,7 +282,7 @@ impl ShardLog {
 
     /// Whether memory pinned by fetches is blocking another fetch or an append.
     #[doc(hidden)]
-    pub fn is_lent_memory_awaited(&self) -> bool {
+    pub fn is_fetch_memory_contended(&self) -> bool {
         let Resources {
             lending, memory, ..
         } = &**self.resources();
@@ -310,18 +310,18 @@ impl ShardLog {
 
     /// The shard's fetch memory limit.
     #[inline]
-    pub fn lending(&self) -> &Lending {
+    pub fn lending(&self) -> &FetchMemory {
         &self.resources().lending
     }
 
     /// Acquires memory for a copy of fetched bytes. Returns `None` if the logs have stopped or the
     /// reader does not wait; then only its fetch permit bounds the copy.
     #[doc(hidden)]
-    pub async fn charge(&self, bytes: usize, room: Room) -> Option<Charge> {
+    pub async fn charge(&self, bytes: usize, room: MemoryWait) -> Option<Charge> {
         let memory = &self.resources().memory;
         match room {
-            Room::Awaited => memory.charge_read(bytes).await,
-            Room::IfFree => memory.reads.charge(bytes).ok(),
+            MemoryWait::Awaited => memory.charge_read(bytes).await,
+            MemoryWait::IfFree => memory.reads.charge(bytes).ok(),
         }
     }
 
@@ -331,7 +331,7 @@ impl ShardLog {
     pub fn keep_manifests(&self) {
         let checkpoints = &self.resources().checkpoints;
         if !checkpoints.keep_manifests.replace(true) && self.logs().len() > 0 {
-            checkpoints.ask();
+            checkpoints.request();
         }
     }
 
@@ -394,18 +394,18 @@ impl ShardLog {
 
     /// The file that could not be allocated, while appends are rejected for a full disk.
     pub fn short_of_room_for(&self) -> Option<PathBuf> {
-        self.resources().disk_room.missing_for()
+        self.resources().disk_space.blocked_path()
     }
 
     /// Appends rejected since startup because the disk was full.
     pub fn refused_for_room(&self) -> u64 {
-        self.resources().disk_room.refused()
+        self.resources().disk_space.refused()
     }
 
     /// Whether there is space for a small file or a new segment.
     #[doc(hidden)]
     pub async fn has_room(&self) -> bool {
-        self.resources().disk_room.has_some().await
+        self.resources().disk_space.has_free_space().await
     }
 
     /// Whether appends are, or would be, rejected for a full disk.
@@ -440,7 +440,7 @@ impl ShardLog {
     pub fn close(&self) -> LocalBoxFuture<'_, Result<(), LogError>> {
         Box::pin(async move {
             let resources = self.resources();
-            if resources.end.has_come() && resources.end.failure().is_none() {
+            if resources.end.is_stopped() && resources.end.failure().is_none() {
                 return Ok(());
             }
             self.begin_close();
@@ -448,7 +448,7 @@ impl ShardLog {
             self.parts.deletions.ended().await;
             let closed = self.parts.checkpointer.write_last().await;
             resources.end.close();
-            if !is_planted(Canary::CheckpointBehindTheLast) {
+            if !is_planted(Canary::CheckpointAfterFinal) {
                 resources.tasks.ended().await;
             }
             for log in self.logs().take() {
@@ -465,7 +465,7 @@ impl ShardLog {
 /// Prepares the remaining journal files in the background.
 async fn prepare_journal(resources: Rc<Resources>, journal: Rc<JournalFiles>) {
     for index in 1..resources.options.journal.files {
-        if resources.end.has_come() {
+        if resources.end.is_stopped() {
             return;
         }
         let prepared = journal.prepare(&resources.memory.journal, index).await;
@@ -478,7 +478,7 @@ async fn prepare_journal(resources: Rc<Resources>, journal: Rc<JournalFiles>) {
 
 /// Wakes all tasks and waiters once the logs have stopped.
 async fn wake_all_at_the_end(parts: Rc<Parts>) {
-    parts.resources.end.comes().await;
+    parts.resources.end.wait_stopped().await;
     parts.resources.wake_all();
     parts.journal.wake();
     parts.segments.removal.wake();

@@ -94,17 +94,17 @@ impl MetadataImage {
             }
             MetadataRecord::FeatureLevelRaised { level } => {
                 self.feature_level = self.feature_level.max(*level);
-                self.settle_defaults()?;
+                self.refresh_defaults()?;
             }
             MetadataRecord::BrokerRemoved { id } => {
                 let removed = self.brokers.remove(id);
                 removed.ok_or(ApplyError::UnknownBroker { id: *id })?;
                 Arc::make_mut(&mut self.settings).remove(&SettingsOwner::Broker(*id));
-                self.settle_defaults()?;
+                self.refresh_defaults()?;
             }
             MetadataRecord::ClusterDefaultsChanged { settings } => {
                 self.cluster_defaults = Some(settings.clone());
-                self.settle_defaults()?;
+                self.refresh_defaults()?;
             }
             MetadataRecord::TopicCreated {
                 id,
@@ -128,10 +128,10 @@ impl MetadataImage {
                     internal: *internal,
                     config: Arc::clone(&self.topic_defaults.config),
                     configs: configs.clone(),
-                    has_safe_minimum: false,
+                    has_implicit_min_isr: false,
                     partitions: partitions.clone(),
                 };
-                self.topic_defaults.give(&mut topic)?;
+                self.topic_defaults.apply_to(&mut topic)?;
                 Arc::make_mut(&mut self.topic_ids).insert(Arc::clone(&topic.name), *id);
                 self.topics.insert(*id, Arc::new(topic));
             }
@@ -143,7 +143,7 @@ impl MetadataImage {
             }
             MetadataRecord::TopicConfigChanged { id, configs } => {
                 self.topic_mut(*id)?.configs.clone_from(configs);
-                self.settle_topic(*id)?;
+                self.refresh_topic_config(*id)?;
             }
             MetadataRecord::PartitionsAdded {
                 id,
@@ -160,7 +160,7 @@ impl MetadataImage {
                     });
                 }
                 topic.partitions.extend_from_slice(partitions);
-                self.settle_topic(*id)?;
+                self.refresh_topic_config(*id)?;
             }
             MetadataRecord::PartitionsChanged { id, changes } => {
                 change_partitions(self.topic_mut(*id)?, changes)?;
@@ -168,11 +168,11 @@ impl MetadataImage {
                     .iter()
                     .any(|it| it.replicas.is_some() || it.adding.is_some())
                 {
-                    self.settle_topic(*id)?;
+                    self.refresh_topic_config(*id)?;
                 } else if changes.iter().any(|it| it.eligible.is_some()) {
                     // The ELR may have been computed before another record of the same entry
                     // lowered min ISR.
-                    self.topic_mut(*id)?.drop_overtaken_eligible();
+                    self.topic_mut(*id)?.clear_stale_elr();
                 }
             }
             MetadataRecord::LeaderEpochsRaised { id, epochs } => {
@@ -192,7 +192,7 @@ impl MetadataImage {
             MetadataRecord::TopicTombstone { id, deleted_at } => {
                 Arc::make_mut(&mut self.deleted_topics).insert(*id, *deleted_at);
             }
-            MetadataRecord::GroupsLieAsInKafka => self.groups_lie_as_in_kafka = true,
+            MetadataRecord::KafkaGroupPartitioning => self.kafka_group_partitioning = true,
             MetadataRecord::ProducerIdsAllocated { next } => {
                 if *next <= self.next_producer_id {
                     return Err(ApplyError::ProducerIdsTwice {
@@ -209,7 +209,7 @@ impl MetadataImage {
                     false => all.insert(owner.clone(), settings.clone()),
                 };
                 if matches!(owner, SettingsOwner::AllBrokers | SettingsOwner::Broker(_)) {
-                    self.settle_defaults()?;
+                    self.refresh_defaults()?;
                 }
             }
         }
@@ -225,9 +225,9 @@ impl MetadataImage {
     }
 
     /// Recomputes the effective config after the topic's overrides or replication factor change.
-    fn settle_topic(&mut self, id: TopicId) -> Result<(), ApplyError> {
+    fn refresh_topic_config(&mut self, id: TopicId) -> Result<(), ApplyError> {
         let defaults = self.topic_defaults.clone();
-        defaults.give(self.topic_mut(id)?)
+        defaults.apply_to(self.topic_mut(id)?)
     }
 
     fn raise_leader_epochs(&mut self, leader: BrokerId) -> Result<(), ApplyError> {

@@ -50,7 +50,7 @@ enum Kind {
     PartitionsAdded = 10,
     LeaderEpochsRaised = 11,
     SettingsChanged = 12,
-    GroupsLieAsInKafka = 13,
+    KafkaGroupPartitioning = 13,
     BrokerChanged = 14,
     BrokerRemoved = 15,
     PartitionsChanged = 16,
@@ -73,7 +73,7 @@ impl Kind {
         Self::PartitionsAdded,
         Self::LeaderEpochsRaised,
         Self::SettingsChanged,
-        Self::GroupsLieAsInKafka,
+        Self::KafkaGroupPartitioning,
         Self::BrokerChanged,
         Self::BrokerRemoved,
         Self::PartitionsChanged,
@@ -195,7 +195,7 @@ fn write_body(record: &MetadataRecord, out: &mut Writer<'_>) -> Kind {
             out.i64(*deleted_at);
             Kind::TopicTombstone
         }
-        MetadataRecord::GroupsLieAsInKafka => Kind::GroupsLieAsInKafka,
+        MetadataRecord::KafkaGroupPartitioning => Kind::KafkaGroupPartitioning,
         MetadataRecord::ProducerIdsAllocated { next } => {
             out.i64(next.get());
             Kind::ProducerIdsAllocated
@@ -333,7 +333,7 @@ fn read_body(
             id: body.topic_id()?,
             deleted_at: body.i64("offset")?,
         },
-        Kind::GroupsLieAsInKafka => MetadataRecord::GroupsLieAsInKafka,
+        Kind::KafkaGroupPartitioning => MetadataRecord::KafkaGroupPartitioning,
         Kind::ProducerIdsAllocated => MetadataRecord::ProducerIdsAllocated {
             next: body.producer_id()?,
         },

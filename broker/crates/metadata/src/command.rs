@@ -10,8 +10,8 @@ use corelog_protocol::{BrokerId, ErrorCode, LeaderEpoch, PartitionIndex, Produce
 use serde::{Deserialize, Serialize};
 
 pub use self::replicas::{
-    Drain, Drained, Elected, Election, InSyncProposal, LogOfReplica, NamedPartition, Reassigned,
-    Reassignment, SeenPartition,
+    Drain, Drained, Elected, Election, IsrProposal, NamedPartition, PartitionEpochs, Reassigned,
+    Reassignment, ReplicaLogInfo,
 };
 use crate::{Incarnation, SettingsOwner, is_internal};
 
@@ -62,12 +62,12 @@ pub enum Command {
     /// match, the partition epoch is bumped even when nothing else changes, so a new image resolves
     /// every proposal.
     ChangeInSync {
-        proposals: Vec<InSyncProposal>,
+        proposals: Vec<IsrProposal>,
     },
     /// Completes leader transfers: each leader has paused produces, and its `successor` has caught
     /// up.
     HandedOver {
-        partitions: Vec<SeenPartition>,
+        partitions: Vec<PartitionEpochs>,
     },
     /// Reports corrupt replicas. Each loses leadership and leaves the ISR and ELR, unless no other
     /// replica has all committed records. The leader epoch is bumped to invalidate the progress
@@ -83,7 +83,7 @@ pub enum Command {
         broker: BrokerId,
         /// The reporting incarnation. A later one may have different files.
         incarnation: Incarnation,
-        logs: Vec<LogOfReplica>,
+        logs: Vec<ReplicaLogInfo>,
     },
     ElectLeaders {
         /// `None`: every partition that needs an election.

@@ -13,9 +13,12 @@ use super::{ApplyError, MetadataImage, SettingsOwner, TopicImage, is_internal};
 
 /// If `min.insync.replicas` is not set anywhere, partitions with at least this many replicas use
 /// [`IMPLICIT_MIN_ISR`]. Otherwise one broker alone could acknowledge acks=all.
-pub(super) const SAFE_FACTOR: usize = 3;
-const SAFE_MINIMUM: u16 = 2;
-const _: () = assert!(SAFE_FACTOR > SAFE_MINIMUM as usize, "the implicit min ISR tolerates one stopped broker");
+pub(super) const IMPLICIT_MIN_ISR_FACTOR: usize = 3;
+const IMPLICIT_MIN_ISR: u16 = 2;
+const _: () = assert!(
+    IMPLICIT_MIN_ISR_FACTOR > IMPLICIT_MIN_ISR as usize,
+    "the implicit min ISR tolerates one stopped broker"
+);
 
 /// The topic defaults in this broker's static config.
 #[derive(Clone, PartialEq, Debug)]
@@ -33,8 +36,8 @@ pub(super) struct TopicDefaults {
 }
 
 impl From<&BrokerDefaults> for TopicDefaults {
-    fn from(started_with: &BrokerDefaults) -> Self {
-        Self::new(Arc::clone(&started_with.topics), false)
+    fn from(static_defaults: &BrokerDefaults) -> Self {
+        Self::new(Arc::clone(&static_defaults.topics), false)
     }
 }
 
@@ -47,21 +50,21 @@ impl TopicDefaults {
     }
 
     /// Computes the topic's effective config.
-    pub(super) fn give(&self, topic: &mut TopicImage) -> Result<(), ApplyError> {
+    pub(super) fn apply_to(&self, topic: &mut TopicImage) -> Result<(), ApplyError> {
         topic.config = resolve(&self.config, &topic.name, &topic.configs)?;
-        let minimum = self.safe_minimum(&topic.configs, topic.replication_factor());
-        topic.has_safe_minimum = minimum.is_some();
+        let minimum = self.implicit_min_isr(&topic.configs, topic.replication_factor());
+        topic.has_implicit_min_isr = minimum.is_some();
         if let Some(minimum) = minimum {
             Arc::make_mut(&mut topic.config).min_insync_replicas = minimum;
         }
-        topic.drop_overtaken_eligible();
+        topic.clear_stale_elr();
         Ok(())
     }
 
     /// The value that replaces the built-in `min.insync.replicas`, if any.
-    fn safe_minimum(&self, configs: &Settings, replication_factor: usize) -> Option<u16> {
+    fn implicit_min_isr(&self, configs: &Settings, replication_factor: usize) -> Option<u16> {
         let is_set = self.has_minimum || configs.contains_key(MIN_IN_SYNC);
-        (!is_set && replication_factor >= SAFE_FACTOR).then_some(SAFE_MINIMUM)
+        (!is_set && replication_factor >= IMPLICIT_MIN_ISR_FACTOR).then_some(IMPLICIT_MIN_ISR)
     }
 }
 
@@ -83,7 +86,7 @@ impl Default for BrokerDefaults {
 impl MetadataImage {
     /// The dynamic value of one of this broker's configs, if set.
     pub fn changed(&self, name: &str) -> Option<&str> {
-        let own = SettingsOwner::Broker(self.started_with.broker);
+        let own = SettingsOwner::Broker(self.static_defaults.broker);
         let mut owners = [&own, &SettingsOwner::AllBrokers].into_iter();
         owners.find_map(|owner| Some(self.settings(owner).get(name)?.as_str()))
     }
@@ -96,12 +99,12 @@ impl MetadataImage {
 
     /// This broker's static configs that the cluster-wide defaults override, as `name=value` with
     /// the effective value.
-    pub fn overruled_defaults(&self) -> Vec<String> {
+    pub fn overridden_defaults(&self) -> Vec<String> {
         let Some(cluster) = &self.cluster_defaults else {
             return Vec::new();
         };
         let in_force = TopicConfig::default().with_changed(cluster);
-        let differing = differences(&in_force, &self.started_with.topics);
+        let differing = differences(&in_force, &self.static_defaults.topics);
         differing
             .map(|(name, value)| format!("{name}={value}"))
             .collect()
@@ -120,13 +123,13 @@ impl MetadataImage {
         });
         let for_all = match &self.cluster_defaults {
             Some(cluster) => TopicConfig::default().with_changed(cluster),
-            None => TopicConfig::clone(&self.started_with.topics),
+            None => TopicConfig::clone(&self.static_defaults.topics),
         };
         let for_all = for_all.with_changed(layers[0]);
         let mut own = for_all.with_changed(layers[1]);
         // The controller and every leader must agree on min ISR, or ELR members could lack
         // committed records.
-        if self.replicates() {
+        if self.supports_replication() {
             own.min_insync_replicas = for_all.min_insync_replicas;
         }
         own
@@ -142,7 +145,7 @@ impl MetadataImage {
         let mut described = self.topic_defaults().describe(configs);
         let minimum = self
             .topic_defaults
-            .safe_minimum(configs, replication_factor);
+            .implicit_min_isr(configs, replication_factor);
         let setting = described.iter_mut().find(|it| it.name == MIN_IN_SYNC);
         if let Some((setting, minimum)) = setting.zip(minimum) {
             setting.value = minimum.to_string();
@@ -157,8 +160,8 @@ impl MetadataImage {
     }
 
     /// Recomputes this broker's topic defaults, and every topic's effective config.
-    pub(super) fn settle_defaults(&mut self) -> Result<(), ApplyError> {
-        let defaults = self.defaults_with(self.started_with.broker, &BTreeMap::new());
+    pub(super) fn refresh_defaults(&mut self) -> Result<(), ApplyError> {
+        let defaults = self.defaults_with(self.static_defaults.broker, &BTreeMap::new());
         let for_all = self.settings(&SettingsOwner::AllBrokers);
         let names = |settings: &Settings| settings.contains_key(MIN_IN_SYNC);
         let names_minimum = names(for_all) || self.cluster_defaults().is_some_and(names);
@@ -168,7 +171,7 @@ impl MetadataImage {
         }
         self.topic_defaults = defaults;
         for topic in self.topics.values_mut().map(Arc::make_mut) {
-            self.topic_defaults.give(topic)?;
+            self.topic_defaults.apply_to(topic)?;
         }
         Ok(())
     }

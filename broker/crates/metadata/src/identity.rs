@@ -75,11 +75,11 @@ impl fmt::Display for Incarnation {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct LastRun {
     pub incarnation: Incarnation,
-    pub end: RunEnd,
+    pub end: ShutdownKind,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum RunEnd {
+pub enum ShutdownKind {
     /// A clean shutdown: everything was fsynced.
     Stopped,
     /// The process died, but the kernel kept running.
@@ -88,7 +88,7 @@ pub enum RunEnd {
     PowerLost,
 }
 
-impl RunEnd {
+impl ShutdownKind {
     /// Whether records written at `durability` survive this kind of shutdown.
     pub fn keeps(self, durability: Durability) -> bool {
         match durability {

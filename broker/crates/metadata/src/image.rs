@@ -30,7 +30,7 @@ pub struct MetadataImage {
     pub next_producer_id: ProducerId,
     /// Whether groups map to partitions as in Kafka: see
     /// [`MetadataRecord::KafkaGroupPartitioning`].
-    pub groups_lie_as_in_kafka: bool,
+    pub kafka_group_partitioning: bool,
     pub(super) topics: BTreeMap<TopicId, Arc<TopicImage>>,
     pub(super) topic_ids: Arc<BTreeMap<Arc<str>, TopicId>>,
     /// Tombstones of topics that a journal may still reference, with the offset of each deletion.
@@ -39,13 +39,13 @@ pub struct MetadataImage {
     pub(super) settings: Arc<BTreeMap<SettingsOwner, Settings>>,
     /// `None` until a second broker registers. A single broker uses its static config.
     pub(super) cluster_defaults: Option<Settings>,
-    pub(super) started_with: BrokerDefaults,
+    pub(super) static_defaults: BrokerDefaults,
     pub(super) topic_defaults: TopicDefaults,
 }
 
 impl MetadataImage {
     /// The image before the first record.
-    pub fn empty(started_with: BrokerDefaults) -> Self {
+    pub fn empty(static_defaults: BrokerDefaults) -> Self {
         Self {
             offset: -1,
             epoch: 0,
@@ -53,14 +53,14 @@ impl MetadataImage {
             feature_level: FIRST_LEVEL,
             brokers: BTreeMap::new(),
             next_producer_id: ProducerId::ZERO,
-            groups_lie_as_in_kafka: false,
+            kafka_group_partitioning: false,
             topics: BTreeMap::new(),
             topic_ids: Arc::default(),
             deleted_topics: Arc::default(),
             settings: Arc::default(),
             cluster_defaults: None,
-            topic_defaults: TopicDefaults::from(&started_with),
-            started_with,
+            topic_defaults: TopicDefaults::from(&static_defaults),
+            static_defaults,
         }
     }
 
@@ -75,13 +75,13 @@ impl MetadataImage {
     }
 
     /// Whether a replica that caught up under `broker_epoch` may join an ISR (KIP-903).
-    pub fn may_join(&self, broker: BrokerId, broker_epoch: i64) -> bool {
+    pub fn may_join_isr(&self, broker: BrokerId, broker_epoch: i64) -> bool {
         let broker = self.brokers.get(&broker);
         broker.is_some_and(|it| it.broker_epoch == broker_epoch && !it.fenced && !it.stopping)
     }
 
     /// Whether the feature level allows more than one replica per partition.
-    pub fn replicates(&self) -> bool {
+    pub fn supports_replication(&self) -> bool {
         self.feature_level >= REPLICATION_LEVEL
     }
 
@@ -201,8 +201,8 @@ impl MetadataImage {
                 next: self.next_producer_id,
             },
         );
-        let groups = self.groups_lie_as_in_kafka;
-        let groups = groups.then_some(MetadataRecord::GroupsLieAsInKafka);
+        let groups = self.kafka_group_partitioning;
+        let groups = groups.then_some(MetadataRecord::KafkaGroupPartitioning);
         let settings = self.settings.iter();
         let settings = settings.map(|(owner, settings)| MetadataRecord::SettingsChanged {
             owner: owner.clone(),
@@ -227,9 +227,9 @@ impl MetadataImage {
         offset: i64,
         epoch: i32,
         records: impl IntoIterator<Item = &'a MetadataRecord>,
-        started_with: BrokerDefaults,
+        static_defaults: BrokerDefaults,
     ) -> Result<Self, ApplyError> {
-        let mut image = Self::empty(started_with);
+        let mut image = Self::empty(static_defaults);
         for record in records {
             image.change(offset, record)?;
         }

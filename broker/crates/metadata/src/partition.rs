@@ -40,7 +40,7 @@ pub struct PartitionImage {
     /// The ISR member to which the controller asks the leader to transfer leadership.
     pub successor: Option<BrokerId>,
     /// This epoch began with a leader transfer, so the previous leader has stopped serving.
-    pub is_handed_over: bool,
+    pub is_leader_transferred: bool,
     /// ELR members whose broker has crashed since they were in the ISR. They cannot prove that
     /// their disk lost nothing, so they can lead only after a log comparison.
     pub unverified: Replicas,
@@ -70,7 +70,7 @@ pub struct PartitionChange {
     pub is_recovering: Option<bool>,
     pub successor: Option<Option<BrokerId>>,
     /// Ignored unless `leader` is set.
-    pub is_handed_over: bool,
+    pub is_leader_transferred: bool,
     pub unverified: Option<Replicas>,
     pub last_known_eligible: Option<Replicas>,
     pub log_ends: Option<Vec<LogReport>>,
@@ -93,7 +93,7 @@ impl PartitionImage {
             removing: Replicas::new(),
             recovering_since: None,
             successor: None,
-            is_handed_over: false,
+            is_leader_transferred: false,
             unverified: Replicas::new(),
             last_known_eligible: Replicas::new(),
             log_ends: Vec::new(),
@@ -106,7 +106,7 @@ impl PartitionImage {
         self.replicas.len().saturating_sub(self.adding.len())
     }
 
-    pub fn is_reassigned(&self) -> bool {
+    pub fn is_reassigning(&self) -> bool {
         !self.adding.is_empty() || !self.removing.is_empty()
     }
 
@@ -117,7 +117,7 @@ impl PartitionImage {
     }
 
     /// The replicas that have all committed records.
-    pub fn holders(&self) -> impl Iterator<Item = BrokerId> + Clone {
+    pub fn complete_replicas(&self) -> impl Iterator<Item = BrokerId> + Clone {
         self.in_sync_replicas.iter().chain(&self.eligible).copied()
     }
 
@@ -151,7 +151,7 @@ impl PartitionImage {
         self.leader_epoch = LeaderEpoch::new(self.leader_epoch.get().checked_add(1)?);
         self.partition_epoch = self.partition_epoch.checked_add(1)?;
         self.leader = leader;
-        self.is_handed_over = false;
+        self.is_leader_transferred = false;
         Some(())
     }
 
@@ -165,7 +165,7 @@ impl PartitionImage {
         match change.leader {
             Some(leader) => {
                 self.lead(leader)?;
-                self.is_handed_over = change.is_handed_over;
+                self.is_leader_transferred = change.is_leader_transferred;
             }
             None => self.partition_epoch = self.partition_epoch.checked_add(1)?,
         }
@@ -209,7 +209,7 @@ impl PartitionChange {
             removing: None,
             is_recovering: None,
             successor: None,
-            is_handed_over: false,
+            is_leader_transferred: false,
             unverified: None,
             last_known_eligible: None,
             log_ends: None,
@@ -236,7 +236,7 @@ impl PartitionChange {
             removing: changed(&old.removing, &new.removing),
             is_recovering: recovering_since.map(|since| since.is_some()),
             successor: changed(&old.successor, &new.successor),
-            is_handed_over: is_new_term && new.is_handed_over,
+            is_leader_transferred: is_new_term && new.is_leader_transferred,
             unverified: changed(&old.unverified, &new.unverified),
             last_known_eligible: changed(&old.last_known_eligible, &new.last_known_eligible),
             log_ends: changed(&old.log_ends, &new.log_ends),

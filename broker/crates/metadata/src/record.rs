@@ -39,7 +39,7 @@ pub enum MetadataRecord {
     TopicTombstone { id: TopicId, deleted_at: i64 },
     /// Groups map to `__consumer_offsets` partitions as in Kafka. If the topic was created without
     /// this record, some groups map differently, and keep doing so.
-    GroupsLieAsInKafka,
+    KafkaGroupPartitioning,
     /// A block of producer ids was allocated. Ids below `next` are never allocated again.
     ProducerIdsAllocated { next: ProducerId },
     /// Appends partitions to a topic.

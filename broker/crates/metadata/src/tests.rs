@@ -160,7 +160,10 @@ fn one_of_each_kind() -> Vec<(&'static str, MetadataRecord)> {
                 settings: configs(&[("consumer.session.timeout.ms", "50000")]),
             },
         ),
-        ("groups_lie_as_in_kafka", MetadataRecord::GroupsLieAsInKafka),
+        (
+            "groups_lie_as_in_kafka",
+            MetadataRecord::KafkaGroupPartitioning,
+        ),
     ]
 }
 
@@ -196,7 +199,7 @@ fn assert_as_in_fixture(fixture: &str, records: Vec<(&str, MetadataRecord)>) {
 }
 
 #[test]
-fn a_record_of_a_newer_version_or_an_unknown_kind_is_refused() {
+fn a_record_of_a_newer_version_or_an_unknown_kind_is_rejected() {
     let reseal = |kind: u8, version: u8| {
         let mut bytes = Vec::new();
         encode_record(&MetadataRecord::ControllerStarted { epoch: 1 }, &mut bytes);
@@ -280,13 +283,13 @@ fn topics_get_what_is_set_for_this_broker_and_then_for_all() {
     let index = |image: &MetadataImage| image.topic("orders").unwrap().config.segment_index_bytes;
     let name = "log.index.size.max.bytes";
     let mut image = empty().apply(&[created(TOPIC, "orders", 1)]).unwrap();
-    let started_with = index(&image);
+    let static_defaults = index(&image);
     for (record, expected) in [
         (all(&[(name, "5000")]), ByteSize::bytes(5000)),
         (broker(1, &[(name, "6000")]), ByteSize::bytes(6000)),
         (broker(2, &[(name, "7000")]), ByteSize::bytes(6000)),
         (broker(1, &[("num.io.threads", "2")]), ByteSize::bytes(5000)),
-        (all(&[]), started_with),
+        (all(&[]), static_defaults),
     ] {
         image = image.apply(&[record]).unwrap();
         assert_eq!(index(&image), expected);
@@ -359,7 +362,7 @@ fn added_partitions_follow_those_that_are_there() {
 }
 
 #[test]
-fn records_that_do_not_follow_from_the_image_are_refused() {
+fn records_that_do_not_follow_from_the_image_are_rejected() {
     let image = empty()
         .apply(&[
             MetadataRecord::ClusterFormed {
@@ -518,7 +521,7 @@ fn any_record() -> impl Strategy<Value = MetadataRecord> {
                     partitions,
                 }
             }),
-        Just(MetadataRecord::GroupsLieAsInKafka),
+        Just(MetadataRecord::KafkaGroupPartitioning),
         any_id().prop_map(|id| MetadataRecord::TopicDeleted { id }),
         (any_id(), configs())
             .prop_map(|(id, configs)| MetadataRecord::TopicConfigChanged { id, configs }),
@@ -567,7 +570,7 @@ proptest! {
     }
 
     #[test]
-    fn a_cut_record_is_refused(record in any_record(), length: prop::sample::Index) {
+    fn a_cut_record_is_rejected(record in any_record(), length: prop::sample::Index) {
         let mut bytes = Vec::new();
         encode_record(&record, &mut bytes);
         bytes.truncate(length.index(bytes.len()));
@@ -577,7 +580,7 @@ proptest! {
 
     /// A body with a valid checksum and false counts must not cause allocations beyond its size.
     #[test]
-    fn a_sealed_body_of_noise_is_read_or_refused(kind in 0u8..21, version in 1u8..4, body in vec(any::<u8>(), 0..200)) {
+    fn a_sealed_body_of_noise_is_read_or_rejected(kind in 0u8..21, version in 1u8..4, body in vec(any::<u8>(), 0..200)) {
         let mut bytes = (body.len() as u32).to_le_bytes().to_vec();
         let mut checked = vec![kind, version];
         checked.extend(&body);

@@ -7,7 +7,7 @@ use corelog_config::TopicConfig;
 use corelog_protocol::{PartitionIndex, TopicId};
 
 use super::PartitionImage;
-use super::defaults::SAFE_FACTOR;
+use super::defaults::IMPLICIT_MIN_ISR_FACTOR;
 
 /// One topic.
 #[derive(Clone, PartialEq, Debug)]
@@ -22,7 +22,7 @@ pub struct TopicImage {
     pub config: Arc<TopicConfig>,
     /// `min.insync.replicas` is not set anywhere, so the value in `config` applies only to
     /// partitions with enough replicas.
-    pub(super) has_safe_minimum: bool,
+    pub(super) has_implicit_min_isr: bool,
     /// By partition index.
     pub partitions: Vec<PartitionImage>,
 }
@@ -69,12 +69,12 @@ impl TopicImage {
 
     /// Whether min ISR equals a replication factor above 1, so that one stopped broker blocks all
     /// acks=all produces.
-    pub fn needs_all_of(&self, factor: usize) -> bool {
+    pub fn min_isr_requires_all(&self, factor: usize) -> bool {
         factor > 1 && self.min_in_sync_of(factor) >= factor
     }
 
     fn min_in_sync_of(&self, factor: usize) -> usize {
-        if self.has_safe_minimum && factor < SAFE_FACTOR {
+        if self.has_implicit_min_isr && factor < IMPLICIT_MIN_ISR_FACTOR {
             return 1;
         }
         let wanted = usize::from(self.config.min_insync_replicas);
@@ -83,7 +83,7 @@ impl TopicImage {
 
     /// Clears the ELR of partitions that meet min ISR, since their high watermark advances without
     /// its members.
-    pub(super) fn drop_overtaken_eligible(&mut self) {
+    pub(super) fn clear_stale_elr(&mut self) {
         for at in 0..self.partitions.len() {
             let partition = &self.partitions[at];
             if partition.in_sync_replicas.len() >= self.min_in_sync(partition) {

@@ -12,8 +12,8 @@ use corelog_runtime::{Instant, Semaphore};
 
 /// How long it is cached that a source address does, or does not, belong to a node. The negative
 /// TTL also limits how often unknown clients can trigger DNS lookups.
-const KNOWN_FOR: Duration = Duration::from_secs(60);
-const UNKNOWN_FOR: Duration = Duration::from_secs(1);
+const POSITIVE_TTL: Duration = Duration::from_secs(60);
+const NEGATIVE_TTL: Duration = Duration::from_secs(1);
 
 pub(super) struct Addresses {
     listed: ClusterNodes,
@@ -76,8 +76,8 @@ impl Addresses {
         let _turn = self.resolving.acquire(1).await;
         if let Some((asked, found)) = &mut *self.resolved.borrow_mut() {
             match found.contains(&source) {
-                true if asked.elapsed() < KNOWN_FOR => return true,
-                false if asked.elapsed() < UNKNOWN_FOR => return false,
+                true if asked.elapsed() < POSITIVE_TTL => return true,
+                false if asked.elapsed() < NEGATIVE_TTL => return false,
                 // Update before the lookup, in case the caller is cancelled during it.
                 _ => *asked = corelog_runtime::now(),
             }

@@ -23,12 +23,12 @@ pub const IDENTIFY: u16 = 20;
 
 /// The thread of a node that serves a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Seat {
+pub enum Endpoint {
     Metadata,
     Shard(ShardId),
 }
 
-impl Seat {
+impl Endpoint {
     pub(super) fn shard(self) -> Option<ShardId> {
         match self {
             Self::Metadata => None,
@@ -47,7 +47,7 @@ pub enum LinkError {
     NotSent(String),
     /// The handshake or the request was rejected. A retry fails too until the cause is fixed.
     #[error("{0}")]
-    TurnedAway(String),
+    Rejected(String),
     /// The request was sent, but the connection closed or the response was invalid.
     #[error("the response was lost: {0}")]
     Closed(String),
@@ -74,19 +74,19 @@ pub struct Request {
 pub struct Reply(pub(super) Result<Vec<u8>, ErrorResponse>);
 
 /// The only error code that means that the request was executed.
-pub(super) const ANSWER_LOST: ErrorCode = ErrorCode::UnknownServerError;
+pub(super) const RESPONSE_LOST: ErrorCode = ErrorCode::UnknownServerError;
 
 impl Request {
     /// Decodes the request as `C`, runs the handler, and encodes its response.
-    pub async fn answer<C: Call>(self, carry_out: impl AsyncFnOnce(C) -> C::Answer) -> Reply {
+    pub async fn answer<C: Call>(self, handler: impl AsyncFnOnce(C) -> C::Answer) -> Reply {
         assert_eq!(self.kind, C::KIND, "a request is read by its kind");
         let Self { kind, body } = self;
         let call = decode(&body);
         drop(body);
         match call {
-            Ok(call) => match encode(&carry_out(call).await) {
+            Ok(call) => match encode(&handler(call).await) {
                 Ok(answer) => Reply(Ok(answer)),
-                Err(why) => Reply::error(ANSWER_LOST, why),
+                Err(why) => Reply::error(RESPONSE_LOST, why),
             },
             Err(why) => Reply::error(
                 ErrorCode::InvalidRequest,
@@ -96,17 +96,17 @@ impl Request {
     }
 
     /// Responds with BROKER_NOT_AVAILABLE.
-    pub fn too_early(self, why: &str) -> Reply {
+    pub fn not_ready(self, why: &str) -> Reply {
         Reply::error(ErrorCode::BrokerNotAvailable, why.to_owned())
     }
 
     /// Responds with UNSUPPORTED_VERSION, for a kind that this endpoint does not serve.
     pub fn unknown(self) -> Reply {
-        let words = format!(
+        let reason = format!(
             "calls of kind {} are unknown here: {SAME_VERSION}",
             self.kind
         );
-        Reply::error(ErrorCode::UnsupportedVersion, words)
+        Reply::error(ErrorCode::UnsupportedVersion, reason)
     }
 }
 
@@ -134,4 +134,3 @@ pub(super) fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, rmp_serde::d
     reader.set_max_depth(64);
     T::deserialize(&mut reader)
 }
-

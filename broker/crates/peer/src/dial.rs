@@ -11,8 +11,8 @@ use corelog_protocol::BrokerId;
 use corelog_runtime::{Connection, WriteHalf};
 
 use super::addresses::resolve;
-use super::call::{LinkError, Seat};
-use super::greeting::{GREETING_TIMEOUT, Greeting, Unwelcome};
+use super::call::{Endpoint, LinkError};
+use super::handshake::{HANDSHAKE_TIMEOUT, Handshake, HandshakeError};
 use super::node::Node;
 use super::wire::{self, Reader};
 
@@ -20,16 +20,16 @@ use super::wire::{self, Reader};
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The target of an outgoing connection.
-pub(super) struct Callee {
+pub(super) struct Dialer {
     pub(super) node: Rc<Node>,
     /// `None` accepts any node.
     pub(super) to: Option<BrokerId>,
-    pub(super) seat: Seat,
+    pub(super) endpoint: Endpoint,
     /// Tried in order. Never empty.
     pub(super) addresses: Vec<ListenAddress>,
 }
 
-impl Callee {
+impl Dialer {
     /// If all addresses fail, prefers the first error other than "connection refused".
     pub(super) async fn dial(&self) -> Result<(Reader, WriteHalf), LinkError> {
         assert!(!self.addresses.is_empty(), "the target has an address");
@@ -49,10 +49,10 @@ impl Callee {
                 }
             }
         }
-        let telling = failures
+        let informative = failures
             .into_iter()
             .find(|it| !matches!(it, LinkError::Refused(_)));
-        Err(telling.unwrap_or_else(|| LinkError::Refused(self.addresses[0].clone())))
+        Err(informative.unwrap_or_else(|| LinkError::Refused(self.addresses[0].clone())))
     }
 
     async fn dial_at(
@@ -75,23 +75,28 @@ impl Callee {
             }
         };
         let (mut reader, mut writer) = wire::split(socket, BytesMut::new());
-        let greeting = Greeting {
+        let handshake = Handshake {
             node: &self.node,
             reader: &mut reader,
             writer: &mut writer,
         };
-        match corelog_runtime::timeout(GREETING_TIMEOUT, greeting.offer(self.to, self.seat)).await {
+        match corelog_runtime::timeout(
+            HANDSHAKE_TIMEOUT,
+            handshake.initiate(self.to, self.endpoint),
+        )
+        .await
+        {
             Ok(Ok(())) => Ok((reader, writer)),
-            Ok(Err(Unwelcome::TurnedAway(why))) => {
+            Ok(Err(HandshakeError::Rejected(why))) => {
                 self.node
                     .warn(format!("no link to {address}: {}", why.message));
-                Err(LinkError::TurnedAway(why.message))
+                Err(LinkError::Rejected(why.message))
             }
-            Ok(Err(Unwelcome::Broken(broken))) => Err(LinkError::NotSent(format!(
+            Ok(Err(HandshakeError::ConnectionError(broken))) => Err(LinkError::NotSent(format!(
                 "handshake failed, perhaps because this is not the port of `listen` or `peer.listen`: {broken}"
             ))),
             Err(_) => Err(LinkError::NotSent(format!(
-                "no handshake within {GREETING_TIMEOUT:?}"
+                "no handshake within {HANDSHAKE_TIMEOUT:?}"
             ))),
         }
     }

@@ -15,22 +15,22 @@
 mod addresses;
 mod call;
 mod dial;
-mod door;
-mod greeting;
+mod handshake;
 mod link;
 mod node;
+mod peer_acceptor;
 mod peers;
+mod pending_connections;
 mod serve;
 mod stream;
 #[cfg(test)]
 mod tests;
-mod waiting_room;
 mod wire;
 
-pub use call::{Call, IDENTIFY, LinkError, Reply, Request, Seat};
-pub use door::{Arrivals, Door, accept, door};
+pub use call::{Call, Endpoint, IDENTIFY, LinkError, Reply, Request};
+pub use peer_acceptor::{IncomingConnections, PeerAcceptor, accept, peer_acceptor};
 pub use peers::Peers;
+pub use pending_connections::PendingConnections;
 pub use serve::{serve, serve_with_streams};
 pub use stream::{Stream, StreamReader, StreamWriter};
-pub use waiting_room::WaitingRoom;
-pub use wire::Broken;
+pub use wire::ConnectionError;

@@ -16,22 +16,23 @@ use corelog_protocol::native::peers::{PeerAnswer, PeerCall};
 use corelog_runtime::{Instant, Notify, Permit, Semaphore, WriteHalf, oneshot};
 use futures_util::future::{Either, select};
 
-use super::call::{ANSWER_LOST, LinkError};
-use super::dial::Callee;
+use super::call::{LinkError, RESPONSE_LOST};
+use super::dial::Dialer;
 use super::wire::{
-    self, Broken, CALLS, CALLS_PER_CONNECTION, FRAMES_PER_WRITE, MAX_BODY_BYTES, Reader,
+    self, CALL_LIMITS, CALLS_PER_CONNECTION, ConnectionError, FRAMES_PER_WRITE, MAX_BODY_BYTES,
+    Reader,
 };
 
-type Answer = oneshot::Sender<Result<Bytes, LinkError>>;
+type ResponseSender = oneshot::Sender<Result<Bytes, LinkError>>;
 
 pub(super) struct Link {
-    callee: Callee,
-    places: Semaphore,
+    dialer: Dialer,
+    slots: Semaphore,
     /// Limits the bytes of unsent request bodies.
     bytes: Semaphore,
-    waiting: RefCell<VecDeque<Waiting>>,
+    waiting: RefCell<VecDeque<QueuedCall>>,
     /// By correlation id.
-    sent: RefCell<BTreeMap<u32, Sent>>,
+    sent: RefCell<BTreeMap<u32, InFlightCall>>,
     next_id: Cell<u32>,
     /// Counts socket reads, to tell a slow call from a dead connection.
     reads: Cell<u64>,
@@ -47,30 +48,30 @@ enum State {
     Connected,
 }
 
-struct Waiting {
+struct QueuedCall {
     id: u32,
     frame: Bytes,
     deadline: Instant,
     is_sent: Rc<Cell<bool>>,
-    answer: Answer,
-    place: Permit,
+    answer: ResponseSender,
+    slot: Permit,
     bytes: Permit,
 }
 
-struct Sent {
+struct InFlightCall {
     deadline: Instant,
     /// The link's read count when this call was sent.
     reads: u64,
-    answer: Answer,
-    _place: Permit,
+    answer: ResponseSender,
+    _slot: Permit,
 }
 
 impl Link {
-    pub(super) fn new(callee: Callee) -> Rc<Self> {
-        assert!(!callee.addresses.is_empty(), "a link has an address");
+    pub(super) fn new(dialer: Dialer) -> Rc<Self> {
+        assert!(!dialer.addresses.is_empty(), "a link has an address");
         Rc::new(Self {
-            callee,
-            places: Semaphore::new(CALLS_PER_CONNECTION),
+            dialer,
+            slots: Semaphore::new(CALLS_PER_CONNECTION),
             bytes: Semaphore::new(MAX_BODY_BYTES),
             waiting: RefCell::default(),
             sent: RefCell::default(),
@@ -99,17 +100,17 @@ impl Link {
         let is_sent = Rc::<Cell<bool>>::default();
         assert!(body.len() <= MAX_BODY_BYTES, "encoding limits the body");
         let answered = async {
-            let place = self.places.acquire(1).await;
+            let slot = self.slots.acquire(1).await;
             let bytes = self.bytes.acquire(body.len()).await;
             let id = self.next_id.replace(self.next_id.get().wrapping_add(1));
             let (answer, answered) = oneshot::channel();
-            self.waiting.borrow_mut().push_back(Waiting {
+            self.waiting.borrow_mut().push_back(QueuedCall {
                 id,
                 frame: self.frame(id, kind, body),
                 deadline,
                 is_sent: Rc::clone(&is_sent),
                 answer,
-                place,
+                slot,
                 bytes,
             });
             self.changed.notify_waiters();
@@ -132,20 +133,23 @@ impl Link {
     fn frame(&self, id: u32, kind: u16, body: Vec<u8>) -> Bytes {
         let call = PeerCall {
             kind,
-            cluster_id: self.callee.node.cluster_id.borrow().clone(),
+            cluster_id: self.dialer.node.cluster_id.borrow().clone(),
             body_crc: crc32c::crc32c(&body),
         };
         wire::frame(FrameKind::Request, id, &call, &body)
     }
 
     async fn run(self: Rc<Self>) {
-        while self.waiting.borrow().iter().any(Waiting::is_wanted) {
-            assert!(self.sent.borrow().is_empty(), "no call is in flight without a connection");
+        while self.waiting.borrow().iter().any(QueuedCall::is_wanted) {
+            assert!(
+                self.sent.borrow().is_empty(),
+                "no call is in flight without a connection"
+            );
             self.state.set(State::Dialling);
-            match self.callee.dial().await {
+            match self.dialer.dial().await {
                 Ok((reader, writer)) => {
                     self.state.set(State::Connected);
-                    let error = LinkError::Closed(self.carry(reader, writer).await);
+                    let error = LinkError::Closed(self.drive(reader, writer).await);
                     for sent in self.sent.take().into_values() {
                         let _ = sent.answer.send(Err(error.clone()));
                     }
@@ -164,7 +168,7 @@ impl Link {
     /// Drives the connection, and returns why it ended. The poll order matters: a response that has
     /// arrived wins over its deadline, and nothing is written to a connection that is about to be
     /// dropped.
-    async fn carry(&self, reader: Reader, writer: WriteHalf) -> String {
+    async fn drive(&self, reader: Reader, writer: WriteHalf) -> String {
         let (watch, write) = (pin!(self.watch()), pin!(self.write(writer)));
         match select(pin!(self.read(reader)), select(watch, write)).await {
             Either::Left((broken, _)) | Either::Right((Either::Right((broken, _)), _)) => {
@@ -174,26 +178,26 @@ impl Link {
         }
     }
 
-    async fn read(&self, mut reader: Reader) -> Broken {
+    async fn read(&self, mut reader: Reader) -> ConnectionError {
         loop {
-            if let Err(broken) = self.read_answer(&mut reader).await {
+            if let Err(broken) = self.read_response(&mut reader).await {
                 return broken;
             }
         }
     }
 
-    async fn read_answer(&self, reader: &mut Reader) -> Result<(), Broken> {
-        let frame = reader.next(&CALLS, &self.reads).await?;
+    async fn read_response(&self, reader: &mut Reader) -> Result<(), ConnectionError> {
+        let frame = reader.next(&CALL_LIMITS, &self.reads).await?;
         let id = frame.header.correlation_id;
         let answer = match wire::response::<PeerAnswer>(&frame)? {
             Ok(answer) => Ok(wire::body(frame, answer.body_crc)?),
-            Err(error) if error.code == ANSWER_LOST => Err(LinkError::Closed(error.message)),
+            Err(error) if error.code == RESPONSE_LOST => Err(LinkError::Closed(error.message)),
             Err(error) => {
-                self.callee.node.warn(format!(
+                self.dialer.node.warn(format!(
                     "{} rejected a request: {}",
-                    self.callee.addresses[0], error.message
+                    self.dialer.addresses[0], error.message
                 ));
-                Err(LinkError::TurnedAway(error.message))
+                Err(LinkError::Rejected(error.message))
             }
         };
         // The call may have timed out or been cancelled.
@@ -204,7 +208,7 @@ impl Link {
         Ok(())
     }
 
-    async fn write(&self, mut writer: WriteHalf) -> Broken {
+    async fn write(&self, mut writer: WriteHalf) -> ConnectionError {
         loop {
             let frames = self.take_waiting();
             if frames.is_empty() {
@@ -228,14 +232,17 @@ impl Link {
                 continue;
             }
             call.is_sent.set(true);
-            let sent = Sent {
+            let sent = InFlightCall {
                 deadline: call.deadline,
                 reads: self.reads.get(),
                 answer: call.answer,
-                _place: call.place,
+                _slot: call.slot,
             };
             self.sent.borrow_mut().insert(call.id, sent);
-            debug_assert!(self.sent.borrow().len() <= CALLS_PER_CONNECTION, "every call in flight holds a slot");
+            debug_assert!(
+                self.sent.borrow().len() <= CALLS_PER_CONNECTION,
+                "every call in flight holds a slot"
+            );
             frames.push((call.frame, call.bytes));
         }
         frames
@@ -267,7 +274,7 @@ impl Link {
     }
 }
 
-impl Waiting {
+impl QueuedCall {
     fn is_wanted(&self) -> bool {
         !self.answer.is_closed() && corelog_runtime::now() < self.deadline
     }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use corelog_config::{BrokerConfig, Secret};
 use corelog_protocol::BrokerId;
 use corelog_runtime::Instant;
-use corelog_telemetry::log_limit::LogLimit;
+use corelog_telemetry::log_rate_limiter::LogRateLimiter;
 
 use super::addresses::Addresses;
 
@@ -24,8 +24,8 @@ pub(super) struct Node {
     /// The warning about trusting remote nodes without a secret was logged.
     pub(super) has_warned: Cell<bool>,
     /// The warnings logged within [`REPEAT_AFTER`]. The rate limiter bounds their number.
-    told: RefCell<BTreeMap<String, Instant>>,
-    log_limit: RefCell<LogLimit>,
+    logged: RefCell<BTreeMap<String, Instant>>,
+    log_rate_limiter: RefCell<LogRateLimiter>,
 }
 
 impl Node {
@@ -36,8 +36,8 @@ impl Node {
             cluster_id: RefCell::new(config.cluster_id.clone()),
             addresses: Addresses::new(config.cluster_nodes.clone()),
             has_warned: Cell::new(false),
-            told: RefCell::default(),
-            log_limit: RefCell::default(),
+            logged: RefCell::default(),
+            log_rate_limiter: RefCell::default(),
         }
     }
 
@@ -55,15 +55,15 @@ impl Node {
     }
 
     /// Logs a warning, unless it was logged recently.
-    pub(super) fn warn(&self, words: String) {
+    pub(super) fn warn(&self, reason: String) {
         let now = corelog_runtime::now();
-        let mut told = self.told.borrow_mut();
-        told.retain(|_, at| now - *at < REPEAT_AFTER);
-        if !told.contains_key(&words)
-            && let Some(suppressed) = self.log_limit.borrow_mut().allow(now)
+        let mut logged = self.logged.borrow_mut();
+        logged.retain(|_, at| now - *at < REPEAT_AFTER);
+        if !logged.contains_key(&reason)
+            && let Some(suppressed) = self.log_rate_limiter.borrow_mut().allow(now)
         {
-            tracing::warn!(suppressed, "{words}");
-            told.insert(words, now);
+            tracing::warn!(suppressed, "{reason}");
+            logged.insert(reason, now);
         }
     }
 }

@@ -9,18 +9,18 @@ use corelog_config::{BrokerConfig, ListenAddress};
 use corelog_protocol::{BrokerId, ShardId};
 use futures_util::future::LocalBoxFuture;
 
-use super::call::{self, Call, LinkError, Seat};
-use super::dial::Callee;
+use super::call::{self, Call, Endpoint, LinkError};
+use super::dial::Dialer;
 use super::link::Link;
 use super::node::Node;
-use super::serve::Guests;
+use super::serve::InboundLimits;
 use super::stream::Stream;
 
 /// One thread's links to other nodes, and its limits on their incoming connections.
 pub struct Peers {
     pub(super) node: Rc<Node>,
-    pub(super) guests: Guests,
-    links: RefCell<BTreeMap<(BrokerId, Seat), Rc<Link>>>,
+    pub(super) inbound: InboundLimits,
+    links: RefCell<BTreeMap<(BrokerId, Endpoint), Rc<Link>>>,
 }
 
 impl Peers {
@@ -28,7 +28,7 @@ impl Peers {
     pub fn new(config: &BrokerConfig) -> Rc<Self> {
         Rc::new(Self {
             node: Rc::new(Node::new(config)),
-            guests: Guests::default(),
+            inbound: InboundLimits::default(),
             links: RefCell::default(),
         })
     }
@@ -56,11 +56,11 @@ impl Peers {
     pub async fn call<C: Call>(
         &self,
         broker: BrokerId,
-        seat: Seat,
+        endpoint: Endpoint,
         call: &C,
         timeout: Duration,
     ) -> Result<C::Answer, LinkError> {
-        ask(self.link(broker, seat)?, call, timeout).await
+        ask(self.link(broker, endpoint)?, call, timeout).await
     }
 
     /// Sends a request to the metadata thread at `address`, over a one-off connection. Without
@@ -73,10 +73,10 @@ impl Peers {
         call: &C,
         timeout: Duration,
     ) -> Result<C::Answer, LinkError> {
-        let link = Link::new(Callee {
+        let link = Link::new(Dialer {
             node: Rc::clone(&self.node),
             to: broker,
-            seat: Seat::Metadata,
+            endpoint: Endpoint::Metadata,
             addresses: vec![address.clone()],
         });
         link.retire();
@@ -90,32 +90,32 @@ impl Peers {
         shard: ShardId,
     ) -> LocalBoxFuture<'_, Result<Stream, LinkError>> {
         Box::pin(async move {
-            let halves = self.callee(broker, Seat::Shard(shard))?.dial().await?;
+            let halves = self.dialer(broker, Endpoint::Shard(shard))?.dial().await?;
             Ok(Stream::new(broker, halves, true))
         })
     }
 
-    fn link(&self, broker: BrokerId, seat: Seat) -> Result<Rc<Link>, LinkError> {
+    fn link(&self, broker: BrokerId, endpoint: Endpoint) -> Result<Rc<Link>, LinkError> {
         let mut links = self.links.borrow_mut();
-        if let Some(link) = links.get(&(broker, seat)) {
+        if let Some(link) = links.get(&(broker, endpoint)) {
             return Ok(Rc::clone(link));
         }
-        let link = Link::new(self.callee(broker, seat)?);
-        links.insert((broker, seat), Rc::clone(&link));
+        let link = Link::new(self.dialer(broker, endpoint)?);
+        links.insert((broker, endpoint), Rc::clone(&link));
         Ok(link)
     }
 
-    fn callee(&self, broker: BrokerId, seat: Seat) -> Result<Callee, LinkError> {
+    fn dialer(&self, broker: BrokerId, endpoint: Endpoint) -> Result<Dialer, LinkError> {
         let addresses = self.node.addresses.of(broker);
         if addresses.is_empty() {
             return Err(LinkError::NotSent(format!(
                 "node {broker} is neither in `cluster.nodes` nor registered"
             )));
         }
-        Ok(Callee {
+        Ok(Dialer {
             node: Rc::clone(&self.node),
             to: Some(broker),
-            seat,
+            endpoint,
             addresses,
         })
     }

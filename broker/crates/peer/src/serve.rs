@@ -12,47 +12,50 @@ use corelog_runtime::{Permit, Semaphore, WriteHalf, queue};
 use futures_util::future::select;
 
 use super::call::{IDENTIFY, Reply, Request};
-use super::door::Incoming;
-use super::greeting::{Caller, GREETING_TIMEOUT, Greeting, Unwelcome};
+use super::handshake::{Caller, HANDSHAKE_TIMEOUT, Handshake, HandshakeError};
+use super::peer_acceptor::Incoming;
 use super::peers::Peers;
+use super::pending_connections::PendingConnections;
 use super::stream::{STREAM_API, Stream};
-use super::waiting_room::WaitingRoom;
 use super::wire::{
-    self, Broken, CALL_READ_TIMEOUT, CALLS, CALLS_PER_CONNECTION, FRAMES_PER_WRITE, MAX_BODY_BYTES,
-    Reader,
+    self, CALL_LIMITS, CALL_READ_TIMEOUT, CALLS_PER_CONNECTION, ConnectionError, FRAMES_PER_WRITE,
+    MAX_BODY_BYTES, Reader,
 };
 
 /// Handshakes in progress per thread.
-pub(super) const UNGREETED: usize = 128;
+pub(super) const PENDING_HANDSHAKES_MAX: usize = 128;
 /// Connections per thread: one from each thread of each other node. Further ones are closed.
-const GREETED: usize = 4096;
+const CONNECTIONS_MAX: usize = 4096;
 /// Concurrent requests per thread, including those of closed connections. Further ones are
 /// rejected.
 const CALLS_PER_THREAD: usize = 16 * CALLS_PER_CONNECTION;
 /// Bodies up to this size bypass the memory budget, so that votes and heartbeats never wait for
 /// another connection's memory. Only the request count limits them.
 pub(super) const SMALL_BODY_BYTES: usize = 4096;
-const _: () = assert!(SMALL_BODY_BYTES <= MAX_BODY_BYTES, "a small body fits a frame");
+const _: () = assert!(
+    SMALL_BODY_BYTES <= MAX_BODY_BYTES,
+    "a small body fits a frame"
+);
 /// For a caller that may only send `IDENTIFY`.
-const SMALL_CALLS: FrameLimits = FrameLimits {
+const SMALL_CALL_LIMITS: FrameLimits = FrameLimits {
     max_payload: SMALL_BODY_BYTES as u32,
-    ..CALLS
+    ..CALL_LIMITS
 };
 
 /// Per-thread limits on incoming connections and requests.
-pub(super) struct Guests {
-    ungreeted: WaitingRoom,
-    greeted: Semaphore,
+pub(super) struct InboundLimits {
+    unauthenticated: PendingConnections,
+    authenticated: Semaphore,
     calls: Semaphore,
     /// The memory budget for large bodies, held from before the read until the response is ready.
     bytes: Semaphore,
 }
 
-impl Default for Guests {
+impl Default for InboundLimits {
     fn default() -> Self {
         Self {
-            ungreeted: WaitingRoom::default(),
-            greeted: Semaphore::new(GREETED),
+            unauthenticated: PendingConnections::default(),
+            authenticated: Semaphore::new(CONNECTIONS_MAX),
             calls: Semaphore::new(CALLS_PER_THREAD),
             bytes: Semaphore::new(MAX_BODY_BYTES),
         }
@@ -60,7 +63,7 @@ impl Default for Guests {
 }
 
 /// A response frame, and the request's slot on the connection.
-type Answered = (Bytes, Permit);
+type QueuedResponse = (Bytes, Permit);
 
 /// Performs the handshake, then runs each request in its own task, which is never cancelled.
 /// Returns the peer's id when the connection closes, or `None` if the handshake failed.
@@ -69,8 +72,8 @@ pub async fn serve<F: Future<Output = Reply> + 'static>(
     incoming: Incoming,
     handler: impl Fn(Request) -> F,
 ) -> Option<BrokerId> {
-    let (caller, halves, _counted) = greet(&peers, incoming).await?;
-    answer_calls(&peers, caller, halves, handler).await;
+    let (caller, halves, _counted) = accept_handshake(&peers, incoming).await?;
+    serve_calls(&peers, caller, halves, handler).await;
     Some(caller.id)
 }
 
@@ -81,34 +84,40 @@ pub async fn serve_with_streams<F: Future<Output = Reply> + 'static>(
     handler: impl Fn(Request) -> F,
     feed: impl AsyncFnOnce(Stream),
 ) -> Option<BrokerId> {
-    let (caller, mut halves, _counted) = greet(&peers, incoming).await?;
+    let (caller, mut halves, _counted) = accept_handshake(&peers, incoming).await?;
     // On an error, fall through: the request reader hits it again.
-    let first = corelog_runtime::timeout(CALL_READ_TIMEOUT, halves.0.header(&CALLS)).await;
+    let first = corelog_runtime::timeout(CALL_READ_TIMEOUT, halves.0.header(&CALL_LIMITS)).await;
     match first {
-        Ok(Ok(first)) if first.api == STREAM_API && caller.means_this_node => {
+        Ok(Ok(first)) if first.api == STREAM_API && caller.names_this_node => {
             feed(Stream::new(caller.id, halves, false)).await;
         }
-        _ => answer_calls(&peers, caller, halves, handler).await,
+        _ => serve_calls(&peers, caller, halves, handler).await,
     }
     Some(caller.id)
 }
 
 /// Returns the caller, the connection, and its permit under the connection limit.
-async fn greet(peers: &Peers, incoming: Incoming) -> Option<(Caller, (Reader, WriteHalf), Permit)> {
+async fn accept_handshake(
+    peers: &Peers,
+    incoming: Incoming,
+) -> Option<(Caller, (Reader, WriteHalf), Permit)> {
     let source = incoming.socket.peer_addr().ip().to_canonical();
     let socket = incoming.socket.into_connection().ok()?;
     let (mut reader, mut writer) = wire::split(socket, incoming.bytes_read);
-    let counted = peers.guests.greeted.try_acquire(1)?;
-    let greeting = Greeting {
+    let counted = peers.inbound.authenticated.try_acquire(1)?;
+    let handshake = Handshake {
         node: &peers.node,
         reader: &mut reader,
         writer: &mut writer,
     };
-    let greeted = corelog_runtime::timeout(GREETING_TIMEOUT, greeting.answer(incoming.seat));
-    let place = peers.guests.ungreeted.enter(UNGREETED);
-    let caller = match place.during(greeted).await?.ok()? {
+    let authenticated =
+        corelog_runtime::timeout(HANDSHAKE_TIMEOUT, handshake.answer(incoming.endpoint));
+    let slot = peers.inbound.unauthenticated.enter(PENDING_HANDSHAKES_MAX);
+    let caller = match slot.during(authenticated).await?.ok()? {
         Ok(caller) => caller,
-        Err(Unwelcome::Broken(Broken::Closed | Broken::Socket(_))) => return None,
+        Err(HandshakeError::ConnectionError(
+            ConnectionError::Closed | ConnectionError::Socket(_),
+        )) => return None,
         Err(why) => {
             peers
                 .node
@@ -119,7 +128,7 @@ async fn greet(peers: &Peers, incoming: Incoming) -> Option<(Caller, (Reader, Wr
     Some((caller, (reader, writer), counted))
 }
 
-async fn answer_calls<F: Future<Output = Reply> + 'static>(
+async fn serve_calls<F: Future<Output = Reply> + 'static>(
     peers: &Peers,
     caller: Caller,
     (reader, writer): (Reader, WriteHalf),
@@ -127,10 +136,10 @@ async fn answer_calls<F: Future<Output = Reply> + 'static>(
 ) {
     let from = caller.id;
     let (answers, answered) = queue::bounded(CALLS_PER_CONNECTION);
-    let calls = Calls {
+    let calls = InboundCalls {
         peers,
         caller,
-        places: Semaphore::new(CALLS_PER_CONNECTION),
+        slots: Semaphore::new(CALLS_PER_CONNECTION),
         answers,
     };
     let (read, write) = (
@@ -138,7 +147,9 @@ async fn answer_calls<F: Future<Output = Reply> + 'static>(
         pin!(write(writer, answered)),
     );
     match select(read, write).await.factor_first().0 {
-        Broken::Closed | Broken::Socket(_) => tracing::debug!(%from, "a node's connection ends"),
+        ConnectionError::Closed | ConnectionError::Socket(_) => {
+            tracing::debug!(%from, "a node's connection ends")
+        }
         broken => peers
             .node
             .warn(format!("the connection of node {from} is closed: {broken}")),
@@ -146,19 +157,19 @@ async fn answer_calls<F: Future<Output = Reply> + 'static>(
 }
 
 /// Reads one connection's requests, and stops reading while at a limit.
-struct Calls<'a> {
+struct InboundCalls<'a> {
     peers: &'a Peers,
     caller: Caller,
-    places: Semaphore,
-    answers: queue::Sender<Answered>,
+    slots: Semaphore,
+    answers: queue::Sender<QueuedResponse>,
 }
 
-impl Calls<'_> {
+impl InboundCalls<'_> {
     async fn read<F: Future<Output = Reply> + 'static>(
         &self,
         mut reader: Reader,
         handler: impl Fn(Request) -> F,
-    ) -> Broken {
+    ) -> ConnectionError {
         loop {
             if let Err(broken) = self.begin_next(&mut reader, &handler).await {
                 return broken;
@@ -170,14 +181,14 @@ impl Calls<'_> {
         &self,
         reader: &mut Reader,
         handler: impl Fn(Request) -> F,
-    ) -> Result<(), Broken> {
-        reader.begun().await?;
+    ) -> Result<(), ConnectionError> {
+        reader.readable().await?;
         let received = corelog_runtime::timeout(CALL_READ_TIMEOUT, self.receive(reader)).await;
-        let (frame, bytes) = received.map_err(|_| Broken::Unfinished)??;
+        let (frame, bytes) = received.map_err(|_| ConnectionError::Unfinished)??;
         let id = frame.header.correlation_id;
         let call: PeerCall = wire::message(&frame, FrameKind::Request)?;
         let body = wire::body(frame, call.body_crc)?;
-        let place = self.places.acquire(1).await;
+        let slot = self.slots.acquire(1).await;
         let work = self.admit(&call).map(|counted| {
             let kind = call.kind;
             (handler(Request { kind, body }), counted)
@@ -186,53 +197,56 @@ impl Calls<'_> {
         let answer = async move {
             let reply = match work {
                 Ok((work, _counted)) => work.await,
-                Err(refusal) => refusal,
+                Err(rejection) => rejection,
             };
             drop(bytes);
             // The queue has capacity for every slot, so this fails only if the connection has
             // closed.
-            let _ = answers.try_send((frame_of(id, reply), place));
+            let _ = answers.try_send((frame_of(id, reply), slot));
         };
         corelog_runtime::spawn(answer).detach();
         Ok(())
     }
 
     /// Reads the next frame, with the memory permit for its body.
-    async fn receive(&self, reader: &mut Reader) -> Result<(Frame, Option<Permit>), Broken> {
-        let limits = match self.caller.means_this_node {
-            true => &CALLS,
-            false => &SMALL_CALLS,
+    async fn receive(
+        &self,
+        reader: &mut Reader,
+    ) -> Result<(Frame, Option<Permit>), ConnectionError> {
+        let limits = match self.caller.names_this_node {
+            true => &CALL_LIMITS,
+            false => &SMALL_CALL_LIMITS,
         };
         let bytes = match reader.header(limits).await?.payload_length as usize {
             0..=SMALL_BODY_BYTES => None,
-            length => Some(self.peers.guests.bytes.acquire(length).await),
+            length => Some(self.peers.inbound.bytes.acquire(length).await),
         };
         Ok((reader.next(limits, &Cell::new(0)).await?, bytes))
     }
 
     fn admit(&self, call: &PeerCall) -> Result<Permit, Reply> {
-        let Peers { node, guests, .. } = self.peers;
+        let Peers { node, inbound, .. } = self.peers;
         let from = self.caller.id;
-        let refuse = |code, words: String| {
-            node.warn(format!("a request from node {from} is rejected: {words}"));
-            Reply::error(code, words)
+        let reject = |code, reason: String| {
+            node.warn(format!("a request from node {from} is rejected: {reason}"));
+            Reply::error(code, reason)
         };
-        if !self.caller.means_this_node && call.kind != IDENTIFY {
-            let words = format!(
+        if !self.caller.names_this_node && call.kind != IDENTIFY {
+            let reason = format!(
                 "its handshake does not name node {}, so it may only ask who is there: see whether another \
                  program has the port of a node, and passes connections on",
                 node.id
             );
-            return Err(refuse(ErrorCode::ClusterAuthorizationFailed, words));
+            return Err(reject(ErrorCode::ClusterAuthorizationFailed, reason));
         }
         node.check_cluster(from, call.cluster_id.as_deref())
-            .map_err(|words| refuse(ErrorCode::InconsistentClusterId, words))?;
-        guests.calls.try_acquire(1).ok_or_else(|| {
-            let words = format!(
+            .map_err(|reason| reject(ErrorCode::InconsistentClusterId, reason))?;
+        inbound.calls.try_acquire(1).ok_or_else(|| {
+            let reason = format!(
                 "node {} has {CALLS_PER_THREAD} requests in flight: check whether its disk responds",
                 node.id
             );
-            refuse(ErrorCode::ThrottlingQuotaExceeded, words)
+            reject(ErrorCode::ThrottlingQuotaExceeded, reason)
         })
     }
 }
@@ -247,7 +261,10 @@ fn frame_of(id: u32, reply: Reply) -> Bytes {
     }
 }
 
-async fn write(mut writer: WriteHalf, mut answered: queue::Receiver<Answered>) -> Broken {
+async fn write(
+    mut writer: WriteHalf,
+    mut answered: queue::Receiver<QueuedResponse>,
+) -> ConnectionError {
     while let Some(first) = answered.recv().await {
         let others = std::iter::from_fn(|| answered.try_recv());
         let frames: Vec<_> = [first]
@@ -259,5 +276,5 @@ async fn write(mut writer: WriteHalf, mut answered: queue::Receiver<Answered>) -
             return broken;
         }
     }
-    Broken::Closed
+    ConnectionError::Closed
 }

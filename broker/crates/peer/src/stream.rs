@@ -14,7 +14,7 @@ use corelog_protocol::BrokerId;
 use corelog_protocol::native::{FRAME_HEADER_BYTES, FrameHeader, FrameKind, FrameLimits};
 use corelog_runtime::{ReadHalf, WriteHalf, sleep};
 
-use super::wire::{Broken, Reader};
+use super::wire::{ConnectionError, Reader};
 
 /// The API id of every stream frame.
 pub(super) const STREAM_API: u16 = 1027;
@@ -27,11 +27,11 @@ const LIMITS: FrameLimits = FrameLimits {
 /// Reserved when less than `READ_BYTES_MIN` is free. Bytes read ahead into a large piece must be
 /// copied.
 const READ_BYTES: usize = 32 << 10;
-const LEAST_READ_BYTES: usize = 4 << 10;
+const READ_BYTES_MIN: usize = 4 << 10;
 /// Beyond this size, a piece's buffer grows only as its bytes arrive.
-const TRUSTED_BYTES: usize = 2 << 20;
+const PREALLOCATED_BYTES_MAX: usize = 2 << 20;
 
-const SILENT_SECONDS: u32 = 5;
+const IDLE_TIMEOUT_SECONDS: u32 = 5;
 
 /// An authenticated connection between two shards.
 pub struct Stream {
@@ -48,7 +48,7 @@ pub struct StreamReader {
     kind: FrameKind,
     /// Unread bytes of the current frame's payload.
     bytes_left: usize,
-    has_heard: Rc<Cell<bool>>,
+    has_received: Rc<Cell<bool>>,
 }
 
 pub struct StreamWriter {
@@ -75,7 +75,7 @@ impl Stream {
                 unread,
                 kind: received,
                 bytes_left: 0,
-                has_heard: Rc::default(),
+                has_received: Rc::default(),
             },
             writer: StreamWriter {
                 socket: writer,
@@ -87,19 +87,19 @@ impl Stream {
 
 impl StreamReader {
     /// Reads the next frame's metadata. Fails unless the previous payload was consumed.
-    pub async fn next(&mut self) -> Result<Bytes, Broken> {
+    pub async fn next(&mut self) -> Result<Bytes, ConnectionError> {
         if self.bytes_left > 0 {
-            return Err(Broken::PayloadLength);
+            return Err(ConnectionError::PayloadLength);
         }
-        self.gather(FRAME_HEADER_BYTES).await?;
+        self.buffer_at_least(FRAME_HEADER_BYTES).await?;
         let head = self.unread.first_chunk().expect("it was gathered");
         let header = FrameHeader::decode(head, &LIMITS)?;
         if (header.kind, header.api) != (self.kind, STREAM_API) {
-            return Err(Broken::OutOfPlace(header.kind, header.api));
+            return Err(ConnectionError::UnexpectedFrame(header.kind, header.api));
         }
         self.unread.advance(FRAME_HEADER_BYTES);
         let length = header.metadata_length as usize;
-        self.gather(length).await?;
+        self.buffer_at_least(length).await?;
         let metadata = self.unread.split_to(length).freeze();
         header.verify(&metadata)?;
         self.bytes_left = header.payload_length as usize;
@@ -107,12 +107,12 @@ impl StreamReader {
     }
 
     /// The next piece of the payload.
-    pub async fn take(&mut self, length: usize) -> Result<Bytes, Broken> {
+    pub async fn take(&mut self, length: usize) -> Result<Bytes, ConnectionError> {
         if length == 0 {
             return Ok(Bytes::new());
         }
-        self.count_off(length)?;
-        self.gather(length).await?;
+        self.consume_payload(length)?;
+        self.buffer_at_least(length).await?;
         let piece = self.unread.split_to(length).freeze();
         // Otherwise the read buffer would keep the large allocation alive.
         if length > READ_BYTES {
@@ -122,7 +122,7 @@ impl StreamReader {
     }
 
     /// Drops the next piece of the payload.
-    pub async fn skip(&mut self, length: usize) -> Result<(), Broken> {
+    pub async fn skip(&mut self, length: usize) -> Result<(), ConnectionError> {
         for done in (0..length).step_by(READ_BYTES) {
             self.take(READ_BYTES.min(length - done)).await?;
         }
@@ -130,14 +130,14 @@ impl StreamReader {
     }
 
     /// Resets the [idle timer](Self::silence), for when this side is not reading.
-    pub fn excuse_silence(&self) {
-        self.has_heard.set(true);
+    pub fn reset_idle_timer(&self) {
+        self.has_received.set(true);
     }
 
     /// Fills `room` with the next piece of the payload: first from buffered bytes, then directly
     /// from the socket.
-    pub async fn fill(&mut self, mut room: impl BufMut) -> Result<(), Broken> {
-        self.count_off(room.remaining_mut())?;
+    pub async fn fill(&mut self, mut room: impl BufMut) -> Result<(), ConnectionError> {
+        self.consume_payload(room.remaining_mut())?;
         let early = self.unread.len().min(room.remaining_mut());
         room.put_slice(&self.unread[..early]);
         self.unread.advance(early);
@@ -150,30 +150,33 @@ impl StreamReader {
 
     /// Resolves after the idle timeout, and calls `each_second` until then. Time during which this
     /// process was paused does not count.
-    pub fn silence<F: FnMut()>(&self, mut each_second: F) -> impl Future<Output = Broken> + use<F> {
-        let has_heard = Rc::clone(&self.has_heard);
+    pub fn silence<F: FnMut()>(
+        &self,
+        mut each_second: F,
+    ) -> impl Future<Output = ConnectionError> + use<F> {
+        let has_received = Rc::clone(&self.has_received);
         async move {
             let mut silent = 0;
-            while silent < SILENT_SECONDS {
+            while silent < IDLE_TIMEOUT_SECONDS {
                 sleep(Duration::from_secs(1)).await;
-                silent = if has_heard.take() { 0 } else { silent + 1 };
+                silent = if has_received.take() { 0 } else { silent + 1 };
                 each_second();
             }
-            Broken::Silent(SILENT_SECONDS)
+            ConnectionError::Silent(IDLE_TIMEOUT_SECONDS)
         }
     }
 
-    fn count_off(&mut self, length: usize) -> Result<(), Broken> {
+    fn consume_payload(&mut self, length: usize) -> Result<(), ConnectionError> {
         let left = self.bytes_left.checked_sub(length);
-        self.bytes_left = left.ok_or(Broken::PayloadLength)?;
+        self.bytes_left = left.ok_or(ConnectionError::PayloadLength)?;
         Ok(())
     }
 
-    async fn gather(&mut self, length: usize) -> Result<(), Broken> {
+    async fn buffer_at_least(&mut self, length: usize) -> Result<(), ConnectionError> {
         while self.unread.len() < length {
             let have = self.unread.len();
-            let wanted = (length - have).min(TRUSTED_BYTES.max(have));
-            if self.unread.capacity() - have < wanted.max(LEAST_READ_BYTES) {
+            let wanted = (length - have).min(PREALLOCATED_BYTES_MAX.max(have));
+            if self.unread.capacity() - have < wanted.max(READ_BYTES_MIN) {
                 self.unread.reserve(wanted.max(READ_BYTES));
             }
             let mut room = (&mut self.unread).limit(wanted.max(READ_BYTES));
@@ -183,10 +186,10 @@ impl StreamReader {
         Ok(())
     }
 
-    fn note_read(&self, bytes: usize) -> Result<(), Broken> {
-        self.has_heard.set(true);
+    fn note_read(&self, bytes: usize) -> Result<(), ConnectionError> {
+        self.has_received.set(true);
         match bytes {
-            0 => Err(Broken::Closed),
+            0 => Err(ConnectionError::Closed),
             _ => Ok(()),
         }
     }
@@ -198,7 +201,7 @@ impl StreamWriter {
         &mut self,
         metadata: &[u8],
         payload: impl Iterator<Item = &'a [u8]> + Clone,
-    ) -> Result<(), Broken> {
+    ) -> Result<(), ConnectionError> {
         let length = payload.clone().map(<[u8]>::len).sum();
         let header = FrameHeader::for_frame(self.kind, STREAM_API, 0, metadata, length, &LIMITS)?;
         let header = header.encode();

@@ -15,13 +15,13 @@ use corelog_runtime::{Connection, ReadHalf, WriteHalf};
 /// The size limit of a request or response body.
 pub(super) const MAX_BODY_BYTES: usize = 64 << 20;
 /// The frame limits before authentication.
-pub(super) const GREETING: FrameLimits = FrameLimits {
+pub(super) const HANDSHAKE_LIMITS: FrameLimits = FrameLimits {
     max_metadata: 4096,
     max_payload: 0,
 };
-pub(super) const CALLS: FrameLimits = FrameLimits {
+pub(super) const CALL_LIMITS: FrameLimits = FrameLimits {
     max_payload: MAX_BODY_BYTES as u32,
-    ..GREETING
+    ..HANDSHAKE_LIMITS
 };
 
 /// In-flight requests per connection. Further ones wait.
@@ -32,10 +32,13 @@ pub(super) const FRAMES_PER_WRITE: usize = 64;
 /// The minimum buffer space for a read.
 const READ_BYTES: usize = 4096;
 /// The read buffer is released after a frame larger than this.
-const KEPT_BYTES: usize = 64 << 10;
+const RETAINED_BYTES_MAX: usize = 64 << 10;
 /// Longer error messages are truncated.
-const WORDS_BYTES: usize = 2048;
-const _: () = assert!(WORDS_BYTES < GREETING.max_metadata as usize, "an error message fits a frame");
+const ERROR_MESSAGE_BYTES_MAX: usize = 2048;
+const _: () = assert!(
+    ERROR_MESSAGE_BYTES_MAX < HANDSHAKE_LIMITS.max_metadata as usize,
+    "an error message fits a frame"
+);
 /// The connection closes if one write takes this long.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The connection closes if a request is incomplete this long after its first byte.
@@ -45,7 +48,7 @@ const KEEPALIVE: Duration = Duration::from_secs(15);
 
 /// A fatal error of a peer connection.
 #[derive(Debug, thiserror::Error)]
-pub enum Broken {
+pub enum ConnectionError {
     #[error("the other side closed the connection")]
     Closed,
     #[error("the connection failed: {0}")]
@@ -61,7 +64,7 @@ pub enum Broken {
     #[error(transparent)]
     Table(#[from] DecodeError),
     #[error("a frame of the kind {0:?} and the API {1} is out of place")]
-    OutOfPlace(FrameKind, u16),
+    UnexpectedFrame(FrameKind, u16),
     #[error("a frame's payload fails its checksum")]
     Checksum,
     #[error("a frame's payload is not as long as its metadata says")]
@@ -92,7 +95,7 @@ impl Reader {
     }
 
     /// Waits for the first byte of the next frame.
-    pub(super) async fn begun(&mut self) -> Result<(), Broken> {
+    pub(super) async fn readable(&mut self) -> Result<(), ConnectionError> {
         if self.unread.is_empty() {
             self.read().await?;
         }
@@ -100,7 +103,10 @@ impl Reader {
     }
 
     /// Peeks at the next frame's header.
-    pub(super) async fn header(&mut self, limits: &FrameLimits) -> Result<FrameHeader, Broken> {
+    pub(super) async fn header(
+        &mut self,
+        limits: &FrameLimits,
+    ) -> Result<FrameHeader, ConnectionError> {
         loop {
             if let Some(head) = self.unread.first_chunk::<FRAME_HEADER_BYTES>() {
                 return Ok(FrameHeader::decode(head, limits)?);
@@ -114,10 +120,10 @@ impl Reader {
         &mut self,
         limits: &FrameLimits,
         reads: &Cell<u64>,
-    ) -> Result<Frame, Broken> {
+    ) -> Result<Frame, ConnectionError> {
         loop {
             if let Some(frame) = decode_frame(&mut self.unread, limits)? {
-                if frame.payload.len() > KEPT_BYTES {
+                if frame.payload.len() > RETAINED_BYTES_MAX {
                     self.unread = BytesMut::from(&self.unread[..]);
                     corelog_runtime::yield_now().await;
                 }
@@ -128,10 +134,10 @@ impl Reader {
         }
     }
 
-    async fn read(&mut self) -> Result<(), Broken> {
+    async fn read(&mut self) -> Result<(), ConnectionError> {
         self.unread.reserve(READ_BYTES);
         match self.socket.read_buf(&mut self.unread).await? {
-            0 => Err(Broken::Closed),
+            0 => Err(ConnectionError::Closed),
             _ => Ok(()),
         }
     }
@@ -140,11 +146,11 @@ impl Reader {
 pub(super) async fn write(
     socket: &mut WriteHalf,
     frames: impl Iterator<Item = &Bytes>,
-) -> Result<(), Broken> {
+) -> Result<(), ConnectionError> {
     let mut parts: Vec<_> = frames.map(|frame| IoSlice::new(frame)).collect();
     let written =
         corelog_runtime::timeout(WRITE_TIMEOUT, socket.write_all_vectored(&mut parts)).await;
-    Ok(written.map_err(|_| Broken::Stalled)??)
+    Ok(written.map_err(|_| ConnectionError::Stalled)??)
 }
 
 /// Encodes a frame. The payload must be within [`MAX_BODY_BYTES`].
@@ -155,31 +161,39 @@ pub(super) fn frame<M: PeerMessage>(
     payload: &[u8],
 ) -> Bytes {
     let metadata = message.encode();
-    let header = FrameHeader::for_frame(kind, M::API, id, &metadata, payload.len(), &CALLS);
+    let header = FrameHeader::for_frame(kind, M::API, id, &metadata, payload.len(), &CALL_LIMITS);
     let header = header.expect("tables are small, and bodies were measured");
     [&header.encode()[..], &metadata, payload].concat().into()
 }
 
 pub(super) fn error_frame(api: u16, id: u32, mut error: ErrorResponse) -> Bytes {
-    let words = &mut error.message;
-    let end = (0..=WORDS_BYTES).rfind(|end| words.is_char_boundary(*end));
-    words.truncate(end.unwrap_or_default());
+    let reason = &mut error.message;
+    let end = (0..=ERROR_MESSAGE_BYTES_MAX).rfind(|end| reason.is_char_boundary(*end));
+    reason.truncate(end.unwrap_or_default());
     let mut frame = BytesMut::new();
-    let written = Encoder::new(GREETING).error_frame(api, id, &error, &mut frame);
+    let written = Encoder::new(HANDSHAKE_LIMITS).error_frame(api, id, &error, &mut frame);
     written.expect("the message was truncated to fit");
     frame.freeze()
 }
 
 /// Decodes a frame's message, after checking its kind and API.
-pub(super) fn message<M: PeerMessage>(frame: &Frame, kind: FrameKind) -> Result<M, Broken> {
+pub(super) fn message<M: PeerMessage>(
+    frame: &Frame,
+    kind: FrameKind,
+) -> Result<M, ConnectionError> {
     if (frame.header.kind, frame.header.api) != (kind, M::API) {
-        return Err(Broken::OutOfPlace(frame.header.kind, frame.header.api));
+        return Err(ConnectionError::UnexpectedFrame(
+            frame.header.kind,
+            frame.header.api,
+        ));
     }
     Ok(M::decode(&frame.metadata)?)
 }
 
 /// Decodes a response frame or an error frame.
-pub(super) fn response<M: PeerMessage>(frame: &Frame) -> Result<Result<M, ErrorResponse>, Broken> {
+pub(super) fn response<M: PeerMessage>(
+    frame: &Frame,
+) -> Result<Result<M, ErrorResponse>, ConnectionError> {
     if frame.header.kind != FrameKind::Error {
         return message(frame, FrameKind::Response).map(Ok);
     }
@@ -190,9 +204,9 @@ pub(super) fn response<M: PeerMessage>(frame: &Frame) -> Result<Result<M, ErrorR
 }
 
 /// Returns the frame's payload, after verifying it against `crc`.
-pub(super) fn body(frame: Frame, crc: u32) -> Result<Bytes, Broken> {
+pub(super) fn body(frame: Frame, crc: u32) -> Result<Bytes, ConnectionError> {
     match crc32c::crc32c(&frame.payload) == crc {
         true => Ok(frame.payload),
-        false => Err(Broken::Checksum),
+        false => Err(ConnectionError::Checksum),
     }
 }

@@ -4,9 +4,9 @@
 //! ISR and the high watermark. [`replication`] carries batches from leaders to followers. Both live
 //! on the core that owns the partition, and know neither client connections nor the controller.
 
+pub mod observer;
 pub mod partition;
 pub mod replication;
-pub mod witness;
 
 /// The simulations do little but allocate.
 #[cfg(test)]

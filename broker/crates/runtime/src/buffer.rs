@@ -24,7 +24,7 @@ use super::sync::{Permit, Semaphore};
 pub const BLOCK: usize = 4096;
 
 /// Bounds the linear search of the free list. The budget bounds its bytes.
-const KEPT_BUFFERS: usize = 256;
+const FREE_LIST_MAX: usize = 256;
 
 /// The shard's buffer budget is exhausted. Release memory or wait.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -50,8 +50,8 @@ struct Pool {
     budget: usize,
     /// One permit per block.
     blocks: Semaphore,
-    kept: RefCell<VecDeque<Memory>>,
-    kept_bytes: Cell<usize>,
+    free_list: RefCell<VecDeque<Memory>>,
+    free_list_bytes: Cell<usize>,
 }
 
 impl BufferPool {
@@ -62,8 +62,8 @@ impl BufferPool {
             pool: Rc::new(Pool {
                 budget: blocks * BLOCK,
                 blocks: Semaphore::new(blocks),
-                kept: RefCell::new(VecDeque::new()),
-                kept_bytes: Cell::new(0),
+                free_list: RefCell::new(VecDeque::new()),
+                free_list_bytes: Cell::new(0),
             }),
             in_share: Rc::default(),
         }
@@ -122,7 +122,7 @@ impl BufferPool {
     /// pool.
     #[doc(hidden)]
     pub fn append_buffer_from(&self, charge: &mut Charge, capacity: usize) -> AppendBuffer {
-        self.make_append(Held {
+        self.make_append(BudgetPermit {
             permit: charge.0.permit.split_off(capacity / BLOCK),
             in_share: Rc::clone(&charge.0.in_share),
         })
@@ -154,7 +154,7 @@ impl BufferPool {
         self.pool.blocks.released().await;
     }
 
-    fn permit(&self, len: usize) -> Result<Held, OutOfBudget> {
+    fn permit(&self, len: usize) -> Result<BudgetPermit, OutOfBudget> {
         assert!(
             len.is_multiple_of(BLOCK),
             "a buffer is made of whole blocks"
@@ -165,10 +165,10 @@ impl BufferPool {
             in_use: self.in_use(),
             budget: self.pool.budget,
         })?;
-        Ok(Held::new(permit, &self.in_share))
+        Ok(BudgetPermit::new(permit, &self.in_share))
     }
 
-    async fn permit_wait(&self, len: usize) -> Held {
+    async fn permit_wait(&self, len: usize) -> BudgetPermit {
         assert!(
             len.is_multiple_of(BLOCK),
             "a buffer is made of whole blocks"
@@ -178,33 +178,33 @@ impl BufferPool {
             "a buffer larger than the whole budget"
         );
         let permit = self.pool.blocks.acquire(len / BLOCK).await;
-        Held::new(permit, &self.in_share)
+        BudgetPermit::new(permit, &self.in_share)
     }
 
-    fn make_aligned(&self, held: Held) -> AlignedBuffer {
+    fn make_aligned(&self, held: BudgetPermit) -> AlignedBuffer {
         let mut memory = self.pool.memory(held.bytes());
         memory.initialise();
         AlignedBuffer {
             len: memory.len(),
-            lease: self.lease(memory, held),
+            pooled: self.pooled(memory, held),
         }
     }
 
-    fn make_append(&self, held: Held) -> AppendBuffer {
+    fn make_append(&self, held: BudgetPermit) -> AppendBuffer {
         let memory = self.pool.memory(held.bytes());
         AppendBuffer(Rc::new(Filled {
             len: Cell::new(0),
-            lease: self.lease(memory, held),
+            pooled: self.pooled(memory, held),
         }))
     }
 
-    fn make_charge(&self, held: Held) -> Charge {
-        self.pool.make_room();
+    fn make_charge(&self, held: BudgetPermit) -> Charge {
+        self.pool.trim_free_list();
         Charge(held)
     }
 
-    fn lease(&self, memory: Memory, held: Held) -> Lease {
-        Lease {
+    fn pooled(&self, memory: Memory, held: BudgetPermit) -> PooledMemory {
+        PooledMemory {
             memory: Some(memory),
             charged: Some((Rc::clone(&self.pool), held)),
         }
@@ -213,16 +213,16 @@ impl BufferPool {
 
 /// A part of the budget, attributed to the handle that acquired it.
 #[derive(Debug)]
-struct Held {
+struct BudgetPermit {
     permit: Permit,
     in_share: Rc<Cell<usize>>,
 }
 
-impl Held {
-    fn new(permit: Permit, in_share: &Rc<Cell<usize>>) -> Held {
+impl BudgetPermit {
+    fn new(permit: Permit, in_share: &Rc<Cell<usize>>) -> BudgetPermit {
         let in_share = Rc::clone(in_share);
         in_share.set(in_share.get() + permit.permits() * BLOCK);
-        Held { permit, in_share }
+        BudgetPermit { permit, in_share }
     }
 
     fn bytes(&self) -> usize {
@@ -238,7 +238,7 @@ impl Held {
     }
 }
 
-impl Drop for Held {
+impl Drop for BudgetPermit {
     fn drop(&mut self) {
         self.shrink_to(0);
     }
@@ -247,47 +247,49 @@ impl Drop for Held {
 impl Pool {
     /// Reuses or allocates exactly `len` bytes. The caller has already charged the budget.
     fn memory(&self, len: usize) -> Memory {
-        let mut kept = self.kept.borrow_mut();
-        if let Some(index) = kept.iter().rposition(|memory| memory.len() == len)
-            && let Some(memory) = kept.remove(index)
+        let mut free_list = self.free_list.borrow_mut();
+        if let Some(index) = free_list.iter().rposition(|memory| memory.len() == len)
+            && let Some(memory) = free_list.remove(index)
         {
-            self.kept_bytes.set(self.kept_bytes.get() - len);
+            self.free_list_bytes.set(self.free_list_bytes.get() - len);
             return memory;
         }
-        drop(kept);
-        self.make_room();
+        drop(free_list);
+        self.trim_free_list();
         Memory::allocate(len)
     }
 
     /// Evicts from the free list, oldest first, until it fits in the unused budget.
-    fn make_room(&self) {
+    fn trim_free_list(&self) {
         let free = self.blocks.available() * BLOCK;
-        let mut kept = self.kept.borrow_mut();
-        while self.kept_bytes.get() > free || kept.len() > KEPT_BUFFERS {
-            let Some(memory) = kept.pop_front() else {
+        let mut free_list = self.free_list.borrow_mut();
+        while self.free_list_bytes.get() > free || free_list.len() > FREE_LIST_MAX {
+            let Some(memory) = free_list.pop_front() else {
                 return;
             };
-            self.kept_bytes.set(self.kept_bytes.get() - memory.len());
+            self.free_list_bytes
+                .set(self.free_list_bytes.get() - memory.len());
         }
     }
 
-    fn keep(&self, memory: Memory) {
+    fn recycle(&self, memory: Memory) {
         debug_assert!(memory.is_unshared(), "no write uses recycled memory");
-        self.kept_bytes.set(self.kept_bytes.get() + memory.len());
-        self.kept.borrow_mut().push_back(memory);
+        self.free_list_bytes
+            .set(self.free_list_bytes.get() + memory.len());
+        self.free_list.borrow_mut().push_back(memory);
     }
 }
 
 /// Memory that returns to its pool on drop.
 #[derive(Debug)]
-struct Lease {
+struct PooledMemory {
     /// `None` only while it is being dropped.
     memory: Option<Memory>,
     /// `None` for [`AppendBuffer::unpooled`].
-    charged: Option<(Rc<Pool>, Held)>,
+    charged: Option<(Rc<Pool>, BudgetPermit)>,
 }
 
-impl Lease {
+impl PooledMemory {
     fn memory(&self) -> &Memory {
         self.memory
             .as_ref()
@@ -301,7 +303,7 @@ impl Lease {
     }
 }
 
-impl Drop for Lease {
+impl Drop for PooledMemory {
     fn drop(&mut self) {
         let (Some(memory), Some((pool, held))) = (self.memory.take(), &mut self.charged) else {
             return;
@@ -310,8 +312,8 @@ impl Drop for Lease {
         // completes.
         held.shrink_to(0);
         if memory.is_unshared() {
-            pool.keep(memory);
-            pool.make_room();
+            pool.recycle(memory);
+            pool.trim_free_list();
         }
     }
 }
@@ -319,7 +321,7 @@ impl Drop for Lease {
 /// An owned buffer: aligned, whole blocks, readable and writable anywhere.
 #[derive(Debug)]
 pub struct AlignedBuffer {
-    lease: Lease,
+    pooled: PooledMemory,
     len: usize,
 }
 
@@ -344,7 +346,7 @@ impl AlignedBuffer {
     }
 
     pub(super) fn memory(&self) -> &Memory {
-        self.lease.memory()
+        self.pooled.memory()
     }
 }
 
@@ -353,7 +355,7 @@ impl Deref for AlignedBuffer {
 
     #[inline]
     fn deref(&self) -> &[u8] {
-        self.lease.memory().slice(self.len)
+        self.pooled.memory().slice(self.len)
     }
 }
 
@@ -361,7 +363,7 @@ impl DerefMut for AlignedBuffer {
     #[inline]
     fn deref_mut(&mut self) -> &mut [u8] {
         let len = self.len;
-        self.lease.memory_mut().slice_mut(len)
+        self.pooled.memory_mut().slice_mut(len)
     }
 }
 
@@ -369,13 +371,13 @@ impl DerefMut for AlignedBuffer {
 #[derive(Debug)]
 struct Filled {
     len: Cell<usize>,
-    lease: Lease,
+    pooled: PooledMemory,
 }
 
 impl Drop for Filled {
     fn drop(&mut self) {
         let filled = self.len.get();
-        self.lease.memory_mut().mark_initialised(filled);
+        self.pooled.memory_mut().mark_initialised(filled);
     }
 }
 
@@ -392,7 +394,7 @@ impl AppendBuffer {
         assert!(capacity <= BLOCK, "larger buffers come from a pool");
         Self(Rc::new(Filled {
             len: Cell::new(0),
-            lease: Lease {
+            pooled: PooledMemory {
                 memory: Some(Memory::on_heap(capacity)),
                 charged: None,
             },
@@ -401,7 +403,7 @@ impl AppendBuffer {
 
     #[inline]
     pub fn capacity(&self) -> usize {
-        self.0.lease.memory().len()
+        self.0.pooled.memory().len()
     }
 
     #[inline]
@@ -427,8 +429,8 @@ impl AppendBuffer {
     /// Mutable access to the filled part; `None` while a slice exists or a write is in flight.
     #[inline]
     pub fn as_mut_slice(&mut self) -> Option<&mut [u8]> {
-        let Filled { len, lease } = Rc::get_mut(&mut self.0)?;
-        let memory = lease.memory_mut();
+        let Filled { len, pooled } = Rc::get_mut(&mut self.0)?;
+        let memory = pooled.memory_mut();
         memory.mark_initialised(len.get());
         memory.is_unshared().then(|| memory.slice_mut(len.get()))
     }
@@ -440,7 +442,7 @@ impl AppendBuffer {
         let start = self.len();
         let taken = bytes.len().min(self.remaining());
         // SAFETY: slices cover only bytes below `len`, and `&mut self` excludes other appends.
-        unsafe { self.0.lease.memory().fill(start, &bytes[..taken]) };
+        unsafe { self.0.pooled.memory().fill(start, &bytes[..taken]) };
         self.0.len.set(start + taken);
         taken
     }
@@ -452,7 +454,7 @@ impl AppendBuffer {
         let start = self.len();
         if len > start {
             // SAFETY: as in `append`.
-            unsafe { self.0.lease.memory().fill_zeroes(start, len - start) };
+            unsafe { self.0.pooled.memory().fill_zeroes(start, len - start) };
             self.0.len.set(len);
         }
     }
@@ -486,7 +488,7 @@ unsafe impl BufMut for AppendBuffer {
     }
 
     fn chunk_mut(&mut self) -> &mut UninitSlice {
-        let start = self.0.lease.memory().start().as_ptr();
+        let start = self.0.pooled.memory().start().as_ptr();
         // SAFETY: within the memory, and as in `append`.
         unsafe { UninitSlice::from_raw_parts_mut(start.add(self.len()), self.remaining()) }
     }
@@ -497,7 +499,7 @@ impl Filled {
     fn bytes(&self, start: usize, end: usize) -> &[u8] {
         assert!(end <= self.len.get(), "only what was appended can be read");
         // SAFETY: everything below `len` was appended, and appending never writes below it.
-        unsafe { self.lease.memory().filled(start, end) }
+        unsafe { self.pooled.memory().filled(start, end) }
     }
 }
 
@@ -525,12 +527,12 @@ impl BufferSlice {
     /// The memory that this slice keeps alive: its whole buffer.
     #[inline]
     pub fn held_bytes(&self) -> usize {
-        self.filled.lease.memory().len()
+        self.filled.pooled.memory().len()
     }
 
     /// The underlying memory, and this slice's range in it.
     pub(super) fn place(&self) -> (&Memory, Range<usize>) {
-        (self.filled.lease.memory(), self.start..self.end)
+        (self.filled.pooled.memory(), self.start..self.end)
     }
 }
 
@@ -552,7 +554,7 @@ impl AsRef<[u8]> for BufferSlice {
 
 /// Budget reserved for memory allocated outside the pool. Released on drop.
 #[derive(Debug)]
-pub struct Charge(Held);
+pub struct Charge(BudgetPermit);
 
 impl Charge {
     pub fn bytes(&self) -> usize {

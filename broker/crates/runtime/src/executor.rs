@@ -90,7 +90,7 @@ where
             output.map_err(|error| ready.send(Err(error))).ok()
         })?;
     #[cfg(feature = "glommio")]
-    let started = engine::nudge_until(&started, &thread);
+    let started = engine::interrupt_until(&started, &thread);
     #[cfg(not(feature = "glommio"))]
     let started = started.recv().ok();
     started.ok_or_else(|| io::Error::other("the executor thread died while it started"))??;

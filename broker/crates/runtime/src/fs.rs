@@ -21,7 +21,7 @@ use std::rc::Rc;
 use futures_util::future::LocalBoxFuture;
 
 use self::reserve::Reserve;
-pub use self::reserve::{first_reserve, holder_of_reserve};
+pub use self::reserve::{first_reserve_file, reserve_owner};
 use super::buffer::{AlignedBuffer, AppendBuffer, BLOCK, BufferSlice};
 use super::read_buffer::ReadBuffer;
 use super::real;
@@ -30,7 +30,7 @@ use super::sim::{SimulatedDisk, SimulatedFile};
 mod small_files;
 
 pub use cached_file::CachedFile;
-pub use small_files::{Behind, FileEnd, Part, PartRead, SmallFile};
+pub use small_files::{FileEnd, Part, PartRead, SmallFile, TrailingBytes};
 
 /// The largest single write. Larger ones add no throughput and delay the I/O queued after them.
 pub const MAX_IO: usize = 1 << 20;
@@ -39,7 +39,10 @@ const _: () = assert!(MAX_IO.is_multiple_of(BLOCK), "split writes stay aligned")
 /// The largest single read. A split read costs a copy, so this fits a 1 MiB batch at any alignment,
 /// and batches after it.
 pub(super) const MAX_READ: usize = 2 * MAX_IO;
-const _: () = assert!(MAX_READ >= MAX_IO + BLOCK, "an unaligned batch fits in one read");
+const _: () = assert!(
+    MAX_READ >= MAX_IO + BLOCK,
+    "an unaligned batch fits in one read"
+);
 
 /// How a file is opened. Every mode allows reading.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -113,7 +116,7 @@ impl Storage {
             let inner = match &self.root {
                 Root::Real(root) => {
                     let open = || root.open_file(path, mode);
-                    FileInner::Real(root.descriptors.patiently(open).await?)
+                    FileInner::Real(root.descriptors.retry_when_exhausted(open).await?)
                 }
                 Root::Simulated(disk) => {
                     let file = disk.open(path, mode).await;
@@ -136,7 +139,11 @@ impl Storage {
     /// Fsyncs a directory, which makes earlier creations, renames and removals in it durable.
     pub async fn sync_dir(&self, path: &Path) -> io::Result<()> {
         match &self.root {
-            Root::Real(root) => root.descriptors.patiently(|| root.sync_dir(path)).await,
+            Root::Real(root) => {
+                root.descriptors
+                    .retry_when_exhausted(|| root.sync_dir(path))
+                    .await
+            }
             Root::Simulated(disk) => disk.sync_dir(path).await,
         }
         .map_err(|error| at("sync directory", path, &error))
@@ -198,7 +205,11 @@ impl Storage {
     /// The entries of a directory, sorted by name.
     pub async fn list(&self, path: &Path) -> io::Result<Vec<DirEntry>> {
         match &self.root {
-            Root::Real(root) => root.descriptors.patiently(|| root.list(path)).await,
+            Root::Real(root) => {
+                root.descriptors
+                    .retry_when_exhausted(|| root.list(path))
+                    .await
+            }
             Root::Simulated(disk) => disk.list(path).await,
         }
         .map_err(|error| at("list", path, &error))
@@ -222,7 +233,7 @@ impl Storage {
             match &self.root {
                 Root::Real(root) => {
                     root.descriptors
-                        .patiently(|| root.read_file(path, max_len))
+                        .retry_when_exhausted(|| root.read_file(path, max_len))
                         .await
                 }
                 Root::Simulated(disk) => read_whole(disk, path, max_len).await,
@@ -253,7 +264,7 @@ impl Storage {
     /// returns idle files to close at that point.
     pub fn wait_for_descriptors(&self, unused: impl Fn() -> Vec<File> + 'static) {
         match &self.root {
-            Root::Real(root) => root.descriptors.wait_from_now_on(Rc::new(unused)),
+            Root::Real(root) => root.descriptors.enable_waiting(Rc::new(unused)),
             Root::Simulated(_) => {}
         }
     }
@@ -264,7 +275,7 @@ impl Storage {
         let replaced = match &self.root {
             Root::Real(root) => {
                 root.descriptors
-                    .patiently(|| root.replace_file(path, bytes))
+                    .retry_when_exhausted(|| root.replace_file(path, bytes))
                     .await
             }
             Root::Simulated(disk) => replace_whole(disk, path, bytes).await,
@@ -304,14 +315,14 @@ pub fn is_full(error: &io::Error) -> bool {
 }
 
 /// The process, or the machine, has no file descriptor left.
-pub fn is_short_of_files(error: &io::Error) -> bool {
-    matches!(system_code(error), Some(libc::EMFILE | libc::ENFILE))
+pub fn is_out_of_descriptors(error: &io::Error) -> bool {
+    matches!(os_error_code(error), Some(libc::EMFILE | libc::ENFILE))
 }
 
 /// The device cannot read a sector, or the file system has found its own checksum or structure wrong.
 pub fn is_media_error(error: &io::Error) -> bool {
     matches!(
-        system_code(error),
+        os_error_code(error),
         Some(libc::EIO | libc::ENODATA | libc::EILSEQ | libc::EBADMSG | libc::EUCLEAN)
     )
 }
@@ -320,7 +331,7 @@ pub fn is_media_error(error: &io::Error) -> bool {
 /// `ErrorKind`.
 #[derive(Debug, thiserror::Error)]
 #[error("{text}")]
-struct Located {
+struct PathError {
     text: String,
     code: Option<i32>,
 }
@@ -332,22 +343,22 @@ pub(super) fn at(operation: &str, path: &Path, error: &io::Error) -> io::Error {
         true => io::ErrorKind::StorageFull,
         false => error.kind(),
     };
-    let located = Located {
+    let located = PathError {
         text: format!("{operation} {}: {error}", path.display()),
-        code: system_code(error),
+        code: os_error_code(error),
     };
     io::Error::new(kind, located)
 }
 
 /// The errno, even if the error was wrapped by [`at`].
-pub(super) fn system_code(error: &io::Error) -> Option<i32> {
-    let located = || error.get_ref()?.downcast_ref::<Located>()?.code;
+pub(super) fn os_error_code(error: &io::Error) -> Option<i32> {
+    let located = || error.get_ref()?.downcast_ref::<PathError>()?.code;
     error.raw_os_error().or_else(located)
 }
 
 /// Hides `StorageFull` in an error that follows the rename, because callers take that kind to mean
 /// that nothing changed.
-pub(super) fn too_late(error: io::Error) -> io::Error {
+pub(super) fn after_commit_point(error: io::Error) -> io::Error {
     match is_full(&error) {
         true => io::Error::other(error),
         false => error,
@@ -386,7 +397,7 @@ async fn replace_whole(disk: &SimulatedDisk, path: &Path, bytes: &[u8]) -> io::R
     file.sync_data().await?;
     disk.rename(&temporary, path).await?;
     let folder = path.parent().unwrap_or(Path::new(""));
-    disk.sync_dir(folder).await.map_err(too_late)
+    disk.sync_dir(folder).await.map_err(after_commit_point)
 }
 
 /// An open file. Several operations may be in flight at once, and complete in any order. Prefer

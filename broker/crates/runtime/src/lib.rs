@@ -12,7 +12,6 @@
 //!   executor.
 //! - Higher layers get time, randomness and I/O only from here.
 
-mod allowance;
 mod backend;
 mod buffer;
 mod canary;
@@ -21,11 +20,13 @@ mod fs;
 mod memory;
 pub mod mesh;
 mod net;
+mod observer;
 #[cfg(feature = "glommio")]
 mod on_glommio;
 mod probe;
 mod read_buffer;
 mod real;
+mod resource_limits;
 #[cfg(not(feature = "glommio"))]
 mod ring;
 pub mod sim;
@@ -34,22 +35,20 @@ mod task;
 #[doc(hidden)]
 pub mod testing;
 mod time;
-mod witness;
 
 #[cfg(feature = "glommio")]
 use on_glommio as engine;
 #[cfg(not(feature = "glommio"))]
 use ring as engine;
 
-pub use allowance::Allowance;
 pub use buffer::{
     AlignedBuffer, AppendBuffer, BLOCK, BufferPool, BufferSlice, Charge, OutOfBudget,
 };
 pub use executor::{ExecutorOptions, ShardThread, available_cpus, launch_shard};
 pub use fs::{
-    Behind, CachedFile, Device, DirEntry, File, FileEnd, FreeSpace, MAX_IO, OpenMode, Part,
-    PartRead, SmallFile, Storage, first_reserve, holder_of_reserve, is_full, is_media_error,
-    is_short_of_files,
+    CachedFile, Device, DirEntry, File, FileEnd, FreeSpace, MAX_IO, OpenMode, Part, PartRead,
+    SmallFile, Storage, TrailingBytes, first_reserve_file, is_full, is_media_error,
+    is_out_of_descriptors, reserve_owner,
 };
 pub use mesh::{Mesh, MeshFull, MeshPort, MeshSender, Progress, latest, remote};
 pub use net::{AcceptedSocket, Connection, Listener, ListeningSocket, ReadHalf, WriteHalf};
@@ -58,6 +57,7 @@ pub use probe::{
     use_small_pages,
 };
 pub use read_buffer::ReadBuffer;
+pub use resource_limits::ResourceLimits;
 pub use sim::{SimulatedDisk, Simulator};
 pub use sync::{
     Closed, Event, Notified, Notify, Permit, Semaphore, ShutdownSignal, WaitFor, oneshot, queue,

@@ -23,7 +23,7 @@ use super::{engine, real, yield_now};
 /// The listen(2) backlog.
 const BACKLOG: i32 = 1024;
 /// How long `bind` retries on EADDRINUSE.
-const ADDRESS_IN_USE: Duration = Duration::from_secs(2);
+const BIND_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A listening socket that belongs to no executor yet. Bind before the shards start, so that a port
 /// in use fails startup. Clones share one accept queue.
@@ -43,14 +43,14 @@ impl ListeningSocket {
         if let Some(Backend::Simulated(core)) = backend::current() {
             return Ok(Self(Bound::Simulated(SimulatedPort::bind(&core, address)?)));
         }
-        let give_up = std::time::Instant::now() + ADDRESS_IN_USE;
+        let give_up = std::time::Instant::now() + BIND_TIMEOUT;
         loop {
             match Self::try_bind(address) {
                 Err(error)
                     if error.kind() == io::ErrorKind::AddrInUse
                         && std::time::Instant::now() < give_up =>
                 {
-                    std::thread::sleep(ADDRESS_IN_USE / 100);
+                    std::thread::sleep(BIND_TIMEOUT / 100);
                 }
                 bound => return bound,
             }
@@ -129,8 +129,8 @@ impl Listener {
         match &self.0 {
             Listening::Real { acceptor, .. } => loop {
                 let socket = poll_fn(|context| acceptor.poll_accept(context)).await;
-                match socket.and_then(AcceptedSocket::of_kernel) {
-                    Err(error) if concerns_one_connection(&error) => yield_now().await,
+                match socket.and_then(AcceptedSocket::from_std) {
+                    Err(error) if is_connection_error(&error) => yield_now().await,
                     accepted => return accepted,
                 }
             },
@@ -148,7 +148,7 @@ impl Listener {
 /// Whether an accept error affects only the new connection. Linux returns connections that were
 /// reset in the backlog, such as a load balancer's health checks, and getpeername(2) then fails
 /// with ENOTCONN. accept(2) also reports network errors pending on the new socket.
-fn concerns_one_connection(error: &io::Error) -> bool {
+fn is_connection_error(error: &io::Error) -> bool {
     matches!(
         error.kind(),
         io::ErrorKind::NotConnected
@@ -178,7 +178,7 @@ enum Accepted {
 }
 
 impl AcceptedSocket {
-    fn of_kernel(socket: std::net::TcpStream) -> io::Result<Self> {
+    fn from_std(socket: std::net::TcpStream) -> io::Result<Self> {
         let peer_addr = socket.peer_addr()?;
         Ok(Self {
             socket: Accepted::Real(socket),
@@ -272,7 +272,7 @@ impl Connection {
             Err(_) => unreachable!("a whole connection is the only owner of its stream"),
         };
         match stream {
-            Stream::Real(stream, _) => AcceptedSocket::of_kernel(stream.duplicate()?),
+            Stream::Real(stream, _) => AcceptedSocket::from_std(stream.duplicate()?),
             Stream::Simulated(stream) => Ok(AcceptedSocket {
                 peer_addr: stream.peer_addr(),
                 socket: Accepted::Simulated(stream.into_socket()),

@@ -22,10 +22,10 @@ use super::buffer::BLOCK;
 use super::fs::is_full;
 
 /// glommio refuses to start below this.
-const LEAST_MEMLOCK: u64 = 512 << 10;
+const MEMLOCK_MIN: u64 = 512 << 10;
 
 /// Below this a broker with many partitions and connections runs out of descriptors.
-const LEAST_OPEN_FILES: u64 = 65_536;
+const OPEN_FILES_MIN: u64 = 65_536;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Severity {
@@ -89,7 +89,7 @@ fn probe_rings(report: &mut MachineReport) {
     let ring = match IoUring::new(8) {
         Ok(ring) => ring,
         Err(error) => {
-            let (what, mend) = explain_refusal(&error, setting.trim());
+            let (what, mend) = explain_setup_error(&error, setting.trim());
             report.add(Severity::Blocker, what, mend);
             return;
         }
@@ -141,7 +141,7 @@ fn probe_rings(report: &mut MachineReport) {
 
 /// Returns the cause and the remedy for a failed ring setup. `setting` is
 /// `kernel.io_uring_disabled`, or empty if the kernel lacks it.
-fn explain_refusal(error: &io::Error, setting: &str) -> (String, String) {
+fn explain_setup_error(error: &io::Error, setting: &str) -> (String, String) {
     match (error.raw_os_error(), setting) {
         (_, "2") => (
             "io_uring is switched off: sysctl kernel.io_uring_disabled is 2.".to_owned(),
@@ -178,9 +178,9 @@ fn explain_refusal(error: &io::Error, setting: &str) -> (String, String) {
 
 fn probe_locked_memory(report: &mut MachineReport) {
     match limit(libc::RLIMIT_MEMLOCK) {
-        Ok((soft, _)) if soft < LEAST_MEMLOCK => report.add(
+        Ok((soft, _)) if soft < MEMLOCK_MIN => report.add(
             Severity::Blocker,
-            format!("The memlock limit is {soft} bytes; executors need {LEAST_MEMLOCK}."),
+            format!("The memlock limit is {soft} bytes; executors need {MEMLOCK_MIN}."),
             "Raise it: `ulimit -l unlimited`, or LimitMEMLOCK=infinity in the unit.",
         ),
         Ok((soft, _)) if soft != libc::RLIM_INFINITY => report.add(
@@ -199,12 +199,12 @@ fn probe_locked_memory(report: &mut MachineReport) {
 
 fn probe_open_files(report: &mut MachineReport) {
     match limit(libc::RLIMIT_NOFILE) {
-        Ok((_, hard)) if hard < LEAST_OPEN_FILES => report.add(
+        Ok((_, hard)) if hard < OPEN_FILES_MIN => report.add(
             Severity::Warning,
             format!(
                 "This process may open {hard} files; many partitions or connections need more."
             ),
-            format!("Raise the hard limit to {LEAST_OPEN_FILES}: `ulimit -Hn`, or LimitNOFILE."),
+            format!("Raise the hard limit to {OPEN_FILES_MIN}: `ulimit -Hn`, or LimitNOFILE."),
         ),
         Ok((_, hard)) => {
             report.add(

@@ -76,7 +76,7 @@ impl Sub<Instant> for Instant {
 pub fn now() -> Instant {
     static START: OnceLock<std::time::Instant> = OnceLock::new();
     match backend::current() {
-        Some(Backend::Simulated(core)) => core.shown_now(),
+        Some(Backend::Simulated(core)) => core.local_now(),
         Some(Backend::Real) | None => {
             let elapsed = START.get_or_init(std::time::Instant::now).elapsed();
             Instant::from_nanos(0) + elapsed

@@ -6,7 +6,7 @@ use corelog_metadata::MetadataImage;
 use corelog_metadata::cluster::{ClusterView, ControllerError, VoterChange};
 use corelog_metadata::command::{Command, Outcome};
 use corelog_protocol::BrokerId;
-use corelog_replica::replication::SUCCESSION;
+use corelog_replica::replication::FAILOVER_WAIT;
 use corelog_runtime::remote::ReplySender;
 use corelog_runtime::{now, timeout};
 
@@ -15,7 +15,7 @@ use super::message::ShardMessage;
 use super::state::ShardState;
 
 /// The mesh indexes the shards first, then the HTTP thread, then the metadata thread.
-pub fn metadata_seat(shards: u16) -> usize {
+pub fn metadata_mesh_index(shards: u16) -> usize {
     usize::from(shards) + 1
 }
 
@@ -28,7 +28,9 @@ impl ShardState {
     /// Reports that this shard has fully applied the image at `offset`.
     pub(super) async fn report_applied(&self, offset: i64) {
         let report = ShardMessage::Applied { offset };
-        self.mesh.send(metadata_seat(self.shards), report).await;
+        self.mesh
+            .send(metadata_mesh_index(self.shards), report)
+            .await;
     }
 
     async fn ask_metadata_thread<T: Send + 'static>(
@@ -36,14 +38,14 @@ impl ShardState {
         question: impl FnOnce(ReplySender<Result<T, ControllerError>>) -> ShardMessage,
     ) -> Result<T, ControllerError> {
         self.metadata_forwarder.room().await;
-        let answer = self.metadata_forwarder.send(question);
-        answer.await.unwrap_or(Err(ControllerError::Stopping))
+        let response = self.metadata_forwarder.send(question);
+        response.await.unwrap_or(Err(ControllerError::Stopping))
     }
 }
 
 impl Router {
     /// Waits until this shard's image satisfies `holds`.
-    pub async fn image_in_which(&self, holds: impl Fn(&MetadataImage) -> bool) {
+    pub async fn wait_for_image(&self, holds: impl Fn(&MetadataImage) -> bool) {
         while !holds(&self.image()) {
             self.shard.image_changed.notified().await;
         }
@@ -54,7 +56,7 @@ impl Router {
     /// timeout, in which case the topic may exist.
     pub async fn catch_up_with_metadata(&self) -> bool {
         /// Short, because later requests on a Kafka connection wait too.
-        const PATIENCE: Duration = Duration::from_secs(1);
+        const TIMEOUT: Duration = Duration::from_secs(1);
         if self.image().brokers.len() <= 1 {
             return true;
         }
@@ -63,27 +65,27 @@ impl Router {
             let Ok(offset) = self.shard.ask_metadata_thread(question).await else {
                 return false;
             };
-            self.image_in_which(|image| image.offset >= offset).await;
+            self.wait_for_image(|image| image.offset >= offset).await;
             true
         };
-        timeout(PATIENCE, caught_up).await.unwrap_or(false)
+        timeout(TIMEOUT, caught_up).await.unwrap_or(false)
     }
 
     /// Whether `matters` holds for a leader that seems to have just died.
-    pub fn has_just_lost(&self, matters: impl FnMut(BrokerId) -> bool) -> bool {
-        self.shard.replication.has_just_lost(matters)
+    pub fn has_recently_lost_leader(&self, matters: impl FnMut(BrokerId) -> bool) -> bool {
+        self.shard.replication.has_recently_lost_leader(matters)
     }
 
-    /// Waits for a failover, at most [`SUCCESSION`], while `leads` holds for a broker that seems to
+    /// Waits for a failover, at most [`FAILOVER_WAIT`], while `leads` holds for a broker that seems to
     /// have just died.
     pub async fn wait_for_successors(&self, leads: impl Fn(&MetadataImage, BrokerId) -> bool) {
         /// Polled, because a reconnected stream produces no new image.
-        const LOOK_EVERY: Duration = Duration::from_millis(10);
+        const POLL_INTERVAL: Duration = Duration::from_millis(10);
         let began = now();
-        while self.has_just_lost(|leader| leads(&self.image(), leader))
-            && began.elapsed() < SUCCESSION
+        while self.has_recently_lost_leader(|leader| leads(&self.image(), leader))
+            && began.elapsed() < FAILOVER_WAIT
         {
-            let _ = timeout(LOOK_EVERY, self.shard.image_changed.notified()).await;
+            let _ = timeout(POLL_INTERVAL, self.shard.image_changed.notified()).await;
         }
     }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use corelog_config::CLEANER_BACKOFF;
 use corelog_runtime::{now, sleep, yield_now};
 
-use super::partitions::Slot;
+use super::partitions::PartitionSlot;
 use super::state::ShardState;
 
 /// A changed backoff setting takes effect within this time.
@@ -19,8 +19,8 @@ pub(super) async fn compact_logs(shard: Rc<ShardState>, backoff: Duration) {
         // Wait for current metadata: the cleanup policy or tombstone retention may have changed.
         shard.registered().await;
         let readable = |id| match shard.partitions.get(id) {
-            Some(Slot::Open(partition)) => Some(partition.marks().last_stable_offset),
-            Some(Slot::Unusable(_)) | None => None,
+            Some(PartitionSlot::Open(partition)) => Some(partition.marks().last_stable_offset),
+            Some(PartitionSlot::Unusable(_)) | None => None,
         };
         match shard.log.compact_next(readable).await {
             Ok(true) => yield_now().await,

@@ -22,8 +22,8 @@ use super::state::ShardState;
 const EPOCHS_END: i32 = i32::MAX - 1_000_000;
 
 /// Initial and maximum retry backoff. It doubles after each failure.
-const PAUSE: Duration = Duration::from_secs(1);
-const LONGEST_PAUSE: Duration = Duration::from_secs(60);
+const BACKOFF: Duration = Duration::from_secs(1);
+const MAX_BACKOFF: Duration = Duration::from_secs(60);
 
 type ByTopic = BTreeMap<TopicId, Vec<(PartitionIndex, LeaderEpoch)>>;
 
@@ -69,7 +69,7 @@ impl ShardState {
 
 /// Retries until it succeeds, since clients may be blocked until then.
 async fn raise(shard: Weak<ShardState>, topics: ByTopic) {
-    let (mut is_told, mut pause) = (false, PAUSE);
+    let (mut is_told, mut pause) = (false, BACKOFF);
     while let Some(shard) = shard.upgrade() {
         let command = Command::RaiseLeaderEpochs {
             topics: topics.clone(),
@@ -84,6 +84,6 @@ async fn raise(shard: Weak<ShardState>, topics: ByTopic) {
         }
         drop(shard);
         sleep(pause).await;
-        pause = LONGEST_PAUSE.min(pause * 2);
+        pause = MAX_BACKOFF.min(pause * 2);
     }
 }

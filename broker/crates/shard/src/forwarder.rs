@@ -21,12 +21,12 @@ pub(crate) struct Forwarder {
     mesh: Rc<MeshPort<ShardMessage>>,
     metrics: Rc<ShardMetrics>,
     to: usize,
-    places: usize,
+    capacity: usize,
     /// Requests sent that have no response yet.
-    under_way: Cell<usize>,
+    in_flight: Cell<usize>,
     /// Requests not yet sent, because no slot was free or the mesh queue was full.
-    line: RefCell<VecDeque<ShardMessage>>,
-    courier_runs: Cell<bool>,
+    backlog: RefCell<VecDeque<ShardMessage>>,
+    is_draining: Cell<bool>,
     room: Notify,
     closed: Cell<bool>,
 }
@@ -36,17 +36,17 @@ impl Forwarder {
         mesh: Rc<MeshPort<ShardMessage>>,
         metrics: Rc<ShardMetrics>,
         to: usize,
-        places: usize,
+        capacity: usize,
     ) -> Rc<Self> {
-        assert!(places > 0, "a forwarder needs at least one slot");
+        assert!(capacity > 0, "a forwarder needs at least one slot");
         Rc::new(Self {
             mesh,
             metrics,
             to,
-            places,
-            under_way: Cell::new(0),
-            line: RefCell::new(VecDeque::new()),
-            courier_runs: Cell::new(false),
+            capacity,
+            in_flight: Cell::new(0),
+            backlog: RefCell::new(VecDeque::new()),
+            is_draining: Cell::new(false),
             room: Notify::new(),
             closed: Cell::new(false),
         })
@@ -57,17 +57,17 @@ impl Forwarder {
         self: &Rc<Self>,
         request: impl FnOnce(remote::ReplySender<T>) -> ShardMessage,
     ) -> Forwarded<T> {
-        let (reply, answer) = remote::channel();
-        self.line.borrow_mut().push_back(request(reply));
+        let (reply, response) = remote::channel();
+        self.backlog.borrow_mut().push_back(request(reply));
         self.dispatch();
         Forwarded {
             forwarder: Rc::clone(self),
-            answer: Some(answer),
+            response: Some(response),
         }
     }
 
     pub(crate) fn is_full(&self) -> bool {
-        self.under_way.get() + self.line.borrow().len() >= self.places
+        self.in_flight.get() + self.backlog.borrow().len() >= self.capacity
     }
 
     pub(crate) async fn room(&self) {
@@ -84,14 +84,14 @@ impl Forwarder {
 
     /// Sends queued requests, in order, while slots are free.
     fn dispatch(self: &Rc<Self>) {
-        if self.courier_runs.get() {
+        if self.is_draining.get() {
             return;
         }
         while let Some(message) = self.next_to_send() {
             if let Err(full) = self.mesh.try_send(self.to, message) {
-                self.line.borrow_mut().push_front(full.0);
-                self.under_way.set(self.under_way.get() - 1);
-                self.start_courier();
+                self.backlog.borrow_mut().push_front(full.0);
+                self.in_flight.set(self.in_flight.get() - 1);
+                self.start_drain_task();
                 return;
             }
             self.metrics.mesh_messages.increment();
@@ -99,35 +99,35 @@ impl Forwarder {
     }
 
     fn next_to_send(&self) -> Option<ShardMessage> {
-        if self.under_way.get() >= self.places {
+        if self.in_flight.get() >= self.capacity {
             return None;
         }
-        let message = self.line.borrow_mut().pop_front()?;
-        self.under_way.set(self.under_way.get() + 1);
+        let message = self.backlog.borrow_mut().pop_front()?;
+        self.in_flight.set(self.in_flight.get() + 1);
         Some(message)
     }
 
     /// Spawns a task that waits for mesh capacity, because `send` must not block.
-    fn start_courier(self: &Rc<Self>) {
-        self.courier_runs.set(true);
+    fn start_drain_task(self: &Rc<Self>) {
+        self.is_draining.set(true);
         let forwarder = Rc::clone(self);
         spawn(async move {
             while let Some(message) = forwarder.next_to_send() {
                 forwarder.metrics.mesh_messages.increment();
                 forwarder.mesh.send(forwarder.to, message).await;
             }
-            forwarder.courier_runs.set(false);
+            forwarder.is_draining.set(false);
         })
         .detach();
     }
 
     fn answered(self: &Rc<Self>) {
         debug_assert!(
-            self.under_way.get() <= self.places,
+            self.in_flight.get() <= self.capacity,
             "requests in flight are bounded"
         );
         let was_full = self.is_full();
-        self.under_way.set(self.under_way.get().saturating_sub(1));
+        self.in_flight.set(self.in_flight.get().saturating_sub(1));
         self.dispatch();
         if was_full && !self.is_full() {
             self.room.notify_waiters();
@@ -138,7 +138,7 @@ impl Forwarder {
 /// Resolves to the response from another shard, or `None` if that shard has stopped.
 pub(crate) struct Forwarded<T: Send + 'static> {
     forwarder: Rc<Forwarder>,
-    answer: Option<remote::ReplyReceiver<T>>,
+    response: Option<remote::ReplyReceiver<T>>,
 }
 
 impl<T: Send + 'static> Forwarded<T> {
@@ -151,15 +151,15 @@ impl<T: Send + 'static> Future for Forwarded<T> {
     type Output = Option<T>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<T>> {
-        let Some(answer) = &mut self.answer else {
+        let Some(response) = &mut self.response else {
             return Poll::Ready(None);
         };
-        match Pin::new(answer).poll(context) {
+        match Pin::new(response).poll(context) {
             Poll::Pending => Poll::Pending,
-            Poll::Ready(answer) => {
-                self.answer = None;
+            Poll::Ready(response) => {
+                self.response = None;
                 self.forwarder.answered();
-                Poll::Ready(answer.ok())
+                Poll::Ready(response.ok())
             }
         }
     }
@@ -169,12 +169,12 @@ impl<T: Send + 'static> Future for Forwarded<T> {
 /// freed only when the response arrives.
 impl<T: Send + 'static> Drop for Forwarded<T> {
     fn drop(&mut self) {
-        if let Some(answer) = self.answer.take()
+        if let Some(response) = self.response.take()
             && !self.forwarder.closed.get()
         {
             let forwarder = Rc::clone(&self.forwarder);
             spawn(async move {
-                drop(answer.await);
+                drop(response.await);
                 forwarder.answered();
             })
             .detach();

@@ -5,18 +5,18 @@ use std::rc::Rc;
 use corelog_protocol::{ErrorCode, PartitionIndex, TopicId};
 use corelog_replica::partition::{DescribeOutcome, Outcome};
 use corelog_runtime::{Mesh, MeshPort, Simulator, remote, yield_now};
-use corelog_types::{Refusal, TopicPartition};
+use corelog_types::{ApiError, TopicPartition};
 
 use super::forwarder::{Forwarded, Forwarder};
 use super::message::ShardMessage;
 
 /// A forwarder with `capacity` slots to the second of two shards, over mesh queues of `queue`
 /// messages.
-fn forwarder(places: usize, queue: usize) -> (Rc<Forwarder>, MeshPort<ShardMessage>) {
+fn forwarder(capacity: usize, queue: usize) -> (Rc<Forwarder>, MeshPort<ShardMessage>) {
     let mut ports = Mesh::new(2, queue);
     let there = ports.pop().unwrap();
     let here = Rc::new(ports.pop().unwrap());
-    (Forwarder::new(here, Rc::default(), 1, places), there)
+    (Forwarder::new(here, Rc::default(), 1, capacity), there)
 }
 
 /// Sends a request for partition `number`, which identifies it to the receiver.
@@ -44,8 +44,8 @@ async fn receive(there: &MeshPort<ShardMessage>) -> (i32, remote::ReplySender<De
 }
 
 fn answer(reply: remote::ReplySender<DescribeOutcome>) {
-    let refusal = Refusal::new(ErrorCode::NotLeaderOrFollower, "answered");
-    reply.send(Outcome::refused(refusal, None)).unwrap();
+    let rejection = ApiError::new(ErrorCode::NotLeaderOrFollower, "answered");
+    reply.send(Outcome::rejected(rejection, None)).unwrap();
 }
 
 fn simulate<Fut: Future<Output = ()>>(test: impl Fn() -> Fut) {
@@ -75,7 +75,7 @@ fn requests_arrive_in_the_order_they_were_handed_over_whatever_is_full() {
 }
 
 #[test]
-fn no_more_requests_are_under_way_than_there_are_places() {
+fn no_more_requests_are_in_flight_than_there_are_places() {
     simulate(|| async {
         let (forwarder, there) = forwarder(3, 16);
         let asked: Vec<_> = (0..3).map(|number| ask(&forwarder, number)).collect();

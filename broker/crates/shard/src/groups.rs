@@ -8,15 +8,15 @@ use std::time::Duration;
 
 use corelog_config::BrokerConfig;
 use corelog_coordinator::group::consumer::Topics;
-use corelog_coordinator::group::coordinator::{Answer, Command, CoordinatorConfig, ListedGroup};
+use corelog_coordinator::group::coordinator::{Command, CoordinatorConfig, ListedGroup, Response};
 use corelog_metadata::OFFSETS_TOPIC;
 use corelog_metadata::command::NewTopic;
 use corelog_protocol::{ErrorCode, RouteHint, ShardId, TopicId};
-use corelog_types::{GroupId, Refusal, TopicPartition};
+use corelog_types::{ApiError, GroupId, TopicPartition};
 use futures_util::future::LocalBoxFuture;
 
 use super::coordinator::GroupCoordinator;
-use super::ledger::{CoordinatorPlace, Spread, compacted_topic};
+use super::coordinator_log::{CoordinatorLocation, KeyPartitioning, compacted_topic};
 use super::message::ShardMessage;
 use super::router::Router;
 use super::state::ShardState;
@@ -46,7 +46,7 @@ impl OffsetsTopicOptions {
 }
 
 /// The group coordinators of one shard.
-pub(super) struct Groups {
+pub(super) struct GroupCoordinators {
     pub(super) config: CoordinatorConfig,
     pub(super) topic: OffsetsTopicOptions,
     /// The id of `__consumer_offsets`, once it exists.
@@ -59,12 +59,12 @@ pub(super) struct Groups {
 /// The response to a group command.
 #[derive(Debug)]
 pub struct GroupOutcome {
-    pub result: Result<Answer, Refusal>,
+    pub result: Result<Response, ApiError>,
     /// Where to send the next command for this group: set when this one reached the wrong shard or broker.
     pub hint: Option<RouteHint>,
 }
 
-impl Groups {
+impl GroupCoordinators {
     pub(super) fn new(config: CoordinatorConfig, topic: OffsetsTopicOptions) -> Self {
         Self {
             config,
@@ -159,8 +159,8 @@ impl ShardState {
         partition: TopicPartition,
         group_id: GroupId,
         command: Command,
-        patience: Duration,
-    ) -> Result<Answer, Refusal> {
+        max_wait: Duration,
+    ) -> Result<Response, ApiError> {
         let Some(coordinator) = self.groups.get(partition) else {
             return Err(self.no_coordinator(partition));
         };
@@ -168,14 +168,16 @@ impl ShardState {
             producer, sender, ..
         } = &command
         {
-            let enlisted = self.enlist(partition, *producer, sender.clone()).await;
-            enlisted.map_err(not_enlisted)?;
+            let added = self
+                .add_to_transaction(partition, *producer, sender.clone())
+                .await;
+            added.map_err(to_offset_commit_error)?;
         }
-        coordinator.execute(group_id, command, patience).await
+        coordinator.execute(group_id, command, max_wait).await
     }
 
     /// Every group that is coordinated on this shard.
-    pub(super) async fn list_groups(&self) -> Result<Vec<ListedGroup>, Refusal> {
+    pub(super) async fn list_groups(&self) -> Result<Vec<ListedGroup>, ApiError> {
         let mut groups = Vec::new();
         for coordinator in self.groups.all() {
             groups.extend(coordinator.list().await?);
@@ -191,54 +193,54 @@ impl Router {
         &self,
         group_id: GroupId,
         command: Command,
-        patience: Duration,
+        max_wait: Duration,
     ) -> LocalBoxFuture<'_, GroupOutcome> {
-        Box::pin(self.group_unboxed(group_id, command, patience))
+        Box::pin(self.group_unboxed(group_id, command, max_wait))
     }
 
     async fn group_unboxed(
         &self,
         group_id: GroupId,
         command: Command,
-        patience: Duration,
+        max_wait: Duration,
     ) -> GroupOutcome {
-        let place = match self.coordinator(&group_id).await {
-            Ok(place) => place,
-            Err(refusal) => {
+        let location = match self.coordinator(&group_id).await {
+            Ok(location) => location,
+            Err(rejection) => {
                 return GroupOutcome {
-                    result: Err(refusal),
+                    result: Err(rejection),
                     hint: None,
                 };
             }
         };
-        if place.broker != self.broker_id() {
+        if location.broker != self.broker_id() {
             return GroupOutcome {
-                result: Err(place.not_here()),
-                hint: Some(place.route()),
+                result: Err(location.not_here()),
+                hint: Some(location.route()),
             };
         }
-        let partition = place.partition;
-        if place.shard == self.shard_id() {
-            let answer = self
+        let partition = location.partition;
+        if location.shard == self.shard_id() {
+            let response = self
                 .shard
-                .coordinate(partition, group_id, command, patience);
-            let result = answer.await;
+                .coordinate(partition, group_id, command, max_wait);
+            let result = response.await;
             return GroupOutcome { result, hint: None };
         }
         let forwarder = match command.waits_for_others() {
-            true => self.shard.waiting_forwarder(place.shard),
-            false => self.shard.request_forwarder(place.shard),
+            true => self.shard.unbounded_forwarder(location.shard),
+            false => self.shard.request_forwarder(location.shard),
         };
         forwarder.room().await;
-        let answer = self.forward(forwarder, |reply| ShardMessage::Group {
+        let response = self.forward(forwarder, |reply| ShardMessage::Group {
             partition,
             group_id,
             command: Box::new(command),
             reply,
         });
         GroupOutcome {
-            result: answer.await.unwrap_or_else(|| Err(stopping())),
-            hint: Some(self.hint(place.shard)),
+            result: response.await.unwrap_or_else(|| Err(stopping())),
+            hint: Some(self.hint(location.shard)),
         }
     }
 
@@ -246,21 +248,21 @@ impl Router {
     pub fn coordinator<'a>(
         &'a self,
         group_id: &'a GroupId,
-    ) -> LocalBoxFuture<'a, Result<CoordinatorPlace, Refusal>> {
+    ) -> LocalBoxFuture<'a, Result<CoordinatorLocation, ApiError>> {
         Box::pin(async move {
             let topic = || self.shard.groups.topic.new_topic();
-            self.make_ledgers(OFFSETS_TOPIC, topic).await?;
-            let spread = match self.image().groups_lie_as_in_kafka {
-                true => Spread::AsInKafka,
-                false => Spread::Masked,
+            self.ensure_internal_topic(OFFSETS_TOPIC, topic).await?;
+            let spread = match self.image().kafka_group_partitioning {
+                true => KeyPartitioning::Absolute,
+                false => KeyPartitioning::Masked,
             };
             self.shard
-                .ledger_of(OFFSETS_TOPIC, group_id.as_str(), spread)
+                .locate_coordinator(OFFSETS_TOPIC, group_id.as_str(), spread)
         })
     }
 
     /// Every group of this broker, in order of its name.
-    pub fn list_groups(&self) -> LocalBoxFuture<'_, Result<Vec<ListedGroup>, Refusal>> {
+    pub fn list_groups(&self) -> LocalBoxFuture<'_, Result<Vec<ListedGroup>, ApiError>> {
         Box::pin(async move {
             let mut groups = Vec::new();
             for shard in (0..self.shards()).map(ShardId::new) {
@@ -270,8 +272,8 @@ impl Router {
                 }
                 let forwarder = self.shard.request_forwarder(shard);
                 forwarder.room().await;
-                let answer = forwarder.send(|reply| ShardMessage::ListGroups { reply });
-                groups.extend(answer.await.unwrap_or_else(|| Err(stopping()))?);
+                let response = forwarder.send(|reply| ShardMessage::ListGroups { reply });
+                groups.extend(response.await.unwrap_or_else(|| Err(stopping()))?);
             }
             let mut seen = HashSet::new();
             groups.retain(|group: &ListedGroup| seen.insert(group.group_id.clone()));
@@ -283,8 +285,8 @@ impl Router {
 
 /// Verification fails with Produce error codes. Maps the transient ones to
 /// COORDINATOR_LOAD_IN_PROGRESS, which clients retry for TxnOffsetCommit.
-fn not_enlisted(refusal: Refusal) -> Refusal {
-    match refusal.code {
+fn to_offset_commit_error(rejection: ApiError) -> ApiError {
+    match rejection.code {
         ErrorCode::NotEnoughReplicas
         | ErrorCode::NotLeaderOrFollower
         | ErrorCode::KafkaStorageError
@@ -293,14 +295,14 @@ fn not_enlisted(refusal: Refusal) -> Refusal {
         | ErrorCode::NotCoordinator
         | ErrorCode::UnknownTopicId
         | ErrorCode::UnknownTopicOrPartition
-        | ErrorCode::ConcurrentTransactions => Refusal {
+        | ErrorCode::ConcurrentTransactions => ApiError {
             code: ErrorCode::CoordinatorLoadInProgress,
-            ..refusal
+            ..rejection
         },
-        _ => refusal,
+        _ => rejection,
     }
 }
 
-fn stopping() -> Refusal {
-    Refusal::new(ErrorCode::CoordinatorNotAvailable, "the broker is stopping")
+fn stopping() -> ApiError {
+    ApiError::new(ErrorCode::CoordinatorNotAvailable, "the broker is stopping")
 }

@@ -12,12 +12,16 @@ use std::time::Duration;
 use corelog_runtime::{ShutdownSignal, random_u64, sleep};
 use futures_util::future::{Either, select};
 
-use super::partitions::Slot;
+use super::partitions::PartitionSlot;
 use super::router::Router;
 use super::state::ShardState;
 
 /// Runs until `stop`, finishing the current partition first.
-pub(super) async fn keep_house(shard: Rc<ShardState>, interval: Duration, stop: ShutdownSignal) {
+pub(super) async fn run_housekeeping(
+    shard: Rc<ShardState>,
+    interval: Duration,
+    stop: ShutdownSignal,
+) {
     let phase = random_u64() as f64 / u64::MAX as f64;
     if !pause(interval.mul_f64(phase), &stop).await {
         return;
@@ -35,7 +39,7 @@ async fn round(router: &Router, interval: Duration, stop: &ShutdownSignal) -> bo
     let mut files_wait = false;
     for id in &ids {
         if shard.log.failure().is_none()
-            && let Some(Slot::Open(partition)) = shard.partitions.get(*id)
+            && let Some(PartitionSlot::Open(partition)) = shard.partitions.get(*id)
         {
             // Wait for current metadata, since retention may have been raised while the broker was
             // down. The exception is a full disk, where fetching the metadata may itself need
@@ -43,16 +47,16 @@ async fn round(router: &Router, interval: Duration, stop: &ShutdownSignal) -> bo
             if shard.is_registered() || shard.log.is_disk_full().await {
                 match partition.enforce_retention().await {
                     Ok(wait) => files_wait |= wait,
-                    Err(refusal) => {
-                        let reason = &refusal.message;
+                    Err(rejection) => {
+                        let reason = &rejection.message;
                         tracing::warn!(partition = %id, "retention was not enforced: {reason}");
                     }
                 }
                 shard.metrics.retention_checks.increment();
             }
             partition.forget_idle_producers();
-            if let Err(refusal) = router.abort_hanging_transactions(*id, &partition).await {
-                let reason = &refusal.message;
+            if let Err(rejection) = router.abort_hanging_transactions(*id, &partition).await {
+                let reason = &rejection.message;
                 tracing::warn!(partition = %id, "cannot abort possibly hanging transactions: {reason}");
             }
         }

@@ -25,8 +25,8 @@ use corelog_runtime::{
 use corelog_types::TopicPartition;
 use futures_util::future::join;
 
-use super::ledger::append_of;
-use super::partitions::Slot;
+use super::coordinator_log::append_of;
+use super::partitions::PartitionSlot;
 use super::{OffsetsTopicOptions, Shard, ShardParts};
 use crate::testing::one_topic::{BROKER, INCARNATION, OneTopic};
 
@@ -100,17 +100,17 @@ async fn produce(shard: &Shard, bytes: usize) {
 }
 
 /// Why the partition is not served, if it is not.
-fn refusal(shard: &Shard) -> Option<String> {
+fn rejection(shard: &Shard) -> Option<String> {
     match shard.0.partitions.get(ID).unwrap() {
-        Slot::Open(_) => None,
-        Slot::Unusable(refusal) => Some(refusal.message.to_string()),
+        PartitionSlot::Open(_) => None,
+        PartitionSlot::Unusable(rejection) => Some(rejection.message.to_string()),
     }
 }
 
 /// The log's start and end offsets.
 fn extent(shard: &Shard) -> (i64, i64) {
-    let Some(Slot::Open(partition)) = shard.0.partitions.get(ID) else {
-        panic!("it is not served: {:?}", refusal(shard));
+    let Some(PartitionSlot::Open(partition)) = shard.0.partitions.get(ID) else {
+        panic!("it is not served: {:?}", rejection(shard));
     };
     let marks = partition.marks();
     (marks.log_start_offset.get(), marks.high_watermark.get())
@@ -176,7 +176,7 @@ fn open_while_folder_goes(seed: u64, is_claimed: bool, head_start: u32) -> Optio
         let open = async {
             apply(&shard, empty().apply(&records).unwrap()).await;
             begun.set(head_start);
-            refusal(&shard)
+            rejection(&shard)
         };
         let remove = async {
             while begun.get() < head_start {
@@ -190,7 +190,7 @@ fn open_while_folder_goes(seed: u64, is_claimed: bool, head_start: u32) -> Optio
         };
         let (first, ()) = join(open, remove).await;
         sleep(5 * SECOND).await;
-        assert_eq!(refusal(&shard), None, "seed {seed}, after {head_start}");
+        assert_eq!(rejection(&shard), None, "seed {seed}, after {head_start}");
         first
     })
 }
@@ -201,14 +201,14 @@ fn first_refusals(is_claimed: bool) -> Vec<String> {
 }
 
 #[test]
-fn a_topic_that_is_made_again_is_served_once_its_predecessors_folder_is_gone() {
+fn a_topic_that_is_made_again_is_served_once_its_predecessors_directory_is_gone() {
     let refusals = first_refusals(true);
     let has_waited = |it: &String| it.contains("still has its folder");
     assert!(refusals.iter().any(has_waited), "{refusals:?}");
 }
 
 #[test]
-fn a_new_partition_whose_folder_is_removed_under_it_is_opened_again() {
+fn a_new_partition_whose_directory_is_removed_under_it_is_opened_again() {
     let refusals = first_refusals(false);
     assert!(!refusals.is_empty(), "no removal came in between");
 }
@@ -246,7 +246,7 @@ fn retention_waits_for_the_registration_unless_the_disk_is_full() {
         let disk = simulator.disk();
         simulator.run(async {
             let shard = unregistered(&disk, &topic).await;
-            shard.keep_house(SECOND);
+            shard.run_housekeeping(SECOND);
             sleep(10 * SECOND).await;
             assert_eq!(extent(&shard), (0, 3));
             match fills_up {

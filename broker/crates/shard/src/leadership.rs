@@ -7,43 +7,43 @@ use std::sync::Arc;
 
 use corelog_metadata::{MetadataImage, PartitionImage};
 use corelog_protocol::LeaderEpoch;
-use corelog_replica::partition::{Beginning, Partition, Terms};
+use corelog_replica::partition::{LeadershipOrigin, LeaseInputs, Partition};
 use corelog_runtime::{Instant, now};
-use corelog_types::{Freshness, TopicPartition};
+use corelog_types::{ReadIndex, TopicPartition};
 
-use super::hand_overs::HandOvers;
+use super::leader_transfers::LeaderTransfers;
 use super::ownership::OwnedPartition;
-use super::partitions::Slot;
+use super::partitions::PartitionSlot;
 use super::router::Router;
 use super::state::ShardState;
 
 #[derive(Default)]
-pub(super) struct Leadership {
-    pub(super) freshness: Rc<RefCell<Freshness>>,
+pub(super) struct LeadershipState {
+    pub(super) read_index: Rc<RefCell<ReadIndex>>,
     /// The image that the open partitions have their roles from. The shard's own image catches up
     /// once partitions have been opened and deleted.
     image: RefCell<Option<Arc<MetadataImage>>>,
-    pub(super) hand_overs: HandOvers,
+    pub(super) leader_transfers: LeaderTransfers,
 }
 
-impl Leadership {
+impl LeadershipState {
     /// Records that no metadata beyond `offset` was committed at time `at`.
-    pub(super) fn vouch(&self, at: Instant, offset: i64) {
-        self.freshness.borrow_mut().vouch(at, offset);
+    pub(super) fn add_confirmation(&self, at: Instant, offset: i64) {
+        self.read_index.borrow_mut().add_confirmation(at, offset);
     }
 
     /// Records that, up to `until`, this broker may lose its leaderships without learning of it.
-    pub(super) fn note_trouble(&self, until: Instant, asks_to_be_fenced: bool) {
-        self.freshness.borrow_mut().outdated_until = Some(until);
+    pub(super) fn note_fault(&self, until: Instant, asks_to_be_fenced: bool) {
+        self.read_index.borrow_mut().outdated_until = Some(until);
         if asks_to_be_fenced {
-            self.freshness.borrow_mut().note_trouble(until);
+            self.read_index.borrow_mut().note_fault(until);
         }
     }
 
     /// Must be called when the open partitions take their roles from `image`, without yielding in
     /// between.
-    pub(super) fn go_by(&self, image: &Arc<MetadataImage>) {
-        self.freshness.borrow_mut().reach(image.offset);
+    pub(super) fn set_roles_image(&self, image: &Arc<MetadataImage>) {
+        self.read_index.borrow_mut().reach(image.offset);
         self.image.replace(Some(Arc::clone(image)));
     }
 }
@@ -51,7 +51,7 @@ impl Leadership {
 impl ShardState {
     /// Must be called after a partition is opened or given an assignment. `led_in` is the epoch in
     /// which it led before, if any.
-    pub(super) fn give_terms(
+    pub(super) fn update_lease_inputs(
         &self,
         owned: &OwnedPartition,
         partition: &Partition,
@@ -60,7 +60,7 @@ impl ShardState {
         let (state, leads_in) = (owned.state(), partition.leads_in());
         partition.set_unproven_before(state.recovering_since.max(state.compared_since));
         if state.replicas.len() == 1 {
-            return partition.take_terms(None);
+            return partition.update_lease(None);
         }
         let could_lead = |broker: &_| {
             state.in_sync_replicas.contains(broker)
@@ -68,31 +68,31 @@ impl ShardState {
                 || owned.topic.config.unclean_leader_election_enable
         };
         let others = state.replicas.iter().filter(|it| **it != self.broker_id);
-        partition.take_terms(Some(Terms {
-            freshness: &self.leadership.freshness,
+        partition.update_lease(Some(LeaseInputs {
+            read_index: &self.leadership.read_index,
             partition_epoch: state.partition_epoch,
-            rivals: others.copied().filter(could_lead).collect(),
+            electable_replicas: others.copied().filter(could_lead).collect(),
             beginning: match leads_in {
                 // No other broker has led in between.
                 Some(epoch) if led_in.is_some_and(|it| epoch.get() - it.get() <= 1) => {
-                    Beginning::Earlier
+                    LeadershipOrigin::Continued
                 }
-                Some(epoch) if epoch > LeaderEpoch::ZERO && !state.is_handed_over => {
-                    Beginning::Elected
+                Some(epoch) if epoch > LeaderEpoch::ZERO && !state.is_leader_transferred => {
+                    LeadershipOrigin::Elected
                 }
-                _ => Beginning::Undisputed,
+                _ => LeadershipOrigin::Uncontested,
             },
         }));
         if leads_in.is_some() && state.successor.is_some() {
-            self.leadership.hand_overs.wish(owned.id);
+            self.leadership.leader_transfers.request(owned.id);
         }
     }
 
     /// Fails the requests of the partitions that `image` removes from this shard. Their files are
     /// deleted later, and until then that image must not renew their leases.
-    pub(super) fn send_away(&self, image: &MetadataImage, deleted: &[TopicPartition]) {
+    pub(super) fn reject_removed(&self, image: &MetadataImage, deleted: &[TopicPartition]) {
         for &id in deleted {
-            let Some(Slot::Open(partition)) = self.partitions.get(id) else {
+            let Some(PartitionSlot::Open(partition)) = self.partitions.get(id) else {
                 continue;
             };
             match image.topic_by_id(id.topic_id) {
@@ -102,7 +102,7 @@ impl ShardState {
         }
     }
 
-    pub(super) fn image_of_roles(&self) -> Arc<MetadataImage> {
+    pub(super) fn roles_image(&self) -> Arc<MetadataImage> {
         let image = self.leadership.image.borrow().clone();
         image.unwrap_or_else(|| self.image())
     }
@@ -113,13 +113,13 @@ impl Router {
     /// Metadata responses then report no leader, or clients would keep coming back.
     pub fn is_replaced_as_leader(&self, partition: &PartitionImage) -> bool {
         partition.leader == Some(self.shard.broker_id)
-            && partition.holders().nth(1).is_some()
-            && self.shard.leadership.freshness.borrow().is_outdated(now)
+            && partition.complete_replicas().nth(1).is_some()
+            && self.shard.leadership.read_index.borrow().is_outdated(now)
     }
 
     /// Like [`Router::image`], but includes an image that is still being applied. It names the new
     /// leader of a partition that has just rejected a request.
-    pub fn image_of_roles(&self) -> Arc<MetadataImage> {
-        self.shard.image_of_roles()
+    pub fn roles_image(&self) -> Arc<MetadataImage> {
+        self.shard.roles_image()
     }
 }

@@ -15,56 +15,56 @@
 pub mod canary;
 mod cluster;
 mod compaction;
-mod condition;
 mod connection_limit;
+mod connection_migration;
 mod coordinator;
-mod damaged_copies;
-mod figures;
+mod coordinator_log;
+mod corrupt_copies;
+mod deferred_opens;
+mod follower_fetch;
 mod foreign_epochs;
 mod forwarder;
 #[cfg(test)]
 mod forwarder_tests;
 mod groups;
-mod hand_offs;
-mod hand_overs;
+mod health;
 mod housekeeping;
 #[cfg(test)]
 mod image_tests;
-mod in_sync_changes;
+mod isr_changes;
+mod leader_transfers;
 mod leadership;
-mod ledger;
 mod log_reports;
 mod message;
-mod near_reads;
+pub mod observer;
 mod ownership;
 #[cfg(test)]
 mod ownership_tests;
 mod partitions;
 mod peers;
 mod pending_produce;
-mod postponed;
 mod producer_ids;
 mod quarantine;
 mod replica_logs;
+mod replica_repair;
 mod roles;
 mod router;
 mod sent;
 mod serve;
-mod setting_aside;
 mod snapshot;
 mod state;
+mod stats;
 #[doc(hidden)]
 pub mod testing;
 mod transactions;
-pub mod witness;
 
-pub use cluster::metadata_seat;
-pub use condition::ShardCondition;
+pub use cluster::metadata_mesh_index;
 pub use connection_limit::{ConnectionLimit, ConnectionPermit};
+pub use follower_fetch::Reader;
 pub use groups::OffsetsTopicOptions;
-pub use message::{HandedOff, Listening, ShardMessage, StopPhase, StopReply};
-pub use near_reads::Reader;
-pub use pending_produce::{Crowded, PendingProduce};
+pub use health::ShardHealth;
+pub use message::{ListenerKind, MigratedConnection, ShardMessage, StopPhase, StopReply};
+pub use pending_produce::{Backpressure, PendingProduce};
 pub use replica_logs::ReplicaLogs;
 pub use router::Router;
 pub use serve::StopRequest;
@@ -80,7 +80,7 @@ use corelog_runtime::latest::Subscriber;
 use corelog_runtime::{Progress, queue, spawn};
 use futures_util::future::LocalBoxFuture;
 
-use state::{ShardState, Start};
+use state::{ShardState, StartupContext};
 
 /// The handle through which the broker starts and stops a shard.
 pub struct Shard(Rc<ShardState>);
@@ -105,7 +105,7 @@ impl Shard {
         progress: &'a Progress,
     ) -> LocalBoxFuture<'a, ()> {
         Box::pin(async move {
-            let start = Start {
+            let start = StartupContext {
                 recovered,
                 progress,
             };
@@ -133,16 +133,16 @@ impl Shard {
 
     /// Starts the housekeeping task, which visits each partition once per `interval` until the logs
     /// close.
-    pub fn keep_house(&self, interval: Duration) {
-        self.0.keep_house(interval);
+    pub fn run_housekeeping(&self, interval: Duration) {
+        self.0.run_housekeeping(interval);
     }
 
     /// Starts serving mesh messages. Returns the queue of shutdown requests.
     pub fn serve(&self) -> queue::Receiver<StopRequest> {
         let (stops, stop_requests) = queue::bounded(1);
         spawn(serve::serve(Rc::clone(&self.0), stops)).detach();
-        spawn(transactions::answer_questions(self.router())).detach();
-        spawn(hand_overs::make_hand_overs(Rc::clone(&self.0))).detach();
+        spawn(transactions::serve_verifications(self.router())).detach();
+        spawn(leader_transfers::run_leader_transfers(Rc::clone(&self.0))).detach();
         stop_requests
     }
 

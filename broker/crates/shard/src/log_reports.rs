@@ -9,13 +9,13 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use corelog_metadata::cluster::ControllerError;
-use corelog_metadata::command::{Command, LogOfReplica};
+use corelog_metadata::command::{Command, ReplicaLogInfo};
 use corelog_metadata::{LogSummary, MetadataImage};
 use corelog_runtime::timeout;
 use futures_util::future::select;
 
 use super::ownership::OwnedPartition;
-use super::partitions::Slot;
+use super::partitions::PartitionSlot;
 use super::state::ShardState;
 
 const REPORTS_PER_COMMAND: usize = 1024;
@@ -73,7 +73,7 @@ impl ShardState {
             let owned = self
                 .owner()
                 .owned(image.topic_by_id(id.topic_id)?, id.partition)?;
-            let is_unusable = matches!(self.partitions.get(id), Some(Slot::Unusable(_)));
+            let is_unusable = matches!(self.partitions.get(id), Some(PartitionSlot::Unusable(_)));
             (is_unusable && owned.state().leader == Some(self.broker_id)).then_some(owned)
         });
         offline.extend(damaged);
@@ -81,27 +81,27 @@ impl ShardState {
     }
 
     /// Builds this replica's report, unless the image already has it.
-    async fn new_report(&self, owned: &OwnedPartition) -> Option<LogOfReplica> {
+    async fn new_report(&self, owned: &OwnedPartition) -> Option<ReplicaLogInfo> {
         let state = owned.state();
         let log = match self.partitions.get(owned.id)? {
             _ if self.damaged.contains(owned.id) => None,
-            Slot::Open(partition) => {
+            PartitionSlot::Open(partition) => {
                 let log = partition.log_summary().await.ok();
                 let log = log.filter(|it| it.leader_epoch == state.leader_epoch)?;
-                let start = partition.figures(owned.id.partition).log_start_offset;
+                let start = partition.stats(owned.id.partition).log_start_offset;
                 Some(LogSummary::new(start, log.log_end_offset, &log.epochs))
             }
             // The election needs this log and opening it will be retried, so let the election wait.
-            Slot::Unusable(_)
-                if self.postponed.contains(owned.id)
+            PartitionSlot::Unusable(_)
+                if self.deferred_opens.contains(owned.id)
                     && state.compared().any(|it| it == self.broker_id) =>
             {
                 return None;
             }
-            Slot::Unusable(_) => None,
+            PartitionSlot::Unusable(_) => None,
         };
         let reported = state.report_of(self.broker_id).map(|it| &it.log);
-        (reported != Some(&log)).then_some(LogOfReplica {
+        (reported != Some(&log)).then_some(ReplicaLogInfo {
             topic_id: owned.id.topic_id,
             partition: owned.id.partition,
             leader_epoch: state.leader_epoch,

@@ -12,15 +12,15 @@ use corelog_protocol::TopicId;
 use corelog_replica::partition::{
     DeleteRecordsCommand, DeleteRecordsOutcome, DescribeOutcome, DescribeProducersOutcome,
     FetchCommand, Fetched, ListOffsetsCommand, ListOffsetsOutcome, Outcome, ProduceCommand,
-    ProduceOutcome, Source,
+    ProduceOutcome, ReadFrom,
 };
 use corelog_runtime::{AcceptedSocket, Instant, remote};
-use corelog_telemetry::metrics::{ClusterSnapshot, Lags, ShardFigures, ShardSnapshot};
-use corelog_types::{GroupId, Marker, Refusal, Sender, TopicPartition, TransactionalId};
+use corelog_telemetry::metrics::{ClusterSnapshot, FollowerLags, ShardSnapshot, ShardStats};
+use corelog_types::{ApiError, GroupId, Marker, Sender, TopicPartition, TransactionalId};
 
 use super::connection_limit::ConnectionPermit;
 use super::replica_logs::ReplicaLogs;
-use super::transactions::{Listing, Round};
+use super::transactions::{MarkerRound, TransactionListing};
 
 /// The response to a forwarded fetch. The data is copied, because log buffers never leave their
 /// shard.
@@ -34,7 +34,7 @@ pub enum ShardMessage {
         reply: remote::ReplySender<ProduceOutcome>,
     },
     Fetch {
-        source: Source,
+        source: ReadFrom,
         command: FetchCommand,
         reply: remote::ReplySender<CopiedFetchOutcome>,
     },
@@ -54,28 +54,28 @@ pub enum ShardMessage {
         group_id: GroupId,
         /// Boxed, because every queue slot is as large as the largest message.
         command: Box<group::coordinator::Command>,
-        reply: remote::ReplySender<Result<group::coordinator::Answer, Refusal>>,
+        reply: remote::ReplySender<Result<group::coordinator::Response, ApiError>>,
     },
     /// Transaction markers for the receiver's partitions. The results are in the same order.
     EndTransactions {
         /// The coordinator's partition and marker round, if that partition is replicated.
-        round: Option<(TopicPartition, Round)>,
+        round: Option<(TopicPartition, MarkerRound)>,
         markers: Vec<(TopicPartition, Marker)>,
-        reply: remote::ReplySender<Vec<Result<(), Refusal>>>,
+        reply: remote::ReplySender<Vec<Result<(), ApiError>>>,
     },
     ListGroups {
-        reply: remote::ReplySender<Result<Vec<group::coordinator::ListedGroup>, Refusal>>,
+        reply: remote::ReplySender<Result<Vec<group::coordinator::ListedGroup>, ApiError>>,
     },
     /// A command about a transactional id that the receiver coordinates.
     Transaction {
-        ledger: TopicPartition,
+        coordinator_log: TopicPartition,
         id: TransactionalId,
         command: Box<transaction::Command>,
-        reply: remote::ReplySender<Result<transaction::Answer, Refusal>>,
+        reply: remote::ReplySender<Result<transaction::Response, ApiError>>,
     },
     ListTransactions {
         scope: transaction::Scope,
-        reply: remote::ReplySender<Listing>,
+        reply: remote::ReplySender<TransactionListing>,
     },
     Describe {
         topic_partition: TopicPartition,
@@ -86,7 +86,7 @@ pub enum ShardMessage {
         reply: remote::ReplySender<ReplicaLogs>,
     },
     DescribeProducers {
-        source: Source,
+        source: ReadFrom,
         topic_partition: TopicPartition,
         reply: remote::ReplySender<DescribeProducersOutcome>,
     },
@@ -114,22 +114,22 @@ pub enum ShardMessage {
     },
     /// From the metadata thread: a health probe for its heartbeats. Disk I/O may take up to
     /// `max_wait`.
-    Pulse {
-        patience: Duration,
-        reply: remote::ReplySender<super::ShardCondition>,
+    HealthProbe {
+        max_wait: Duration,
+        reply: remote::ReplySender<super::ShardHealth>,
     },
     /// From the metadata thread: no metadata beyond `offset` was committed at time `at`.
-    Vouched {
+    ReadIndexConfirmed {
         at: Instant,
         offset: i64,
     },
     /// From the metadata thread: up to `until`, this broker may lose its leaderships without
     /// learning of it.
-    Troubled {
+    FaultReported {
         until: Instant,
         asks_to_be_fenced: bool,
     },
-    HandOff(HandedOff),
+    MigrateConnection(MigratedConnection),
     /// From the HTTP thread to the metadata thread, for `/metrics` and `/health`.
     ClusterSnapshot {
         reply: remote::ReplySender<ClusterSnapshot>,
@@ -139,13 +139,13 @@ pub enum ShardMessage {
         reply: remote::ReplySender<ShardSnapshot>,
     },
     /// From the HTTP thread, for `/metrics`. Returns at most `offsets_max` committed offsets.
-    Figures {
+    Stats {
         offsets_max: usize,
-        reply: remote::ReplySender<ShardFigures>,
+        reply: remote::ReplySender<ShardStats>,
     },
     /// From the HTTP thread, for `/metrics`.
-    Lags {
-        reply: remote::ReplySender<Lags>,
+    FollowerLags {
+        reply: remote::ReplySender<FollowerLags>,
     },
     Stop {
         phase: StopPhase,
@@ -155,15 +155,15 @@ pub enum ShardMessage {
 
 /// The wire protocol of a listener.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Listening {
+pub enum ListenerKind {
     Native,
     Kafka,
 }
 
 /// A connection that is migrating to the shard that will serve it.
 #[derive(Debug)]
-pub struct HandedOff {
-    pub listening: Listening,
+pub struct MigratedConnection {
+    pub listening: ListenerKind,
     pub socket: AcceptedSocket,
     /// What the accepting shard read from the socket, a Hello included.
     pub bytes_read: BytesMut,

@@ -8,14 +8,14 @@ use std::sync::Arc;
 use corelog_metadata::{Incarnation, MetadataImage, PartitionImage, TopicImage, shard_of};
 use corelog_protocol::{BrokerId, PartitionIndex, RouteHint, ShardId};
 use corelog_replica::partition::{Assignment, Leader};
-use corelog_replica::replication::Duty;
+use corelog_replica::replication::ReplicationRole;
 use corelog_types::TopicPartition;
 
 use super::canary::{Canary, is_planted};
 
 /// Selects a shard's partitions: those that its broker replicates and that map to this shard.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Owner {
+pub(super) struct ShardOwnership {
     pub(super) broker: BrokerId,
     /// Identifies this run of the broker process.
     pub(super) incarnation: Incarnation,
@@ -51,7 +51,7 @@ impl OwnedPartition {
     }
 }
 
-impl Owner {
+impl ShardOwnership {
     /// Topics that did not change are the same `Arc` in both images and cost one comparison.
     pub(super) fn changes(self, old: &MetadataImage, new: &MetadataImage) -> Changes {
         let mut changes = Changes::default();
@@ -138,14 +138,18 @@ impl Owner {
 
     /// The local replica's replication role. It has none until this incarnation is registered,
     /// because leaders identify a follower by its broker epoch.
-    pub(super) fn duty(self, image: &MetadataImage, owned: &OwnedPartition) -> Option<Duty> {
+    pub(super) fn replication_role(
+        self,
+        image: &MetadataImage,
+        owned: &OwnedPartition,
+    ) -> Option<ReplicationRole> {
         let state = owned.state();
         if state.replicas.len() == 1 || !self.is_registered(image) {
             return None;
         }
         match self.leader(image, owned.id, state) {
-            Leader::This => Some(Duty::Feed(state.leader_epoch)),
-            Leader::Other(leader) => Some(Duty::Follow(leader, state.leader_epoch)),
+            Leader::This => Some(ReplicationRole::Lead(state.leader_epoch)),
+            Leader::Other(leader) => Some(ReplicationRole::Follow(leader, state.leader_epoch)),
             Leader::Nobody => None,
         }
     }

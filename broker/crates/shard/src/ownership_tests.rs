@@ -7,14 +7,14 @@ use corelog_metadata::{
 };
 use corelog_protocol::{BrokerId, LeaderEpoch, PartitionIndex, ShardId, TopicId};
 
-use super::ownership::{OwnedPartition, Owner};
+use super::ownership::{OwnedPartition, ShardOwnership};
 use crate::testing::one_topic::INCARNATION;
 
 const HERE: BrokerId = BrokerId::new(1);
 const ELSEWHERE: BrokerId = BrokerId::new(2);
 
-fn owner(shard: u16, shards: u16) -> Owner {
-    Owner {
+fn owner(shard: u16, shards: u16) -> ShardOwnership {
+    ShardOwnership {
         broker: HERE,
         incarnation: INCARNATION,
         shard: ShardId::new(shard),

@@ -6,44 +6,44 @@ use std::rc::Rc;
 
 use corelog_protocol::LeaderEpoch;
 use corelog_replica::partition::Partition;
-use corelog_types::{Refusal, TopicPartition};
+use corelog_types::{ApiError, TopicPartition};
 
 #[derive(Clone)]
-pub(super) enum Slot {
+pub(super) enum PartitionSlot {
     Open(Rc<Partition>),
     /// The partition belongs to this shard, but its files are suspect or cannot be opened. All
     /// requests fail with this error.
-    Unusable(Refusal),
+    Unusable(ApiError),
 }
 
 #[derive(Default)]
 pub(super) struct Partitions {
-    slots: RefCell<HashMap<TopicPartition, Slot>>,
+    slots: RefCell<HashMap<TopicPartition, PartitionSlot>>,
     unusable: RefCell<BTreeSet<TopicPartition>>,
 }
 
 impl Partitions {
-    pub(super) fn get(&self, id: TopicPartition) -> Option<Slot> {
+    pub(super) fn get(&self, id: TopicPartition) -> Option<PartitionSlot> {
         self.slots.borrow().get(&id).cloned()
     }
 
     /// The partition and its leader epoch, if it is open and is the leader.
     pub(super) fn led(&self, id: TopicPartition) -> Option<(Rc<Partition>, LeaderEpoch)> {
         match self.get(id)? {
-            Slot::Open(partition) => partition.leads_in().map(|epoch| (partition, epoch)),
-            Slot::Unusable(_) => None,
+            PartitionSlot::Open(partition) => partition.leads_in().map(|epoch| (partition, epoch)),
+            PartitionSlot::Unusable(_) => None,
         }
     }
 
-    pub(super) fn insert(&self, id: TopicPartition, slot: Slot) {
+    pub(super) fn insert(&self, id: TopicPartition, slot: PartitionSlot) {
         match slot {
-            Slot::Open(_) => self.unusable.borrow_mut().remove(&id),
-            Slot::Unusable(_) => self.unusable.borrow_mut().insert(id),
+            PartitionSlot::Open(_) => self.unusable.borrow_mut().remove(&id),
+            PartitionSlot::Unusable(_) => self.unusable.borrow_mut().insert(id),
         };
         self.slots.borrow_mut().insert(id, slot);
     }
 
-    pub(super) fn remove(&self, id: TopicPartition) -> Option<Slot> {
+    pub(super) fn remove(&self, id: TopicPartition) -> Option<PartitionSlot> {
         self.unusable.borrow_mut().remove(&id);
         self.slots.borrow_mut().remove(&id)
     }
@@ -74,8 +74,8 @@ impl Partitions {
         let mut open: Vec<_> = slots
             .iter()
             .filter_map(|(id, slot)| match slot {
-                Slot::Open(partition) => Some((*id, Rc::clone(partition))),
-                Slot::Unusable(_) => None,
+                PartitionSlot::Open(partition) => Some((*id, Rc::clone(partition))),
+                PartitionSlot::Unusable(_) => None,
             })
             .collect();
         open.sort_unstable_by_key(|(id, _)| *id);

@@ -9,21 +9,21 @@ use std::time::Duration;
 
 use corelog_config::BrokerConfig;
 use corelog_metadata::{MetadataImage, shard_of};
-use corelog_peer::{Arrivals, Call, LinkError, Peers, Seat};
+use corelog_peer::{Call, Endpoint, IncomingConnections, LinkError, Peers};
 use corelog_protocol::{BrokerId, RouteHint};
 use corelog_replica::partition::Leader;
-use corelog_replica::replication::{ReplicationParts, Throttles, share_budget_of};
+use corelog_replica::replication::{ReplicationParts, Throttles, receive_budget_of};
 use corelog_runtime::spawn;
 use corelog_types::TopicPartition;
 
-use super::in_sync_changes::propose_changes;
+use super::isr_changes::propose_changes;
 use super::log_reports::report_logs;
-use super::setting_aside::look_after_damaged;
+use super::replica_repair::repair_replicas;
 use super::state::ShardState;
 use super::{Shard, transactions};
 
 #[derive(Default)]
-pub(super) struct OtherBrokers {
+pub(super) struct PeerBrokers {
     peers: OnceCell<Rc<Peers>>,
     /// The offset and broker ids of the image that `peers` was last updated from.
     offset: Cell<Option<i64>>,
@@ -32,26 +32,26 @@ pub(super) struct OtherBrokers {
 
 impl Shard {
     /// Enables calls to other brokers, and starts serving their connections.
-    pub fn meet_peers(&self, config: &BrokerConfig, mut arrivals: Arrivals) {
+    pub fn serve_peer_connections(&self, config: &BrokerConfig, mut arrivals: IncomingConnections) {
         let router = self.router();
         router.shard.others.peers.get_or_init(|| Peers::new(config));
-        let welcome = async move {
+        let accept_loop = async move {
             while let Some(incoming) = arrivals.next().await
                 && let Some(peers) = router.shard.peers()
             {
                 let (router, shard) = (router.clone(), Rc::clone(&router.shard));
-                let answer = move |request| transactions::answer_call(router.clone(), request);
+                let response = move |request| transactions::handle_call(router.clone(), request);
                 let feed = async move |stream| shard.replication.feed(stream).await;
                 spawn(corelog_peer::serve_with_streams(
-                    peers, incoming, answer, feed,
+                    peers, incoming, response, feed,
                 ))
                 .detach();
             }
         };
-        spawn(welcome).detach();
+        spawn(accept_loop).detach();
     }
 
-    /// Starts replication. Must be called after [`Shard::meet_peers`] and before the shard follows
+    /// Starts replication. Must be called after [`Shard::serve_peer_connections`] and before the shard follows
     /// the metadata.
     pub fn replicate(&self, config: &BrokerConfig, throttles: Arc<Throttles>) {
         let shard = &self.0;
@@ -63,11 +63,11 @@ impl Shard {
             damaged: Rc::clone(&shard.damaged),
             throttles,
             lag_max: config.replica_lag_time_max,
-            share_budget: share_budget_of(config),
+            receive_budget: receive_budget_of(config),
         };
         shard.replication.start(parts, shard.image());
         spawn(propose_changes(Rc::clone(shard))).detach();
-        spawn(look_after_damaged(Rc::clone(shard))).detach();
+        spawn(repair_replicas(Rc::clone(shard))).detach();
         spawn(report_logs(Rc::clone(shard))).detach();
     }
 }
@@ -96,13 +96,17 @@ impl ShardState {
         let starting = || LinkError::NotSent("this broker is starting".to_owned());
         let peers = self.peers().ok_or_else(starting)?;
         peers
-            .call(to.broker, Seat::Shard(to.shard), call, timeout)
+            .call(to.broker, Endpoint::Shard(to.shard), call, timeout)
             .await
     }
 
     /// Must run before partitions take their roles from `image`, because followers connect to their
     /// new leaders immediately.
-    pub(super) fn tell_replication(&self, image: &Arc<MetadataImage>, deleted: &[TopicPartition]) {
+    pub(super) fn update_replication(
+        &self,
+        image: &Arc<MetadataImage>,
+        deleted: &[TopicPartition],
+    ) {
         for &id in deleted {
             self.replication.remove(id);
             self.damaged.take(id);
@@ -120,7 +124,7 @@ impl ShardState {
 
     /// The peer client, with addresses from `image` or a later one.
     fn peers_by(&self, image: &MetadataImage) -> Option<Rc<Peers>> {
-        let OtherBrokers {
+        let PeerBrokers {
             peers,
             offset,
             known,

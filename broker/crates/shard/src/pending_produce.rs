@@ -7,8 +7,8 @@ use std::task::{Context, Poll};
 
 use corelog_protocol::ErrorCode;
 use corelog_protocol::RouteHint;
-use corelog_replica::partition::{CrowdedPartition, Outcome, ProduceOutcome, SubmittedProduce};
-use corelog_types::Refusal;
+use corelog_replica::partition::{FullMailbox, Outcome, ProduceOutcome, SubmittedProduce};
+use corelog_types::ApiError;
 
 use super::forwarder::{Forwarded, Forwarder};
 
@@ -18,55 +18,57 @@ use super::forwarder::{Forwarded, Forwarder};
 pub struct PendingProduce(State);
 
 enum State {
-    Answered(Option<Box<ProduceOutcome>>),
-    Here(SubmittedProduce),
+    Completed(Option<Box<ProduceOutcome>>),
+    Local(SubmittedProduce),
     Forwarded {
-        answer: Forwarded<ProduceOutcome>,
+        response: Forwarded<ProduceOutcome>,
         hint: RouteHint,
     },
 }
 
 impl PendingProduce {
-    pub(super) fn refused(refusal: Refusal) -> Self {
-        Self::answered(Outcome::refused(refusal, None))
+    pub(super) fn rejected(rejection: ApiError) -> Self {
+        Self::answered(Outcome::rejected(rejection, None))
     }
 
     pub(super) fn answered(outcome: ProduceOutcome) -> Self {
-        Self(State::Answered(Some(Box::new(outcome))))
+        Self(State::Completed(Some(Box::new(outcome))))
     }
 
     pub(super) fn here(produce: SubmittedProduce) -> Self {
-        Self(State::Here(produce))
+        Self(State::Local(produce))
     }
 
-    pub(super) fn forwarded(answer: Forwarded<ProduceOutcome>, hint: RouteHint) -> Self {
-        Self(State::Forwarded { answer, hint })
+    pub(super) fn forwarded(response: Forwarded<ProduceOutcome>, hint: RouteHint) -> Self {
+        Self(State::Forwarded { response, hint })
     }
 
     /// Returns `Some` if the partition's mailbox or the forwarder is full. The connection must then
-    /// read no further request until [`Crowded::room`] resolves. This pushes back on the producer
+    /// read no further request until [`Backpressure::room`] resolves. This pushes back on the producer
     /// and bounds the memory of queued requests.
     #[inline]
-    pub fn crowded(&self) -> Option<Crowded> {
+    pub fn backpressure(&self) -> Option<Backpressure> {
         match &self.0 {
-            State::Here(produce) => produce.crowded().map(|full| Crowded(Full::Partition(full))),
-            State::Forwarded { answer, .. } if answer.forwarder().is_full() => {
-                Some(Crowded(Full::Forwarder(Rc::clone(answer.forwarder()))))
-            }
-            State::Answered(_) | State::Forwarded { .. } => None,
+            State::Local(produce) => produce
+                .backpressure()
+                .map(|full| Backpressure(Full::Partition(full))),
+            State::Forwarded { response, .. } if response.forwarder().is_full() => Some(
+                Backpressure(Full::Forwarder(Rc::clone(response.forwarder()))),
+            ),
+            State::Completed(_) | State::Forwarded { .. } => None,
         }
     }
 }
 
 /// A full queue that a connection must wait for before reading more requests.
-pub struct Crowded(Full);
+pub struct Backpressure(Full);
 
 enum Full {
-    Partition(CrowdedPartition),
+    Partition(FullMailbox),
     Forwarder(Rc<Forwarder>),
 }
 
-impl Crowded {
+impl Backpressure {
     /// Waits until the queue has capacity again.
     pub async fn room(&self) {
         match &self.0 {
@@ -81,13 +83,13 @@ impl Future for PendingProduce {
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<ProduceOutcome> {
         match &mut self.0 {
-            State::Answered(outcome) => {
+            State::Completed(outcome) => {
                 Poll::Ready(*outcome.take().expect("polled after it was done"))
             }
-            State::Here(produce) => Pin::new(produce).poll(context),
-            State::Forwarded { answer, hint } => {
+            State::Local(produce) => Pin::new(produce).poll(context),
+            State::Forwarded { response, hint } => {
                 let hint = *hint;
-                Pin::new(answer)
+                Pin::new(response)
                     .poll(context)
                     .map(|outcome| hinted(outcome, hint))
             }
@@ -97,7 +99,7 @@ impl Future for PendingProduce {
 
 /// Adds a routing hint for the owning shard to a forwarded response.
 pub(super) fn hinted<T>(outcome: Option<Outcome<T>>, hint: RouteHint) -> Outcome<T> {
-    let mut outcome = outcome.unwrap_or_else(|| Outcome::refused(shard_gone(), None));
+    let mut outcome = outcome.unwrap_or_else(|| Outcome::rejected(shard_gone(), None));
     // With this error the other shard has already set a leader hint, if there is a leader.
     if outcome.error_code() != ErrorCode::NotLeaderOrFollower {
         outcome.hint = Some(hint);
@@ -105,8 +107,8 @@ pub(super) fn hinted<T>(outcome: Option<Outcome<T>>, hint: RouteHint) -> Outcome
     outcome
 }
 
-fn shard_gone() -> Refusal {
-    Refusal::new(
+fn shard_gone() -> ApiError {
+    ApiError::new(
         ErrorCode::NotLeaderOrFollower,
         "the shard that owns the partition is stopping",
     )

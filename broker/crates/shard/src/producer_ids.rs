@@ -14,7 +14,7 @@ use corelog_metadata::cluster::ControllerError;
 use corelog_metadata::command::{Command, Outcome, ProducerIdBlock};
 use corelog_protocol::{ErrorCode, ProducerEpoch, ProducerId};
 use corelog_runtime::{Notify, Semaphore, Task, sleep, spawn};
-use corelog_types::Refusal;
+use corelog_types::ApiError;
 use futures_util::future::LocalBoxFuture;
 
 use super::Router;
@@ -25,11 +25,11 @@ use super::state::ShardState;
 const LAST_EPOCH: ProducerEpoch = ProducerEpoch::new(i16::MAX - 1);
 
 /// The next block is prefetched when fewer ids remain.
-const LOW: u16 = ProducerIdBlock::IDS / 2;
+const PREFETCH_THRESHOLD: u16 = ProducerIdBlock::IDS / 2;
 /// Consecutive prefetch attempts and their backoff. After that, only a new image or a new producer
 /// triggers another.
 const ATTEMPTS: usize = 5;
-const PAUSE: Duration = Duration::from_secs(1);
+const BACKOFF: Duration = Duration::from_secs(1);
 
 pub(super) struct ProducerIds {
     block: Cell<ProducerIdBlock>,
@@ -38,9 +38,9 @@ pub(super) struct ProducerIds {
     /// Held during a request to the controller, so that concurrent callers share one block.
     asking: Semaphore,
     /// The number of failed requests, and the latest error.
-    failures: RefCell<(u64, Option<Refusal>)>,
+    failures: RefCell<(u64, Option<ApiError>)>,
     /// Not started on a single broker.
-    stocking: RefCell<Option<Task<()>>>,
+    prefetch_task: RefCell<Option<Task<()>>>,
     /// Wakes the prefetch task.
     changed: Notify,
     is_closed: Cell<bool>,
@@ -53,7 +53,7 @@ impl Default for ProducerIds {
             next: Cell::default(),
             asking: Semaphore::new(1),
             failures: RefCell::default(),
-            stocking: RefCell::default(),
+            prefetch_task: RefCell::default(),
             changed: Notify::new(),
             is_closed: Cell::new(false),
         }
@@ -76,13 +76,13 @@ impl ProducerIds {
     }
 
     fn is_low(&self) -> bool {
-        self.block.get().left < LOW && self.next.get().left == 0
+        self.block.get().left < PREFETCH_THRESHOLD && self.next.get().left == 0
     }
 
     /// Stops prefetching.
     pub(super) fn close(&self) {
         self.is_closed.set(true);
-        drop(self.stocking.take());
+        drop(self.prefetch_task.take());
     }
 
     /// For a shard without a controller.
@@ -93,7 +93,7 @@ impl ProducerIds {
 }
 
 impl ShardState {
-    pub(super) async fn next_producer_id(&self) -> Result<ProducerId, Refusal> {
+    pub(super) async fn next_producer_id(&self) -> Result<ProducerId, ApiError> {
         let ids = &self.producer_ids;
         if let Some(id) = ids.take() {
             return Ok(id);
@@ -107,30 +107,30 @@ impl ShardState {
             }
             // Share its failure too, or the last waiter would sit through all the earlier waiters'
             // timeouts.
-            if let (since, Some(refusal)) = &*ids.failures.borrow()
+            if let (since, Some(rejection)) = &*ids.failures.borrow()
                 && *since > failures
             {
-                return Err(refusal.clone());
+                return Err(rejection.clone());
             }
             self.fetch_producer_ids().await?;
         }
     }
 
     /// Fetches the next block. The caller must hold `asking`, and `next` must be empty.
-    async fn fetch_producer_ids(&self) -> Result<(), Refusal> {
+    async fn fetch_producer_ids(&self) -> Result<(), ApiError> {
         let ids = &self.producer_ids;
         let block = match self.control(Command::AllocateProducerIds).await {
             Ok(Outcome::AllocateProducerIds(block)) => block,
             Ok(other) => unreachable!("the controller answers a command with its kind: {other:?}"),
             Err(error) => {
-                let refusal = no_block(&error);
+                let rejection = no_block(&error);
                 ids.failures
-                    .replace_with(|(count, _)| (*count + 1, Some(refusal.clone())));
-                return Err(refusal);
+                    .replace_with(|(count, _)| (*count + 1, Some(rejection.clone())));
+                return Err(rejection);
             }
         };
         let none_left = "the cluster has given out all producer ids there are";
-        let block = block.ok_or_else(|| Refusal::new(ErrorCode::UnknownServerError, none_left))?;
+        let block = block.ok_or_else(|| ApiError::new(ErrorCode::UnknownServerError, none_left))?;
         debug_assert!(ids.next.get().left == 0, "no unused block is overwritten");
         ids.next.set(block);
         Ok(())
@@ -138,11 +138,11 @@ impl ShardState {
 
     /// Called after each image. A broker's shards see it together, so the controller usually
     /// allocates all their blocks in one write.
-    pub(super) fn stock_producer_ids(self: &Rc<Self>) {
+    pub(super) fn prefetch_producer_ids(self: &Rc<Self>) {
         let ids = &self.producer_ids;
         if self.wants_producer_ids() && !ids.is_closed.get() {
-            let start = || spawn(Rc::clone(self).keep_producer_ids());
-            ids.stocking.borrow_mut().get_or_insert_with(start);
+            let start = || spawn(Rc::clone(self).run_producer_id_prefetch());
+            ids.prefetch_task.borrow_mut().get_or_insert_with(start);
             ids.changed.notify_waiters();
         }
     }
@@ -157,7 +157,7 @@ impl ShardState {
                 .any(|it| it.id == me.broker && it.incarnation == me.incarnation)
     }
 
-    async fn keep_producer_ids(self: Rc<Self>) {
+    async fn run_producer_id_prefetch(self: Rc<Self>) {
         let ids = &self.producer_ids;
         loop {
             for _ in 0..ATTEMPTS {
@@ -166,7 +166,7 @@ impl ShardState {
                     break;
                 }
                 drop(asking);
-                sleep(PAUSE).await;
+                sleep(BACKOFF).await;
             }
             ids.changed.notified().await;
         }
@@ -179,14 +179,14 @@ impl Router {
     pub fn init_producer_id(
         &self,
         current: Option<(ProducerId, ProducerEpoch)>,
-    ) -> LocalBoxFuture<'_, Result<(ProducerId, ProducerEpoch), Refusal>> {
+    ) -> LocalBoxFuture<'_, Result<(ProducerId, ProducerEpoch), ApiError>> {
         Box::pin(self.init_producer_id_unboxed(current))
     }
 
     async fn init_producer_id_unboxed(
         &self,
         current: Option<(ProducerId, ProducerEpoch)>,
-    ) -> Result<(ProducerId, ProducerEpoch), Refusal> {
+    ) -> Result<(ProducerId, ProducerEpoch), ApiError> {
         if let Some((id, epoch)) = current {
             let image = self.image();
             match next_epoch(epoch) {
@@ -195,7 +195,7 @@ impl Router {
                 // indistinguishable from an invented id, and a new id works in both cases.
                 _ if id < image.next_producer_id || image.brokers.len() > 1 => {}
                 _ => {
-                    return Err(Refusal::new(
+                    return Err(ApiError::new(
                         ErrorCode::UnknownProducerId,
                         format!(
                             "this cluster has not given out producer id {id}: ask for a new one"
@@ -211,14 +211,14 @@ impl Router {
 
 /// Maps an unavailable controller to COORDINATOR_LOAD_IN_PROGRESS, as Kafka does while it waits for
 /// a block.
-fn no_block(error: &ControllerError) -> Refusal {
+fn no_block(error: &ControllerError) -> ApiError {
     let code = match error {
         ControllerError::NoController | ControllerError::Unanswered => {
             ErrorCode::CoordinatorLoadInProgress
         }
         _ => error.code(),
     };
-    Refusal::new(code, error.to_string())
+    ApiError::new(code, error.to_string())
 }
 
 fn next_epoch(epoch: ProducerEpoch) -> Option<ProducerEpoch> {

@@ -14,14 +14,14 @@ use super::Router;
 use super::state::ShardState;
 
 /// After this time the caller gets the previous listing: `/health` must not wait for a slow disk.
-const PATIENCE: Duration = Duration::from_millis(100);
+const TIMEOUT: Duration = Duration::from_millis(100);
 /// Maximum number of directory names in a response.
-const NAMED: usize = 100;
+const MAX_LISTED: usize = 100;
 
 #[derive(Default)]
 pub(super) struct QuarantineListing {
     folders: RefCell<Vec<String>>,
-    is_under_way: Cell<bool>,
+    is_in_flight: Cell<bool>,
     done: Notify,
 }
 
@@ -36,7 +36,7 @@ impl ShardState {
     /// Refreshes the listing. Concurrent callers share one directory scan.
     pub(super) async fn list_quarantine(self: &Rc<Self>) {
         let done = self.quarantine.done.notified();
-        if !self.quarantine.is_under_way.replace(true) {
+        if !self.quarantine.is_in_flight.replace(true) {
             let shard = Rc::clone(self);
             spawn(async move {
                 let listing = &shard.quarantine;
@@ -46,12 +46,12 @@ impl ShardState {
                         tracing::debug!(%error, "cannot list the quarantine; keeping the previous listing")
                     }
                 }
-                listing.is_under_way.set(false);
+                listing.is_in_flight.set(false);
                 listing.done.notify_waiters();
             })
             .detach();
         }
-        let _ = timeout(PATIENCE, done).await;
+        let _ = timeout(TIMEOUT, done).await;
     }
 }
 
@@ -66,7 +66,7 @@ impl Router {
             let path = quarantine_in(&shard.data_dir);
             quarantine.path = path.display().to_string();
             quarantine.count = u32::try_from(folders.len()).unwrap_or(u32::MAX);
-            quarantine.folders = folders.iter().take(NAMED).cloned().collect();
+            quarantine.folders = folders.iter().take(MAX_LISTED).cloned().collect();
             (quarantine.count > 0).then_some(quarantine)
         })
     }

@@ -12,17 +12,17 @@ use futures_util::future::{LocalBoxFuture, join_all};
 
 use super::Router;
 use super::message::ShardMessage;
-use super::partitions::Slot;
+use super::partitions::PartitionSlot;
 use super::state::ShardState;
 
 /// Partitions visited before yielding to the shard's other tasks.
 const PARTITIONS_PER_TURN: usize = 256;
 
-pub type ReplicaLogs = BTreeMap<TopicPartition, OwnReplica>;
+pub type ReplicaLogs = BTreeMap<TopicPartition, LocalReplica>;
 
 /// The status of one local replica.
 #[derive(Clone, Copy, Debug)]
-pub struct OwnReplica {
+pub struct LocalReplica {
     /// Absent if it cannot be opened.
     pub log: Option<ReplicaLog>,
     /// Corruption was detected, and the replica is not being recopied yet.
@@ -39,11 +39,11 @@ impl ShardState {
             }
             let is_damaged = self.damaged.contains(id);
             let partition = match self.partitions.get(id) {
-                Some(Slot::Open(partition)) => partition,
-                Some(Slot::Unusable(_)) => {
+                Some(PartitionSlot::Open(partition)) => partition,
+                Some(PartitionSlot::Unusable(_)) => {
                     logs.insert(
                         id,
-                        OwnReplica {
+                        LocalReplica {
                             log: None,
                             is_damaged,
                         },
@@ -52,18 +52,18 @@ impl ShardState {
                 }
                 None => continue,
             };
-            let figures = partition.figures(id.partition);
+            let stats = partition.stats(id.partition);
             let log = ReplicaLog {
                 broker: self.broker_id,
-                log_start_offset: figures.log_start_offset,
-                high_watermark: figures.high_watermark,
-                log_end_offset: figures.log_end_offset,
-                last_epoch: partition.epoch_of_the_last_record(),
-                size_bytes: figures.size_bytes,
+                log_start_offset: stats.log_start_offset,
+                high_watermark: stats.high_watermark,
+                log_end_offset: stats.log_end_offset,
+                last_epoch: partition.last_written_epoch(),
+                size_bytes: stats.size_bytes,
             };
             logs.insert(
                 id,
-                OwnReplica {
+                LocalReplica {
                     log: Some(log),
                     // A single replica cannot be recopied, so it is never in `damaged`.
                     is_damaged: is_damaged || partition.has_read_corruption(),
@@ -86,8 +86,8 @@ impl Router {
                 let forwarder = shard.request_forwarder(owner);
                 forwarder.room().await;
                 let topics = Arc::clone(&topics);
-                let answer = forwarder.send(|reply| ShardMessage::ReplicaLogs { topics, reply });
-                answer.await.unwrap_or_default()
+                let response = forwarder.send(|reply| ShardMessage::ReplicaLogs { topics, reply });
+                response.await.unwrap_or_default()
             });
             join_all(asking).await.into_iter().flatten().collect()
         })

@@ -14,9 +14,9 @@ use corelog_types::TopicPartition;
 use futures_util::future::join_all;
 
 use super::ownership::OwnedPartition;
-use super::partitions::Slot;
+use super::partitions::PartitionSlot;
 use super::state::ShardState;
-use crate::witness::{Sight, show};
+use crate::observer::{ObservedEvent, emit};
 
 impl ShardState {
     /// The slot of a partition whose log was just opened, in the role that `image` gives it.
@@ -25,7 +25,7 @@ impl ShardState {
         image: &MetadataImage,
         owned: &OwnedPartition,
         log: Rc<PartitionLog>,
-    ) -> Slot {
+    ) -> PartitionSlot {
         let partition = Partition::open(
             &self.owner().assignment(image, owned),
             &owned.topic.config,
@@ -34,12 +34,12 @@ impl ShardState {
             Rc::clone(&self.metrics),
             self.mailbox_commands,
         );
-        self.give_terms(owned, &partition, None);
-        show(|| Sight::Role(owned.id, partition.leads_in()));
+        self.update_lease_inputs(owned, &partition, None);
+        emit(|| ObservedEvent::Role(owned.id, partition.leads_in()));
         self.foreign_epochs.note(owned.id, &partition);
         let partition = Rc::new(partition);
-        self.give_duty(image, owned, &partition);
-        Slot::Open(partition)
+        self.assign_replication_role(image, owned, &partition);
+        PartitionSlot::Open(partition)
     }
 
     /// Applies the roles in `image` to open partitions without yielding, then waits for the
@@ -47,19 +47,19 @@ impl ShardState {
     pub(super) async fn change_roles(&self, image: &MetadataImage, updated: Vec<OwnedPartition>) {
         let mut ended = Vec::new();
         for owned in updated {
-            let Some(Slot::Open(partition)) = self.partitions.get(owned.id) else {
+            let Some(PartitionSlot::Open(partition)) = self.partitions.get(owned.id) else {
                 continue;
             };
             let led_in = partition.leads_in();
             partition.assign(&self.owner().assignment(image, &owned), &owned.topic.config);
-            self.give_duty(image, &owned, &partition);
-            self.give_terms(&owned, &partition, led_in);
+            self.assign_replication_role(image, &owned, &partition);
+            self.update_lease_inputs(&owned, &partition, led_in);
             if partition.leads_in() == led_in {
                 continue;
             }
-            show(|| Sight::Role(owned.id, partition.leads_in()));
+            emit(|| ObservedEvent::Role(owned.id, partition.leads_in()));
             self.foreign_epochs.note(owned.id, &partition);
-            if led_in.is_some() && self.is_ledger(owned.id) {
+            if led_in.is_some() && self.is_coordinator_log(owned.id) {
                 ended.push(self.end_coordinator(owned.id));
             }
         }
@@ -78,12 +78,19 @@ impl ShardState {
         self.groups.end(id).await;
     }
 
-    fn give_duty(&self, image: &MetadataImage, owned: &OwnedPartition, partition: &Rc<Partition>) {
-        let duty = self.owner().duty(image, owned);
-        self.replication.assign(owned.id, partition, duty);
+    fn assign_replication_role(
+        &self,
+        image: &MetadataImage,
+        owned: &OwnedPartition,
+        partition: &Rc<Partition>,
+    ) {
+        let replication_role = self.owner().replication_role(image, owned);
+        self.replication
+            .assign(owned.id, partition, replication_role);
     }
 
-    fn is_ledger(&self, id: TopicPartition) -> bool {
-        self.groups.is_offsets_topic(id.topic_id) || self.transactions.is_their_topic(id.topic_id)
+    fn is_coordinator_log(&self, id: TopicPartition) -> bool {
+        self.groups.is_offsets_topic(id.topic_id)
+            || self.transactions.is_transaction_state_topic(id.topic_id)
     }
 }

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use corelog_log::{Berth, Lending, Loan, Room};
+use corelog_log::{AppendReservation, FetchMemory, FetchPermit, MemoryWait};
 use corelog_metadata::cluster::ControllerError;
 use corelog_metadata::command;
 use corelog_metadata::{MetadataImage, shard_of};
@@ -12,16 +12,17 @@ use corelog_protocol::{BrokerId, ErrorCode, ShardId};
 use corelog_replica::partition::{
     Batches, CopiedData, DeleteRecordsCommand, DeleteRecordsOutcome, DescribeOutcome,
     DescribeProducersOutcome, FetchCommand, FetchOutcome, Fetched, FetchedData, Leader,
-    ListOffsetsCommand, ListOffsetsOutcome, Outcome, Partition, ProduceCommand, Source, not_leader,
+    ListOffsetsCommand, ListOffsetsOutcome, Outcome, Partition, ProduceCommand, ReadFrom,
+    not_leader,
 };
 use corelog_runtime::{FreeSpace, Instant, now};
 use corelog_telemetry::metrics::ShardMetrics;
-use corelog_types::{Refusal, Sender, TopicPartition};
+use corelog_types::{ApiError, Sender, TopicPartition};
 use futures_util::future::LocalBoxFuture;
 
 use super::forwarder::{Forwarded, Forwarder};
-use super::message::{CopiedFetchOutcome, HandedOff, Listening, ShardMessage};
-use super::partitions::Slot;
+use super::message::{CopiedFetchOutcome, ListenerKind, MigratedConnection, ShardMessage};
+use super::partitions::PartitionSlot;
 use super::pending_produce::{PendingProduce, hinted};
 use super::state::ShardState;
 
@@ -35,13 +36,13 @@ pub struct Router {
     pub(super) shard: Rc<ShardState>,
 }
 
-enum Place {
+enum PartitionLocation {
     /// On this shard. The replica handles the request, even as a follower.
-    Here(Rc<Partition>),
-    Elsewhere(ShardId),
+    Local(Rc<Partition>),
+    OtherShard(ShardId),
     /// Another broker is the leader, or there is none.
-    NotLed(Option<RouteHint>),
-    Nowhere(Refusal),
+    NotLeader(Option<RouteHint>),
+    Unavailable(ApiError),
 }
 
 impl Router {
@@ -70,29 +71,33 @@ impl Router {
     }
 
     /// Whether other work is waiting for memory that this shard's fetches hold.
-    pub fn is_lent_memory_awaited(&self) -> bool {
-        self.shard.log.is_lent_memory_awaited()
+    pub fn is_fetch_memory_contended(&self) -> bool {
+        self.shard.log.is_fetch_memory_contended()
     }
 
     /// This shard's fetch memory accounting.
     #[inline]
-    pub fn lending(&self) -> &Lending {
+    pub fn lending(&self) -> &FetchMemory {
         self.shard.log.lending()
     }
 
     /// Reserves `length` bytes in a partition's log, if this shard leads it and memory is
     /// available.
-    pub fn berth(&self, topic_partition: TopicPartition, length: usize) -> Option<Berth> {
+    pub fn reservation(
+        &self,
+        topic_partition: TopicPartition,
+        length: usize,
+    ) -> Option<AppendReservation> {
         match self.shard.partitions.get(topic_partition)? {
-            Slot::Open(partition) => partition.berth(length),
-            Slot::Unusable(_) => None,
+            PartitionSlot::Open(partition) => partition.reservation(length),
+            PartitionSlot::Unusable(_) => None,
         }
     }
 
     /// Enqueues a produce for its partition.
     ///
     /// Offsets are assigned in call order: the order is fixed when this returns, and the future
-    /// only waits for the response. The caller must honour [`PendingProduce::crowded`]. `sender` is
+    /// only waits for the response. The caller must honour [`PendingProduce::backpressure`]. `sender` is
     /// set if the request has a transactional id.
     pub fn produce(
         &self,
@@ -102,30 +107,30 @@ impl Router {
         let command = command.map(Into::into);
         let topic = command.topic_partition.topic_id;
         if self.shard.groups.is_offsets_topic(topic)
-            || self.shard.transactions.is_their_topic(topic)
+            || self.shard.transactions.is_transaction_state_topic(topic)
         {
-            return PendingProduce::refused(Refusal::new(
+            return PendingProduce::rejected(ApiError::new(
                 ErrorCode::InvalidTopicException,
                 "clients cannot produce to an internal topic",
             ));
         }
         match self.find(command.topic_partition) {
-            Place::Here(partition) => {
+            PartitionLocation::Local(partition) => {
                 PendingProduce::here(partition.produce_batches(command, self.shard.origin(sender)))
             }
-            Place::Elsewhere(owner) => {
+            PartitionLocation::OtherShard(owner) => {
                 let command = command.map(Batches::into_bytes);
-                let answer = self.forward(self.shard.request_forwarder(owner), |reply| {
+                let response = self.forward(self.shard.request_forwarder(owner), |reply| {
                     ShardMessage::Produce {
                         command,
                         sender,
                         reply,
                     }
                 });
-                PendingProduce::forwarded(answer, self.hint(owner))
+                PendingProduce::forwarded(response, self.hint(owner))
             }
-            Place::NotLed(leader) => PendingProduce::answered(not_led(leader)),
-            Place::Nowhere(refusal) => PendingProduce::refused(refusal),
+            PartitionLocation::NotLeader(leader) => PendingProduce::answered(not_led(leader)),
+            PartitionLocation::Unavailable(rejection) => PendingProduce::rejected(rejection),
         }
     }
 
@@ -133,10 +138,12 @@ impl Router {
     /// ends the wait.
     pub async fn fetch(&self, command: FetchCommand) -> FetchOutcome {
         match self.find(command.topic_partition) {
-            Place::Here(partition) => partition.fetch(command).await,
-            Place::Elsewhere(owner) => self.fetch_elsewhere(Source::Leader, command, owner).await,
-            Place::NotLed(leader) => not_led(leader),
-            Place::Nowhere(refusal) => Outcome::refused(refusal, None),
+            PartitionLocation::Local(partition) => partition.fetch(command).await,
+            PartitionLocation::OtherShard(owner) => {
+                self.fetch_elsewhere(ReadFrom::Leader, command, owner).await
+            }
+            PartitionLocation::NotLeader(leader) => not_led(leader),
+            PartitionLocation::Unavailable(rejection) => Outcome::rejected(rejection, None),
         }
     }
 
@@ -144,28 +151,29 @@ impl Router {
     /// exhausted, the copy is dropped and fetched again once there is capacity.
     pub(super) async fn fetch_elsewhere(
         &self,
-        source: Source,
+        source: ReadFrom,
         mut command: FetchCommand,
         owner: ShardId,
     ) -> FetchOutcome {
         let log = &self.shard.log;
-        let mut loan = Loan::default();
+        let mut fetch_permit = FetchPermit::default();
         loop {
             let outcome = self.fetch_copy(source, command.clone(), owner).await;
             let bytes = outcome.result.as_ref().map_or(0, |it| it.data.len());
-            if let Some(loan) = log.lending().fit(loan, bytes) {
+            if let Some(fetch_permit) = log.lending().fit(fetch_permit, bytes) {
                 let charge = match bytes {
                     0 => None,
                     bytes => log.charge(bytes, command.room).await,
                 };
-                let counted = |bytes| FetchedData::Forwarded(CopiedData::new(bytes, loan, charge));
+                let counted =
+                    |bytes| FetchedData::Forwarded(CopiedData::new(bytes, fetch_permit, charge));
                 return outcome.map(|fetched| fetched.map(counted));
             }
-            if command.room == Room::IfFree {
+            if command.room == MemoryWait::IfFree {
                 return outcome.map(|_| Fetched::default());
             }
             drop(outcome);
-            loan = log.lending().lend(bytes).await;
+            fetch_permit = log.lending().acquire_bytes(bytes).await;
             // The data is already there. Never wait for records while holding a fetch permit.
             command.deadline = now();
         }
@@ -173,21 +181,21 @@ impl Router {
 
     async fn fetch_copy(
         &self,
-        source: Source,
+        source: ReadFrom,
         command: FetchCommand,
         owner: ShardId,
     ) -> CopiedFetchOutcome {
         // Fetches long-poll, so they have their own forwarder and cannot starve produces of slots.
         let forwarder = self.shard.fetch_forwarder(owner);
         forwarder.room().await;
-        let answer = self
+        let response = self
             .forward(forwarder, |reply| ShardMessage::Fetch {
                 source,
                 command,
                 reply,
             })
             .await;
-        hinted(answer, self.hint(owner))
+        hinted(response, self.hint(owner))
     }
 
     /// `asked` is the request's arrival time, so one later leadership confirmation serves all its
@@ -198,21 +206,23 @@ impl Router {
         asked: Instant,
     ) -> ListOffsetsOutcome {
         match self.find(command.topic_partition) {
-            Place::Here(partition) => partition.list_confirmed_offsets(command, asked).await,
-            Place::Elsewhere(owner) => {
+            PartitionLocation::Local(partition) => {
+                partition.list_confirmed_offsets(command, asked).await
+            }
+            PartitionLocation::OtherShard(owner) => {
                 let forwarder = self.shard.request_forwarder(owner);
                 forwarder.room().await;
-                let answer = self
+                let response = self
                     .forward(forwarder, |reply| ShardMessage::ListOffsets {
                         command,
                         asked,
                         reply,
                     })
                     .await;
-                hinted(answer, self.hint(owner))
+                hinted(response, self.hint(owner))
             }
-            Place::NotLed(leader) => not_led(leader),
-            Place::Nowhere(refusal) => Outcome::refused(refusal, None),
+            PartitionLocation::NotLeader(leader) => not_led(leader),
+            PartitionLocation::Unavailable(rejection) => Outcome::rejected(rejection, None),
         }
     }
 
@@ -223,20 +233,20 @@ impl Router {
     ) -> LocalBoxFuture<'_, DeleteRecordsOutcome> {
         Box::pin(async move {
             match self.find(command.topic_partition) {
-                Place::Here(partition) => partition.delete_records(command).await,
-                Place::Elsewhere(owner) => {
+                PartitionLocation::Local(partition) => partition.delete_records(command).await,
+                PartitionLocation::OtherShard(owner) => {
                     let forwarder = self.shard.request_forwarder(owner);
                     forwarder.room().await;
-                    let answer = self
+                    let response = self
                         .forward(forwarder, |reply| ShardMessage::DeleteRecords {
                             command,
                             reply,
                         })
                         .await;
-                    hinted(answer, self.hint(owner))
+                    hinted(response, self.hint(owner))
                 }
-                Place::NotLed(leader) => not_led(leader),
-                Place::Nowhere(refusal) => Outcome::refused(refusal, None),
+                PartitionLocation::NotLeader(leader) => not_led(leader),
+                PartitionLocation::Unavailable(rejection) => Outcome::rejected(rejection, None),
             }
         })
     }
@@ -245,22 +255,22 @@ impl Router {
     /// it is not counted as a mesh hop and yields no shard hint.
     pub async fn describe(&self, topic_partition: TopicPartition) -> DescribeOutcome {
         match self.find(topic_partition) {
-            Place::Here(partition) => partition.describe(),
-            Place::Elsewhere(owner) => {
+            PartitionLocation::Local(partition) => partition.describe(),
+            PartitionLocation::OtherShard(owner) => {
                 let forwarder = self.shard.request_forwarder(owner);
                 forwarder.room().await;
-                let answer = forwarder
+                let response = forwarder
                     .send(|reply| ShardMessage::Describe {
                         topic_partition,
                         reply,
                     })
                     .await;
-                let mut outcome = hinted(answer, self.hint(owner));
+                let mut outcome = hinted(response, self.hint(owner));
                 outcome.hint.take_if(|hint| hint.broker == self.broker_id());
                 outcome
             }
-            Place::NotLed(leader) => not_led(leader),
-            Place::Nowhere(refusal) => Outcome::refused(refusal, None),
+            PartitionLocation::NotLeader(leader) => not_led(leader),
+            PartitionLocation::Unavailable(rejection) => Outcome::rejected(rejection, None),
         }
     }
 
@@ -269,37 +279,37 @@ impl Router {
         &self,
         topic_partition: TopicPartition,
     ) -> DescribeProducersOutcome {
-        self.describe_producers_from(Source::Leader, topic_partition)
+        self.describe_producers_from(ReadFrom::Leader, topic_partition)
             .await
     }
 
     pub async fn describe_producers_from(
         &self,
-        source: Source,
+        source: ReadFrom,
         topic_partition: TopicPartition,
     ) -> DescribeProducersOutcome {
-        let place = match (self.find(topic_partition), source) {
-            (not_led @ Place::NotLed(_), Source::AnyReplica) => self
+        let location = match (self.find(topic_partition), source) {
+            (not_led @ PartitionLocation::NotLeader(_), ReadFrom::AnyReplica) => self
                 .other_shard_with_a_replica(topic_partition)
-                .map_or(not_led, Place::Elsewhere),
-            (place, _) => place,
+                .map_or(not_led, PartitionLocation::OtherShard),
+            (location, _) => location,
         };
-        match place {
-            Place::Here(partition) => partition.describe_producers(source),
-            Place::Elsewhere(owner) => {
+        match location {
+            PartitionLocation::Local(partition) => partition.describe_producers(source),
+            PartitionLocation::OtherShard(owner) => {
                 let forwarder = self.shard.request_forwarder(owner);
                 forwarder.room().await;
-                let answer = forwarder
+                let response = forwarder
                     .send(|reply| ShardMessage::DescribeProducers {
                         source,
                         topic_partition,
                         reply,
                     })
                     .await;
-                hinted(answer, self.hint(owner))
+                hinted(response, self.hint(owner))
             }
-            Place::NotLed(leader) => not_led(leader),
-            Place::Nowhere(refusal) => Outcome::refused(refusal, None),
+            PartitionLocation::NotLeader(leader) => not_led(leader),
+            PartitionLocation::Unavailable(rejection) => Outcome::rejected(rejection, None),
         }
     }
 
@@ -324,14 +334,14 @@ impl Router {
     }
 
     /// Migrates a connection to shard `to`. On failure the connection is closed.
-    pub async fn hand_off(&self, to: ShardId, connection: HandedOff) {
-        let message = ShardMessage::HandOff(connection);
+    pub async fn migrate_connection(&self, to: ShardId, connection: MigratedConnection) {
+        let message = ShardMessage::MigrateConnection(connection);
         self.shard.mesh.send(usize::from(to.get()), message).await;
     }
 
     /// Waits for the next connection migrated to this shard for the given listener.
-    pub async fn next_handed_off(&self, listening: Listening) -> HandedOff {
-        self.shard.hand_offs.next(listening).await
+    pub async fn next_migrated_connection(&self, listening: ListenerKind) -> MigratedConnection {
+        self.shard.connection_migration.next(listening).await
     }
 
     pub(super) fn forward<T: Send + 'static>(
@@ -350,10 +360,10 @@ impl Router {
         }
     }
 
-    fn find(&self, topic_partition: TopicPartition) -> Place {
+    fn find(&self, topic_partition: TopicPartition) -> PartitionLocation {
         let unusable = match self.shard.partitions.get(topic_partition) {
-            Some(Slot::Open(partition)) => return Place::Here(partition),
-            Some(Slot::Unusable(refusal)) => Some(refusal),
+            Some(PartitionSlot::Open(partition)) => return PartitionLocation::Local(partition),
+            Some(PartitionSlot::Unusable(rejection)) => Some(rejection),
             None => None,
         };
         let shard = &self.shard;
@@ -363,13 +373,13 @@ impl Router {
             partition,
         } = topic_partition;
         let Some(topic) = image.topic_by_id(topic_id) else {
-            return Place::Nowhere(Refusal::new(
+            return PartitionLocation::Unavailable(ApiError::new(
                 ErrorCode::UnknownTopicId,
                 format!("no topic has the id {topic_id}"),
             ));
         };
         let Some(state) = topic.partition(partition) else {
-            return Place::Nowhere(Refusal::new(
+            return PartitionLocation::Unavailable(ApiError::new(
                 ErrorCode::UnknownTopicOrPartition,
                 format!(
                     "topic {} has {} partitions, there is no partition {partition}",
@@ -382,26 +392,26 @@ impl Router {
             shard.owner().leader(&image, topic_partition, state),
             unusable,
         ) {
-            (Leader::Other(leader), _) => return Place::NotLed(Some(leader)),
-            (_, Some(refusal)) => return Place::Nowhere(refusal),
-            (Leader::Nobody, None) => return Place::NotLed(None),
+            (Leader::Other(leader), _) => return PartitionLocation::NotLeader(Some(leader)),
+            (_, Some(rejection)) => return PartitionLocation::Unavailable(rejection),
+            (Leader::Nobody, None) => return PartitionLocation::NotLeader(None),
             (Leader::This, None) => {}
         }
         let owner = shard_of(topic_id, partition, shard.shards);
         if owner == shard.id {
             // An image is published shortly before its partitions are open.
-            return Place::Nowhere(Refusal::new(
+            return PartitionLocation::Unavailable(ApiError::new(
                 ErrorCode::NotLeaderOrFollower,
                 "the partition is being opened or closed",
             ));
         }
-        Place::Elsewhere(owner)
+        PartitionLocation::OtherShard(owner)
     }
 }
 
 fn not_led<T>(leader: Option<RouteHint>) -> Outcome<T> {
     Outcome {
         hint: leader,
-        ..Outcome::refused(not_leader(leader), None)
+        ..Outcome::rejected(not_leader(leader), None)
     }
 }

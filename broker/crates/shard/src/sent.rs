@@ -9,23 +9,23 @@ use std::collections::BTreeMap;
 use corelog_metadata::MetadataImage;
 use corelog_protocol::Offset;
 use corelog_replica::partition::{FetchedData, next_offset};
-use corelog_telemetry::metrics::{Sent, SentOfPartition};
+use corelog_telemetry::metrics::{ForwardedFetchStats, Sent};
 use corelog_types::TopicPartition;
 
-use super::partitions::Slot;
+use super::partitions::PartitionSlot;
 use super::router::Router;
 
 /// Totals for other shards' partitions, one entry each.
 #[derive(Default)]
-pub(super) struct SentElsewhere(RefCell<BTreeMap<TopicPartition, Sent>>);
+pub(super) struct ForwardedFetches(RefCell<BTreeMap<TopicPartition, Sent>>);
 
-impl SentElsewhere {
+impl ForwardedFetches {
     /// Returns the totals, dropping those of deleted topics.
-    pub(super) fn figures(&self, image: &MetadataImage) -> Vec<SentOfPartition> {
+    pub(super) fn stats(&self, image: &MetadataImage) -> Vec<ForwardedFetchStats> {
         let mut sent = self.0.borrow_mut();
         sent.retain(|id, _| image.topic_by_id(id.topic_id).is_some());
         let named = sent.iter().filter_map(|(id, sent)| {
-            Some(SentOfPartition {
+            Some(ForwardedFetchStats {
                 topic: image.topic_by_id(id.topic_id)?.name.clone(),
                 partition: id.partition,
                 sent: *sent,
@@ -46,7 +46,7 @@ impl Router {
             records: next_offset.get().abs_diff(from.get()),
         };
         match self.shard.partitions.get(id) {
-            Some(Slot::Open(partition)) => partition.count_sent(sent),
+            Some(PartitionSlot::Open(partition)) => partition.count_sent(sent),
             _ => {
                 let metrics = &self.shard.metrics;
                 metrics.fetch_bytes.add(sent.bytes);

@@ -6,13 +6,13 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use corelog_protocol::ErrorCode;
 use corelog_replica::partition::{
-    FetchCommand, FetchOutcome, FetchedData, Outcome, Partition, ProduceReply, Source,
+    FetchCommand, FetchOutcome, FetchedData, Outcome, Partition, ProduceReply, ReadFrom,
 };
 use corelog_runtime::{queue, spawn};
-use corelog_types::{Refusal, TopicPartition};
+use corelog_types::{ApiError, TopicPartition};
 
 use super::message::{CopiedFetchOutcome, ShardMessage, StopPhase, StopReply};
-use super::partitions::Slot;
+use super::partitions::PartitionSlot;
 use super::state::ShardState;
 
 /// Size limit of a forwarded fetch, because the copy is allocated outside both shards' buffer
@@ -39,7 +39,7 @@ pub(super) async fn serve(shard: Rc<ShardState>, stops: queue::Sender<StopReques
                 let reply = ProduceReply::Forwarded(reply);
                 match local(&shard, command.topic_partition) {
                     Ok(partition) => partition.submit(command, shard.origin(sender), reply),
-                    Err(refusal) => reply.send(Outcome::refused(refusal, None)),
+                    Err(rejection) => reply.send(Outcome::rejected(rejection, None)),
                 }
             }
             ShardMessage::Fetch {
@@ -60,7 +60,7 @@ pub(super) async fn serve(shard: Rc<ShardState>, stops: queue::Sender<StopReques
                 spawn(async move {
                     let outcome = match partition {
                         Ok(partition) => partition.list_confirmed_offsets(command, asked).await,
-                        Err(refusal) => Outcome::refused(refusal, None),
+                        Err(rejection) => Outcome::rejected(rejection, None),
                     };
                     let _ = reply.send(outcome);
                 })
@@ -71,7 +71,7 @@ pub(super) async fn serve(shard: Rc<ShardState>, stops: queue::Sender<StopReques
                 spawn(async move {
                     let outcome = match partition {
                         Ok(partition) => partition.delete_records(command).await,
-                        Err(refusal) => Outcome::refused(refusal, None),
+                        Err(rejection) => Outcome::rejected(rejection, None),
                     };
                     let _ = reply.send(outcome);
                 })
@@ -86,9 +86,9 @@ pub(super) async fn serve(shard: Rc<ShardState>, stops: queue::Sender<StopReques
                 let shard = Rc::clone(&shard);
                 spawn(async move {
                     // Do not park a forwarded heartbeat: it would occupy a forwarder slot.
-                    let patience = Duration::ZERO;
-                    let answer = shard.coordinate(partition, group_id, *command, patience);
-                    let _ = reply.send(answer.await);
+                    let max_wait = Duration::ZERO;
+                    let response = shard.coordinate(partition, group_id, *command, max_wait);
+                    let _ = reply.send(response.await);
                 })
                 .detach();
             }
@@ -108,14 +108,18 @@ pub(super) async fn serve(shard: Rc<ShardState>, stops: queue::Sender<StopReques
                 spawn(async move { drop(reply.send(shard.list_groups().await)) }).detach();
             }
             ShardMessage::Transaction {
-                ledger,
+                coordinator_log,
                 id,
                 command,
                 reply,
             } => {
                 let shard = Rc::clone(&shard);
                 spawn(async move {
-                    let _ = reply.send(shard.coordinate_transaction(ledger, id, *command).await);
+                    let _ = reply.send(
+                        shard
+                            .coordinate_transaction(coordinator_log, id, *command)
+                            .await,
+                    );
                 })
                 .detach();
             }
@@ -130,7 +134,7 @@ pub(super) async fn serve(shard: Rc<ShardState>, stops: queue::Sender<StopReques
             } => {
                 let outcome = match local(&shard, topic_partition) {
                     Ok(partition) => partition.describe(),
-                    Err(refusal) => Outcome::refused(refusal, None),
+                    Err(rejection) => Outcome::rejected(rejection, None),
                 };
                 let _ = reply.send(outcome);
             }
@@ -145,7 +149,7 @@ pub(super) async fn serve(shard: Rc<ShardState>, stops: queue::Sender<StopReques
             } => {
                 let outcome = match local(&shard, topic_partition) {
                     Ok(partition) => partition.describe_producers(source),
-                    Err(refusal) => Outcome::refused(refusal, None),
+                    Err(rejection) => Outcome::rejected(rejection, None),
                 };
                 let _ = reply.send(outcome);
             }
@@ -157,15 +161,19 @@ pub(super) async fn serve(shard: Rc<ShardState>, stops: queue::Sender<StopReques
             | ShardMessage::ClusterSnapshot { .. } => {
                 unreachable!("that is for the metadata thread")
             }
-            ShardMessage::Pulse { patience, reply } => drop(reply.send(shard.condition(patience))),
-            ShardMessage::Vouched { at, offset } => shard.leadership.vouch(at, offset),
-            ShardMessage::Troubled {
+            ShardMessage::HealthProbe { max_wait, reply } => {
+                drop(reply.send(shard.health(max_wait)))
+            }
+            ShardMessage::ReadIndexConfirmed { at, offset } => {
+                shard.leadership.add_confirmation(at, offset)
+            }
+            ShardMessage::FaultReported {
                 until,
                 asks_to_be_fenced,
-            } => shard.leadership.note_trouble(until, asks_to_be_fenced),
-            ShardMessage::HandOff(connection) => {
+            } => shard.leadership.note_fault(until, asks_to_be_fenced),
+            ShardMessage::MigrateConnection(connection) => {
                 // If the queue is full the connection is closed, and its client reconnects.
-                if shard.hand_offs.push(connection).is_err() {
+                if shard.connection_migration.push(connection).is_err() {
                     shard
                         .metrics
                         .connections_rejected
@@ -182,10 +190,10 @@ pub(super) async fn serve(shard: Rc<ShardState>, stops: queue::Sender<StopReques
                 .detach();
             }
             ShardMessage::Snapshot { reply } => drop(reply.send(shard.snapshot())),
-            ShardMessage::Lags { reply } => drop(reply.send(shard.replication.lags())),
-            ShardMessage::Figures { offsets_max, reply } => {
+            ShardMessage::FollowerLags { reply } => drop(reply.send(shard.replication.lags())),
+            ShardMessage::Stats { offsets_max, reply } => {
                 let shard = Rc::clone(&shard);
-                spawn(async move { drop(reply.send(shard.figures(offsets_max).await)) }).detach();
+                spawn(async move { drop(reply.send(shard.stats(offsets_max).await)) }).detach();
             }
             ShardMessage::Stop { phase, done } => {
                 // Phases are requested one at a time, so the queue is never full.
@@ -196,11 +204,11 @@ pub(super) async fn serve(shard: Rc<ShardState>, stops: queue::Sender<StopReques
 }
 
 /// Looks up a partition that a request was routed to this shard for.
-pub(super) fn local(shard: &ShardState, id: TopicPartition) -> Result<Rc<Partition>, Refusal> {
+pub(super) fn local(shard: &ShardState, id: TopicPartition) -> Result<Rc<Partition>, ApiError> {
     match shard.partitions.get(id) {
-        Some(Slot::Open(partition)) => Ok(partition),
-        Some(Slot::Unusable(refusal)) => Err(refusal),
-        None => Err(Refusal::new(
+        Some(PartitionSlot::Open(partition)) => Ok(partition),
+        Some(PartitionSlot::Unusable(rejection)) => Err(rejection),
+        None => Err(ApiError::new(
             ErrorCode::NotLeaderOrFollower,
             "the partition is being opened or closed",
         )),
@@ -209,7 +217,7 @@ pub(super) fn local(shard: &ShardState, id: TopicPartition) -> Result<Rc<Partiti
 
 async fn fetch_copy(
     shard: &ShardState,
-    source: Source,
+    source: ReadFrom,
     mut command: FetchCommand,
 ) -> CopiedFetchOutcome {
     command.max_bytes = command.max_bytes.min(MAX_COPIED_FETCH_BYTES);
@@ -222,13 +230,13 @@ async fn fetch_copy(
 /// partition reports corruption itself.
 pub(super) async fn fetch_local(
     shard: &ShardState,
-    source: Source,
+    source: ReadFrom,
     command: FetchCommand,
 ) -> FetchOutcome {
     let id = command.topic_partition;
     let partition = match local(shard, id) {
         Ok(partition) => partition,
-        Err(refusal) => return Outcome::refused(refusal, None),
+        Err(rejection) => return Outcome::rejected(rejection, None),
     };
     let outcome = partition.fetch_from(source, command).await;
     match &outcome.result {
@@ -236,8 +244,8 @@ pub(super) async fn fetch_local(
             if damage.code == ErrorCode::CorruptMessage && partition.leads_in().is_none() =>
         {
             shard.replication.give_up(id, &damage.message);
-            let words = "this replica is corrupt: fetch from the leader";
-            Outcome::refused(Refusal::new(ErrorCode::NotLeaderOrFollower, words), None)
+            let text = "this replica is corrupt: fetch from the leader";
+            Outcome::rejected(ApiError::new(ErrorCode::NotLeaderOrFollower, text), None)
         }
         _ => outcome,
     }

@@ -263,7 +263,7 @@ impl ShardState {
         snapshot.histograms.push((
             "handover_seconds",
             "How long the produces of a partition waited while it was handed over to another broker.",
-            self.leadership.hand_overs.times.snapshot(),
+            self.leadership.leader_transfers.times.snapshot(),
         ));
         snapshot.cpu_time = thread_cpu_time();
         let unusable = self.partitions.unusable() as u64;

@@ -14,46 +14,46 @@ use corelog_log::{
 };
 use corelog_metadata::{BrokerDefaults, Incarnation, MetadataImage};
 use corelog_protocol::{BrokerId, ErrorCode, ShardId, TopicId};
-use corelog_replica::partition::Questions;
-use corelog_replica::replication::{Damaged, Harm, Replication};
+use corelog_replica::partition::VerificationQueue;
+use corelog_replica::replication::{Damaged, ReplicaFault, Replication};
 use corelog_runtime::latest::Subscriber;
 use corelog_runtime::{
     BufferPool, MeshPort, Notify, Progress, Semaphore, ShutdownSignal, Task, spawn,
 };
 use corelog_telemetry::metrics::ShardMetrics;
-use corelog_types::{Refusal, TopicPartition};
+use corelog_types::{ApiError, TopicPartition};
 use futures_util::{StreamExt, stream};
 
-use super::cluster::metadata_seat;
+use super::cluster::metadata_mesh_index;
+use super::connection_migration::MigrationQueues;
+use super::deferred_opens::DeferredOpens;
 use super::foreign_epochs::ForeignEpochs;
 use super::forwarder::Forwarder;
-use super::groups::{Groups, OffsetsTopicOptions};
-use super::hand_offs::HandOffs;
-use super::housekeeping::keep_house;
-use super::leadership::Leadership;
+use super::groups::{GroupCoordinators, OffsetsTopicOptions};
+use super::housekeeping::run_housekeeping;
+use super::leadership::LeadershipState;
 use super::message::ShardMessage;
-use super::ownership::{OwnedPartition, Owner};
-use super::partitions::{Partitions, Slot};
-use super::peers::OtherBrokers;
-use super::postponed::Postponed;
+use super::ownership::{OwnedPartition, ShardOwnership};
+use super::partitions::{PartitionSlot, Partitions};
+use super::peers::PeerBrokers;
 use super::producer_ids::ProducerIds;
 use super::quarantine::QuarantineListing;
-use super::sent::SentElsewhere;
-use super::transactions::Transactions;
-use crate::witness::{self, Sight};
+use super::sent::ForwardedFetches;
+use super::transactions::TransactionCoordinators;
+use crate::observer::{self, ObservedEvent};
 
 /// Capacity of a fetch forwarder relative to a request forwarder. It is larger because most fetches
 /// are long-polling.
 const FETCHES_PER_REQUEST: usize = 4;
 /// Partitions opened or deleted concurrently. Concurrent deletions share one fsync.
-const CHANGED_AT_ONCE: usize = 16;
+const MAX_CONCURRENT_CHANGES: usize = 16;
 /// Minimum number of new partitions for bulk creation.
-const WORTH_CREATING_TOGETHER: usize = 4;
+const MIN_BULK_CREATE: usize = 4;
 /// Partition directories scanned in one step before they are opened.
-const OPENED_TOGETHER: usize = 1000;
+const OPEN_CHUNK_SIZE: usize = 1000;
 
 /// The result of startup recovery, and the counter for reporting startup progress.
-pub(super) struct Start<'a> {
+pub(super) struct StartupContext<'a> {
     pub(super) recovered: &'a Recovered,
     pub(super) progress: &'a Progress,
 }
@@ -66,32 +66,32 @@ pub(crate) struct ShardState {
     pub(super) mesh: Rc<MeshPort<ShardMessage>>,
     request_forwarders: Vec<Rc<Forwarder>>,
     fetch_forwarders: Vec<Rc<Forwarder>>,
-    waiting_forwarders: Vec<Rc<Forwarder>>,
+    unbounded_forwarders: Vec<Rc<Forwarder>>,
     pub(super) metadata_forwarder: Rc<Forwarder>,
     pub(super) partitions: Partitions,
-    pub(super) postponed: Postponed,
+    pub(super) deferred_opens: DeferredOpens,
     pub(super) foreign_epochs: ForeignEpochs,
     /// Held while partitions are opened or deleted.
     pub(super) changing: Semaphore,
-    pub(super) leadership: Leadership,
-    pub(super) groups: Groups,
-    pub(super) transactions: Transactions,
+    pub(super) leadership: LeadershipState,
+    pub(super) groups: GroupCoordinators,
+    pub(super) transactions: TransactionCoordinators,
     image: RefCell<Arc<MetadataImage>>,
     pub(super) image_changed: Notify,
     pub(super) log: ShardLog,
     pub(super) pool: BufferPool,
     pub(super) data_dir: PathBuf,
     pub(super) metrics: Rc<ShardMetrics>,
-    pub(super) sent_elsewhere: SentElsewhere,
+    pub(super) sent_elsewhere: ForwardedFetches,
     pub(super) mailbox_commands: usize,
-    pub(super) hand_offs: HandOffs,
-    pub(super) others: OtherBrokers,
+    pub(super) connection_migration: MigrationQueues,
+    pub(super) others: PeerBrokers,
     pub(super) replication: Replication,
     pub(super) damaged: Rc<Damaged>,
     pub(super) quarantine: QuarantineListing,
     pub(super) producer_ids: ProducerIds,
     /// Transaction verifications requested by this shard's partitions.
-    pub(super) questions: Rc<Questions>,
+    pub(super) verification_queue: Rc<VerificationQueue>,
     housekeeping: RefCell<Option<Task<()>>>,
     housekeeping_ends: ShutdownSignal,
 }
@@ -121,9 +121,9 @@ pub struct ShardParts {
 impl ShardState {
     pub(super) fn new(parts: ShardParts) -> Rc<Self> {
         let mesh = Rc::new(parts.mesh);
-        let forwarders = |places: usize| -> Vec<Rc<Forwarder>> {
+        let forwarders = |capacity: usize| -> Vec<Rc<Forwarder>> {
             (0..usize::from(parts.shards))
-                .map(|to| Forwarder::new(Rc::clone(&mesh), Rc::clone(&parts.metrics), to, places))
+                .map(|to| Forwarder::new(Rc::clone(&mesh), Rc::clone(&parts.metrics), to, capacity))
                 .collect()
         };
         Rc::new(Self {
@@ -133,36 +133,36 @@ impl ShardState {
             incarnation: parts.incarnation,
             request_forwarders: forwarders(parts.mesh_messages),
             fetch_forwarders: forwarders(parts.mesh_messages * FETCHES_PER_REQUEST),
-            waiting_forwarders: forwarders(usize::MAX),
+            unbounded_forwarders: forwarders(usize::MAX),
             metadata_forwarder: Forwarder::new(
                 Rc::clone(&mesh),
                 Rc::clone(&parts.metrics),
-                metadata_seat(parts.shards),
+                metadata_mesh_index(parts.shards),
                 parts.mesh_messages,
             ),
             mesh,
             partitions: Partitions::default(),
-            postponed: Postponed::default(),
+            deferred_opens: DeferredOpens::default(),
             foreign_epochs: ForeignEpochs::default(),
             changing: Semaphore::new(1),
-            leadership: Leadership::default(),
-            groups: Groups::new(parts.coordinators, parts.offsets_topic),
-            transactions: Transactions::new(parts.transactions),
+            leadership: LeadershipState::default(),
+            groups: GroupCoordinators::new(parts.coordinators, parts.offsets_topic),
+            transactions: TransactionCoordinators::new(parts.transactions),
             image: RefCell::new(Arc::new(MetadataImage::empty(parts.defaults))),
             image_changed: Notify::new(),
             log: parts.log,
             pool: parts.pool,
             data_dir: parts.data_dir,
             metrics: parts.metrics,
-            sent_elsewhere: SentElsewhere::default(),
+            sent_elsewhere: ForwardedFetches::default(),
             mailbox_commands: parts.mailbox_commands,
-            hand_offs: HandOffs::default(),
-            others: OtherBrokers::default(),
+            connection_migration: MigrationQueues::default(),
+            others: PeerBrokers::default(),
             replication: Replication::default(),
             damaged: Rc::default(),
             quarantine: QuarantineListing::default(),
             producer_ids: ProducerIds::default(),
-            questions: Rc::default(),
+            verification_queue: Rc::default(),
             housekeeping: RefCell::default(),
             housekeeping_ends: ShutdownSignal::new(),
         })
@@ -196,8 +196,8 @@ impl ShardState {
     /// Unbounded: JoinGroup and SyncGroup requests wait for each other, so a limit could deadlock a
     /// rebalance. Each connection has at most one such request. Also carries transaction commands
     /// and markers, which produces wait for.
-    pub(super) fn waiting_forwarder(&self, to: ShardId) -> &Rc<Forwarder> {
-        &self.waiting_forwarders[usize::from(to.get())]
+    pub(super) fn unbounded_forwarder(&self, to: ShardId) -> &Rc<Forwarder> {
+        &self.unbounded_forwarders[usize::from(to.get())]
     }
 
     /// Applies metadata images until their publisher stops.
@@ -210,30 +210,34 @@ impl ShardState {
             }
             self.report_applied(offset).await;
             self.raise_leader_epochs();
-            self.stock_producer_ids();
+            self.prefetch_producer_ids();
         }
     }
 
     /// Brings the shard from the image it has to `new`: changes roles, deletes and opens partitions.
     /// Requests see `new` when this returns.
-    pub(super) async fn apply(self: &Rc<Self>, new: Arc<MetadataImage>, start: Option<Start<'_>>) {
+    pub(super) async fn apply(
+        self: &Rc<Self>,
+        new: Arc<MetadataImage>,
+        start: Option<StartupContext<'_>>,
+    ) {
         let _turn = self.changing.acquire(1).await;
-        witness::show(|| Sight::Applied(Arc::clone(&new)));
+        observer::emit(|| ObservedEvent::Applied(Arc::clone(&new)));
         if new.compares_logs() {
             self.log.keep_manifests();
         }
         let mut changes = self.owner().changes(&self.image(), &new);
-        self.tell_replication(&new, &changes.deleted);
-        self.leadership.go_by(&new);
-        self.send_away(&new, &changes.deleted);
+        self.update_replication(&new, &changes.deleted);
+        self.leadership.set_roles_image(&new);
+        self.reject_removed(&new, &changes.deleted);
         self.change_roles(&new, changes.updated).await;
         stream::iter(changes.deleted)
-            .for_each_concurrent(CHANGED_AT_ONCE, |id| self.delete(&new, id))
+            .for_each_concurrent(MAX_CONCURRENT_CHANGES, |id| self.delete(&new, id))
             .await;
         // A replica that is assigned back finds its old log still open if quarantining it ran out
         // of space. A directory can have only one open log.
         for owned in changes.opened.extract_if(.., |it| self.log.is_open(it.id)) {
-            self.damaged.note(owned.id, Harm::Diverged);
+            self.damaged.note(owned.id, ReplicaFault::Diverged);
             let slot = self.unusable(&owned, "its earlier replica has to go to quarantine first");
             self.partitions.insert(owned.id, slot);
         }
@@ -270,7 +274,7 @@ impl ShardState {
         }
         let mut to_open = to_open.into_iter();
         while to_open.len() > 0 {
-            let some = to_open.by_ref().take(OPENED_TOGETHER);
+            let some = to_open.by_ref().take(OPEN_CHUNK_SIZE);
             let some = some.map(|owned| (found(owned.id).cloned(), owned));
             let some: Vec<_> = some.collect();
             let count = some.len();
@@ -281,11 +285,11 @@ impl ShardState {
         self.image.replace(Arc::clone(&new));
         self.image_changed.notify_waiters();
         self.start_all_coordinators();
-        self.look_after_postponed();
+        self.schedule_deferred_opens();
     }
 
-    pub(super) fn owner(&self) -> Owner {
-        Owner {
+    pub(super) fn owner(&self) -> ShardOwnership {
+        ShardOwnership {
             broker: self.broker_id,
             incarnation: self.incarnation,
             shard: self.id,
@@ -302,7 +306,7 @@ impl ShardState {
                 config: LogConfig::from(&*owned.topic.config),
             })
             .collect();
-        match new.len() < WORTH_CREATING_TOGETHER {
+        match new.len() < MIN_BULK_CREATE {
             true => CreatedLogs::new(),
             false => self.log.create_partitions(new).await,
         }
@@ -335,17 +339,20 @@ impl ShardState {
         let folders = folders.map(|(found, owned)| (owned.folder(), found.as_ref()));
         let views = self.log.look_into(folders.collect()).await;
         stream::iter(partitions.into_iter().zip(views))
-            .for_each_concurrent(CHANGED_AT_ONCE, |((found, owned), view)| async move {
-                let config = LogConfig::from(&*owned.topic.config);
-                let folder = owned.folder();
-                let start = found.clone();
-                let opened = self.log.open_viewed(owned.id, &folder, config, start, view);
-                let slot = match opened.await {
-                    Ok(log) => self.take_first_role(image, &owned, log),
-                    Err(error) => self.not_opened(image, &owned, found, &error),
-                };
-                self.partitions.insert(owned.id, slot);
-            })
+            .for_each_concurrent(
+                MAX_CONCURRENT_CHANGES,
+                |((found, owned), view)| async move {
+                    let config = LogConfig::from(&*owned.topic.config);
+                    let folder = owned.folder();
+                    let start = found.clone();
+                    let opened = self.log.open_viewed(owned.id, &folder, config, start, view);
+                    let slot = match opened.await {
+                        Ok(log) => self.take_first_role(image, &owned, log),
+                        Err(error) => self.not_opened(image, &owned, found, &error),
+                    };
+                    self.partitions.insert(owned.id, slot);
+                },
+            )
             .await;
     }
 
@@ -356,7 +363,7 @@ impl ShardState {
         owned: &OwnedPartition,
         found: Option<PartitionStart>,
         error: &LogError,
-    ) -> Slot {
+    ) -> PartitionSlot {
         match error {
             LogError::Suspect { .. } => {
                 self.unusable(owned, &format!("{error}; {}", self.remedy(owned)))
@@ -371,15 +378,15 @@ impl ShardState {
                     .parse::<TopicId>()
                     .is_ok_and(|id| image.is_deleted(id) || self.is_dropped(id, image)) =>
             {
-                self.postponed.note(owned.id, found);
+                self.deferred_opens.note(owned.id, found);
                 self.unusable(
                     owned,
                     "a deleted topic of this name still has its folder; it is opened once that is removed",
                 )
             }
             // For a new partition, that shard may be removing the old directory right now.
-            _ if error.may_pass() || (found.is_none() && error.is_removal()) => {
-                self.postponed.note(owned.id, found);
+            _ if error.is_retriable() || (found.is_none() && error.is_removal()) => {
+                self.deferred_opens.note(owned.id, found);
                 self.unusable(
                     owned,
                     &format!("{error}; it is opened once that has passed"),
@@ -388,11 +395,11 @@ impl ShardState {
             // A lost write or a flipped bit in `partition.metadata` looks like another topic's
             // directory.
             LogError::ForeignFolder { found: owner, .. } if owned.state().replicas.len() > 1 => {
-                let harm = match owner.parse::<TopicId>() {
-                    Ok(_) => Harm::Diverged,
-                    Err(_) => Harm::Damaged,
+                let fault = match owner.parse::<TopicId>() {
+                    Ok(_) => ReplicaFault::Diverged,
+                    Err(_) => ReplicaFault::Damaged,
                 };
-                self.damaged.note(owned.id, harm);
+                self.damaged.note(owned.id, fault);
                 self.unusable(
                     owned,
                     &format!("{error}; it is copied anew from another replica"),
@@ -407,16 +414,16 @@ impl ShardState {
         self.image().topic_by_id(topic).is_some() && new.topic_by_id(topic).is_none()
     }
 
-    fn unusable(&self, owned: &OwnedPartition, reason: &str) -> Slot {
+    fn unusable(&self, owned: &OwnedPartition, reason: &str) -> PartitionSlot {
         let known = self.partitions.get(owned.id);
-        if !matches!(known, Some(Slot::Unusable(_))) {
+        if !matches!(known, Some(PartitionSlot::Unusable(_))) {
             tracing::error!(
                 partition = owned.folder(),
                 reason,
                 "partition is not served"
             );
         }
-        Slot::Unusable(Refusal::new(
+        PartitionSlot::Unusable(ApiError::new(
             ErrorCode::KafkaStorageError,
             format!("the partition is not served: {reason}"),
         ))
@@ -432,8 +439,10 @@ impl ShardState {
         let deleted = match (new.topic_by_id(id.topic_id), slot) {
             (Some(topic), slot) => {
                 let folder = topic.partition_folder(id.partition);
-                let is_empty = matches!(&slot, Slot::Open(it) if it.log_end_offset().get() == 0);
-                let has_failed_before = matches!(slot, Slot::Unusable(_)) && self.log.is_open(id);
+                let is_empty =
+                    matches!(&slot, PartitionSlot::Open(it) if it.log_end_offset().get() == 0);
+                let has_failed_before =
+                    matches!(slot, PartitionSlot::Unusable(_)) && self.log.is_open(id);
                 if !is_empty
                     && self
                         .quarantine_if_last_copy(new, id, &folder, has_failed_before)
@@ -441,14 +450,14 @@ impl ShardState {
                 {
                     return;
                 }
-                self.log.give_up_partition(id, &folder).await
+                self.log.remove_replica(id, &folder).await
             }
-            (None, Slot::Open(_)) => self.log.delete_partition(id).await,
-            (None, Slot::Unusable(_)) if self.log.is_open(id) => {
+            (None, PartitionSlot::Open(_)) => self.log.delete_partition(id).await,
+            (None, PartitionSlot::Unusable(_)) if self.log.is_open(id) => {
                 self.log.delete_partition(id).await
             }
             // The shard's image is still the old one, which has the topic.
-            (None, Slot::Unusable(_)) => match self.image().topic_by_id(id.topic_id) {
+            (None, PartitionSlot::Unusable(_)) => match self.image().topic_by_id(id.topic_id) {
                 Some(topic) => {
                     let folder = topic.partition_folder(id.partition);
                     self.log.delete_unopened(id, &folder).await
@@ -464,13 +473,13 @@ impl ShardState {
     }
 
     /// Starts the housekeeping task. Must be called only once.
-    pub(super) fn keep_house(self: &Rc<Self>, interval: Duration) {
+    pub(super) fn run_housekeeping(self: &Rc<Self>, interval: Duration) {
         assert!(
             self.housekeeping.borrow().is_none(),
             "housekeeping is started once"
         );
         let ends = self.housekeeping_ends.clone();
-        let task = spawn(keep_house(Rc::clone(self), interval, ends));
+        let task = spawn(run_housekeeping(Rc::clone(self), interval, ends));
         *self.housekeeping.borrow_mut() = Some(task);
     }
 
@@ -498,7 +507,7 @@ impl ShardState {
     /// Called last, when the shard must spawn no more tasks.
     pub(super) fn close_forwarders(&self) {
         let forwarders = self.request_forwarders.iter().chain(&self.fetch_forwarders);
-        for forwarder in forwarders.chain(&self.waiting_forwarders) {
+        for forwarder in forwarders.chain(&self.unbounded_forwarders) {
             forwarder.close();
         }
         self.metadata_forwarder.close();

@@ -17,8 +17,9 @@ mod cluster_simulation;
 mod exactly_once;
 mod following;
 mod log_power_cuts;
-mod witness;
+mod observer;
 
 /// The simulations do little but allocate.
 #[global_allocator]
-static ALLOCATOR: corelog_runtime::sim::MeteredAllocator<mimalloc::MiMalloc> = corelog_runtime::sim::MeteredAllocator(mimalloc::MiMalloc);
+static ALLOCATOR: corelog_runtime::sim::MeteredAllocator<mimalloc::MiMalloc> =
+    corelog_runtime::sim::MeteredAllocator(mimalloc::MiMalloc);

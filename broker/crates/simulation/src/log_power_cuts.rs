@@ -274,7 +274,7 @@ fn a_flush_that_is_asked_for_covers_more_than_the_next_group() {
                 let appended = log.append(&batch, Offset::ZERO, EPOCH, None).await;
                 appended.unwrap();
             }
-            rig.logs.values().for_each(|log| log.ask_for_flush());
+            rig.logs.values().for_each(|log| log.request_fsync());
             sleep(Duration::from_secs(10)).await;
             for log in rig.logs.values() {
                 assert_eq!(log.end_offset_at(Durability::Sync), Offset::new(1));

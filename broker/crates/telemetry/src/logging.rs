@@ -32,13 +32,13 @@ const LOGGERS: [&str; 9] = [
 
 /// openraft logs every step, and every call to a node that is down. The quorum module logs the
 /// important events; `RUST_LOG=info,openraft=info` shows the rest.
-const QUIET: &str = "openraft=off";
+const BASE_DIRECTIVES: &str = "openraft=off";
 
 static LOGGING: OnceLock<Logging> = OnceLock::new();
 
 struct Logging {
     /// The value of `RUST_LOG`, or `info`.
-    started_with: String,
+    initial_directives: String,
     changed: Mutex<BTreeMap<String, LevelFilter>>,
     reload: Box<dyn Fn(EnvFilter) -> bool + Send + Sync>,
 }
@@ -55,25 +55,29 @@ pub enum LevelError {
     NoLevel(String),
     #[error("at most {LEVELS_MAX} loggers have levels of their own")]
     TooMany,
-    #[error("Corelog does not manage this process's logging: set the levels in the embedding program")]
+    #[error(
+        "Corelog does not manage this process's logging: set the levels in the embedding program"
+    )]
     NotOurs,
 }
 
 /// Installs the global logger, filtered by `RUST_LOG` (default: `info`).
 pub fn start() {
-    let started_with = std::env::var(EnvFilter::DEFAULT_ENV).ok();
-    let valid = started_with.filter(|it| !it.is_empty() && EnvFilter::try_new(it).is_ok());
-    let started_with = valid.unwrap_or_else(|| "info".to_owned());
+    let initial_directives = std::env::var(EnvFilter::DEFAULT_ENV).ok();
+    let valid = initial_directives.filter(|it| !it.is_empty() && EnvFilter::try_new(it).is_ok());
+    let initial_directives = valid.unwrap_or_else(|| "info".to_owned());
     let builder = tracing_subscriber::fmt()
         .with_writer(io::stderr)
         .with_ansi(io::stderr().is_terminal())
         .event_format(LineFormat)
-        .with_env_filter(with_targets(&format!("{QUIET},{started_with}")))
+        .with_env_filter(with_targets(&format!(
+            "{BASE_DIRECTIVES},{initial_directives}"
+        )))
         .with_filter_reloading();
     let handle = builder.reload_handle();
     builder.init();
     let _ = LOGGING.set(Logging {
-        started_with,
+        initial_directives,
         changed: Mutex::default(),
         reload: Box::new(move |filter| handle.reload(filter).is_ok()),
     });
@@ -86,9 +90,9 @@ pub fn levels() -> Vec<(String, &'static str)> {
         changed.unwrap_or_else(PoisonError::into_inner).clone()
     });
     let changed = changed.unwrap_or_default();
-    let mut set = LOGGING
-        .get()
-        .map_or_else(BTreeMap::new, |logging| directives(&logging.started_with));
+    let mut set = LOGGING.get().map_or_else(BTreeMap::new, |logging| {
+        directives(&logging.initial_directives)
+    });
     set.extend(changed);
     let root = set.get(ROOT).copied().unwrap_or(LevelFilter::ERROR);
     let mut levels = BTreeMap::from([(ROOT.to_owned(), root)]);
@@ -127,10 +131,13 @@ pub fn set_levels(levels: &[(&str, Option<&str>)]) -> Result<(), LevelError> {
         ROOT => format!("{level}"),
         logger => format!("{logger}={level}"),
     });
-    let directives: Vec<String> = [QUIET.to_owned(), logging.started_with.clone()]
-        .into_iter()
-        .chain(own)
-        .collect();
+    let directives: Vec<String> = [
+        BASE_DIRECTIVES.to_owned(),
+        logging.initial_directives.clone(),
+    ]
+    .into_iter()
+    .chain(own)
+    .collect();
     let filter = EnvFilter::builder().with_regex(false);
     match (logging.reload)(filter.parse_lossy(with_targets(&directives.join(",")))) {
         true => Ok(()),
@@ -139,8 +146,8 @@ pub fn set_levels(levels: &[(&str, Option<&str>)]) -> Result<(), LevelError> {
 }
 
 /// Extracts the plain `logger=level` directives from `RUST_LOG`.
-fn directives(started_with: &str) -> BTreeMap<String, LevelFilter> {
-    let directives = started_with.split(',').filter_map(|directive| {
+fn directives(initial_directives: &str) -> BTreeMap<String, LevelFilter> {
+    let directives = initial_directives.split(',').filter_map(|directive| {
         let (logger, level) = directive.split_once('=').unwrap_or((ROOT, directive));
         Some((logger.trim().to_owned(), parse(level)?))
     });

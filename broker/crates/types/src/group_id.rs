@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_id_that_no_record_could_hold_is_refused() {
+    fn an_id_that_no_record_could_hold_is_rejected() {
         let longest = "g".repeat(ID_BYTES_MAX);
         assert_eq!(
             GroupId::try_from(longest.as_str()).map(|id| id.as_str().len()),

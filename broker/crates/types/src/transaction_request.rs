@@ -8,7 +8,7 @@ use corelog_protocol::{ErrorCode, LeaderEpoch, ProducerEpoch, ProducerId, Transa
 use corelog_runtime::Instant;
 use serde::{Deserialize, Serialize};
 
-use crate::Refusal;
+use crate::ApiError;
 
 /// Maximum length of a transactional id in bytes, the same as for a group id.
 const ID_BYTES_MAX: usize = 1024;
@@ -24,12 +24,12 @@ impl TransactionalId {
 }
 
 impl TryFrom<&str> for TransactionalId {
-    type Error = Refusal;
+    type Error = ApiError;
 
-    fn try_from(id: &str) -> Result<Self, Refusal> {
+    fn try_from(id: &str) -> Result<Self, ApiError> {
         match id.len() {
             1..=ID_BYTES_MAX => Ok(Self(Arc::from(id))),
-            length => Err(Refusal::new(
+            length => Err(ApiError::new(
                 ErrorCode::InvalidRequest,
                 format!(
                     "a transactional id has 1 to {ID_BYTES_MAX} bytes, not {length}: give \
@@ -48,12 +48,12 @@ impl fmt::Display for TransactionalId {
 
 /// A producer id and producer epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Identity {
+pub struct ProducerIdAndEpoch {
     pub id: ProducerId,
     pub epoch: ProducerEpoch,
 }
 
-impl fmt::Display for Identity {
+impl fmt::Display for ProducerIdAndEpoch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "producer {} (epoch {})", self.id, self.epoch)
     }
@@ -82,7 +82,7 @@ pub struct Sender {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Marker {
     /// The marker ends only a transaction with exactly this producer id and epoch.
-    pub producer: Identity,
+    pub producer: ProducerIdAndEpoch,
     /// The producer epoch after the marker: unchanged, or bumped by one.
     pub epoch_after: ProducerEpoch,
     pub outcome: TransactionOutcome,

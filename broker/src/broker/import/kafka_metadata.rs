@@ -28,15 +28,15 @@ pub(super) struct KafkaMetadata {
 }
 
 /// Each file is read into memory whole, so larger ones are rejected.
-const LARGEST_FILE: u64 = 256 << 20;
+const FILE_BYTES_MAX: u64 = 256 << 20;
 /// The limit on a batch's decompressed size.
-const LARGEST_BATCH: usize = 64 << 20;
+const BATCH_BYTES_MAX: usize = 64 << 20;
 const FRAME_VERSION: u32 = 1;
 const TOPIC_RECORD: u32 = 2;
 const PARTITION_RECORD: u32 = 3;
 const CONFIG_RECORD: u32 = 4;
 /// `ConfigResource.Type.TOPIC`
-const OF_A_TOPIC: i8 = 2;
+const TOPIC_RESOURCE: i8 = 2;
 
 impl KafkaMetadata {
     /// Reads the metadata partition's directory. Returns empty metadata if it does not exist.
@@ -59,7 +59,9 @@ impl KafkaMetadata {
             .into_iter()
             .chain(logs.map(|name| (name, behind.unwrap_or(0))))
         {
-            let bytes = storage.read_file(&folder.join(name), LARGEST_FILE).await?;
+            let bytes = storage
+                .read_file(&folder.join(name), FILE_BYTES_MAX)
+                .await?;
             metadata.apply_batches(&bytes, from);
         }
         Ok(metadata)
@@ -98,7 +100,7 @@ impl KafkaMetadata {
                 continue;
             }
             let mut decompressed = Vec::new();
-            let Ok(records) = batch.records(&mut decompressed, LARGEST_BATCH) else {
+            let Ok(records) = batch.records(&mut decompressed, BATCH_BYTES_MAX) else {
                 continue;
             };
             for record in records.map_while(Result::ok) {
@@ -133,7 +135,7 @@ impl KafkaMetadata {
                 let partitions = partitions.or_default();
                 *partitions = partition.saturating_add(1).max(*partitions);
             }
-            CONFIG_RECORD if reader.int8("resource type")? == OF_A_TOPIC => {
+            CONFIG_RECORD if reader.int8("resource type")? == TOPIC_RESOURCE => {
                 let topic = reader.string("resource name")?;
                 let name = reader.string("name")?;
                 let settings = self.settings.entry(topic).or_default();

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use corelog_runtime::{DirEntry, Storage};
 
-use super::{OF_KAFKA_ALONE, named, partition_of};
+use super::{KAFKA_ONLY_TOPICS, join_names, partition_of};
 use crate::data_dir::IMPORT;
 
 /// Files in Kafka's log directories. Matched as prefixes, because copies may have numbered
@@ -19,20 +19,22 @@ const FILES: [&str; 6] = [
     "cleaner-offset-checkpoint",
 ];
 /// Partitions that Kafka was deleting, had marked stray, or was moving to another log directory.
-const PASSING: [&str; 3] = ["-delete", "-stray", "-future"];
+const TRANSIENT_SUFFIXES: [&str; 3] = ["-delete", "-stray", "-future"];
 
 /// Whether the entry is Kafka's bookkeeping, which can be ignored silently.
-pub(super) fn is_kafkas(name: &str) -> bool {
+pub(super) fn is_kafka_internal(name: &str) -> bool {
     let topic = name.rsplit_once('-').map(|(topic, _)| topic);
     name.starts_with('.')
         || name == "lost+found"
         || FILES.iter().any(|file| name.starts_with(file))
-        || PASSING.iter().any(|suffix| name.ends_with(suffix))
-        || topic.is_some_and(|topic| OF_KAFKA_ALONE.contains(&topic))
+        || TRANSIENT_SUFFIXES
+            .iter()
+            .any(|suffix| name.ends_with(suffix))
+        || topic.is_some_and(|topic| KAFKA_ONLY_TOPICS.contains(&topic))
 }
 
 /// Warns about entries that are not imported, with a hint where the mistake is obvious.
-pub(super) async fn warn_of_others(storage: &Storage, others: Vec<DirEntry>) {
+pub(super) async fn warn_unrecognised(storage: &Storage, others: Vec<DirEntry>) {
     if others.is_empty() {
         return;
     }
@@ -57,7 +59,7 @@ pub(super) async fn warn_of_others(storage: &Storage, others: Vec<DirEntry>) {
             None => file.name,
         });
     tracing::warn!(
-        names = named(folders.chain(files)),
+        names = join_names(folders.chain(files)),
         "not partition directories, so they stay in `import`"
     );
 }
@@ -77,10 +79,10 @@ mod tests {
             "__transaction_state-12",
             "orders-0.0f3a-delete",
         ] {
-            assert!(is_kafkas(name), "{name}");
+            assert!(is_kafka_internal(name), "{name}");
         }
         for name in ["data", "orders", "orders-0", "kafka-logs", "x.log"] {
-            assert!(!is_kafkas(name), "{name}");
+            assert!(!is_kafka_internal(name), "{name}");
         }
     }
 }

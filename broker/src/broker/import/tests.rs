@@ -48,13 +48,13 @@ async fn start(storage: &Storage) -> BTreeMap<String, Extent> {
     let mut import = Import::find(storage).await.unwrap();
     let offsets_topic = OffsetsTopicOptions::from(&config);
     import
-        .make_topics(storage, &controller, &offsets_topic)
+        .create_topics(storage, &controller, &offsets_topic)
         .await;
     let image = controller.image();
     controller.close().await.unwrap();
     let topics = known_topics(&image, BROKER);
     let recovered = recover(storage, &topics).await.unwrap();
-    let moved = import.move_folders(storage, &image, &recovered).await;
+    let moved = import.move_directories(storage, &image, &recovered).await;
     moved.unwrap();
     let options = LogOptions {
         journal: JournalOptions {

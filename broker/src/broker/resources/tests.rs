@@ -7,7 +7,7 @@ const GIB: u64 = 1 << 30;
 fn machine(cpus: usize) -> Machine {
     Machine {
         cpus: (0..cpus).collect(),
-        allowance: Allowance {
+        resource_limits: ResourceLimits {
             memory: 64 * GIB,
             cpus: None,
         },
@@ -25,7 +25,7 @@ fn with_files(cpus: usize, open_files_limit: u64) -> Machine {
 
 fn with_memory(cpus: usize, memory: u64) -> Machine {
     let mut machine = machine(cpus);
-    machine.allowance.memory = memory;
+    machine.resource_limits.memory = memory;
     machine
 }
 
@@ -41,8 +41,8 @@ fn set(settings: &[(&str, &str)]) -> BrokerConfig {
 fn total(machine: &Machine, config: &BrokerConfig, shares: &Resources) -> u64 {
     let shards = shares.cpus.len() as u64;
     let of_log = LogOptions::descriptors(shares.files.segments, config.journal_files) as u64;
-    let connections = shares.files.connections + refused_politely(shares.files.connections);
-    let sockets = 3 + most_http_connections(machine.open_files_limit) as u64;
+    let connections = shares.files.connections + max_pending_rejections(shares.files.connections);
+    let sockets = 3 + max_http_connections(machine.open_files_limit) as u64;
     machine.open_files
         + PROCESS_FILES
         + sockets
@@ -56,7 +56,7 @@ fn a_large_machine_changes_no_setting() {
     let shares = Resources::of(&machine(8), &mut config).unwrap();
     assert_eq!(config, BrokerConfig::default());
     assert_eq!(shares.cpus, (0..8).map(Some).collect::<Vec<_>>());
-    assert_eq!(shares.files.segments, MOST_SEGMENTS);
+    assert_eq!(shares.files.segments, SEGMENTS_MAX);
     let mut options = ListenerOptions::from(&config);
     shares.files.bound(&mut options);
     assert_eq!(
@@ -77,14 +77,14 @@ fn whatever_the_limit_all_files_together_stay_within_it() {
                     assert!(limit < needed, "{cpus} cores, {limit} files");
                     let enough = with_files(cpus, needed);
                     let shares = Resources::of(&enough, &mut config).unwrap();
-                    assert_eq!(shares.files.segments, LEAST_SEGMENTS);
+                    assert_eq!(shares.files.segments, SEGMENTS_MIN);
                     assert!(total(&enough, &config, &shares) <= needed);
                     continue;
                 }
                 Err(error) => panic!("{error}"),
             };
             assert!(total(&machine, &config, &shares) <= limit);
-            assert!(shares.files.connections >= LEAST_CONNECTIONS);
+            assert!(shares.files.connections >= CONNECTIONS_MIN);
         }
     }
 }
@@ -122,7 +122,7 @@ fn too_few_files_are_refused_with_the_number_needed() {
 #[test]
 fn all_cores_means_as_many_as_there_is_enough_for() {
     let mut contained = machine(64);
-    contained.allowance.cpus = Some(2);
+    contained.resource_limits.cpus = Some(2);
     let shares = Resources::of(&contained, &mut BrokerConfig::default()).unwrap();
     assert_eq!(shares.cpus, [None, None]);
     let shares = Resources::of(&contained, &mut set(&[("cores", "3")])).unwrap();

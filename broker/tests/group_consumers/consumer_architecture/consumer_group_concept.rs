@@ -2,12 +2,12 @@
 
 use corelog_protocol::TopicId;
 
-use crate::group_consumers::rig::{Reader, Rig, shares, until};
+use crate::group_consumers::rig::{Fixture, Reader, shares, until};
 
 const GROUP: &str = "order-processors";
 
 /// This many consumers, once the three partitions are theirs.
-async fn consumers(rig: &Rig, count: usize, expected: &[usize]) -> Vec<Reader> {
+async fn consumers(rig: &Fixture, count: usize, expected: &[usize]) -> Vec<Reader> {
     let mut readers = Vec::new();
     for _ in 0..count {
         readers.push(rig.member(GROUP, "orders").await);
@@ -20,7 +20,7 @@ async fn consumers(rig: &Rig, count: usize, expected: &[usize]) -> Vec<Reader> {
 }
 
 /// Appends this many records to each partition, and reads until everybody together has them.
-async fn fill_and_read(rig: &Rig, topic: TopicId, readers: &mut [Reader], records: usize) {
+async fn fill_and_read(rig: &Fixture, topic: TopicId, readers: &mut [Reader], records: usize) {
     let count = |it: &[Reader]| it.iter().map(|reader| reader.read.len()).sum::<usize>();
     let wanted = count(readers) + 3 * records;
     rig.fill(topic, 0..3, records);
@@ -29,7 +29,7 @@ async fn fill_and_read(rig: &Rig, topic: TopicId, readers: &mut [Reader], record
 
 #[tokio::test(flavor = "multi_thread")]
 async fn three_consumers_on_three_partitions_read_one_each() {
-    let rig = Rig::start();
+    let rig = Fixture::start();
     let topic = rig.create("orders", 3);
     let mut readers = consumers(&rig, 3, &[1, 1, 1]).await;
     fill_and_read(&rig, topic, &mut readers, 10).await;
@@ -46,7 +46,7 @@ async fn three_consumers_on_three_partitions_read_one_each() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_fourth_consumer_is_idle() {
-    let rig = Rig::start();
+    let rig = Fixture::start();
     let topic = rig.create("orders", 3);
     let mut readers = consumers(&rig, 3, &[1, 1, 1]).await;
     let before: Vec<_> = readers.iter().map(Reader::assigned).collect();
@@ -65,7 +65,7 @@ async fn a_fourth_consumer_is_idle() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn when_a_consumer_leaves_another_goes_on_with_its_partition() {
-    let rig = Rig::start();
+    let rig = Fixture::start();
     let topic = rig.create("orders", 3);
     let mut readers = consumers(&rig, 4, &[0, 1, 1, 1]).await;
     fill_and_read(&rig, topic, &mut readers, 5).await;
@@ -91,7 +91,7 @@ async fn when_a_consumer_leaves_another_goes_on_with_its_partition() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_group_reads_every_record() {
-    let rig = Rig::start();
+    let rig = Fixture::start();
     let topic = rig.create("orders", 3);
     let mut readers = consumers(&rig, 2, &[1, 2]).await;
     let mut other = vec![rig.member("order-analysts", "orders").await];

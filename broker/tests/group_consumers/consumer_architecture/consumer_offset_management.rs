@@ -2,19 +2,19 @@
 
 use corelog_client::{CommittedOffset, Offset};
 
-use crate::group_consumers::rig::{Reader, Rig, committed, partition};
+use crate::group_consumers::rig::{Fixture, Reader, committed, partition};
 
 const GROUP: &str = "order-processors";
 
 /// A reader that commits only when it is told to, of a topic of one partition.
-async fn by_hand(rig: &Rig) -> Reader {
+async fn by_hand(rig: &Fixture) -> Reader {
     let config = rig.config(GROUP).set("enable.auto.commit", false);
     Reader::subscribed(&config, "orders").await
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_next_read_is_at_the_offset_committed_last() {
-    let rig = Rig::start_where_members_die();
+    let rig = Fixture::start_where_members_die();
     let topic = rig.create("orders", 1);
     rig.fill(topic, 0..1, 6);
     let mut reader = by_hand(&rig).await;
@@ -33,7 +33,7 @@ async fn the_next_read_is_at_the_offset_committed_last() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn strategy_1_auto_commit_commits_what_was_polled() {
-    let rig = Rig::start_where_members_die();
+    let rig = Fixture::start_where_members_die();
     let topic = rig.create("orders", 1);
     rig.fill(topic, 0..1, 10);
     let mut reader = rig.member(GROUP, "orders").await;
@@ -51,7 +51,7 @@ async fn strategy_1_auto_commit_commits_what_was_polled() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn strategy_1_auto_commit_may_cause_duplicates() {
-    let rig = Rig::start_where_members_die();
+    let rig = Fixture::start_where_members_die();
     let topic = rig.create("orders", 1);
     rig.fill(topic, 0..1, 10);
     // An auto-commit interval longer than the test.
@@ -67,7 +67,7 @@ async fn strategy_1_auto_commit_may_cause_duplicates() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn strategy_2_manual_commit_sync_waits_until_it_is_done() {
-    let rig = Rig::start();
+    let rig = Fixture::start();
     let topic = rig.create("orders", 2);
     rig.fill(topic, 0..2, 5);
     let mut reader = by_hand(&rig).await;
@@ -99,7 +99,7 @@ async fn strategy_2_manual_commit_sync_waits_until_it_is_done() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn strategy_2_manual_commit_async_goes_on_reading() {
-    let rig = Rig::start();
+    let rig = Fixture::start();
     let topic = rig.create("orders", 1);
     rig.fill(topic, 0..1, 3);
     let mut reader = by_hand(&rig).await;
@@ -114,7 +114,7 @@ async fn strategy_2_manual_commit_async_goes_on_reading() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn strategy_3_commit_on_processing_loses_no_message() {
-    let rig = Rig::start_where_members_die();
+    let rig = Fixture::start_where_members_die();
     let topic = rig.create("orders", 1);
     rig.fill(topic, 0..1, 4);
     let mut reader = by_hand(&rig).await;

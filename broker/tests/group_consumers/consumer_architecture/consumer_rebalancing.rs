@@ -3,11 +3,11 @@
 use corelog_client::MorePartitions;
 use corelog_protocol::native::GroupState;
 
-use crate::group_consumers::rig::{Reader, Rig, shares, until};
+use crate::group_consumers::rig::{Fixture, Reader, shares, until};
 
 const GROUP: &str = "order-processors";
 
-async fn consumers(rig: &Rig, count: usize) -> Vec<Reader> {
+async fn consumers(rig: &Fixture, count: usize) -> Vec<Reader> {
     let mut readers = Vec::new();
     for _ in 0..count {
         readers.push(rig.member(GROUP, "orders").await);
@@ -19,7 +19,7 @@ async fn consumers(rig: &Rig, count: usize) -> Vec<Reader> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_steps_when_consumer_4_joins() {
-    let rig = Rig::start();
+    let rig = Fixture::start();
     let topic = rig.create("orders", 6);
     let mut readers = consumers(&rig, 3).await;
     let before: Vec<_> = readers.iter().map(Reader::assigned).collect();
@@ -74,7 +74,7 @@ async fn the_steps_when_consumer_4_joins() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn trigger_consumer_joins_group() {
-    let rig = Rig::start();
+    let rig = Fixture::start();
     rig.create("orders", 6);
     let mut readers = consumers(&rig, 1).await;
     readers[0].heard.clear();
@@ -88,7 +88,7 @@ async fn trigger_consumer_joins_group() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn trigger_consumer_leaves_group() {
-    let rig = Rig::start();
+    let rig = Fixture::start();
     rig.create("orders", 6);
     let mut readers = consumers(&rig, 2).await;
     readers.remove(0).consumer.close().await.unwrap();
@@ -97,7 +97,7 @@ async fn trigger_consumer_leaves_group() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn trigger_new_partition_added_to_topic() {
-    let rig = Rig::start();
+    let rig = Fixture::start();
     let topic = rig.create("orders", 6);
     let mut readers = consumers(&rig, 2).await;
     let admin = rig.admin().await;
@@ -118,7 +118,7 @@ async fn trigger_new_partition_added_to_topic() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn trigger_consumer_session_timeout() {
-    let rig = Rig::start_where_members_die();
+    let rig = Fixture::start_where_members_die();
     let topic = rig.create("orders", 6);
     let mut readers = consumers(&rig, 2).await;
     // Crash without leaving the group.

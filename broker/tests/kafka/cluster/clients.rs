@@ -11,7 +11,7 @@ use corelog_protocol::kafka::messages::{
 };
 use corelog_protocol::kafka::{KafkaApi, KafkaMessage};
 
-use super::{SETTINGS, Seen, code, connect, create, until_all_know};
+use super::{MetadataView, SETTINGS, code, connect, create, until_all_know};
 use crate::cluster::Cluster;
 use crate::harness::{batch_of, until, values_in};
 use crate::kafka::KafkaClient;
@@ -39,11 +39,11 @@ fn clients_find_their_way_among_brokers_that_differ_die_and_come_back() {
     a_dead_broker_takes_only_its_own_away(&mut cluster, &seen);
 }
 
-fn all_brokers_tell_the_same(cluster: &Cluster) -> Seen {
+fn all_brokers_tell_the_same(cluster: &Cluster) -> MetadataView {
     // Auto-creation works whichever broker is the controller.
     let (mut client, mut seen) = (connect(cluster, 3), None);
     until(|| {
-        seen.insert(Seen::at(&mut client, "orders"))
+        seen.insert(MetadataView::at(&mut client, "orders"))
             .partitions
             .len()
             == 6
@@ -51,7 +51,7 @@ fn all_brokers_tell_the_same(cluster: &Cluster) -> Seen {
     let seen = seen.unwrap();
     for broker in [1, 2] {
         let mut client = connect(cluster, broker);
-        until(|| Seen::at(&mut client, "orders") == seen);
+        until(|| MetadataView::at(&mut client, "orders") == seen);
     }
     let nodes: Vec<_> = seen
         .nodes
@@ -80,7 +80,7 @@ fn all_brokers_tell_the_same(cluster: &Cluster) -> Seen {
     seen
 }
 
-fn each_leader_serves_and_the_others_name_it(cluster: &Cluster, seen: &Seen) {
+fn each_leader_serves_and_the_others_name_it(cluster: &Cluster, seen: &MetadataView) {
     let batch = batch_of(["value"]);
     for (partition, leader) in (0..).zip(seen.leaders()) {
         let produce = produce_of(-1, "orders", partition, &batch);
@@ -174,7 +174,7 @@ fn ask_coordinator(client: &mut KafkaClient, key_type: i8, key: &str) -> ErrorCo
     code(InitProducerIdResponse::decode(&body, 4).unwrap().error_code)
 }
 
-fn coordinators_are_on_all_brokers(cluster: &Cluster, seen: &Seen) {
+fn coordinators_are_on_all_brokers(cluster: &Cluster, seen: &MetadataView) {
     for (key_type, answer) in [
         (GROUP, ErrorCode::UnknownMemberId),
         (TRANSACTION, ErrorCode::None),
@@ -213,7 +213,7 @@ fn a_client_that_means_another_broker_is_told(cluster: &Cluster) {
     }
 }
 
-fn a_dead_broker_takes_only_its_own_away(cluster: &mut Cluster, before: &Seen) {
+fn a_dead_broker_takes_only_its_own_away(cluster: &mut Cluster, before: &MetadataView) {
     let mut client = connect(cluster, 1);
     let mut groups = coordinators(&mut client, GROUP);
     cluster.kill(3);
@@ -223,7 +223,7 @@ fn a_dead_broker_takes_only_its_own_away(cluster: &mut Cluster, before: &Seen) {
         _ => (ErrorCode::None, leader, Vec::new()),
     });
     assert_eq!(
-        Seen::at(&mut client, "orders").partitions,
+        MetadataView::at(&mut client, "orders").partitions,
         expected.collect::<Vec<_>>()
     );
     groups.retain(|_, node| *node != 3);
@@ -231,7 +231,7 @@ fn a_dead_broker_takes_only_its_own_away(cluster: &mut Cluster, before: &Seen) {
 
     cluster.run(&[3]);
     until_all_know(cluster, &[1], 4);
-    let after = Seen::at(&mut client, "orders");
+    let after = MetadataView::at(&mut client, "orders");
     assert_eq!(after.partitions, before.partitions);
     assert_eq!(coordinators(&mut client, GROUP).len(), KEYS.len());
     let mut fetch = fetch_of("", client.topic("orders"), 0);

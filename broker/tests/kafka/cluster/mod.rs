@@ -28,14 +28,14 @@ const SETTINGS: &str = "broker.session.timeout.ms = 30000\n";
 
 /// What Metadata says, with one topic.
 #[derive(Debug, PartialEq)]
-struct Seen {
+struct MetadataView {
     /// Id, address and rack.
     nodes: Vec<(i32, SocketAddr, Option<String>)>,
     /// Error, leader and offline replicas.
     partitions: Vec<(ErrorCode, i32, Vec<i32>)>,
 }
 
-impl Seen {
+impl MetadataView {
     /// Makes the topic, if it is not there.
     fn at(client: &mut KafkaClient, topic: &str) -> Self {
         let body = client.ask(KafkaApi::Metadata, 12, &metadata_of(topic));
@@ -85,7 +85,12 @@ fn until_all_know(cluster: &Cluster, brokers: &[i32], nodes: usize) {
     for &broker in brokers {
         let mut client = connect(cluster, broker);
         // Internal topics are not auto-created.
-        until(|| Seen::at(&mut client, "__transaction_state").nodes.len() == nodes);
+        until(|| {
+            MetadataView::at(&mut client, "__transaction_state")
+                .nodes
+                .len()
+                == nodes
+        });
     }
 }
 

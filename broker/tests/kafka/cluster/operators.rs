@@ -16,7 +16,7 @@ use corelog_protocol::kafka::messages::{
 use corelog_protocol::kafka::{KafkaApi, KafkaMessage};
 use corelog_protocol::{ErrorCode, TopicId};
 
-use super::{SETTINGS, Seen, code, connect, create_on, until_all_know, with_controller};
+use super::{MetadataView, SETTINGS, code, connect, create_on, until_all_know, with_controller};
 use crate::cluster::Cluster;
 use crate::harness::until;
 use crate::kafka::KafkaClient;
@@ -60,7 +60,7 @@ fn partitions_go_where_they_are_assigned(cluster: &Cluster) {
         CreatePartitionsResponse::decode(&body, 3).unwrap().results[0].error_code,
         0
     );
-    assert_eq!(Seen::at(&mut client, "orders").leaders(), [3, 1, 3]);
+    assert_eq!(MetadataView::at(&mut client, "orders").leaders(), [3, 1, 3]);
 
     for (broker, expected) in [(1, &[1][..]), (2, &[]), (3, &[0, 2])] {
         let mut client = connect(cluster, broker);

@@ -22,7 +22,7 @@ pub(super) async fn commit(
         match &state.phase {
             Phase::Open => state.begin_commit(shared),
             Phase::Writing | Phase::Committing => {}
-            other => return Err(other.refusal()),
+            other => return Err(other.to_error()),
         }
         matches!(state.phase, Phase::Committing)
     };
@@ -30,7 +30,7 @@ pub(super) async fn commit(
         write_all(shared, transactions).await;
         let mut state = transactions.state();
         if !matches!(state.phase, Phase::Writing) {
-            return Err(state.phase.refusal());
+            return Err(state.phase.to_error());
         }
         if state.batches.is_empty() && state.offsets.is_empty() {
             // The transaction is empty, so the coordinator does not know it.

@@ -10,17 +10,17 @@ use tokio::time::Instant;
 use super::state::Transactions;
 use crate::backoff::Backoff;
 use crate::connection::Request;
-use crate::coordinator::FromCoordinator;
-use crate::error::{RequestError, TransactionError, words};
-use crate::group::{GroupOffsets, NotTaken};
-use crate::producer::sequences::Identity;
+use crate::coordinator::CoordinatorResponse;
+use crate::error::{RequestError, TransactionError, message_or_default};
+use crate::group::{GroupOffsets, TxnOffsetCommitError};
+use crate::producer::sequences::ProducerIdAndEpoch;
 use crate::producer::shared::Shared;
 
 /// Sends InitTransactions, retrying for the longer of `max.block.ms` and `request.timeout.ms`.
 pub(super) async fn init(
     shared: &Shared,
     transactions: &Transactions,
-) -> Result<Identity, TransactionError> {
+) -> Result<ProducerIdAndEpoch, TransactionError> {
     const ACTION: &str = "taking the transactional.id over";
     let request = InitTransactionsRequest {
         transactional_id: transactions.settings.id.clone(),
@@ -31,7 +31,7 @@ pub(super) async fn init(
     let within = settings.max_block.max(settings.connection.request_timeout);
     let mut attempts = Attempts::new(shared, transactions, within);
     let response = attempts.call(ACTION, &request).await?;
-    Ok(Identity {
+    Ok(ProducerIdAndEpoch {
         id: response.producer_id,
         epoch: response.producer_epoch,
     })
@@ -43,7 +43,7 @@ pub(super) async fn end(
     transactions: &Transactions,
     outcome: TransactionOutcome,
     was_asked: bool,
-) -> Result<Identity, TransactionError> {
+) -> Result<ProducerIdAndEpoch, TransactionError> {
     let identity = shared.identity.of_transaction();
     let request = EndTransactionRequest {
         transactional_id: transactions.settings.id.clone(),
@@ -56,7 +56,7 @@ pub(super) async fn end(
     let mut attempts = Attempts::new(shared, transactions, shared.settings.delivery_timeout);
     let error = match attempts.call(action, &request).await {
         Ok(response) => {
-            return Ok(Identity {
+            return Ok(ProducerIdAndEpoch {
                 id: response.producer_id,
                 epoch: response.producer_epoch,
             });
@@ -82,7 +82,7 @@ pub(super) async fn end(
         | ErrorCode::InvalidProducerEpoch
         | ErrorCode::InvalidProducerIdMapping => TransactionError::Fenced {
             transactional_id,
-            may_be_committed: is_commit && (was_asked || attempts.were_several),
+            may_be_committed: is_commit && (was_asked || attempts.was_retried),
             code,
             message,
         },
@@ -109,8 +109,8 @@ pub(super) async fn add_offsets(
                 attempts.succeeded();
                 return Ok(());
             }
-            Some(Err(NotTaken::Never(error))) => break error,
-            Some(Err(NotTaken::Again(why))) => attempts.refused(why),
+            Some(Err(TxnOffsetCommitError::Fatal(error))) => break error,
+            Some(Err(TxnOffsetCommitError::Retriable(why))) => attempts.refused(why),
             None => {}
         }
         if !attempts.pause().await? {
@@ -127,7 +127,7 @@ struct Attempts<'a> {
     start: Instant,
     within: Duration,
     backoff: Backoff,
-    were_several: bool,
+    was_retried: bool,
     /// The last error.
     reason: String,
 }
@@ -140,7 +140,7 @@ impl<'a> Attempts<'a> {
             start: Instant::now(),
             within,
             backoff: Backoff::new(shared.settings.connection.retry_backoff),
-            were_several: false,
+            was_retried: false,
             reason: "the coordinator has not answered".to_owned(),
         }
     }
@@ -152,7 +152,7 @@ impl<'a> Attempts<'a> {
         request: &R,
     ) -> Result<R::Response, TransactionError>
     where
-        R: Request<Response: FromCoordinator>,
+        R: Request<Response: CoordinatorResponse>,
     {
         let transactions = self.transactions;
         loop {
@@ -192,20 +192,20 @@ impl<'a> Attempts<'a> {
     }
 
     fn succeeded(&self) {
-        self.shared.cluster.troubles().served(self);
+        self.shared.cluster.stalls().served(self);
     }
 
     fn refused(&mut self, why: String) {
-        self.shared.cluster.troubles().refused(self, &why);
+        self.shared.cluster.stalls().refused(self, &why);
         self.reason = why;
     }
 
     /// Waits for the next attempt; false if there is no time for one.
     async fn pause(&mut self) -> Result<bool, TransactionError> {
-        self.were_several = true;
+        self.was_retried = true;
         let wait = self.backoff.next_wait();
         if self.start.elapsed() + wait >= self.within {
-            self.shared.cluster.troubles().given_up(self);
+            self.shared.cluster.stalls().given_up(self);
             return Ok(false);
         }
         tokio::time::sleep(wait).await;
@@ -225,14 +225,14 @@ impl std::fmt::Display for Attempts<'_> {
 
 fn without_error<R>(response: R::Response) -> Result<R::Response, RequestError>
 where
-    R: Request<Response: FromCoordinator>,
+    R: Request<Response: CoordinatorResponse>,
 {
     match response.error() {
         ErrorCode::None => Ok(response),
         code => Err(RequestError::Broker {
             request: R::API.name(),
             code,
-            message: words(code, response.error_message()),
+            message: message_or_default(code, response.error_message()),
         }),
     }
 }

@@ -12,9 +12,9 @@ use crate::config::TransactionSettings;
 use crate::coordinator::Coordinator;
 use crate::error::{ProduceError, TransactionError};
 use crate::group::GroupOffsets;
+use crate::producer::accumulator::{Accumulator, FailedBatches};
 use crate::producer::delivery::BatchOutcome;
-use crate::producer::lane::{Gone, Lane};
-use crate::producer::settle::fail_gone;
+use crate::producer::settle::fail_batches;
 use crate::producer::shared::Shared;
 
 pub(in crate::producer) struct Transactions {
@@ -28,7 +28,7 @@ pub(in crate::producer) struct Transactions {
 #[derive(Default)]
 pub(super) struct State {
     pub(super) phase: Phase,
-    lanes: Vec<Arc<Lane>>,
+    accumulators: Vec<Arc<Accumulator>>,
     /// The batches that commit or abort must wait for. Empty only if the transaction had none.
     pub(super) batches: Vec<Arc<BatchOutcome>>,
     /// One entry per consumer.
@@ -70,7 +70,7 @@ impl Transactions {
     pub(super) fn begin(&self) -> Result<(), TransactionError> {
         let mut state = self.state();
         if !matches!(state.phase, Phase::Idle) {
-            return Err(state.phase.refusal());
+            return Err(state.phase.to_error());
         }
         state.phase = Phase::Open;
         Ok(())
@@ -79,20 +79,24 @@ impl Transactions {
     /// Adds a partition to the open transaction, so that it may open batches.
     pub(in crate::producer) fn admit(
         &self,
-        lane: &Arc<Lane>,
+        accumulator: &Arc<Accumulator>,
         shared: &Shared,
     ) -> Result<(), ProduceError> {
         let state = self.open();
         let mut state = state.map_err(|error| ProduceError::Transaction(Box::new(error)))?;
-        if lane.enter(shared.identity.of_transaction()) {
-            state.lanes.push(Arc::clone(lane));
+        if accumulator.enter(shared.identity.of_transaction()) {
+            state.accumulators.push(Arc::clone(accumulator));
         }
         Ok(())
     }
 
     pub(super) fn add_offsets(&self, offsets: GroupOffsets) -> Result<(), TransactionError> {
         let mut state = self.open()?;
-        match state.offsets.iter_mut().find(|it| it.goes_with(&offsets)) {
+        match state
+            .offsets
+            .iter_mut()
+            .find(|it| it.is_same_consumer(&offsets))
+        {
             Some(earlier) => earlier.update(offsets),
             None => state.offsets.push(offsets),
         }
@@ -103,7 +107,7 @@ impl Transactions {
         let state = self.state();
         match &state.phase {
             Phase::Open => Ok(state),
-            other => Err(other.refusal()),
+            other => Err(other.to_error()),
         }
     }
 
@@ -129,13 +133,13 @@ impl State {
     pub(super) fn begin_commit(&mut self, shared: &Shared) {
         self.phase = Phase::Writing;
         self.offsets.retain(|offsets| !offsets.are_committed());
-        for lane in &self.lanes {
-            lane.leave(&mut self.batches);
+        for accumulator in &self.accumulators {
+            accumulator.leave(&mut self.batches);
         }
         // Schedule in a second pass, so that the partitions share one request and one record in the
         // coordinator's log.
-        for lane in &self.lanes {
-            shared.list(lane);
+        for accumulator in &self.accumulators {
+            shared.list(accumulator);
         }
     }
 
@@ -145,7 +149,7 @@ impl State {
             self.offsets.iter().for_each(GroupOffsets::note_committed);
         }
         self.phase = Phase::Idle;
-        self.lanes.clear();
+        self.accumulators.clear();
         self.batches.clear();
         self.offsets.clear();
     }
@@ -153,18 +157,25 @@ impl State {
 
 /// Fails the queued batches, and disables retries of in-flight ones.
 pub(super) fn drop_unsent(mut state: MutexGuard<'_, State>, shared: &Arc<Shared>) {
-    let State { lanes, batches, .. } = &mut *state;
-    let unsent: Vec<Gone> = lanes.iter().map(|lane| lane.abort(batches)).collect();
+    let State {
+        accumulators,
+        batches,
+        ..
+    } = &mut *state;
+    let unsent: Vec<FailedBatches> = accumulators
+        .iter()
+        .map(|accumulator| accumulator.abort(batches))
+        .collect();
     // Failing a batch takes this lock.
     drop(state);
     for gone in unsent {
-        fail_gone(gone, shared);
+        fail_batches(gone, shared);
     }
 }
 
 impl Phase {
     /// The error for a call that is invalid in this phase.
-    pub(super) fn refusal(&self) -> TransactionError {
+    pub(super) fn to_error(&self) -> TransactionError {
         match self {
             Self::Idle => TransactionError::NotBegun,
             Self::Open => TransactionError::AlreadyBegun,

@@ -6,7 +6,7 @@ use crate::kafka::{ReadError, Reader, WriteError, Writer};
 /// A type that can be a message field.
 pub(crate) trait Field<'a>: Sized {
     /// The minimum encoded size.
-    fn least_bytes(version: i16, flexible: bool) -> usize;
+    fn min_encoded_bytes(version: i16, flexible: bool) -> usize;
 
     /// Decodes the field.
     ///
@@ -34,7 +34,7 @@ pub(crate) trait Field<'a>: Sized {
 macro_rules! fixed {
     ($($type:ty, $bytes:literal, $method:ident;)*) => {$(
         impl Field<'_> for $type {
-            fn least_bytes(_version: i16, _flexible: bool) -> usize {
+            fn min_encoded_bytes(_version: i16, _flexible: bool) -> usize {
                 $bytes
             }
 
@@ -61,7 +61,7 @@ fixed! {
 }
 
 impl Field<'_> for u16 {
-    fn least_bytes(_version: i16, _flexible: bool) -> usize {
+    fn min_encoded_bytes(_version: i16, _flexible: bool) -> usize {
         2
     }
 
@@ -80,7 +80,7 @@ impl Field<'_> for u16 {
 macro_rules! lengths {
     ($($type:ty, $bytes:literal, $read:ident, $write:ident $(, $is_null:path)?;)*) => {$(
         impl<'a> Field<'a> for $type {
-            fn least_bytes(_version: i16, flexible: bool) -> usize {
+            fn min_encoded_bytes(_version: i16, flexible: bool) -> usize {
                 if flexible { 1 } else { $bytes }
             }
 
@@ -119,8 +119,8 @@ pub enum Records<'a> {
 }
 
 impl<'a> Field<'a> for Records<'a> {
-    fn least_bytes(version: i16, flexible: bool) -> usize {
-        <&[u8]>::least_bytes(version, flexible)
+    fn min_encoded_bytes(version: i16, flexible: bool) -> usize {
+        <&[u8]>::min_encoded_bytes(version, flexible)
     }
 
     fn read(reader: &mut Reader<'a>, name: &'static str, _: i16) -> Result<Self, ReadError> {
@@ -142,12 +142,12 @@ impl<'a> Field<'a> for Records<'a> {
 }
 
 impl<'a, T: Field<'a>> Field<'a> for Vec<T> {
-    fn least_bytes(_version: i16, flexible: bool) -> usize {
+    fn min_encoded_bytes(_version: i16, flexible: bool) -> usize {
         if flexible { 1 } else { 4 }
     }
 
     fn read(reader: &mut Reader<'a>, name: &'static str, version: i16) -> Result<Self, ReadError> {
-        let least = T::least_bytes(version, reader.is_flexible());
+        let least = T::min_encoded_bytes(version, reader.is_flexible());
         reader.array(name, least, |reader| T::read(reader, name, version))
     }
 
@@ -164,12 +164,12 @@ impl<'a, T: Field<'a>> Field<'a> for Vec<T> {
 }
 
 impl<'a, T: Field<'a>> Field<'a> for Option<Vec<T>> {
-    fn least_bytes(_version: i16, flexible: bool) -> usize {
+    fn min_encoded_bytes(_version: i16, flexible: bool) -> usize {
         if flexible { 1 } else { 4 }
     }
 
     fn read(reader: &mut Reader<'a>, name: &'static str, version: i16) -> Result<Self, ReadError> {
-        let least = T::least_bytes(version, reader.is_flexible());
+        let least = T::min_encoded_bytes(version, reader.is_flexible());
         reader.nullable_array(name, least, |reader| T::read(reader, name, version))
     }
 
@@ -191,7 +191,7 @@ impl<'a, T: Field<'a>> Field<'a> for Option<Vec<T>> {
 
 /// A nullable struct, prefixed with a presence byte.
 impl<'a, T: Field<'a>> Field<'a> for Option<Box<T>> {
-    fn least_bytes(_version: i16, _flexible: bool) -> usize {
+    fn min_encoded_bytes(_version: i16, _flexible: bool) -> usize {
         1
     }
 

@@ -106,7 +106,7 @@ macro_rules! fields {
         $($field:ident: $type:ty [$($versions:tt)*] $(null [$($nullable:tt)*])? $(tag $tag:literal)?;)*
     }) => {
         impl<$life> $crate::kafka::message::Field<$life> for $name $($generics)* {
-            fn least_bytes(version: i16, flexible: bool) -> usize {
+            fn min_encoded_bytes(version: i16, flexible: bool) -> usize {
                 // The tagged fields take at least their count.
                 usize::from(flexible) $(+ fields!(@least $type, version, flexible, [$($versions)*] $($tag)?))*
             }
@@ -146,7 +146,7 @@ macro_rules! fields {
 
     (@least $type:ty, $version:ident, $flexible:ident, [$($versions:tt)*]) => {
         match ($($versions)*).contains(&$version) {
-            true => <$type as $crate::kafka::message::Field<'_>>::least_bytes($version, $flexible),
+            true => <$type as $crate::kafka::message::Field<'_>>::min_encoded_bytes($version, $flexible),
             false => 0,
         }
     };

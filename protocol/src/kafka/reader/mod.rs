@@ -13,7 +13,7 @@ pub use error::{ReadError, ReadProblem};
 
 /// The minimum memory charged per array element, since even a tiny one produces an entry in the
 /// response.
-const ANSWERED_BYTES: usize = 64;
+const MIN_ELEMENT_MEMORY: usize = 64;
 
 /// Takes fields off the front of a message.
 ///
@@ -268,7 +268,7 @@ impl<'a> Reader<'a> {
         }
         match self
             .memory
-            .checked_sub(count * size_of::<T>().max(ANSWERED_BYTES))
+            .checked_sub(count * size_of::<T>().max(MIN_ELEMENT_MEMORY))
         {
             Some(memory) => self.memory = memory,
             None => {

@@ -3,7 +3,7 @@
 
 use flatbuffers::{FlatBufferBuilder, Vector, WIPOffset};
 
-use crate::native::table::{self, Element, Place, fields};
+use crate::native::table::{self, Element, FieldPath, fields};
 use crate::native::{DecodeError, tables};
 use crate::{BrokerId, ErrorCode, ShardId};
 
@@ -79,7 +79,7 @@ impl Element for ApiVersion {
         )
     }
 
-    fn read(found: &tables::ApiVersion, _: &'static Place) -> Result<Self, DecodeError> {
+    fn read(found: &tables::ApiVersion, _: &'static FieldPath) -> Result<Self, DecodeError> {
         Ok(Self {
             api: found.api(),
             min: found.min(),

@@ -4,7 +4,7 @@
 use flatbuffers::{FlatBufferBuilder, WIPOffset};
 
 use super::describe_replicas::DescribeReplicasResponse;
-use crate::native::table::{Argument, Field, ListIfAny, Place, Table, fields};
+use crate::native::table::{Argument, Field, FieldPath, OmitEmptyVec, Table, fields};
 use crate::native::{DecodeError, tables};
 use crate::{BrokerId, PartitionIndex, TopicId};
 
@@ -75,7 +75,7 @@ impl From<DescribeReplicasResponse> for ReplicasWithDamage {
 
 macro_rules! place {
     ($field:ident) => {
-        &Place {
+        &FieldPath {
             table: "ReplicasWithDamage",
             field: stringify!($field),
         }
@@ -91,7 +91,7 @@ macro_rules! table_that_begins_with {
             fn write<'a>(&self, builder: &mut FlatBufferBuilder<'a>) -> WIPOffset<Self::Stored<'a>> {
                 $(let $field = Field::write(&self.replicas.$field, builder);)+
                 let quarantine = Field::write(&self.quarantine, builder);
-                let damage = ListIfAny::write(&self.damage, builder);
+                let damage = OmitEmptyVec::write(&self.damage, builder);
                 let arguments = tables::ReplicasWithDamageArgs {
                     $($field: Argument::of(&$field),)+
                     quarantine: Argument::of(&quarantine),
@@ -106,7 +106,7 @@ macro_rules! table_that_begins_with {
                         $($field: Field::read(table.$field(), place!($field))?,)+
                     },
                     quarantine: Field::read(table.quarantine(), place!(quarantine))?,
-                    damage: ListIfAny::read(table.damage(), place!(damage))?,
+                    damage: OmitEmptyVec::read(table.damage(), place!(damage))?,
                 })
             }
         }

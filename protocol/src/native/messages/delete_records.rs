@@ -4,7 +4,7 @@ use flatbuffers::FlatBufferBuilder;
 
 use crate::native::DecodeError;
 use crate::native::message::non_negative;
-use crate::native::table::{Place, fields};
+use crate::native::table::{FieldPath, fields};
 use crate::{DeleteUntil, ErrorCode, LeaderEpoch, Offset, PartitionIndex, RouteHint, TopicId};
 
 fields! {
@@ -82,7 +82,7 @@ impl DeleteUntil {
         }
     }
 
-    fn read(before: Option<i64>, place: &'static Place) -> Result<Self, DecodeError> {
+    fn read(before: Option<i64>, place: &'static FieldPath) -> Result<Self, DecodeError> {
         match before {
             None => Ok(Self::HighWatermark),
             Some(offset) => non_negative(place.field, offset).map(Self::Offset),

@@ -5,7 +5,7 @@ use flatbuffers::{FlatBufferBuilder, Vector, WIPOffset};
 
 use super::parts::split_payload;
 use crate::native::message::non_negative;
-use crate::native::table::{self, Element, Place, Table, fields};
+use crate::native::table::{self, Element, FieldPath, Table, fields};
 use crate::native::{ApiKey, DecodeError, EncodeMessage, Message, tables};
 use crate::{
     BrokerId, ErrorCode, FetchPartition, IsolationLevel, LeaderEpoch, Offset, PartitionIndex,
@@ -168,7 +168,10 @@ impl Element for AbortedTransaction {
         )
     }
 
-    fn read(found: &tables::AbortedTransaction, _: &'static Place) -> Result<Self, DecodeError> {
+    fn read(
+        found: &tables::AbortedTransaction,
+        _: &'static FieldPath,
+    ) -> Result<Self, DecodeError> {
         Ok(Self {
             producer_id: non_negative("producer_id", found.producer_id())?,
             first_offset: non_negative("first_offset", found.first_offset())?,

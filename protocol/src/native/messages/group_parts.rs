@@ -3,7 +3,7 @@
 use flatbuffers::{FlatBufferBuilder, WIPOffset};
 
 use crate::native::DecodeError;
-use crate::native::table::{Place, choices, fields};
+use crate::native::table::{FieldPath, choices, fields};
 use crate::{ErrorCode, PartitionIndex, TopicId};
 
 fields! {
@@ -85,7 +85,7 @@ impl MemberEpoch {
 
     pub(super) fn read(
         found: (Option<&str>, Option<i32>),
-        place: &'static Place,
+        place: &'static FieldPath,
     ) -> Result<Option<Self>, DecodeError> {
         match found {
             (None, None) => Ok(None),

@@ -2,7 +2,7 @@
 
 use flatbuffers::{FlatBufferBuilder, WIPOffset};
 
-use crate::native::table::{Argument, Field, Place, Table};
+use crate::native::table::{Argument, Field, FieldPath, Table};
 use crate::native::{DecodeError, tables};
 use crate::{BrokerId, ShardId};
 
@@ -61,7 +61,7 @@ macro_rules! one_table {
             Ok(HelloRequest {
                 $($field: Field::read(
                     table.$field(),
-                    &Place { table: "HelloRequest", field: stringify!($field) },
+                    &FieldPath { table: "HelloRequest", field: stringify!($field) },
                 )?,)+
             })
         }

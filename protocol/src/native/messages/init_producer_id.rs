@@ -4,7 +4,7 @@ use flatbuffers::FlatBufferBuilder;
 
 use crate::native::DecodeError;
 use crate::native::message::non_negative;
-use crate::native::table::{Place, fields};
+use crate::native::table::{FieldPath, fields};
 use crate::{ErrorCode, ProducerEpoch, ProducerId};
 
 fields! {
@@ -44,7 +44,7 @@ impl Current {
 
     pub(super) fn read(
         (id, epoch): (Option<i64>, Option<i16>),
-        place: &'static Place,
+        place: &'static FieldPath,
     ) -> Result<Option<(ProducerId, ProducerEpoch)>, DecodeError> {
         match (id, epoch) {
             (None, None) => Ok(None),

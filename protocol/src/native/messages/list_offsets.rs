@@ -2,7 +2,7 @@
 
 use flatbuffers::FlatBufferBuilder;
 
-use crate::native::table::{Place, fields};
+use crate::native::table::{FieldPath, fields};
 use crate::native::{DecodeError, tables};
 use crate::{
     ErrorCode, IsolationLevel, LeaderEpoch, Offset, OffsetQuery, PartitionIndex, RouteHint,
@@ -90,7 +90,7 @@ impl OffsetQuery {
 
     fn read(
         found: (tables::OffsetPlace, Option<i64>),
-        place: &'static Place,
+        place: &'static FieldPath,
     ) -> Result<Self, DecodeError> {
         match found {
             (tables::OffsetPlace::earliest, None) => Ok(Self::Earliest),

@@ -1,7 +1,7 @@
 //! OffsetCommit: commits a group's offsets.
 
 use super::group_parts::{MemberEpoch, OffsetPartitionError};
-use crate::native::table::{NotIfEmpty, fields};
+use crate::native::table::{OmitEmptyString, fields};
 use crate::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, RouteHint, TopicId};
 
 fields! {
@@ -33,7 +33,7 @@ fields! {
         /// The leader epoch of the last record processed.
         pub leader_epoch: Option<LeaderEpoch>,
         /// Application-defined metadata.
-        pub metadata: String as NotIfEmpty(metadata),
+        pub metadata: String as OmitEmptyString(metadata),
     }
 
     /// The result for each offset, in request order.

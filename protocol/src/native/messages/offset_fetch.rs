@@ -1,7 +1,7 @@
 //! OffsetFetch: fetches a group's committed offsets.
 
 use super::group_parts::{MemberEpoch, TopicPartitions};
-use crate::native::table::{NotIfEmpty, fields};
+use crate::native::table::{OmitEmptyString, fields};
 use crate::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, RouteHint, TopicId};
 
 fields! {
@@ -51,7 +51,7 @@ fields! {
         /// The leader epoch of the last record processed.
         pub leader_epoch: Option<LeaderEpoch>,
         /// What the member stored along with it.
-        pub metadata: String as NotIfEmpty(metadata),
+        pub metadata: String as OmitEmptyString(metadata),
     }
 }
 

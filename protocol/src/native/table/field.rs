@@ -25,18 +25,18 @@ pub(crate) trait Field: Sized {
     ///
     /// # Errors
     /// The type does not allow it.
-    fn read(found: Self::Found<'_>, place: &'static Place) -> Result<Self, DecodeError>;
+    fn read(found: Self::Found<'_>, place: &'static FieldPath) -> Result<Self, DecodeError>;
 }
 
 /// Identifies a field in error messages.
-pub(crate) struct Place {
+pub(crate) struct FieldPath {
     /// The table's name in the schema.
     pub(crate) table: &'static str,
     /// The field's name.
     pub(crate) field: &'static str,
 }
 
-impl Place {
+impl FieldPath {
     /// The field has an unknown value.
     pub(crate) fn unknown(&self, value: impl Into<i64>) -> DecodeError {
         DecodeError::UnknownValue {
@@ -102,7 +102,7 @@ macro_rules! values {
             }
 
             #[inline]
-            fn read($found: $stored, $place: &'static Place) -> Result<Self, DecodeError> {
+            fn read($found: $stored, $place: &'static FieldPath) -> Result<Self, DecodeError> {
                 $read
             }
         }
@@ -157,7 +157,7 @@ impl Field for TopicId {
     }
 
     #[inline]
-    fn read(found: &tables::TopicId, _: &'static Place) -> Result<Self, DecodeError> {
+    fn read(found: &tables::TopicId, _: &'static FieldPath) -> Result<Self, DecodeError> {
         Ok(Self::from_bytes(found.0))
     }
 }
@@ -172,15 +172,15 @@ impl Field for String {
     }
 
     #[inline]
-    fn read(found: &str, _: &'static Place) -> Result<Self, DecodeError> {
+    fn read(found: &str, _: &'static FieldPath) -> Result<Self, DecodeError> {
         Ok(found.to_owned())
     }
 }
 
 /// A text that is left out when it is empty.
-pub(crate) struct NotIfEmpty;
+pub(crate) struct OmitEmptyString;
 
-impl NotIfEmpty {
+impl OmitEmptyString {
     pub(crate) fn write<'a>(
         text: &str,
         builder: &mut FlatBufferBuilder<'a>,
@@ -188,7 +188,7 @@ impl NotIfEmpty {
         (!text.is_empty()).then(|| builder.create_string(text))
     }
 
-    pub(crate) fn read(found: Option<&str>, _: &'static Place) -> Result<String, DecodeError> {
+    pub(crate) fn read(found: Option<&str>, _: &'static FieldPath) -> Result<String, DecodeError> {
         Ok(found.unwrap_or_default().to_owned())
     }
 }
@@ -202,7 +202,7 @@ impl Field for Vec<u8> {
         builder.create_vector(self)
     }
 
-    fn read(found: Self::Found<'_>, _: &'static Place) -> Result<Self, DecodeError> {
+    fn read(found: Self::Found<'_>, _: &'static FieldPath) -> Result<Self, DecodeError> {
         Ok(found.map_or_else(Self::new, |bytes| bytes.bytes().to_vec()))
     }
 }
@@ -217,7 +217,7 @@ impl<T: Field> Field for Option<T> {
     }
 
     #[inline]
-    fn read(found: Self::Found<'_>, place: &'static Place) -> Result<Self, DecodeError> {
+    fn read(found: Self::Found<'_>, place: &'static FieldPath) -> Result<Self, DecodeError> {
         found
             .map(|found| <T as Field>::read(found, place))
             .transpose()
@@ -234,7 +234,7 @@ impl<T: Table> Field for T {
     }
 
     #[inline]
-    fn read(found: Self::Found<'_>, _: &'static Place) -> Result<Self, DecodeError> {
+    fn read(found: Self::Found<'_>, _: &'static FieldPath) -> Result<Self, DecodeError> {
         Table::read(found)
     }
 }
@@ -256,7 +256,7 @@ pub(crate) trait Element: Sized {
     /// The type does not allow it.
     fn read<'a>(
         found: <Self::Stored<'a> as Follow<'a>>::Inner,
-        place: &'static Place,
+        place: &'static FieldPath,
     ) -> Result<Self, DecodeError>;
 }
 
@@ -271,16 +271,16 @@ impl<T: Element> Field for Vec<T> {
     }
 
     #[inline]
-    fn read(found: Self::Found<'_>, place: &'static Place) -> Result<Self, DecodeError> {
+    fn read(found: Self::Found<'_>, place: &'static FieldPath) -> Result<Self, DecodeError> {
         found.iter().map(|found| T::read(found, place)).collect()
     }
 }
 
 /// A vector that is left out when it is empty, so that it can be added to a table that was released
 /// without it.
-pub(crate) struct ListIfAny;
+pub(crate) struct OmitEmptyVec;
 
-impl ListIfAny {
+impl OmitEmptyVec {
     pub(crate) fn write<'a, T: Element>(
         elements: &[T],
         builder: &mut FlatBufferBuilder<'a>,
@@ -290,7 +290,7 @@ impl ListIfAny {
 
     pub(crate) fn read<'a, T: Element>(
         found: Option<Vector<'a, T::Stored<'a>>>,
-        place: &'static Place,
+        place: &'static FieldPath,
     ) -> Result<Vec<T>, DecodeError> {
         let found = found.into_iter().flatten();
         found.map(|found| T::read(found, place)).collect()
@@ -322,7 +322,7 @@ impl<T: Table> Element for T {
     }
 
     #[inline]
-    fn read<'a>(found: T::Stored<'a>, _: &'static Place) -> Result<Self, DecodeError> {
+    fn read<'a>(found: T::Stored<'a>, _: &'static FieldPath) -> Result<Self, DecodeError> {
         Table::read(found)
     }
 }
@@ -337,7 +337,7 @@ impl Element for String {
         write_offsets(elements, builder)
     }
 
-    fn read(found: &str, place: &'static Place) -> Result<Self, DecodeError> {
+    fn read(found: &str, place: &'static FieldPath) -> Result<Self, DecodeError> {
         <Self as Field>::read(found, place)
     }
 }
@@ -354,7 +354,7 @@ macro_rules! numbers_in_vectors {
                 builder.create_vector_from_iter(elements.iter().map(|number| number.get()))
             }
 
-            fn read(found: $stored, place: &'static Place) -> Result<Self, DecodeError> {
+            fn read(found: $stored, place: &'static FieldPath) -> Result<Self, DecodeError> {
                 <Self as Field>::read(found, place)
             }
         }
@@ -406,7 +406,10 @@ impl Element for TransactionState {
         builder.create_vector(&written)
     }
 
-    fn read(found: tables::TransactionState, place: &'static Place) -> Result<Self, DecodeError> {
+    fn read(
+        found: tables::TransactionState,
+        place: &'static FieldPath,
+    ) -> Result<Self, DecodeError> {
         <Self as Field>::read(found, place)
     }
 }

@@ -11,7 +11,7 @@ mod field;
 
 use flatbuffers::{FlatBufferBuilder, Follow, Verifiable, WIPOffset};
 
-pub(super) use field::{Argument, Element, Field, ListIfAny, NotIfEmpty, Place};
+pub(super) use field::{Argument, Element, Field, FieldPath, OmitEmptyString, OmitEmptyVec};
 
 use super::message::{DecodeError, root};
 
@@ -100,7 +100,7 @@ macro_rules! fields {
                 Ok(Self {
                     $($field: $($kind)+::read(
                         ($(_table.$part()),+),
-                        &$crate::native::table::Place {
+                        &$crate::native::table::FieldPath {
                             table: stringify!($name),
                             field: stringify!($($part),+),
                         },
@@ -163,7 +163,7 @@ macro_rules! choices {
             #[inline]
             fn read(
                 found: Self::Found<'_>,
-                place: &'static $crate::native::table::Place,
+                place: &'static $crate::native::table::FieldPath,
             ) -> Result<Self, $crate::native::DecodeError> {
                 match found {
                     $($crate::native::tables::$name::$value => Ok(Self::$variant),)*

@@ -138,7 +138,7 @@ fn trouble(member: &Member) -> Option<Finding> {
 
 #[cfg(test)]
 pub(super) mod tests {
-    use super::super::{Copies, Offline};
+    use super::super::{Offline, ReplicaStats};
     use super::*;
 
     /// Voters 1 to 3 as node 1 sees them, each a broker in its state with one partition.
@@ -159,7 +159,7 @@ pub(super) mod tests {
                 leaders: 0,
                 size_bytes: 0,
                 shards: Vec::new(),
-                copies: Copies::default(),
+                copies: ReplicaStats::default(),
             });
             overview.quorum.members.push(Member {
                 id,

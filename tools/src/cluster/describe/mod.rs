@@ -58,12 +58,12 @@ struct Broker {
     size_bytes: u64,
     shards: Vec<Shard>,
     #[serde(flatten)]
-    copies: Copies,
+    copies: ReplicaStats,
 }
 
 /// Stats of a broker's leader and follower replicas.
 #[derive(Default, Serialize)]
-struct Copies {
+struct ReplicaStats {
     draining: bool,
     replicas: usize,
     replicas_not_in_sync: usize,
@@ -193,7 +193,7 @@ impl Overview {
         self.partitions_not_in_sync = self.partitions_not_in_sync.max(behind.count());
         self.partitions_on_the_move = partitions.filter(|it| it.is_moving()).count();
         for broker in &mut self.brokers {
-            broker.copies = Copies::of(BrokerId::new(broker.id), broker.state, replicas);
+            broker.copies = ReplicaStats::of(BrokerId::new(broker.id), broker.state, replicas);
         }
         self.count_unopened_leaders(replicas);
         let absent = self.brokers_that_do_not_replicate();
@@ -292,7 +292,7 @@ impl Broker {
             leaders: shards.iter().map(|shard| shard.partitions).sum(),
             size_bytes: shards.iter().map(|shard| shard.size_bytes).sum(),
             shards,
-            copies: Copies::default(),
+            copies: ReplicaStats::default(),
         }
     }
 
@@ -301,7 +301,7 @@ impl Broker {
     }
 }
 
-impl Copies {
+impl ReplicaStats {
     fn of(id: BrokerId, state: State, replicas: &Replicas) -> Self {
         let held = replicas::partitions(replicas).filter(|it| it.state.replicas.contains(&id));
         let behind = held.clone().filter(|it| !it.state.in_sync.contains(&id));

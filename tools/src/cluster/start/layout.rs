@@ -13,7 +13,7 @@ use anyhow::{Context, bail};
 use corelog_broker::config::{BrokerConfig, ConfigLayers, Cores, ListenAddress};
 
 use super::StartArguments;
-use crate::args::{Contradiction, Setting};
+use crate::args::{Setting, UsageError};
 
 /// With more brokers, the Kafka port range would overlap the native one.
 pub(super) const MOST_BROKERS: u16 = 9;
@@ -185,7 +185,7 @@ fn new_file(arguments: &StartArguments) -> anyhow::Result<String> {
 }
 
 /// The settings as the first broker would have them.
-fn read(path: &Path, text: &str, settings: &[Setting]) -> Result<BrokerConfig, Contradiction> {
+fn read(path: &Path, text: &str, settings: &[Setting]) -> Result<BrokerConfig, UsageError> {
     let layered = || {
         let mut layers = ConfigLayers::new();
         layers.file(&path.to_string_lossy(), text)?;
@@ -198,15 +198,11 @@ fn read(path: &Path, text: &str, settings: &[Setting]) -> Result<BrokerConfig, C
         layers.flag("kafka.advertised.host", "listed")?;
         layers.build()
     };
-    layered().map_err(|error| Contradiction(error.to_string()))
+    layered().map_err(|error| UsageError(error.to_string()))
 }
 
 /// Checks that the command line agrees with the existing cluster's configuration.
-fn check(
-    arguments: &StartArguments,
-    config: &BrokerConfig,
-    path: &Path,
-) -> Result<(), Contradiction> {
+fn check(arguments: &StartArguments, config: &BrokerConfig, path: &Path) -> Result<(), UsageError> {
     let nodes = &config.cluster_nodes;
     let host = arguments
         .host
@@ -229,7 +225,7 @@ fn check(
     } else {
         return Ok(());
     };
-    Err(Contradiction(format!(
+    Err(UsageError(format!(
         "`cluster.nodes` in {} has {differs}: change it there, leave the option out, or choose \
          another --data-dir for a new cluster",
         path.display()

@@ -13,23 +13,23 @@ use corelog_broker::log::inspect::base_offset_of;
 
 use self::lines::Lines;
 use super::arguments::DumpArguments;
-use super::place::{NotALog, Place};
+use super::place::{LogPath, NotALog};
 use crate::args::Format;
 
 pub(super) fn run(arguments: &DumpArguments, format: Format) -> anyhow::Result<ExitCode> {
     let mut lines = Lines::to_stdout(format);
     for path in &arguments.paths {
-        match Place::find(path)? {
-            Place::File(path) => {
+        match LogPath::find(path)? {
+            LogPath::File(path) => {
                 if !dump(&path, arguments, &mut lines)? {
                     return Err(NotALog::new(&path, "is no file of a log").into());
                 }
             }
-            Place::Partition(folder) => {
+            LogPath::Partition(folder) => {
                 let segments = folder.segments.iter().map(|segment| &segment.path);
                 dump_all(segments.chain(&folder.others), arguments, &mut lines)?;
             }
-            Place::Data(folder) => {
+            LogPath::Data(folder) => {
                 dump_all(folder.journal.iter(), arguments, &mut lines)?;
                 for partition in &folder.partitions {
                     let segments = partition.segments.iter().map(|segment| &segment.path);

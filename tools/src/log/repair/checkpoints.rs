@@ -10,12 +10,12 @@ use corelog_broker::log::inspect::{
 
 use super::quarantine::{Quarantine, replace};
 use crate::log::small_file::{LARGEST_CHECKPOINT, read_bounded};
-use crate::log::verify::journal::{self, JournalFolder, Known};
+use crate::log::verify::journal::{self, DurableState, JournalState};
 
 /// `start.checkpoint` and the shards' of the same generation.
 pub(super) struct Checkpoints {
     files: Vec<(PathBuf, Vec<u8>, Checkpoint)>,
-    journal: JournalFolder,
+    journal: JournalState,
 }
 
 impl Checkpoints {
@@ -42,7 +42,7 @@ impl Checkpoints {
     }
 
     /// What checkpoints and journals say of a partition.
-    pub(super) fn known(&self, id: TopicPartition) -> Known<'_> {
+    pub(super) fn known(&self, id: TopicPartition) -> DurableState<'_> {
         self.journal.known(id)
     }
 

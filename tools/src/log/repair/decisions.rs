@@ -15,10 +15,10 @@ use corelog_protocol::{
     Offset, ProducerEpoch, ProducerId, Timestamp, TransactionOutcome, TransactionState,
 };
 
-use crate::log::aborted_list;
 use crate::log::batch_stream::{Batch, each_batch};
-use crate::log::place::{PartitionFolder, SegmentFile};
+use crate::log::place::{PartitionDirectory, SegmentFile};
 use crate::log::small_file::{LARGEST_INDEX, read_bounded};
+use crate::log::txn_index;
 
 /// Prefix of the transaction state topic's partition directories.
 pub(super) const STATE_FOLDERS: &str = "__transaction_state-";
@@ -63,7 +63,7 @@ impl Checkpointed {
     /// Reads the transaction indexes before the repair changes them. `None` if the checkpoint
     /// predates transaction support.
     pub(super) fn read(
-        folder: &PartitionFolder,
+        folder: &PartitionDirectory,
         place: &PartitionPlace,
         is_suspect: bool,
     ) -> Option<Checkpointed> {
@@ -76,7 +76,7 @@ impl Checkpointed {
                 base_offset,
                 bytes: 0,
             };
-            let bytes = read_bounded(&aborted_list::path_of(&segment), LARGEST_INDEX).ok()?;
+            let bytes = read_bounded(&txn_index::path_of(&segment), LARGEST_INDEX).ok()?;
             let entries = aborted_entries(&bytes).0.take(named.entries as usize);
             let entries: Vec<Aborted> = entries.collect::<Option<_>>()?;
             let found = Summary::of(&entries);
@@ -230,7 +230,7 @@ impl History {
 /// The decision of each of `open`, by the partitions of `__transaction_state` in `state`. `folder`
 /// is the name of the repaired partition.
 pub(super) fn recorded(
-    state: &[PartitionFolder],
+    state: &[PartitionDirectory],
     folder: &str,
     open: &[OpenTransaction],
 ) -> io::Result<Vec<Decision>> {

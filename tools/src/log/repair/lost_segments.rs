@@ -5,18 +5,18 @@ use corelog_protocol::Offset;
 
 use crate::log::headers;
 use crate::log::manifest::{self, Hole};
-use crate::log::place::{PartitionFolder, SegmentFile};
+use crate::log::place::{PartitionDirectory, SegmentFile};
 use crate::log::small_file::FIRST_DIRTY;
-use crate::log::survey::Survey;
-use crate::log::verify::journal::Known;
+use crate::log::survey::SegmentScan;
+use crate::log::verify::journal::DurableState;
 
 /// Describes the first loss that would keep the partition offline at startup. `found` has a scan of
 /// each segment.
 pub(super) fn first_loss(
-    folder: &PartitionFolder,
-    known: Known<'_>,
+    folder: &PartitionDirectory,
+    known: DurableState<'_>,
     segments: &[SegmentFile],
-    found: &[Survey],
+    found: &[SegmentScan],
 ) -> Option<String> {
     let (closed_end, log_start) = (known.place?.segment_base, known.log_start()?);
     if known.may_begin_later() {
@@ -26,7 +26,7 @@ pub(super) fn first_loss(
         let segment: Option<&SegmentFile> = segments.get(number);
         segment.map_or(closed_end, |it| it.base_offset.min(closed_end))
     };
-    let loss = |from: Offset, to: Offset, before: Option<(&SegmentFile, &Survey)>| {
+    let loss = |from: Offset, to: Offset, before: Option<(&SegmentFile, &SegmentScan)>| {
         if from >= to || to <= log_start {
             return None;
         }
@@ -41,7 +41,7 @@ pub(super) fn first_loss(
             }
             (Some(listed), _) => Hole { from, to }.loss(listed, before.map(|it| it.0))?,
             (None, _) => {
-                let is_as_written = |(segment, found): (&SegmentFile, &Survey)| {
+                let is_as_written = |(segment, found): (&SegmentFile, &SegmentScan)| {
                     found.is_whole(segment.bytes) && headers::path_of(&segment.path).exists()
                 };
                 let is_explained =

@@ -2,13 +2,13 @@
 
 use std::path::Path;
 
-use super::quarantine::{Act, cut, keep_parts, take_out};
+use super::quarantine::{RepairAction, cut, keep_parts, take_out};
 use crate::log::place::SegmentFile;
-use crate::log::survey::{Field, Fix, Survey};
+use crate::log::survey::{Field, Fix, SegmentScan};
 
 /// How far a segment may be changed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Freedom {
+pub(super) enum RepairScope {
     /// Any change: no other file describes the segment's contents.
     Full,
     /// The segment is closed and no checkpoint points into it.
@@ -20,10 +20,10 @@ pub(super) enum Freedom {
 /// Returns a description of the segment's repair and the actions that perform it.
 pub(super) fn mend(
     segment: &SegmentFile,
-    found: &Survey,
-    freedom: Freedom,
+    found: &SegmentScan,
+    freedom: RepairScope,
     quarantine: &Path,
-) -> (String, Vec<Act>) {
+) -> (String, Vec<RepairAction>) {
     let lost = segment.bytes - found.kept_bytes();
     let quarantine = quarantine.display();
     let problem = found.problem();
@@ -33,12 +33,12 @@ pub(super) fn mend(
         true => segment.path.with_extension(""),
         false => segment.path.clone(),
     };
-    if found.is_lost() && (is_swap || freedom == Freedom::Closed) {
+    if found.is_lost() && (is_swap || freedom == RepairScope::Closed) {
         let what = format!("move it to {quarantine}: {problem}");
         return (what, take_out(segment));
     }
     let is_cut = found.is_cut() && found.fixes.is_empty() && found.restored.is_empty();
-    if is_cut && freedom == Freedom::Full && !is_swap {
+    if is_cut && freedom == RepairScope::Full && !is_swap {
         let position = found.first_lost();
         let what = format!(
             "cut its last {lost} bytes, from byte {position} on, and keep them in {quarantine}: \
@@ -69,7 +69,7 @@ pub(super) fn mend(
     (what, keep_parts(segment, &log, found))
 }
 
-pub(super) fn problems(found: &Survey) -> String {
+pub(super) fn problems(found: &SegmentScan) -> String {
     match found.problem() {
         "" => fixes(&found.fixes),
         problem => problem.to_owned(),

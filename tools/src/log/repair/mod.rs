@@ -22,7 +22,7 @@ use serde::Serialize;
 use self::checkpoints::Checkpoints;
 use self::partition::Repair;
 use super::arguments::RepairArguments;
-use super::place::{NotALog, PartitionFolder, Place};
+use super::place::{LogPath, NotALog, PartitionDirectory};
 use crate::args::Format;
 use crate::output;
 
@@ -33,7 +33,7 @@ struct Report {
     applied: bool,
     steps: Vec<Step>,
     /// Problems that remain.
-    left: Vec<Left>,
+    left: Vec<Unrepaired>,
 }
 
 #[derive(Debug, Serialize)]
@@ -43,17 +43,17 @@ pub(super) struct Step {
 }
 
 #[derive(Debug, Serialize)]
-pub(super) struct Left {
+pub(super) struct Unrepaired {
     pub(super) file: PathBuf,
     pub(super) why: String,
 }
 
 pub(super) fn run(arguments: &RepairArguments, format: Format) -> anyhow::Result<ExitCode> {
-    let (root, journal, mut folders) = match Place::find(&arguments.path)? {
-        Place::Data(data) => (data.root, data.journal, data.partitions),
-        Place::Partition(folder) => match root_of(&folder.path) {
-            Some(root) => match Place::find(&root)? {
-                Place::Data(data) => (data.root, data.journal, vec![folder]),
+    let (root, journal, mut folders) = match LogPath::find(&arguments.path)? {
+        LogPath::Data(data) => (data.root, data.journal, data.partitions),
+        LogPath::Partition(folder) => match root_of(&folder.path) {
+            Some(root) => match LogPath::find(&root)? {
+                LogPath::Data(data) => (data.root, data.journal, vec![folder]),
                 _ => return Err(NotALog::new(&root, "is no data folder").into()),
             },
             None => {
@@ -61,7 +61,7 @@ pub(super) fn run(arguments: &RepairArguments, format: Format) -> anyhow::Result
                 (parent.to_owned(), Vec::new(), vec![folder])
             }
         },
-        Place::File(path) => {
+        LogPath::File(path) => {
             let problem = "is a file: give the folder of its partition";
             return Err(NotALog::new(&path, problem).into());
         }
@@ -132,8 +132,8 @@ pub(super) fn run(arguments: &RepairArguments, format: Format) -> anyhow::Result
 }
 
 /// The partitions of `__transaction_state` in a data directory.
-fn transaction_state(root: &Path) -> anyhow::Result<Vec<PartitionFolder>> {
-    let Place::Data(mut data) = Place::find(root)? else {
+fn transaction_state(root: &Path) -> anyhow::Result<Vec<PartitionDirectory>> {
+    let LogPath::Data(mut data) = LogPath::find(root)? else {
         return Ok(Vec::new());
     };
     data.partitions
@@ -151,7 +151,7 @@ fn root_of(partition: &Path) -> Option<PathBuf> {
     is_ours.then(|| root.to_owned())
 }
 
-pub(super) fn segments_of(folder: &PartitionFolder) -> String {
+pub(super) fn segments_of(folder: &PartitionDirectory) -> String {
     match folder.segments.len() {
         1 => "1 segment".to_owned(),
         count => format!("{count} segments"),

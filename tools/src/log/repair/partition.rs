@@ -11,46 +11,46 @@ use corelog_protocol::{LeaderEpoch, Offset, PartitionIndex, ProducerId, Transact
 use super::checkpoints::Checkpoints;
 use super::decisions::{self, Decision};
 use super::lost_segments::first_loss;
-use super::mend::{Freedom, mend, problems};
+use super::mend::{RepairScope, mend, problems};
 use super::producers::remembered;
-use super::quarantine::{Act, Quarantine, reindex, replace, take_out};
-use super::transactions::{Endings, Follower, List};
-use super::{Left, Step, segments_of};
+use super::quarantine::{Quarantine, RepairAction, reindex, replace, take_out};
+use super::transactions::{EndMarkers, TransactionScanner, TxnIndex};
+use super::{Step, Unrepaired, segments_of};
 use crate::log::headers::{self, Headers};
 use crate::log::manifest::{FOREIGN, foreign_segments};
-use crate::log::place::{PartitionFolder, SegmentFile};
+use crate::log::place::{PartitionDirectory, SegmentFile};
 use crate::log::small_file::{
     LARGEST_TEXT, epochs_contradicted, leader_epochs, read_bounded, topic_id,
 };
-use crate::log::survey::{LogSurvey, Survey, survey};
-use crate::log::swap::{Fate, SettledLog, Swap};
-use crate::log::{aborted_list, begun_block};
+use crate::log::survey::{LogScan, SegmentScan, survey};
+use crate::log::swap::{SettledLog, Swap, SwapOutcome};
+use crate::log::{partial_block, txn_index};
 
 const EPOCHS: &str = "leader-epoch-checkpoint";
 
 pub(super) struct Repair<'a> {
     pub(super) root: &'a Path,
-    pub(super) folder: &'a PartitionFolder,
+    pub(super) folder: &'a PartitionDirectory,
     /// `None` outside a Corelog data directory.
     pub(super) checkpoints: Option<&'a Checkpoints>,
     /// The partitions of `__transaction_state` in the same data directory, with `accept`.
-    pub(super) transaction_state: &'a [PartitionFolder],
+    pub(super) transaction_state: &'a [PartitionDirectory],
     pub(super) accept: bool,
     pub(super) apply: bool,
     pub(super) steps: &'a mut Vec<Step>,
-    pub(super) left: &'a mut Vec<Left>,
+    pub(super) left: &'a mut Vec<Unrepaired>,
 }
 
 /// A log as it is when its segments are repaired.
 #[derive(Default)]
-struct Mended {
+struct RepairedLog {
     /// Base offset and length of its last segment.
     last: Option<(Offset, u64)>,
     transactions: Checkpointed,
     /// The first offset of each producer's transaction that is open at the log end.
     open: BTreeMap<ProducerId, Offset>,
     /// Markers for open transactions that may have lost theirs, written if the loss is accepted.
-    endings: Endings,
+    endings: EndMarkers,
     /// A description of those transactions' outcomes.
     told: String,
     /// Which closed segments are missing or shortened.
@@ -123,7 +123,7 @@ impl Repair<'_> {
             self.leave(&self.folder.path.clone(), why);
             return Ok(());
         }
-        let has_list = |segment| aborted_list::path_of(segment).exists();
+        let has_list = |segment| txn_index::path_of(segment).exists();
         let has_transactions = standing.has_transactions || log.segments.iter().any(has_list);
         if self.accept && has_transactions && self.decisions_are_in_the_journal() {
             let why = "the journals hold decisions about transactions that the segments lack: start the \
@@ -140,11 +140,11 @@ impl Repair<'_> {
         }
         let accept = self.accept;
         let freedom = |base: Offset| match place {
-            _ if accept => Freedom::Full,
-            Some(place) if base >= place.segment_base => Freedom::IndexesOnly,
-            Some(_) => Freedom::Closed,
-            None if known.is_for_the_replay() => Freedom::IndexesOnly,
-            None => Freedom::Full,
+            _ if accept => RepairScope::Full,
+            Some(place) if base >= place.segment_base => RepairScope::IndexesOnly,
+            Some(_) => RepairScope::Closed,
+            None if known.is_for_the_replay() => RepairScope::IndexesOnly,
+            None => RepairScope::Full,
         };
         let mut closed = log.segments.iter().zip(&standing.segments);
         let changes_closed = closed.any(|(segment, found)| {
@@ -159,7 +159,7 @@ impl Repair<'_> {
             checkpoints.reset_manifest(id, &quarantine)?;
         }
         let mut follower = (has_transactions && (accept || !known.is_for_the_replay()))
-            .then(|| Follower::new(place, !accept));
+            .then(|| TransactionScanner::new(place, !accept));
         let mut mended = self.segments(
             &log.segments,
             &mut standing,
@@ -207,10 +207,10 @@ impl Repair<'_> {
     /// description of them.
     fn end_open(
         &self,
-        follower: &mut Follower<'_>,
+        follower: &mut TransactionScanner<'_>,
         checkpointed: Option<&decisions::Checkpointed>,
         end: Offset,
-    ) -> anyhow::Result<(Endings, String)> {
+    ) -> anyhow::Result<(EndMarkers, String)> {
         use TransactionOutcome::{Abort, Commit};
         let open = follower.open_transactions();
         let recorded = decisions::recorded(self.transaction_state, &self.folder.name(), &open);
@@ -244,12 +244,12 @@ impl Repair<'_> {
     fn segments(
         &mut self,
         segments: &[SegmentFile],
-        standing: &mut LogSurvey,
-        freedom: impl Fn(Offset) -> Freedom,
-        mut follower: Option<&mut Follower<'_>>,
+        standing: &mut LogScan,
+        freedom: impl Fn(Offset) -> RepairScope,
+        mut follower: Option<&mut TransactionScanner<'_>>,
         quarantine: &Quarantine,
-    ) -> anyhow::Result<Mended> {
-        let mut mended = Mended::default();
+    ) -> anyhow::Result<RepairedLog> {
+        let mut mended = RepairedLog::default();
         for (n, (segment, found)) in segments.iter().zip(&mut standing.segments).enumerate() {
             let (base, end) = (segment.base_offset, segments.get(n + 1));
             let end = end.map(|next| next.base_offset);
@@ -262,7 +262,7 @@ impl Repair<'_> {
             mended.last = Some((base, length));
             let is_whole = found.is_whole(segment.bytes);
             let is_left = found.unreadable.is_some()
-                || (freedom(base) == Freedom::IndexesOnly && !is_whole)
+                || (freedom(base) == RepairScope::IndexesOnly && !is_whole)
                 // The next startup removes the list of the segment that it replaces.
                 || (segment.is_swap() && is_whole);
             if let Some(list) = list.filter(|_| !is_left) {
@@ -283,11 +283,11 @@ impl Repair<'_> {
     fn list(
         &mut self,
         segment: &SegmentFile,
-        list: &List,
+        list: &TxnIndex,
         was_whole: bool,
         quarantine: &Quarantine,
     ) -> anyhow::Result<()> {
-        let path = aborted_list::path_of(segment);
+        let path = txn_index::path_of(segment);
         let is_written = match &list.problem {
             Some(problem) => self.step(&path, format!("write it anew from the batches: {problem}")),
             // The broker must not append to a file that is hard-linked into the quarantine.
@@ -302,7 +302,7 @@ impl Repair<'_> {
 
     /// Handles a swap file left by compaction.
     fn swap(&mut self, swap: &Swap, quarantine: &Quarantine) -> anyhow::Result<()> {
-        let Fate::IsNotNeeded { problem } = &swap.fate else {
+        let SwapOutcome::IsNotNeeded { problem } = &swap.fate else {
             return Ok(());
         };
         let what = format!(
@@ -316,7 +316,7 @@ impl Repair<'_> {
     }
 
     fn leave(&mut self, file: &Path, why: String) {
-        self.left.push(Left {
+        self.left.push(Unrepaired {
             file: file.to_owned(),
             why,
         });
@@ -342,8 +342,8 @@ impl Repair<'_> {
     fn segment(
         &mut self,
         segment: &SegmentFile,
-        found: &Survey,
-        freedom: Freedom,
+        found: &SegmentScan,
+        freedom: RepairScope,
         quarantine: &Quarantine,
     ) -> anyhow::Result<Option<u64>> {
         if let Some(error) = &found.unreadable {
@@ -361,7 +361,7 @@ impl Repair<'_> {
             self.headers(segment, &found.headers, quarantine)?;
             return Ok(Some(segment.bytes));
         }
-        if freedom == Freedom::IndexesOnly {
+        if freedom == RepairScope::IndexesOnly {
             let why = format!(
                 "{}: what a broker acknowledged there, its checkpoint and its journal know. \
                  Start it: it mends what it can, and names the partition if it cannot",
@@ -374,7 +374,7 @@ impl Repair<'_> {
         if self.step(&segment.path, what) {
             quarantine.perform(&acts)?;
         }
-        let is_gone = found.is_lost() && freedom == Freedom::Closed;
+        let is_gone = found.is_lost() && freedom == RepairScope::Closed;
         Ok((!is_gone).then(|| found.mended_bytes()))
     }
 
@@ -394,7 +394,7 @@ impl Repair<'_> {
                     quarantine.path().display()
                 );
                 if self.step(&checksums, what) {
-                    quarantine.perform(&[Act::Take(checksums)])?;
+                    quarantine.perform(&[RepairAction::Take(checksums)])?;
                 }
             }
             Headers::Changed { from, to } => {
@@ -444,8 +444,8 @@ impl Repair<'_> {
         &mut self,
         (id, known): (TopicPartition, Option<&PartitionPlace>),
         checkpoints: &Checkpoints,
-        (standing, kept): (&LogSurvey, &[(Offset, &Path)]),
-        mut mended: Mended,
+        (standing, kept): (&LogScan, &[(Offset, &Path)]),
+        mut mended: RepairedLog,
         quarantine: &Quarantine,
     ) -> anyhow::Result<()> {
         let (segment_base, position) = mended.last.unwrap_or((Offset::ZERO, 0));
@@ -457,8 +457,8 @@ impl Repair<'_> {
             // A log that was truncated into an offset gap ends after its last batch.
             if (segment_base, position) == (known.segment_base, known.position)
                 && standing.next_offset <= known.next_offset
-                && (begun_block::range(position).is_empty()
-                    || begun_block::crc(&path_of(segment_base), position)
+                && (partial_block::range(position).is_empty()
+                    || partial_block::crc(&path_of(segment_base), position)
                         .is_ok_and(|crc| crc == known.block_crc))
             {
                 return Ok(());
@@ -499,7 +499,7 @@ impl Repair<'_> {
         let (segment_base, position, next_offset) = stands;
         let producers = remembered(&kept, known, end, &mended.open)?;
         let active = path_of(segment_base);
-        let block_crc = begun_block::crc(&active, position);
+        let block_crc = partial_block::crc(&active, position);
         let place = PartitionPlace {
             // No journal entry may be replayed into this log.
             applied_sequence: u64::MAX,
@@ -520,7 +520,7 @@ impl Repair<'_> {
 fn write_markers(
     path: &Path,
     base_offset: Offset,
-    endings: &Endings,
+    endings: &EndMarkers,
     quarantine: &Quarantine,
 ) -> anyhow::Result<()> {
     let segment = SegmentFile {
@@ -531,10 +531,10 @@ fn write_markers(
     replace(path, &endings.markers)?;
     quarantine.perform(&reindex(&segment))?;
     let list: Vec<u8> = endings.entries.iter().flat_map(Aborted::encode).collect();
-    quarantine.replace_list(&aborted_list::path_of(&segment), &list)
+    quarantine.replace_list(&txn_index::path_of(&segment), &list)
 }
 
-fn owner_of(folder: &PartitionFolder) -> Option<TopicPartition> {
+fn owner_of(folder: &PartitionDirectory) -> Option<TopicPartition> {
     let name = folder.name();
     let partition = name.rsplit_once('-')?.1.parse::<i32>().ok()?;
     let metadata = folder.path.join("partition.metadata");

@@ -1,7 +1,7 @@
 //! Crash-safe file changes. Data is quarantined before it is removed, and a new file is complete
 //! and fsynced before it is renamed into place.
 //!
-//! A repair is a list of [`Act`]s, each durable on completion. After a crash at any point, a rerun
+//! A repair is a list of [`RepairAction`]s, each durable on completion. After a crash at any point, a rerun
 //! reaches the same result:
 //!
 //! - Indexes and checksums are removed first. They are derived data, and would be wrong for the new
@@ -22,9 +22,9 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::Context;
 
-use crate::log::aborted_list;
 use crate::log::place::SegmentFile;
-use crate::log::survey::{Field, Fix, Restored, Survey, indexes_of};
+use crate::log::survey::{Field, Fix, Restored, SegmentScan, indexes_of};
+use crate::log::txn_index;
 
 const INDEXES: [&str; 2] = ["index", "timeindex"];
 /// Extensions of the files derived from a segment, which are removed before it changes.
@@ -35,7 +35,7 @@ const LEADER_EPOCH_AT: u64 = 12;
 
 /// One step of a repair.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Act {
+pub(super) enum RepairAction {
     /// Hard-links a file into the quarantine, if it exists.
     Keep(PathBuf),
     /// Moves a file to the quarantine, if it is there.
@@ -60,37 +60,40 @@ pub(super) enum Act {
 }
 
 /// Quarantines a segment and its companion files.
-pub(super) fn take_out(segment: &SegmentFile) -> Vec<Act> {
+pub(super) fn take_out(segment: &SegmentFile) -> Vec<RepairAction> {
     let mut acts = without_companions(&segment.path);
     // The transaction index with a swap's base offset belongs to the original segment.
     if !segment.is_swap() {
-        acts.push(Act::Take(aborted_list::path_of(segment)));
+        acts.push(RepairAction::Take(txn_index::path_of(segment)));
     }
-    acts.push(Act::Take(segment.path.clone()));
+    acts.push(RepairAction::Take(segment.path.clone()));
     acts
 }
 
 /// Truncates a segment at `position`.
-pub(super) fn cut(segment: &SegmentFile, position: u64) -> Vec<Act> {
+pub(super) fn cut(segment: &SegmentFile, position: u64) -> Vec<RepairAction> {
     let mut acts = without_companions(&segment.path);
     acts.extend([
-        Act::Keep(aborted_list::path_of(segment)),
-        Act::KeepEnd(segment.path.clone(), position),
-        Act::Cut(segment.path.clone(), position),
-        Act::WriteIndexes(segment.path.clone(), segment.base_offset),
+        RepairAction::Keep(txn_index::path_of(segment)),
+        RepairAction::KeepEnd(segment.path.clone(), position),
+        RepairAction::Cut(segment.path.clone(), position),
+        RepairAction::WriteIndexes(segment.path.clone(), segment.base_offset),
     ]);
     acts
 }
 
 /// Replaces the segment `to` with parts of `from`, which is then removed if it is another file.
-pub(super) fn keep_parts(from: &SegmentFile, to: &Path, found: &Survey) -> Vec<Act> {
-    let list = aborted_list::path_of(from);
-    let mut acts = vec![Act::Keep(from.path.clone()), Act::Keep(list)];
+pub(super) fn keep_parts(from: &SegmentFile, to: &Path, found: &SegmentScan) -> Vec<RepairAction> {
+    let list = txn_index::path_of(from);
+    let mut acts = vec![
+        RepairAction::Keep(from.path.clone()),
+        RepairAction::Keep(list),
+    ];
     if from.path != to {
-        acts.push(Act::Keep(to.to_owned()));
+        acts.push(RepairAction::Keep(to.to_owned()));
     }
     acts.extend(without_companions(to));
-    acts.push(Act::Replace {
+    acts.push(RepairAction::Replace {
         from: from.path.clone(),
         to: to.to_owned(),
         parts: found.parts.clone(),
@@ -98,21 +101,21 @@ pub(super) fn keep_parts(from: &SegmentFile, to: &Path, found: &Survey) -> Vec<A
         restored: found.restored.clone(),
     });
     if from.path != to {
-        acts.push(Act::Remove(from.path.clone()));
+        acts.push(RepairAction::Remove(from.path.clone()));
     }
-    acts.push(Act::WriteIndexes(to.to_owned(), from.base_offset));
+    acts.push(RepairAction::WriteIndexes(to.to_owned(), from.base_offset));
     acts
 }
 
 /// Writes the indexes of a log anew and keeps the old ones.
-pub(super) fn reindex(segment: &SegmentFile) -> Vec<Act> {
-    let keep = INDEXES.map(|it| Act::Keep(segment.path.with_extension(it)));
-    let write = Act::WriteIndexes(segment.path.clone(), segment.base_offset);
+pub(super) fn reindex(segment: &SegmentFile) -> Vec<RepairAction> {
+    let keep = INDEXES.map(|it| RepairAction::Keep(segment.path.with_extension(it)));
+    let write = RepairAction::WriteIndexes(segment.path.clone(), segment.base_offset);
     keep.into_iter().chain([write]).collect()
 }
 
-fn without_companions(log: &Path) -> Vec<Act> {
-    let take = COMPANIONS.map(|it| Act::Take(log.with_extension(it)));
+fn without_companions(log: &Path) -> Vec<RepairAction> {
+    let take = COMPANIONS.map(|it| RepairAction::Take(log.with_extension(it)));
     take.to_vec()
 }
 
@@ -136,26 +139,26 @@ impl Quarantine {
         &self.folder
     }
 
-    pub(super) fn perform(&self, acts: &[Act]) -> anyhow::Result<()> {
+    pub(super) fn perform(&self, acts: &[RepairAction]) -> anyhow::Result<()> {
         for act in acts {
             match act {
-                Act::Keep(file) => self.keep(file)?,
-                Act::Take(file) => self.take(file)?,
-                Act::KeepEnd(file, position) => self.keep_end(file, *position)?,
-                Act::Cut(file, position) => truncate(file, *position)?,
-                Act::Replace {
+                RepairAction::Keep(file) => self.keep(file)?,
+                RepairAction::Take(file) => self.take(file)?,
+                RepairAction::KeepEnd(file, position) => self.keep_end(file, *position)?,
+                RepairAction::Cut(file, position) => truncate(file, *position)?,
+                RepairAction::Replace {
                     from,
                     to,
                     parts,
                     fixes,
                     restored,
                 } => replace_by_parts(from, to, parts, fixes, restored)?,
-                Act::Remove(file) => {
+                RepairAction::Remove(file) => {
                     let removed = fs::remove_file(file);
                     removed.with_context(|| format!("cannot remove {}", file.display()))?;
                     sync_parent(file)?;
                 }
-                Act::WriteIndexes(log, base_offset) => write_indexes(&SegmentFile {
+                RepairAction::WriteIndexes(log, base_offset) => write_indexes(&SegmentFile {
                     path: log.clone(),
                     base_offset: *base_offset,
                     bytes: length_of(log)?,
@@ -226,7 +229,7 @@ impl Quarantine {
         self.keep_once(list)?;
         match (bytes.is_empty(), list.exists()) {
             (false, _) => replace(list, bytes),
-            (true, true) => self.perform(&[Act::Remove(list.to_owned())]),
+            (true, true) => self.perform(&[RepairAction::Remove(list.to_owned())]),
             (true, false) => Ok(()),
         }
     }

@@ -12,14 +12,14 @@ use corelog_protocol::record::{EndMarker, patch_base_offset};
 use corelog_protocol::{LeaderEpoch, Offset, ProducerId, Timestamp, TransactionOutcome};
 
 use super::decisions::OpenTransaction;
-use crate::log::aborted_list::{ListCheck, MOST_PRODUCERS, Transactions};
 use crate::log::batch_stream::{Batch, BatchStream, each_batch};
 use crate::log::place::SegmentFile;
-use crate::log::survey::{Field, Restored, Survey};
+use crate::log::survey::{Field, Restored, SegmentScan};
+use crate::log::txn_index::{MOST_PRODUCERS, Transactions, TxnIndexCheck};
 
 /// One segment's transaction index.
 #[derive(Debug, Default)]
-pub(super) struct List {
+pub(super) struct TxnIndex {
     /// What is wrong with its file.
     pub(super) problem: Option<String>,
     /// What the file is to hold, if it is wrong or its segment is repaired.
@@ -30,14 +30,14 @@ pub(super) struct List {
 
 /// Markers to append to a log, and index entries for the aborts among them.
 #[derive(Debug, Default)]
-pub(super) struct Endings {
+pub(super) struct EndMarkers {
     pub(super) count: i64,
     pub(super) markers: Vec<u8>,
     pub(super) entries: Vec<Aborted>,
 }
 
 /// Tracks transactions over the retained batches, segment by segment.
-pub(super) struct Follower<'a> {
+pub(super) struct TransactionScanner<'a> {
     /// What a checkpoint says of the log.
     place: Option<&'a PartitionPlace>,
     /// Whether data after `place` is outside the repair's scope.
@@ -49,9 +49,12 @@ pub(super) struct Follower<'a> {
     times: HashMap<ProducerId, (Timestamp, Option<Timestamp>)>,
 }
 
-impl<'a> Follower<'a> {
-    pub(super) fn new(place: Option<&'a PartitionPlace>, ends_there: bool) -> Follower<'a> {
-        Follower {
+impl<'a> TransactionScanner<'a> {
+    pub(super) fn new(
+        place: Option<&'a PartitionPlace>,
+        ends_there: bool,
+    ) -> TransactionScanner<'a> {
+        TransactionScanner {
             place,
             ends_there,
             transactions: Transactions::default(),
@@ -88,8 +91,8 @@ impl<'a> Follower<'a> {
         &mut self,
         end: Offset,
         outcomes: &[(ProducerId, TransactionOutcome)],
-    ) -> Endings {
-        let mut endings = Endings::default();
+    ) -> EndMarkers {
+        let mut endings = EndMarkers::default();
         for (offset, &(id, outcome)) in (end.get()..).zip(outcomes) {
             let bytes = self.marker_of(id, Offset::new(offset), outcome);
             let bytes = bytes.expect("its records are kept");
@@ -106,14 +109,14 @@ impl<'a> Follower<'a> {
 
     /// Reads what is kept of a segment, and notes in `found` the markers that it is to get back.
     /// The next segment begins at `end`; what the last one has lost at its end is for
-    /// [`Follower::end_open`].
+    /// [`TransactionScanner::end_open`].
     pub(super) fn segment(
         &mut self,
         segment: &SegmentFile,
-        found: &mut Survey,
+        found: &mut SegmentScan,
         end: Option<Offset>,
-    ) -> io::Result<List> {
-        let mut check = ListCheck::load(segment, self.place, self.ends_there);
+    ) -> io::Result<TxnIndex> {
+        let mut check = TxnIndexCheck::load(segment, self.place, self.ends_there);
         let mut restored = Vec::new();
         let mut fixes = found.fixes.iter().peekable();
         let mut kept_to = 0;
@@ -143,19 +146,19 @@ impl<'a> Follower<'a> {
         found.restored = restored;
         let verdict = check.finish();
         if verdict.problem.is_none() && found.is_whole(segment.bytes) {
-            return Ok(List {
+            return Ok(TxnIndex {
                 summary: verdict.summary,
-                ..List::default()
+                ..TxnIndex::default()
             });
         }
-        Ok(List {
+        Ok(TxnIndex {
             problem: verdict.problem,
             summary: Summary::of(&verdict.right),
             entries: verdict.right,
         })
     }
 
-    fn observe(&mut self, check: &mut ListCheck, batch: &Batch) {
+    fn observe(&mut self, check: &mut TxnIndexCheck, batch: &Batch) {
         let time = Timestamp::new(batch.header.max_timestamp.get());
         self.last = Some((batch.epoch().unwrap_or(LeaderEpoch::ZERO), time));
         let producer = ProducerId::from_sentinel(batch.header.producer_id.get());
@@ -173,7 +176,7 @@ impl<'a> Follower<'a> {
     /// before `position`.
     fn restore(
         &mut self,
-        check: &mut ListCheck,
+        check: &mut TxnIndexCheck,
         offsets: std::ops::Range<Offset>,
         position: u64,
         restored: &mut Vec<Restored>,

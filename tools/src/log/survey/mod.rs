@@ -1,6 +1,6 @@
 //! Scans a log's segments to find the batches that a repair can keep.
 
-mod judge;
+mod order_checker;
 
 use std::fs::File;
 use std::io;
@@ -9,9 +9,9 @@ use std::ops::Range;
 use corelog_broker::log::inspect::IndexBuilder;
 use corelog_protocol::{LeaderEpoch, Offset};
 
-use self::judge::{Judge, Seen, Verdict};
+use self::order_checker::{BatchDecision, OrderChecker, ScannedBatch};
 use super::batch_search::{Search, find_batch, holds_batch};
-use super::batch_stream::{Batch, BatchStream, Broken, each_batch};
+use super::batch_stream::{Batch, BatchStream, FramingError, each_batch};
 use super::headers::{HeaderCheck, Headers};
 use super::place::SegmentFile;
 use super::sequential::SequentialFile;
@@ -25,8 +25,8 @@ const MOST_PARTS: usize = 1 << 16;
 
 /// The scans of all segments, and the log's state after them.
 #[derive(Debug)]
-pub(crate) struct LogSurvey {
-    pub(crate) segments: Vec<Survey>,
+pub(crate) struct LogScan {
+    pub(crate) segments: Vec<SegmentScan>,
     pub(crate) next_offset: Offset,
     pub(crate) epochs: Vec<(LeaderEpoch, Offset)>,
     /// Some batch belongs to a transaction.
@@ -35,7 +35,7 @@ pub(crate) struct LogSurvey {
 
 /// One segment, read to its end.
 #[derive(Debug, Default)]
-pub(crate) struct Survey {
+pub(crate) struct SegmentScan {
     /// Why the rest of it could not be read.
     pub(crate) unreadable: Option<io::Error>,
     /// Whole batches that fit the log, in order.
@@ -78,7 +78,7 @@ pub(crate) enum Field {
     LeaderEpoch { from: i32, to: i32 },
 }
 
-impl Survey {
+impl SegmentScan {
     /// Whether the retained bytes are a prefix, so that truncation suffices.
     pub(crate) fn is_cut(&self) -> bool {
         match &self.parts[..] {
@@ -141,7 +141,12 @@ impl Survey {
     }
 
     /// Keeps a batch, if there is room to remember it.
-    fn keep(&mut self, seen: &Seen, base_offset: Offset, epoch: Option<LeaderEpoch>) -> bool {
+    fn keep(
+        &mut self,
+        seen: &ScannedBatch,
+        base_offset: Offset,
+        epoch: Option<LeaderEpoch>,
+    ) -> bool {
         if self.is_full() {
             let problem = format!(
                 "more than {MOST_PARTS} pieces, from byte {} on",
@@ -180,10 +185,10 @@ impl Survey {
 }
 
 /// Reads segments that follow each other.
-pub(crate) fn survey<'a>(segments: impl Iterator<Item = &'a SegmentFile>) -> LogSurvey {
-    let mut surveyor = Surveyor {
-        judge: Judge::new(),
-        log: LogSurvey {
+pub(crate) fn survey<'a>(segments: impl Iterator<Item = &'a SegmentFile>) -> LogScan {
+    let mut surveyor = LogScanner {
+        order_checker: OrderChecker::new(),
+        log: LogScan {
             segments: Vec::new(),
             next_offset: Offset::ZERO,
             epochs: Vec::new(),
@@ -194,27 +199,27 @@ pub(crate) fn survey<'a>(segments: impl Iterator<Item = &'a SegmentFile>) -> Log
     let mut last_base = Offset::ZERO;
     for segment in segments {
         last_base = segment.base_offset;
-        surveyor.log.segments.push(Survey::default());
+        surveyor.log.segments.push(SegmentScan::default());
         let number = surveyor.log.segments.len() - 1;
         if let Err(error) = surveyor.segment(number, segment) {
             surveyor.log.segments[number].unreadable = Some(error);
         }
     }
-    surveyor.judge.end();
+    surveyor.order_checker.end();
     surveyor.settle();
     // The last segment may be empty.
     surveyor.log.next_offset = surveyor.log.next_offset.max(last_base);
     surveyor.log
 }
 
-struct Surveyor {
-    judge: Judge,
-    log: LogSurvey,
+struct LogScanner {
+    order_checker: OrderChecker,
+    log: LogScan,
     /// Segment and end position of the last intact batch. `None` if bytes after it are lost.
     ended_at: Option<(usize, u64)>,
 }
 
-impl Surveyor {
+impl LogScanner {
     fn segment(&mut self, number: usize, segment: &SegmentFile) -> io::Result<()> {
         let mut findings = Findings::default();
         let mut check = IndexCheck::load(
@@ -310,7 +315,7 @@ impl Surveyor {
 
     fn hear(&mut self, number: usize, segment: &SegmentFile, batch: &Batch) {
         self.log.has_transactions |= batch.attributes().is_transactional();
-        self.judge.hear(Seen {
+        self.order_checker.hear(ScannedBatch {
             segment: number,
             segment_base: segment.base_offset,
             position: batch.position,
@@ -325,10 +330,10 @@ impl Surveyor {
 
     /// Applies the decisions made so far.
     fn settle(&mut self) {
-        while let Some((seen, verdict)) = self.judge.next() {
+        while let Some((seen, verdict)) = self.order_checker.next() {
             let survey = &mut self.log.segments[seen.segment];
             match verdict {
-                Verdict::Stays { base_offset, epoch } => {
+                BatchDecision::Stays { base_offset, epoch } => {
                     if !survey.keep(&seen, base_offset, epoch) {
                         continue;
                     }
@@ -338,7 +343,7 @@ impl Surveyor {
                         self.log.epochs.extend(began);
                     }
                 }
-                Verdict::Goes(problem) => {
+                BatchDecision::Goes(problem) => {
                     let problem = format!("a batch with {problem} at byte {}", seen.position);
                     survey.note(seen.position, problem);
                 }
@@ -347,7 +352,7 @@ impl Surveyor {
     }
 }
 
-fn told(broken: &Broken) -> (u64, String) {
+fn told(broken: &FramingError) -> (u64, String) {
     let problem = format!("{} at byte {}", broken.reason, broken.position);
     (broken.position, problem)
 }
@@ -369,9 +374,9 @@ mod tests {
 
     #[test]
     fn of_a_segment_in_too_many_pieces_the_first_ones_are_kept() {
-        let mut survey = Survey::default();
+        let mut survey = SegmentScan::default();
         let mut keep = |n: usize| {
-            let seen = Seen {
+            let seen = ScannedBatch {
                 segment: 0,
                 segment_base: Offset::ZERO,
                 position: 200 * n as u64,

@@ -3,14 +3,14 @@
 use corelog_broker::log::inspect::{PartitionPlace, Summary};
 
 use super::finding::Finding;
-use crate::log::aborted_list::{Verdict, path_of};
 use crate::log::place::SegmentFile;
+use crate::log::txn_index::{TxnIndexReport, path_of};
 
 /// An index that contradicts the batches is corrupt. One that contradicts only the checkpoint was
 /// changed by a later compaction or repair.
 pub(super) fn finding(
     segment: &SegmentFile,
-    verdict: Verdict,
+    verdict: TxnIndexReport,
     place: Option<&PartitionPlace>,
 ) -> Option<Finding> {
     if let Some(problem) = verdict.problem {

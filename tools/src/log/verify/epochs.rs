@@ -6,7 +6,7 @@ use corelog_broker::log::inspect::PartitionPlace;
 use corelog_protocol::{LeaderEpoch, Offset};
 
 use super::finding::Finding;
-use super::journal::Known;
+use super::journal::DurableState;
 use crate::log::small_file::{LARGEST_TEXT, epochs_contradicted, leader_epochs, read_bounded};
 
 /// What is wrong with the file in `folder`. `batches` has each of their epochs, with its first and
@@ -14,7 +14,7 @@ use crate::log::small_file::{LARGEST_TEXT, epochs_contradicted, leader_epochs, r
 pub(super) fn finding(
     folder: &Path,
     batches: &[(LeaderEpoch, Offset, Offset)],
-    known: Known<'_>,
+    known: DurableState<'_>,
 ) -> Option<Finding> {
     let path = folder.join("leader-epoch-checkpoint");
     let entries = match read_bounded(&path, LARGEST_TEXT) {

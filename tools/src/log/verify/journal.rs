@@ -16,7 +16,7 @@ use crc32c::crc32c_append;
 
 use super::finding::{Finding, Findings};
 use super::progress::Progress;
-use crate::log::begun_block;
+use crate::log::partial_block;
 use crate::log::small_file::{LARGEST_CHECKPOINT, read_bounded};
 
 const WINDOW_BYTES: usize = 4 << 20;
@@ -25,7 +25,7 @@ const LARGEST_BODY: u64 = 256 << 20;
 
 /// The state recorded in the journal directory.
 #[derive(Debug, Default)]
-pub(crate) struct JournalFolder {
+pub(crate) struct JournalState {
     /// The checkpoint of the last startup, which all other files depend on.
     pub(crate) start: Option<Checkpoint>,
     /// Log positions from `start`, overridden by the shards' checkpoints.
@@ -33,7 +33,7 @@ pub(crate) struct JournalFolder {
     /// Segment manifests, for partitions whose checkpoint has one.
     manifests: BTreeMap<TopicPartition, SegmentManifest>,
     /// Updates from journal groups that no checkpoint covers.
-    news: BTreeMap<TopicPartition, News>,
+    news: BTreeMap<TopicPartition, JournalUpdates>,
     /// The partitions that the shards' checkpoints name.
     overlaid: BTreeSet<TopicPartition>,
     /// The partitions in any journal group, checkpointed or not.
@@ -47,7 +47,7 @@ pub(crate) struct JournalFolder {
 
 /// A partition's journaled changes since its checkpoint.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct News {
+pub(crate) struct JournalUpdates {
     /// The newest log start.
     log_start: Offset,
     /// The log end with the newest append.
@@ -58,18 +58,18 @@ pub(crate) struct News {
 /// A partition's state according to checkpoints and journals. Empty by default, as for Kafka's
 /// directories.
 #[derive(Debug, Default, Clone, Copy)]
-pub(crate) struct Known<'a> {
+pub(crate) struct DurableState<'a> {
     /// The checkpointed log position.
     pub(crate) place: Option<&'a PartitionPlace>,
     /// The closed segments that this checkpoint lists.
     pub(crate) manifest: Option<&'a SegmentManifest>,
-    news: Option<News>,
+    news: Option<JournalUpdates>,
     journal_is_in_doubt: bool,
     /// Startup restores its partial block if a power loss tore it.
     pub(crate) has_saved_block: bool,
 }
 
-impl Known<'_> {
+impl DurableState<'_> {
     /// Whether only the journals know the partition, so that replay will rewrite its segments
     /// regardless of their contents.
     pub(crate) fn is_for_the_replay(&self) -> bool {
@@ -122,8 +122,8 @@ pub(super) fn check(
     files: &[PathBuf],
     findings: &mut Findings,
     progress: &Progress,
-) -> JournalFolder {
-    let mut found = JournalFolder::default();
+) -> JournalState {
+    let mut found = JournalState::default();
     let path = folder.join(START_CHECKPOINT);
     match read_checkpoint(&path) {
         Ok((start, manifests)) => {
@@ -170,7 +170,7 @@ pub(super) fn check(
 }
 
 /// Reads a journal directory, discarding the findings.
-pub(crate) fn read(folder: &Path, files: &[PathBuf]) -> JournalFolder {
+pub(crate) fn read(folder: &Path, files: &[PathBuf]) -> JournalState {
     check(folder, files, &mut Findings::default(), &Progress::new(0))
 }
 
@@ -187,7 +187,7 @@ fn read_checkpoint(
     }
 }
 
-impl JournalFolder {
+impl JournalState {
     /// Whether startup would find something in the journals that is not in the segments.
     pub(crate) fn has_uncovered_groups(&self) -> bool {
         self.shards.values().any(|shard| {
@@ -196,8 +196,8 @@ impl JournalFolder {
         })
     }
 
-    pub(crate) fn known(&self, id: TopicPartition) -> Known<'_> {
-        Known {
+    pub(crate) fn known(&self, id: TopicPartition) -> DurableState<'_> {
+        DurableState {
             place: self.places.get(&id),
             manifest: self.manifests.get(&id),
             news: self.news.get(&id).copied(),
@@ -260,7 +260,7 @@ impl JournalFolder {
         if self
             .places
             .get(&id)
-            .is_some_and(|place| begun_block::is_copy(bytes, place))
+            .is_some_and(|place| partial_block::is_copy(bytes, place))
         {
             self.saved_blocks.insert(id);
         }
@@ -351,7 +351,7 @@ impl JournalFolder {
             if is_covered {
                 continue;
             }
-            let said = self.news.entry(id).or_insert(News {
+            let said = self.news.entry(id).or_insert(JournalUpdates {
                 log_start: Offset::ZERO,
                 next_offset: Offset::ZERO,
                 is_deleted: false,

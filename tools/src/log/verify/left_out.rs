@@ -5,12 +5,15 @@ use corelog_broker::log::inspect::{BLOCK, PartitionPlace};
 use corelog_protocol::Offset;
 
 use super::finding::Finding;
-use crate::log::place::PartitionFolder;
+use crate::log::place::PartitionDirectory;
 use crate::log::small_file::{LARGEST_TEXT, leader_epochs, read_bounded};
 
 /// Looks for traces that only a checkpoint leaves in the directory. `start` is the partition's
 /// entry in `start.checkpoint`.
-pub(super) fn finding(folder: &PartitionFolder, start: Option<&PartitionPlace>) -> Option<Finding> {
+pub(super) fn finding(
+    folder: &PartitionDirectory,
+    start: Option<&PartitionPlace>,
+) -> Option<Finding> {
     let sign = match start {
         Some(start) => segment_cut_behind(folder, start)?,
         None => epochs_beside_records(folder)?,
@@ -20,7 +23,7 @@ pub(super) fn finding(folder: &PartitionFolder, start: Option<&PartitionPlace>) 
 }
 
 /// A crash leaves whole blocks behind the known end.
-fn segment_cut_behind(folder: &PartitionFolder, start: &PartitionPlace) -> Option<String> {
+fn segment_cut_behind(folder: &PartitionDirectory, start: &PartitionPlace) -> Option<String> {
     let cut = folder.segments.iter().find(|segment| {
         let known = match segment.base_offset == start.segment_base {
             true => start.position,
@@ -34,7 +37,7 @@ fn segment_cut_behind(folder: &PartitionFolder, start: &PartitionPlace) -> Optio
     Some(format!("segment {base} was cut to its {bytes} bytes"))
 }
 
-fn epochs_beside_records(folder: &PartitionFolder) -> Option<String> {
+fn epochs_beside_records(folder: &PartitionDirectory) -> Option<String> {
     let text = read_bounded(&folder.path.join("leader-epoch-checkpoint"), LARGEST_TEXT).ok()?;
     let has_epochs = leader_epochs(&text).is_ok_and(|epochs| !epochs.is_empty());
     let mut segments = folder.segments.iter();

@@ -8,8 +8,8 @@ use corelog_broker::log::TopicPartition;
 use corelog_broker::log::inspect::DATA_FOLDER;
 
 use super::finding::{Finding, Findings};
-use super::journal::JournalFolder;
-use crate::log::place::PartitionFolder;
+use super::journal::JournalState;
+use crate::log::place::PartitionDirectory;
 
 /// No repair can make up metadata or records.
 const RESTORE_METADATA: &str = "a node of a cluster copies the metadata from the controller at its next start, after \
@@ -37,8 +37,8 @@ pub(super) fn check(root: &Path, findings: &mut Findings) -> Option<Assignment> 
 pub(super) fn check_folders(
     root: &Path,
     assignment: Option<&Assignment>,
-    journal: &JournalFolder,
-    owners: &BTreeMap<TopicPartition, &PartitionFolder>,
+    journal: &JournalState,
+    owners: &BTreeMap<TopicPartition, &PartitionDirectory>,
     findings: &mut Findings,
 ) {
     let data = root.join(DATA_FOLDER);

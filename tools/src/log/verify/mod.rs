@@ -23,13 +23,15 @@ use serde::Serialize;
 
 use self::finding::{Finding, Findings, Severity};
 use self::index::IndexCheck;
-use self::journal::{JournalFolder, Known};
+use self::journal::{DurableState, JournalState};
 use self::partition::{PartitionCheck, Totals};
 use self::progress::Progress;
-use super::aborted_list::Transactions;
 use super::arguments::VerifyArguments;
-use super::place::{DataFolder, NotALog, PartitionFolder, Place, is_corelogs, segment_of, swap_of};
+use super::place::{
+    DataDirectory, LogPath, NotALog, PartitionDirectory, is_corelogs, segment_of, swap_of,
+};
 use super::small_file::{LARGEST_CHECKPOINT, LARGEST_TEXT, leader_epochs, read_bounded, topic_id};
+use super::txn_index::Transactions;
 use crate::args::Format;
 use crate::output;
 
@@ -47,7 +49,7 @@ struct Report {
 }
 
 pub(super) fn run(arguments: &VerifyArguments, format: Format) -> anyhow::Result<ExitCode> {
-    let place = Place::find(&arguments.path)?;
+    let place = LogPath::find(&arguments.path)?;
     let begun = Instant::now();
     let progress = Progress::new(bytes_of(&place));
     let mut verify = Verify {
@@ -57,11 +59,11 @@ pub(super) fn run(arguments: &VerifyArguments, format: Format) -> anyhow::Result
         progress: &progress,
     };
     match &place {
-        Place::Data(folder) => verify.data(folder),
-        Place::Partition(folder) => {
-            verify.partition(folder, Known::default(), &mend_of(&folder.path));
+        LogPath::Data(folder) => verify.data(folder),
+        LogPath::Partition(folder) => {
+            verify.partition(folder, DurableState::default(), &mend_of(&folder.path));
         }
-        Place::File(path) => verify.file(path)?,
+        LogPath::File(path) => verify.file(path)?,
     }
     progress.finish();
     let mut findings = verify.findings;
@@ -126,19 +128,19 @@ fn print(out: &mut dyn Write, report: &Report) -> std::io::Result<()> {
     }
 }
 
-fn bytes_of(place: &Place) -> u64 {
+fn bytes_of(place: &LogPath) -> u64 {
     let length = |path: &PathBuf| path.metadata().map_or(0, |metadata| metadata.len());
     match place {
-        Place::Data(folder) => {
-            let partitions = folder.partitions.iter().map(PartitionFolder::bytes);
+        LogPath::Data(folder) => {
+            let partitions = folder.partitions.iter().map(PartitionDirectory::bytes);
             let journals = folder
                 .journal
                 .iter()
                 .filter(|path| path.extension().is_some_and(|it| it == "journal"));
             partitions.sum::<u64>() + journals.map(length).sum::<u64>()
         }
-        Place::Partition(folder) => folder.bytes(),
-        Place::File(path) => length(path),
+        LogPath::Partition(folder) => folder.bytes(),
+        LogPath::File(path) => length(path),
     }
 }
 
@@ -154,7 +156,7 @@ struct Verify<'a> {
 }
 
 impl Verify<'_> {
-    fn data(&mut self, folder: &DataFolder) {
+    fn data(&mut self, folder: &DataDirectory) {
         for path in &folder.strangers {
             let what = "no broker puts this here";
             self.findings.add(Finding::note(path, what));
@@ -172,13 +174,13 @@ impl Verify<'_> {
             let path = folder.root.join(JOURNAL_FOLDER);
             journal::check(&path, &folder.journal, &mut self.findings, self.progress)
         } else {
-            JournalFolder::default()
+            JournalState::default()
         };
         // Read after the journals, so that even with a running broker the metadata has every
         // journaled partition.
         let assignment = is_ours.then(|| metadata::check(&folder.root, &mut self.findings));
         let assignment = assignment.flatten();
-        let mut owners: BTreeMap<TopicPartition, &PartitionFolder> = BTreeMap::new();
+        let mut owners: BTreeMap<TopicPartition, &PartitionDirectory> = BTreeMap::new();
         for partition in &folder.partitions {
             let owner = self.owner(partition, is_ours);
             if let Some(owner) = owner
@@ -215,9 +217,9 @@ impl Verify<'_> {
 
     fn suspects(
         &mut self,
-        folder: &DataFolder,
-        journal: &JournalFolder,
-        owners: &BTreeMap<TopicPartition, &PartitionFolder>,
+        folder: &DataDirectory,
+        journal: &JournalState,
+        owners: &BTreeMap<TopicPartition, &PartitionDirectory>,
     ) {
         let suspects = journal.start.iter().flat_map(|start| &start.suspects);
         for suspect in suspects {
@@ -246,7 +248,7 @@ impl Verify<'_> {
     }
 
     /// Identifies a directory's partition from its name and `partition.metadata`.
-    fn owner(&mut self, folder: &PartitionFolder, is_ours: bool) -> Option<TopicPartition> {
+    fn owner(&mut self, folder: &PartitionDirectory, is_ours: bool) -> Option<TopicPartition> {
         let name = folder.name();
         let partition = name.rsplit_once('-').and_then(|(_, number)| {
             let number: i32 = number.parse().ok()?;
@@ -279,14 +281,14 @@ impl Verify<'_> {
         }
     }
 
-    fn partition(&mut self, folder: &PartitionFolder, known: Known<'_>, mend: &str) {
+    fn partition(&mut self, folder: &PartitionDirectory, known: DurableState<'_>, mend: &str) {
         self.others(folder);
         self.check(known, mend, true).run(folder);
     }
 
     fn check<'b>(
         &'b mut self,
-        known: Known<'b>,
+        known: DurableState<'b>,
         mend: &str,
         is_whole_log: bool,
     ) -> PartitionCheck<'b> {
@@ -314,7 +316,7 @@ impl Verify<'_> {
     }
 
     /// Checks a partition's non-segment files.
-    fn others(&mut self, folder: &PartitionFolder) {
+    fn others(&mut self, folder: &PartitionDirectory) {
         /// Names of Kafka's and our files.
         const KNOWN: [&str; 4] = [
             "partition.metadata",
@@ -352,7 +354,7 @@ impl Verify<'_> {
     fn file(&mut self, path: &Path) -> anyhow::Result<()> {
         let mend = mend_of(path.parent().unwrap_or(path));
         if let Some(segment) = segment_of(path)?.or(swap_of(path)?) {
-            self.check(Known::default(), &mend, false)
+            self.check(DurableState::default(), &mend, false)
                 .segment(&segment, true);
             return Ok(());
         }
@@ -363,7 +365,7 @@ impl Verify<'_> {
                 let log = path.with_extension("log");
                 match segment_of(&log)? {
                     Some(segment) => self
-                        .check(Known::default(), &mend, false)
+                        .check(DurableState::default(), &mend, false)
                         .segment(&segment, true),
                     None => self.lone_index(path, &mend),
                 }
@@ -372,7 +374,7 @@ impl Verify<'_> {
                 let Some(segment) = segment_of(&path.with_extension("log"))? else {
                     return Err(NotALog::new(path, "cannot be checked without its segment").into());
                 };
-                self.check(Known::default(), &mend, false)
+                self.check(DurableState::default(), &mend, false)
                     .segment(&segment, true);
             }
             "checkpoint" => self.lone_checkpoint(path)?,

@@ -11,19 +11,19 @@ use serde::Serialize;
 
 use super::finding::{Finding, Findings, Severity};
 use super::index::IndexCheck;
-use super::journal::Known;
+use super::journal::DurableState;
 use super::progress::Progress;
 use super::{aborted, epochs};
-use crate::log::aborted_list::{ListCheck, Transactions};
 use crate::log::batch_search::{Search, find_batch};
-use crate::log::batch_stream::{Batch, BatchStream, Broken};
-use crate::log::begun_block;
+use crate::log::batch_stream::{Batch, BatchStream, FramingError};
 use crate::log::headers::{self, HeaderCheck, Headers};
 use crate::log::manifest::{self, Hole};
-use crate::log::place::{PartitionFolder, SegmentFile};
+use crate::log::partial_block;
+use crate::log::place::{PartitionDirectory, SegmentFile};
 use crate::log::sequential::SequentialFile;
 use crate::log::small_file::FIRST_DIRTY;
-use crate::log::swap::{Fate, SettledLog, Swap};
+use crate::log::swap::{SettledLog, Swap, SwapOutcome};
+use crate::log::txn_index::{Transactions, TxnIndexCheck};
 
 /// The most that a batch is decompressed to.
 const LARGEST_DECOMPRESSED: usize = 256 << 20;
@@ -49,7 +49,7 @@ pub(super) struct Totals {
 /// Checks the segments of one partition.
 pub(super) struct PartitionCheck<'a> {
     /// What our checkpoints and journals say of it.
-    pub(super) known: Known<'a>,
+    pub(super) known: DurableState<'a>,
     pub(super) mend: String,
     /// False for a single file, which may or may not be the last segment.
     pub(super) is_whole_log: bool,
@@ -82,7 +82,7 @@ pub(super) struct PartitionCheck<'a> {
 }
 
 impl PartitionCheck<'_> {
-    pub(super) fn run(&mut self, folder: &PartitionFolder) {
+    pub(super) fn run(&mut self, folder: &PartitionDirectory) {
         self.totals.partitions += 1;
         self.is_compacted_by_us = folder.path.join(FIRST_DIRTY).exists();
         self.was_repaired = self.known.place.is_some()
@@ -137,8 +137,8 @@ impl PartitionCheck<'_> {
         let active = segments
             .iter()
             .find(|it| it.base_offset == place.segment_base)?;
-        let block = begun_block::range(place.position);
-        let crc = begun_block::crc(&active.path, place.position).ok()?;
+        let block = partial_block::range(place.position);
+        let crc = partial_block::crc(&active.path, place.position).ok()?;
         (!block.is_empty() && crc != place.block_crc).then_some((active, block.start))
     }
 
@@ -150,21 +150,21 @@ impl PartitionCheck<'_> {
             Finding::damage(path, what)
         };
         let finding = match &swap.fate {
-            Fate::Completes { end } => {
+            SwapOutcome::Completes { end } => {
                 let what = format!(
                     "compaction wrote it to replace the segments below offset {end}; the next \
                      start does that"
                 );
                 Finding::note(path, what)
             }
-            Fate::IsNotNeeded { problem } => damaged(problem, "they are all there"),
-            Fate::IsTheSegment { problem } => damaged(problem, "not all of them are there"),
+            SwapOutcome::IsNotNeeded { problem } => damaged(problem, "they are all there"),
+            SwapOutcome::IsTheSegment { problem } => damaged(problem, "not all of them are there"),
         };
         self.findings.add(finding.mended_by(&self.mend));
     }
 
     /// Checks the segment files against the checkpoint.
-    fn check_place(&mut self, folder: &PartitionFolder, segments: &[SegmentFile]) {
+    fn check_place(&mut self, folder: &PartitionDirectory, segments: &[SegmentFile]) {
         let Some(place) = self.known.place else {
             return;
         };
@@ -300,7 +300,7 @@ impl PartitionCheck<'_> {
         };
         let mut index = IndexCheck::load(&segment.path, base, &self.mend, torn, self.findings);
         let mut headers = HeaderCheck::load(segment);
-        let mut list = ListCheck::load(segment, self.known.place, true);
+        let mut list = TxnIndexCheck::load(segment, self.known.place, true);
         let mut start = 0;
         let mut end = 0;
         while start < segment.bytes {
@@ -322,7 +322,7 @@ impl PartitionCheck<'_> {
         if !self.is_torn(segment, segment.bytes) {
             index.finish(end, self.findings);
         }
-        self.aborted_list(segment, list);
+        self.txn_index(segment, list);
         match headers.finish() {
             Headers::AsWritten => {}
             Headers::Unreadable(problem) => {
@@ -344,7 +344,7 @@ impl PartitionCheck<'_> {
         }
     }
 
-    fn aborted_list(&mut self, segment: &SegmentFile, list: ListCheck) {
+    fn txn_index(&mut self, segment: &SegmentFile, list: TxnIndexCheck) {
         // Corrupt batches, here or earlier, may have been markers. The transaction index next to a
         // swap belongs to the replaced segment and is removed with it.
         let is_moot = self.has_damaged_batches || segment.is_swap();
@@ -361,9 +361,9 @@ impl PartitionCheck<'_> {
         &mut self,
         segment: &SegmentFile,
         start: u64,
-        (index, headers, list): (&mut IndexCheck, &mut HeaderCheck, &mut ListCheck),
+        (index, headers, list): (&mut IndexCheck, &mut HeaderCheck, &mut TxnIndexCheck),
         end: &mut u64,
-    ) -> std::io::Result<Option<Broken>> {
+    ) -> std::io::Result<Option<FramingError>> {
         let mut file = SequentialFile::open(&segment.path, start..segment.bytes)?;
         let mut stream = BatchStream::new(start, segment.bytes);
         while let Some(piece) = file.next()? {
@@ -591,7 +591,7 @@ impl PartitionCheck<'_> {
     }
 
     /// The log continues where the checkpoint says, in a segment that may have no file yet.
-    fn end(&mut self, folder: &PartitionFolder, last: Option<&SegmentFile>) {
+    fn end(&mut self, folder: &PartitionDirectory, last: Option<&SegmentFile>) {
         let (Some(place), Some(last), Some(next)) = (self.known.place, last, self.next_offset)
         else {
             return;
@@ -606,8 +606,13 @@ impl PartitionCheck<'_> {
     }
 
     /// Classifies unparsable bytes, and returns the position of the next batch.
-    fn after(&mut self, segment: &SegmentFile, broken: &Broken, is_last: bool) -> Option<u64> {
-        let Broken { position, reason } = broken;
+    fn after(
+        &mut self,
+        segment: &SegmentFile,
+        broken: &FramingError,
+        is_last: bool,
+    ) -> Option<u64> {
+        let FramingError { position, reason } = broken;
         let next = self.next_offset.unwrap_or(segment.base_offset);
         let left = segment.bytes - position;
         self.end_is_lost = true;

@@ -11,7 +11,7 @@ use corelog_client::{BrokerId, BrokerStanding};
 
 /// One partition of the cluster.
 #[derive(Clone, Debug)]
-pub(super) struct Placed<'a> {
+pub(super) struct PartitionAssignment<'a> {
     pub(super) topic: &'a str,
     /// The preferred leader first.
     pub(super) replicas: Vec<BrokerId>,
@@ -24,7 +24,7 @@ pub(super) struct Placed<'a> {
 
 /// What the operator wants of the partitions that may move.
 #[derive(Default)]
-pub(super) struct Wish {
+pub(super) struct PlacementGoal {
     /// Each has its replicas on exactly these brokers.
     pub(super) onto: Vec<BrokerId>,
     pub(super) away_from: Vec<BrokerId>,
@@ -58,9 +58,9 @@ const ROUNDS: [Round; 4] = [
 /// # Errors
 /// `wish` names an unknown broker, or needs more brokers than are eligible.
 pub(super) fn place(
-    partitions: &mut [Placed<'_>],
+    partitions: &mut [PartitionAssignment<'_>],
     brokers: &[BrokerStanding],
-    wish: &Wish,
+    wish: &PlacementGoal,
 ) -> anyhow::Result<()> {
     for id in wish.onto.iter().chain(&wish.away_from) {
         let is_known = brokers.iter().any(|it| it.id == *id);
@@ -75,7 +75,7 @@ pub(super) fn place(
         "--replicas names a broker twice"
     );
     let mut planner = Planner::new(partitions, brokers, wish);
-    let mut movable: Vec<&mut Placed<'_>> =
+    let mut movable: Vec<&mut PartitionAssignment<'_>> =
         partitions.iter_mut().filter(|it| it.may_move).collect();
     movable.sort_by_key(|it| it.size_bytes);
     let before: Vec<Vec<BrokerId>> = movable.iter().map(|it| it.replicas.clone()).collect();
@@ -101,8 +101,8 @@ pub(super) fn place(
 /// Repeats `step` on each partition, smallest first, until it makes no change. Returns whether
 /// anything changed.
 fn sweep<'a>(
-    partitions: &mut [&mut Placed<'a>],
-    mut step: impl FnMut(&mut Placed<'a>) -> bool,
+    partitions: &mut [&mut PartitionAssignment<'a>],
+    mut step: impl FnMut(&mut PartitionAssignment<'a>) -> bool,
 ) -> bool {
     let mut has_changed = false;
     for partition in partitions {
@@ -122,7 +122,11 @@ struct Planner<'a, 'b> {
 }
 
 impl<'a, 'b> Planner<'a, 'b> {
-    fn new(partitions: &[Placed<'a>], brokers: &'b [BrokerStanding], wish: &Wish) -> Self {
+    fn new(
+        partitions: &[PartitionAssignment<'a>],
+        brokers: &'b [BrokerStanding],
+        wish: &PlacementGoal,
+    ) -> Self {
         let takers = brokers.iter().filter(|it| !it.fenced && !it.draining);
         let takers = takers
             .map(|it| it.id)
@@ -139,7 +143,7 @@ impl<'a, 'b> Planner<'a, 'b> {
         planner
     }
 
-    fn count(&mut self, partition: &Placed<'a>, by: isize) {
+    fn count(&mut self, partition: &PartitionAssignment<'a>, by: isize) {
         for (place, broker) in partition.replicas.iter().enumerate() {
             self.replicas.add(partition.topic, *broker, by);
             if place == 0 {
@@ -148,13 +152,17 @@ impl<'a, 'b> Planner<'a, 'b> {
         }
     }
 
-    fn set(&mut self, partition: &mut Placed<'a>, replicas: Vec<BrokerId>) {
+    fn set(&mut self, partition: &mut PartitionAssignment<'a>, replicas: Vec<BrokerId>) {
         self.count(partition, -1);
         partition.replicas = replicas;
         self.count(partition, 1);
     }
 
-    fn fulfil(&mut self, partition: &mut Placed<'a>, wish: &Wish) -> anyhow::Result<()> {
+    fn fulfil(
+        &mut self,
+        partition: &mut PartitionAssignment<'a>,
+        wish: &PlacementGoal,
+    ) -> anyhow::Result<()> {
         let (topic, mut replicas) = (partition.topic, partition.replicas.clone());
         let mut factor = wish.factor.unwrap_or(replicas.len());
         if !wish.onto.is_empty() {
@@ -206,7 +214,7 @@ impl<'a, 'b> Planner<'a, 'b> {
     }
 
     /// Moves one replica if that improves the balance without reducing rack diversity.
-    fn even_out(&mut self, partition: &mut Placed<'a>, round: Round) -> bool {
+    fn even_out(&mut self, partition: &mut PartitionAssignment<'a>, round: Round) -> bool {
         let topic = partition.topic;
         let steps = partition.replicas.iter().filter_map(|from| {
             let mut replicas = partition.replicas.clone();
@@ -239,7 +247,7 @@ impl<'a, 'b> Planner<'a, 'b> {
     }
 
     /// Balances preferred leaders by reordering replicas, which copies no data.
-    fn even_out_leaders(&mut self, partition: &mut Placed<'a>) -> bool {
+    fn even_out_leaders(&mut self, partition: &mut PartitionAssignment<'a>) -> bool {
         let (topic, mut replicas) = (partition.topic, partition.replicas.clone());
         let others = (1..replicas.len()).filter(|at| self.takers.contains(&replicas[*at]));
         let least = others.min_by_key(|at| self.leaders.of(topic, replicas[*at]));

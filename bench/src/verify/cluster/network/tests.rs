@@ -5,7 +5,7 @@ use super::*;
 /// The first frame of a connection between brokers.
 const GREETING: &[u8] = include_bytes!("../../../../../protocol/tests/fixtures/peer_hello.bin");
 
-struct Scene {
+struct Fixture {
     network: Network,
     port: Port,
     proxy: Proxy,
@@ -15,7 +15,7 @@ struct Scene {
     there: Link,
 }
 
-async fn scene() -> Scene {
+async fn scene() -> Fixture {
     let (network, port) = (Network::default(), Port::reserve().unwrap());
     let broker = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
     let proxy = network
@@ -26,7 +26,7 @@ async fn scene() -> Scene {
     let mut called = broker.accept().await.unwrap().0;
     let (from, greeting) = read_greeting(&mut called).await.unwrap();
     assert_eq!(greeting, GREETING);
-    Scene {
+    Fixture {
         network,
         port,
         proxy,
@@ -39,7 +39,7 @@ async fn scene() -> Scene {
 #[tokio::test]
 async fn a_link_that_is_cut_one_way_holds_those_bytes_until_it_is_mended() {
     let mut it = scene().await;
-    it.network.trouble(&[it.there], Trouble::Held);
+    it.network.trouble(&[it.there], LinkFault::Held);
     it.caller.write_u8(1).await.unwrap();
     for _ in 0..10 {
         it.called.write_u8(2).await.unwrap();
@@ -55,11 +55,11 @@ async fn a_link_that_is_cut_one_way_holds_those_bytes_until_it_is_mended() {
 async fn a_slow_link_delays_and_a_closed_one_ends_both_sides() {
     let mut it = scene().await;
     let (began, delay) = (Instant::now(), Duration::from_millis(30));
-    it.network.trouble(&[it.there], Trouble::Delayed(delay));
+    it.network.trouble(&[it.there], LinkFault::Delayed(delay));
     it.caller.write_u8(1).await.unwrap();
     assert_eq!(it.called.read_u8().await.unwrap(), 1);
     assert!(began.elapsed() >= delay);
-    it.network.trouble(&[it.there], Trouble::Closed);
+    it.network.trouble(&[it.there], LinkFault::Closed);
     assert!(it.caller.read_u8().await.is_err());
     assert!(it.called.read_u8().await.is_err());
 }

@@ -24,7 +24,7 @@ type Read = (usize, u64, Number);
 /// | 4, 5 | 4 | nothing, of a commit | yes |
 /// | 6, 7 | 6 | nothing, of a commit | no |
 /// | 8, 9 | 8 | committed | yes |
-struct Story {
+struct Scenario {
     along: Vec<Read>,
     last: Vec<Read>,
     /// Without them, every number of the last pass has its output.
@@ -33,7 +33,7 @@ struct Story {
     missed_output: Option<Number>,
 }
 
-impl Story {
+impl Scenario {
     fn sound() -> Self {
         let reads = [0, 1, 4, 5, 8, 9].map(in_its_place).to_vec();
         Self {
@@ -112,7 +112,7 @@ fn kinds_so_far(history: &History) -> Vec<FaultKind> {
 
 #[test]
 fn a_sound_history_has_no_fault_whichever_way_its_unanswered_commits_went() {
-    let (totals, faults) = Story::sound().judge();
+    let (totals, faults) = Scenario::sound().judge();
     assert_eq!(faults, Faults::default());
     let expected = Totals {
         commits: 2,
@@ -130,7 +130,7 @@ fn a_sound_history_has_no_fault_whichever_way_its_unanswered_commits_went() {
 
 #[test]
 fn an_aborted_read_is_found() {
-    let story = Story::sound().with(in_its_place(3));
+    let story = Scenario::sound().with(in_its_place(3));
     assert_eq!(story.kinds(), [FaultKind::AbortedRead]);
     assert_eq!(
         story.judge().1.told,
@@ -143,21 +143,24 @@ fn an_aborted_read_is_found() {
 
 #[test]
 fn a_lost_write_is_found() {
-    assert_eq!(Story::sound().without(&[8, 9]).kinds(), [FaultKind::Lost]);
+    assert_eq!(
+        Scenario::sound().without(&[8, 9]).kinds(),
+        [FaultKind::Lost]
+    );
 }
 
 #[test]
 fn a_duplicate_is_found() {
-    let story = Story::sound().with((0, 9, 8));
+    let story = Scenario::sound().with((0, 9, 8));
     assert_eq!(story.kinds(), [FaultKind::Duplicate]);
 }
 
 #[test]
 fn a_torn_transaction_is_found_whether_or_not_its_commit_was_answered() {
     for story in [
-        Story::sound().without(&[1]),
-        Story::sound().without(&[4]),
-        Story::sound().with(in_its_place(7)),
+        Scenario::sound().without(&[1]),
+        Scenario::sound().without(&[4]),
+        Scenario::sound().with(in_its_place(7)),
     ] {
         assert_eq!(story.kinds(), [FaultKind::TornTransaction]);
     }
@@ -165,28 +168,28 @@ fn a_torn_transaction_is_found_whether_or_not_its_commit_was_answered() {
 
 #[test]
 fn a_poll_that_goes_back_is_found() {
-    let mut story = Story::sound();
+    let mut story = Scenario::sound();
     story.along.insert(4, in_its_place(4));
     assert_eq!(story.kinds(), [FaultKind::PollWentBack]);
 }
 
 #[test]
 fn an_unanswered_commit_that_was_read_must_stay() {
-    let mut story = Story::sound().without(&[4, 5]);
-    story.along = Story::sound().along;
+    let mut story = Scenario::sound().without(&[4, 5]);
+    story.along = Scenario::sound().along;
     assert_eq!(story.kinds(), [FaultKind::Lost, FaultKind::PollSkipped]);
 }
 
 #[test]
 fn a_poll_that_leaves_out_what_a_later_one_reads_is_found() {
-    let mut story = Story::sound();
+    let mut story = Scenario::sound();
     story.along.retain(|read| read.2 != 4);
     assert_eq!(story.kinds(), [FaultKind::PollSkipped]);
 }
 
 #[test]
 fn a_number_that_is_read_elsewhere_than_it_was_acknowledged_is_found() {
-    let story = Story::sound().without(&[8]).with((0, 9, 8));
+    let story = Scenario::sound().without(&[8]).with((0, 9, 8));
     assert_eq!(story.kinds(), [FaultKind::InconsistentOffsets]);
 }
 
@@ -197,9 +200,9 @@ fn an_output_that_is_missing_doubled_or_of_an_aborted_input_is_found() {
         (vec![0, 1, 4, 5, 4, 8, 9], "4 has a second output"),
         (vec![0, 1, 2, 4, 5, 8, 9], "2 is in no list"),
     ] {
-        let story = Story {
+        let story = Scenario {
             outputs: Some(outputs),
-            ..Story::sound()
+            ..Scenario::sound()
         };
         assert_eq!(story.kinds(), [FaultKind::NotExactlyOnce]);
         let faults = story.judge().1;
@@ -209,9 +212,9 @@ fn an_output_that_is_missing_doubled_or_of_an_aborted_input_is_found() {
 
 #[test]
 fn an_output_that_the_live_reader_missed_is_found() {
-    let story = Story {
+    let story = Scenario {
         missed_output: Some(4),
-        ..Story::sound()
+        ..Scenario::sound()
     };
     assert_eq!(story.kinds(), [FaultKind::NotExactlyOnce]);
     let faults = story.judge().1;

@@ -78,7 +78,7 @@ async fn late_bytes_count_as_delivered_only_when_the_broker_answers_them() {
         broker.shutdown().await.unwrap();
         assert_eq!(rest_of(&mut broker).await, b"");
         assert_eq!(rest_of(&mut client).await, b"");
-        let expected = Late {
+        let expected = DelayedRequestStats {
             held: 1,
             delivered,
             delivered_bytes: 5 * delivered,

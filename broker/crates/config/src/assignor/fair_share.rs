@@ -6,16 +6,20 @@ use super::Partitions;
 
 /// How unassigned partitions go to members that are below their quota.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Deal {
+pub(super) enum Distribution {
     /// One each in turn, which spreads every topic over the members.
-    InTurn,
+    RoundRobin,
     /// Fills one member's quota before the next, which keeps adjacent partitions together.
     InRanges,
 }
 
 /// Distributes `partitions` among members whose previous assignments are `held`. Sizes differ by at
 /// most one, and as few partitions as possible move.
-pub(super) fn share(partitions: Partitions, held: &[Partitions], deal: Deal) -> Vec<Partitions> {
+pub(super) fn share(
+    partitions: Partitions,
+    held: &[Partitions],
+    deal: Distribution,
+) -> Vec<Partitions> {
     let Some(quota) = partitions.len().checked_div(held.len()) else {
         return Vec::new();
     };
@@ -53,8 +57,8 @@ pub(super) fn share(partitions: Partitions, held: &[Partitions], deal: Deal) -> 
         share.insert(partition);
         if share.len() < due {
             match deal {
-                Deal::InTurn => lacking.push_back((share, due)),
-                Deal::InRanges => lacking.push_front((share, due)),
+                Distribution::RoundRobin => lacking.push_back((share, due)),
+                Distribution::InRanges => lacking.push_front((share, due)),
             }
         }
     }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use corelog_protocol::TopicId;
 
-use super::fair_share::{Deal, share};
+use super::fair_share::{Distribution, share};
 use super::{Partitions, Subscriber, partitions_of, within};
 
 pub(super) fn assign(
@@ -25,7 +25,7 @@ pub(super) fn assign(
         let shares = share(
             partitions_of(topic_id, count).collect(),
             &held,
-            Deal::InRanges,
+            Distribution::InRanges,
         );
         for (member, share) in members.into_iter().zip(shares) {
             assigned[member].extend(share);

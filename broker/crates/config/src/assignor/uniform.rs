@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use corelog_protocol::TopicId;
 
-use super::fair_share::{Deal, share};
+use super::fair_share::{Distribution, share};
 use super::{Partitions, Subscriber, mixed, partitions_of};
 
 pub(super) fn assign(
@@ -26,5 +26,5 @@ pub(super) fn assign(
         .iter()
         .map(|subscriber| subscriber.target.clone())
         .collect();
-    share(all, &held, Deal::InTurn)
+    share(all, &held, Distribution::RoundRobin)
 }

@@ -4,21 +4,21 @@ use corelog_metadata::command::{MorePartitions, Outcome, TopicError, TopicSelect
 use corelog_metadata::{MetadataImage, MetadataRecord, TopicImage};
 use corelog_protocol::{ErrorCode, PartitionIndex};
 
-use super::placement::Placement;
+use super::placement::ReplicaPlacer;
 use super::{
-    Decision, Rules, check_cluster_bound, check_topic_bound, find, held_partitions, named_twice,
-    repeated,
+    ControllerConfig, Decision, check_cluster_bound, check_topic_bound, find, named_twice,
+    repeated, total_partitions,
 };
 
 pub(super) fn add_partitions(
-    rules: &Rules,
+    rules: &ControllerConfig,
     image: &MetadataImage,
     topics: &[MorePartitions],
     validate_only: bool,
 ) -> Decision {
     let repeated = repeated(topics.iter().map(|topic| topic.name.as_str()));
-    let mut held = held_partitions(image);
-    let mut placement = Placement::new(image);
+    let mut held = total_partitions(image);
+    let mut placement = ReplicaPlacer::new(image);
     let mut records = Vec::new();
     let outcomes = topics
         .iter()
@@ -43,14 +43,14 @@ pub(super) fn add_partitions(
 
 /// The record that expands `topic`, in a cluster that has `held` partitions.
 fn addition(
-    rules: &Rules,
-    placement: &mut Placement<'_>,
+    rules: &ControllerConfig,
+    placement: &mut ReplicaPlacer<'_>,
     held: usize,
     topic: &TopicImage,
     more: &MorePartitions,
 ) -> Result<MetadataRecord, TopicError> {
     let count = more.count;
-    let refuse = |message| {
+    let reject = |message| {
         Err(TopicError::named(
             &topic.name,
             ErrorCode::InvalidPartitions,
@@ -60,7 +60,7 @@ fn addition(
     // A group maps to a partition by its name and the partition count. Kafka's tool rejects this
     // change, but its broker accepts it, and groups then lose their offsets.
     if topic.internal {
-        return refuse(format!(
+        return reject(format!(
             "topic `{}` is the cluster's own: what it holds is found by the number of its \
              partitions, which does not change",
             topic.name
@@ -68,7 +68,7 @@ fn addition(
     }
     let now = topic.partitions.len() as i32;
     if count <= now {
-        return refuse(format!(
+        return reject(format!(
             "topic `{}` has {now} partitions, {count} would not be more: partitions are added and \
              never taken away",
             topic.name

@@ -11,13 +11,13 @@ use corelog_metadata::{MetadataImage, MetadataRecord, SettingsOwner};
 use corelog_protocol::{BrokerId, ErrorCode};
 use corelog_types::{GroupId, ID_BYTES_MAX};
 
-use super::{Decision, Rules};
+use super::{ControllerConfig, Decision};
 
 /// The limit on the total size of these configs, because every change copies them all.
 const BYTES_MAX: usize = 4 << 20;
 
 pub(super) fn alter_settings(
-    rules: &Rules,
+    rules: &ControllerConfig,
     image: &MetadataImage,
     owners: &[AlterSettings],
     validate_only: bool,
@@ -28,10 +28,10 @@ pub(super) fn alter_settings(
     let mut changed = BTreeMap::new();
     let outcomes = owners.iter().map(|alter| {
         let owner = &alter.owner;
-        let refuse = |code, message| Err(TopicError::named(&owner.to_string(), code, message));
+        let reject = |code, message| Err(TopicError::named(&owner.to_string(), code, message));
         if !named.insert(owner) {
             let message = format!("the request names {owner} twice");
-            return refuse(ErrorCode::InvalidRequest, message);
+            return reject(ErrorCode::InvalidRequest, message);
         }
         let mut settings = image.settings(owner).clone();
         let mut names = BTreeSet::new();
@@ -39,19 +39,19 @@ pub(super) fn alter_settings(
             let name = &change.name;
             if !names.insert(name) {
                 let message = format!("the request sets `{name}` twice");
-                return refuse(ErrorCode::InvalidRequest, message);
+                return reject(ErrorCode::InvalidRequest, message);
             }
             let Some(value) = &change.value else {
                 settings.remove(name);
                 continue;
             };
-            if matches!(owner, SettingsOwner::Broker(_)) && name == MIN_IN_SYNC && image.replicates() {
+            if matches!(owner, SettingsOwner::Broker(_)) && name == MIN_IN_SYNC && image.supports_replication() {
                 let message = format!("`{name}` is the same on all brokers: set it for all of them, or for a topic");
-                return refuse(ErrorCode::InvalidConfig, message);
+                return reject(ErrorCode::InvalidConfig, message);
             }
             match kept(owner, name, value) {
                 Ok(value) => settings.insert(name.clone(), value),
-                Err(error) => return refuse(code(owner, &error), error.to_string()),
+                Err(error) => return reject(code(owner, &error), error.to_string()),
             };
         }
         let before = image.settings(owner);
@@ -60,7 +60,7 @@ pub(super) fn alter_settings(
             let message = format!(
                 "settings of brokers, groups and client metrics take at most {BYTES_MAX} bytes in all: unset some"
             );
-            return refuse(ErrorCode::PolicyViolation, message);
+            return reject(ErrorCode::PolicyViolation, message);
         }
         let is_changed = settings != *before;
         // Later changes in the request are validated on top of this one.
@@ -75,7 +75,7 @@ pub(super) fn alter_settings(
             })
         }) {
             changed.remove(owner);
-            return refuse(code_of_values(owner), message);
+            return reject(code_of_values(owner), message);
         }
         held = then_held;
         if is_changed && !validate_only {
@@ -136,7 +136,7 @@ fn code_of_values(owner: &SettingsOwner) -> ErrorCode {
 /// Checks that the brokers' topic defaults stay consistent, and that a group's timeouts are within
 /// the broker's limits.
 fn check(
-    rules: &Rules,
+    rules: &ControllerConfig,
     owner: &SettingsOwner,
     settings: &Settings,
     check_defaults: impl FnOnce() -> Result<(), Contradiction>,

@@ -33,9 +33,9 @@ impl Availability {
 
 /// The availability of every registered broker, sorted by id.
 #[derive(Clone, Debug)]
-pub(super) struct Brokers(Vec<(BrokerId, Availability)>);
+pub(super) struct BrokerAvailability(Vec<(BrokerId, Availability)>);
 
-impl Brokers {
+impl BrokerAvailability {
     pub(super) fn of(image: &MetadataImage) -> Self {
         let brokers = image.brokers.values();
         Self(brokers.map(|it| (it.id, Availability::of(it))).collect())

@@ -8,14 +8,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use corelog_config::{ListenAddress, Settings};
 use corelog_metadata::{
     BrokerRegistration, DirectoryId, FeatureLevels, Incarnation, LastRun, MetadataImage,
-    MetadataRecord, PartitionImage, RunEnd,
+    MetadataRecord, PartitionImage, ShutdownKind,
 };
 use corelog_protocol::{BrokerId, Durability};
 use serde::{Deserialize, Serialize};
 
-use super::availability::{Availability, Brokers};
-use super::elections::settle_those_of;
-use super::revision::{Revision, revise_all};
+use super::availability::{Availability, BrokerAvailability};
+use super::builder::{PartitionBuilder, update_partitions};
+use super::elections::reconcile_broker;
 use super::unregister::{remedy_for_lost_disk, sole_replicas};
 use crate::canary::{Canary, is_planted};
 
@@ -88,15 +88,15 @@ pub(crate) fn register(
         return Ok(Vec::new());
     }
     check_directory(image, broker.id, broker.directory)?;
-    check_fit(image, &broker)?;
+    check_compatibility(image, &broker)?;
     check_level(image, broker.features)?;
-    let brokers = Brokers::of(image).with(broker.id, Availability::Fenced);
-    let losses = Losses::of(image, &broker, last_run);
+    let brokers = BrokerAvailability::of(image).with(broker.id, Availability::Fenced);
+    let losses = RestartLoss::of(image, &broker, last_run);
     let is_held = |it: &PartitionImage| it.replicas.contains(&broker.id);
-    let records = revise_all(image, is_held, |revision| {
-        losses.take_from(revision);
-        losses.demand_proof(revision);
-        revision.settle(&brokers);
+    let records = update_partitions(image, is_held, |builder| {
+        losses.apply_to(builder);
+        losses.require_verification(builder);
+        builder.reconcile(&brokers);
     });
     Ok(with_registration(image, records, broker, true))
 }
@@ -104,7 +104,7 @@ pub(crate) fn register(
 /// Registers the cluster's only member, unfenced. One record bumps the epochs of all partitions
 /// that it led. Other brokers exist only if the cluster was recovered from one data directory; they
 /// are fenced.
-pub(crate) fn register_alone(
+pub(crate) fn register_standalone(
     image: &MetadataImage,
     broker: BrokerRegistration,
 ) -> Vec<MetadataRecord> {
@@ -114,30 +114,30 @@ pub(crate) fn register_alone(
         id: other.id,
         fenced: true,
     });
-    let losses = Losses::of(image, &broker, None);
+    let losses = RestartLoss::of(image, &broker, None);
     let is_drained = image.brokers.get(&id).is_some_and(|it| it.draining);
-    let alone = Brokers::none().with(id, Availability::of_live(is_drained, false));
+    let alone = BrokerAvailability::none().with(id, Availability::of_live(is_drained, false));
     let mut records = with_registration(image, fenced.collect(), broker, false);
     let is_open = |it: &PartitionImage| it.leader != Some(id) || it.replicas.len() > 1;
-    records.extend(revise_all(image, is_open, |revision| {
-        losses.take_from(revision);
-        revision.settle(&alone);
+    records.extend(update_partitions(image, is_open, |builder| {
+        losses.apply_to(builder);
+        builder.reconcile(&alone);
     }));
     records
 }
 
 /// The data that a broker may have lost since its registered incarnation ran.
-struct Losses {
+struct RestartLoss {
     broker: BrokerId,
     /// How that incarnation ended. `None` if the broker has a new data directory.
-    end: Option<RunEnd>,
+    end: Option<ShutdownKind>,
     /// The data directory has no record of that incarnation, so it may be a stale copy.
     is_run_unknown: bool,
     /// The broker's default for topics without an override.
     durability: Durability,
 }
 
-impl Losses {
+impl RestartLoss {
     fn of(image: &MetadataImage, broker: &BrokerRegistration, last_run: Option<LastRun>) -> Self {
         let before = image.brokers.get(&broker.id);
         let is_same_folder = before
@@ -147,43 +147,43 @@ impl Losses {
             last_run.filter(|run| before.is_some_and(|it| it.incarnation == run.incarnation));
         Self {
             broker: broker.id,
-            end: is_same_folder.then(|| last_run.map_or(RunEnd::PowerLost, |run| run.end)),
+            end: is_same_folder.then(|| last_run.map_or(ShutdownKind::PowerLost, |run| run.end)),
             is_run_unknown: last_run.is_none(),
             durability: image.defaults_with(broker.id, &BTreeMap::new()).durability,
         }
     }
 
-    fn take_from(&self, revision: &mut Revision<'_>) {
-        let topic = revision.topic;
+    fn apply_to(&self, builder: &mut PartitionBuilder<'_>) {
+        let topic = builder.topic;
         let durability = match topic.configs.contains_key("durability") {
             true => topic.config.durability,
             false => self.durability,
         };
-        revision.log_ends.retain(|it| it.broker != self.broker);
+        builder.log_ends.retain(|it| it.broker != self.broker);
         match self.end {
-            None if is_planted(Canary::EmptyDiskStaysInSets) => {}
-            Some(_) if is_planted(Canary::LostTailStaysInSets) => {}
-            None => revision.disown(self.broker),
-            Some(end) if !end.keeps(durability) => revision.doubt(self.broker),
+            None if is_planted(Canary::EmptyDiskStaysElectable) => {}
+            Some(_) if is_planted(Canary::LostTailStaysElectable) => {}
+            None => builder.mark_log_lost(self.broker),
+            Some(end) if !end.keeps(durability) => builder.mark_incomplete(self.broker),
             Some(_) => {}
         }
     }
 
     /// Only a clean shutdown of the registered incarnation proves a replica complete regardless of
     /// disk faults.
-    fn demand_proof(&self, revision: &mut Revision<'_>) {
+    fn require_verification(&self, builder: &mut PartitionBuilder<'_>) {
         let trusts_all = [
             Canary::LogsNotCompared,
-            Canary::LostTailStaysInSets,
-            Canary::EmptyDiskStaysInSets,
+            Canary::LostTailStaysElectable,
+            Canary::EmptyDiskStaysElectable,
         ];
-        if !revision.compares_logs || trusts_all.into_iter().any(is_planted) {
+        if !builder.compares_logs || trusts_all.into_iter().any(is_planted) {
             return;
         }
         if self.is_run_unknown {
-            revision.doubt(self.broker);
-        } else if self.end != Some(RunEnd::Stopped) {
-            revision.mark_unverified(self.broker);
+            builder.mark_incomplete(self.broker);
+        } else if self.end != Some(ShutdownKind::Stopped) {
+            builder.mark_unverified(self.broker);
         }
     }
 }
@@ -196,7 +196,7 @@ pub(crate) fn unfence(image: &MetadataImage, id: BrokerId) -> Vec<MetadataRecord
     };
     let availability = Availability::of_live(broker.draining, broker.stopping);
     let mut records = vec![MetadataRecord::BrokerChanged { id, fenced: false }];
-    records.extend(settle_those_of(image, id, availability));
+    records.extend(reconcile_broker(image, id, availability));
     records
 }
 
@@ -206,7 +206,7 @@ pub(crate) fn fence(image: &MetadataImage, id: BrokerId) -> Vec<MetadataRecord> 
     if !image.is_live(id) {
         return Vec::new();
     }
-    let mut records = settle_those_of(image, id, Availability::Fenced);
+    let mut records = reconcile_broker(image, id, Availability::Fenced);
     records.push(MetadataRecord::BrokerChanged { id, fenced: true });
     records
 }
@@ -254,7 +254,10 @@ pub(crate) fn check_directory(
 
 /// Checks that the broker shares a feature level with each live broker, and that its Kafka node ids
 /// are unique.
-fn check_fit(image: &MetadataImage, broker: &BrokerRegistration) -> Result<(), RegistrationError> {
+fn check_compatibility(
+    image: &MetadataImage,
+    broker: &BrokerRegistration,
+) -> Result<(), RegistrationError> {
     if broker.shards == 0 {
         return Err(RegistrationError::NoShards);
     }

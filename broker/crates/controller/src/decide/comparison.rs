@@ -13,52 +13,52 @@
 //! wins and the partition is marked recovering. Only an operator or
 //! `unclean.leader.election.enable` ends the wait early.
 
-use corelog_metadata::command::{LogOfReplica, Outcome};
+use corelog_metadata::command::{Outcome, ReplicaLogInfo};
 use corelog_metadata::{Incarnation, LogReport, LogSummary, MetadataImage};
 use corelog_protocol::BrokerId;
 
 use super::Decision;
-use super::availability::Brokers;
-use super::revision::{Revision, Revisions};
+use super::availability::BrokerAvailability;
+use super::builder::{PartitionBuilder, PartitionChanges};
 
 pub(super) fn report_logs(
     image: &MetadataImage,
     broker: BrokerId,
     incarnation: Incarnation,
-    logs: &[LogOfReplica],
+    logs: &[ReplicaLogInfo],
 ) -> Decision {
     let registered = image.brokers.get(&broker).map(|it| it.incarnation);
     let is_taken = image.compares_logs() && registered == Some(incarnation);
-    let (brokers, mut revisions) = (Brokers::of(image), Revisions::new(image));
+    let (brokers, mut builders) = (BrokerAvailability::of(image), PartitionChanges::new(image));
     for reported in logs.iter().filter(|_| is_taken) {
-        let Ok(mut revision) = revisions.begin(reported.topic_id, reported.partition) else {
+        let Ok(mut builder) = builders.begin(reported.topic_id, reported.partition) else {
             continue;
         };
-        let is_one_of_several = revision.replicas.len() > 1 && revision.replicas.contains(&broker);
-        if !is_one_of_several || revision.leader_epoch != reported.leader_epoch {
+        let is_one_of_several = builder.replicas.len() > 1 && builder.replicas.contains(&broker);
+        if !is_one_of_several || builder.leader_epoch != reported.leader_epoch {
             continue;
         }
-        if revision.leader == Some(broker) && reported.log.is_none() {
-            revision.depose_unusable_leader(broker);
+        if builder.leader == Some(broker) && reported.log.is_none() {
+            builder.depose_unusable_leader(broker);
         }
-        if revision.leader.is_none() {
+        if builder.leader.is_none() {
             let log = reported.log.clone();
-            revision.log_ends.retain(|it| it.broker != broker);
-            revision.log_ends.push(LogReport { broker, log });
-            revision.settle(&brokers);
-            revisions.keep(&revision);
+            builder.log_ends.retain(|it| it.broker != broker);
+            builder.log_ends.push(LogReport { broker, log });
+            builder.reconcile(&brokers);
+            builders.keep(&builder);
         }
     }
     Decision {
         outcome: Outcome::LogsReported,
-        records: revisions.into_records(),
+        records: builders.into_records(),
     }
 }
 
-impl Revision<'_> {
+impl PartitionBuilder<'_> {
     /// For a broker that crashed, but by the topic's durability should have lost nothing.
     pub(super) fn mark_unverified(&mut self, broker: BrokerId) {
-        if self.holders().any(|it| it == broker) && !self.unverified.contains(&broker) {
+        if self.complete_replicas().any(|it| it == broker) && !self.unverified.contains(&broker) {
             self.unverified.push(broker);
         }
     }
@@ -68,7 +68,7 @@ impl Revision<'_> {
     }
 
     /// Elects a leader if all required log reports have arrived.
-    pub(super) fn elect_by_comparison(&mut self, brokers: &Brokers) {
+    pub(super) fn elect_by_comparison(&mut self, brokers: &BrokerAvailability) {
         assert!(self.compares_logs, "comparison needs feature level 3");
         assert!(self.leader.is_none(), "the partition has no leader");
         let mut live = self.replicas.iter().filter(|it| brokers.is_live(**it));
@@ -83,7 +83,7 @@ impl Revision<'_> {
             && let Some(leader) = best.filter(|it| brokers.is_live(*it))
         {
             self.join(leader);
-            self.lead(Some(leader));
+            self.set_leader(Some(leader));
             self.compared_since = Some(self.leader_epoch);
             return;
         }
@@ -98,7 +98,7 @@ impl Revision<'_> {
             None
         };
         if let Some(leader) = unclean.filter(|it| brokers.is_live(*it)) {
-            self.lead_uncleanly(leader);
+            self.set_unclean_leader(leader);
         }
     }
 
@@ -106,7 +106,7 @@ impl Revision<'_> {
     /// earlier election discarded, so it beats an ELR member only if its log extends that member's.
     pub(super) fn best_log(
         &self,
-        brokers: &Brokers,
+        brokers: &BrokerAvailability,
         is_candidate: impl Fn(BrokerId) -> bool,
     ) -> Option<BrokerId> {
         let candidates = self.replicas.iter().copied().filter(|it| is_candidate(*it));
@@ -129,12 +129,12 @@ impl Revision<'_> {
     /// Takes the partition offline if its leader cannot open its log and is the only complete
     /// replica. The leader stays in the ELR, because a repair or a backup may restore its records.
     fn depose_unusable_leader(&mut self, leader: BrokerId) {
-        if !self.is_only_held_by(leader) {
+        if !self.is_sole_complete_replica(leader) {
             return;
         }
         self.leave(|it| it == leader);
         self.mark_unverified(leader);
-        self.lead(None);
+        self.set_leader(None);
         self.last_known_leader = Some(leader);
     }
 }

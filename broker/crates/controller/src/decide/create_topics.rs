@@ -7,14 +7,15 @@ use corelog_metadata::topic_name::{check_name, collision_key, may_collide};
 use corelog_metadata::{MetadataImage, MetadataRecord, OFFSETS_TOPIC, is_internal};
 use corelog_protocol::{ErrorCode, TopicId};
 
-use super::placement::Placement;
+use super::placement::ReplicaPlacer;
 use super::topic_configs::{check_agreement, explicit_configs};
 use super::{
-    Decision, Rules, check_cluster_bound, check_topic_bound, held_partitions, named_twice, repeated,
+    ControllerConfig, Decision, check_cluster_bound, check_topic_bound, named_twice, repeated,
+    total_partitions,
 };
 
 pub(super) fn create_topics(
-    rules: &Rules,
+    rules: &ControllerConfig,
     image: &MetadataImage,
     topics: &[NewTopic],
     validate_only: bool,
@@ -33,18 +34,18 @@ pub(super) fn create_topics(
 
 /// The topics that one command creates, checked against the image and against each other.
 struct Creation<'a> {
-    rules: &'a Rules,
+    rules: &'a ControllerConfig,
     image: &'a MetadataImage,
     named_twice: HashSet<&'a str>,
     /// Topic names that contain `.` or `_`, by `collision_key`.
     collisions: HashMap<String, String>,
     partitions: usize,
-    placement: Placement<'a>,
+    placement: ReplicaPlacer<'a>,
     records: Vec<MetadataRecord>,
 }
 
 impl<'a> Creation<'a> {
-    fn new(rules: &'a Rules, image: &'a MetadataImage, topics: &'a [NewTopic]) -> Self {
+    fn new(rules: &'a ControllerConfig, image: &'a MetadataImage, topics: &'a [NewTopic]) -> Self {
         let collisions = image
             .topics_by_id()
             .filter(|topic| may_collide(&topic.name))
@@ -55,8 +56,8 @@ impl<'a> Creation<'a> {
             image,
             named_twice: repeated(topics.iter().map(|topic| topic.name.as_str())),
             collisions,
-            partitions: held_partitions(image),
-            placement: Placement::new(image),
+            partitions: total_partitions(image),
+            placement: ReplicaPlacer::new(image),
             records: Vec::new(),
         }
     }
@@ -67,21 +68,21 @@ impl<'a> Creation<'a> {
         validate_only: bool,
         new_id: &mut dyn FnMut() -> TopicId,
     ) -> Result<CreatedTopic, TopicError> {
-        let refuse = |code, message| Err(TopicError::named(&topic.name, code, message));
+        let reject = |code, message| Err(TopicError::named(&topic.name, code, message));
         if self.named_twice.contains(topic.name.as_str()) {
             return Err(named_twice(&topic.name));
         }
         if let Err(message) = check_name(&topic.name) {
-            return refuse(ErrorCode::InvalidTopicException, message);
+            return reject(ErrorCode::InvalidTopicException, message);
         }
         if self.image.topic(&topic.name).is_some() {
-            return refuse(
+            return reject(
                 ErrorCode::TopicAlreadyExists,
                 format!("topic `{}` exists", topic.name),
             );
         }
         if let Some(other) = self.collisions.get(&collision_key(&topic.name)) {
-            return refuse(
+            return reject(
                 ErrorCode::InvalidTopicException,
                 format!(
                     "topic `{}` collides with topic `{other}`: metrics do not tell `.` from `_`",
@@ -120,7 +121,7 @@ impl<'a> Creation<'a> {
             if topic.name == OFFSETS_TOPIC {
                 // Must precede the topic's record, in case a crash leaves only a prefix of the
                 // records.
-                self.records.push(MetadataRecord::GroupsLieAsInKafka);
+                self.records.push(MetadataRecord::KafkaGroupPartitioning);
             }
             self.records.push(MetadataRecord::TopicCreated {
                 id: created.id,

@@ -7,8 +7,8 @@
 use corelog_metadata::{MetadataImage, MetadataRecord, PartitionImage};
 use corelog_protocol::BrokerId;
 
-use super::availability::Brokers;
-use super::revision::revise_all;
+use super::availability::BrokerAvailability;
+use super::builder::update_partitions;
 
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct Demotion {
@@ -21,7 +21,7 @@ pub(crate) struct Demotion {
 }
 
 pub(crate) fn demote(image: &MetadataImage, demotion: &Demotion) -> Vec<MetadataRecord> {
-    let (brokers, demoted) = (Brokers::of(image), demotion.broker);
+    let (brokers, demoted) = (BrokerAvailability::of(image), demotion.broker);
     let successor_of = |partition: &PartitionImage| {
         // A replica that is draining or being removed would transfer the leadership back.
         let can_lead = |it: &BrokerId| {
@@ -34,14 +34,14 @@ pub(crate) fn demote(image: &MetadataImage, demotion: &Demotion) -> Vec<Metadata
         brokers.best(partition.replicas.iter().copied().filter(can_lead))
     };
     let can_move = |it: &PartitionImage| it.leader == Some(demoted) && successor_of(it).is_some();
-    revise_all(image, can_move, |revision| {
-        revision.successor = successor_of(revision);
+    update_partitions(image, can_move, |builder| {
+        builder.successor = successor_of(builder);
         if demotion.is_forced {
-            let successor = revision.successor.take();
-            revision.lead(successor);
+            let successor = builder.successor.take();
+            builder.set_leader(successor);
             // Otherwise the new leader would wait `replica.lag.time.max.ms` for the demoted broker.
-            revision.leave(|it| it == demoted);
-            revision.settle(&brokers);
+            builder.leave(|it| it == demoted);
+            builder.reconcile(&brokers);
         }
     })
 }

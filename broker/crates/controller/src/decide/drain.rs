@@ -7,11 +7,11 @@ use corelog_metadata::command::{Drain, Drained, Outcome, TopicError};
 use corelog_metadata::{MetadataImage, MetadataRecord, PartitionImage, Replicas};
 use corelog_protocol::{BrokerId, ErrorCode};
 
-use super::availability::{Availability, Brokers};
+use super::availability::{Availability, BrokerAvailability};
+use super::builder::{PartitionBuilder, update_partitions};
 use super::features::check_replication;
-use super::placement::Placement;
-use super::revision::{Revision, revise_all};
-use super::{Decision, PartitionsInWords};
+use super::placement::ReplicaPlacer;
+use super::{Decision, PartitionList};
 
 pub(super) fn drain(image: &MetadataImage, id: BrokerId, drain: Drain) -> Decision {
     let (records, outcome) = match decide(image, id, drain) {
@@ -46,37 +46,37 @@ fn decide(
             return Err((ErrorCode::StaleBrokerEpoch, message));
         }
     };
-    let mut brokers = Brokers::of(image);
+    let mut brokers = BrokerAvailability::of(image);
     if !broker.fenced {
         brokers = brokers.with(id, Availability::of_live(draining, stopping));
     }
-    let mut placement = (drain == Drain::Replicas).then(|| Placement::new(image));
-    let (mut drained, mut unplaced) = (Drained::default(), PartitionsInWords::default());
+    let mut placement = (drain == Drain::Replicas).then(|| ReplicaPlacer::new(image));
+    let (mut drained, mut unplaced) = (Drained::default(), PartitionList::default());
     let is_held = |it: &PartitionImage| it.replicas.contains(&id);
-    let changes = revise_all(image, is_held, |revision| {
+    let changes = update_partitions(image, is_held, |builder| {
         if let Some(placement) = &mut placement {
-            match target_without(revision, id, placement) {
+            match target_without(builder, id, placement) {
                 Some(target) => {
-                    revision.aim_at(&target);
+                    builder.start_reassignment(&target);
                     drained.replicas += 1;
                 }
-                None => unplaced.add(revision.topic),
+                None => unplaced.add(builder.topic),
             }
         }
-        revision.settle(&brokers);
+        builder.reconcile(&brokers);
         if drain != Drain::Undo {
-            note(&mut drained, revision, id);
+            note(&mut drained, builder, id);
         }
     });
-    if let Some(partitions) = unplaced.words() {
+    if let Some(partitions) = unplaced.summary() {
         let message = format!(
             "no other broker that serves could take the replica of {partitions}: add a broker, or give them fewer \
              replicas with `corelog topic reassign`"
         );
         return Err((ErrorCode::InvalidReplicationFactor, message));
     }
-    let is_news = (draining, stopping) != (broker.draining, broker.stopping);
-    let record = is_news.then_some(MetadataRecord::BrokerDrained {
+    let has_changed = (draining, stopping) != (broker.draining, broker.stopping);
+    let record = has_changed.then_some(MetadataRecord::BrokerDrained {
         id,
         draining,
         stopping,
@@ -87,32 +87,32 @@ fn decide(
 /// The target replicas with broker `id` replaced; `None` if there is no replacement. Internal
 /// topics accept fewer replicas, because they grow back automatically.
 pub(super) fn target_without(
-    revision: &Revision<'_>,
+    builder: &PartitionBuilder<'_>,
     id: BrokerId,
-    placement: &mut Placement<'_>,
+    placement: &mut ReplicaPlacer<'_>,
 ) -> Option<Replicas> {
-    let mut target: Replicas = revision.target().collect();
+    let mut target: Replicas = builder.target().collect();
     let Some(at) = target.iter().position(|it| *it == id) else {
         return Some(target);
     };
     target.remove(at);
-    match placement.another(revision.topic, &target, &[id]) {
+    match placement.another(builder.topic, &target, &[id]) {
         Some(another) => target.insert(at, another),
-        None if revision.topic.internal && !target.is_empty() => {}
+        None if builder.topic.internal && !target.is_empty() => {}
         None => return None,
     }
     Some(target)
 }
 
-fn note(drained: &mut Drained, revision: &Revision<'_>, id: BrokerId) {
-    let leads = revision.leader == Some(id);
-    let in_sync = &revision.in_sync_replicas;
-    if leads && revision.successor.is_some() {
+fn note(drained: &mut Drained, builder: &PartitionBuilder<'_>, id: BrokerId) {
+    let leads = builder.leader == Some(id);
+    let in_sync = &builder.in_sync_replicas;
+    if leads && builder.successor.is_some() {
         drained.leaders += 1;
     }
     if leads && in_sync.len() == 1 {
-        drained.stranded.push(revision.name());
-    } else if in_sync.contains(&id) && in_sync.len() <= revision.minimum() && in_sync.len() > 1 {
-        drained.below_minimum.push(revision.name());
+        drained.stranded.push(builder.name());
+    } else if in_sync.contains(&id) && in_sync.len() <= builder.minimum() && in_sync.len() > 1 {
+        drained.below_minimum.push(builder.name());
     }
 }

@@ -17,38 +17,42 @@
 use corelog_metadata::{MetadataImage, MetadataRecord, PartitionImage};
 use corelog_protocol::{BrokerId, LeaderEpoch};
 
-use super::availability::{Availability, Brokers};
-use super::revision::{Revision, revise_all};
+use super::availability::{Availability, BrokerAvailability};
+use super::builder::{PartitionBuilder, update_partitions};
 
 /// The changes to a broker's partitions when it enters `availability`.
-pub(super) fn settle_those_of(
+pub(super) fn reconcile_broker(
     image: &MetadataImage,
     broker: BrokerId,
     availability: Availability,
 ) -> Vec<MetadataRecord> {
-    let brokers = Brokers::of(image).with(broker, availability);
+    let brokers = BrokerAvailability::of(image).with(broker, availability);
     let is_held = |it: &PartitionImage| it.replicas.contains(&broker);
-    revise_all(image, is_held, |it| it.settle(&brokers))
+    update_partitions(image, is_held, |it| it.reconcile(&brokers))
 }
 
 /// Reconciles all replicated partitions after a config change, which may allow an unclean election
 /// or complete a reassignment.
-pub(super) fn settle_all(image: &MetadataImage) -> Vec<MetadataRecord> {
-    let brokers = Brokers::of(image);
-    revise_all(image, |it| it.replicas.len() > 1, |it| it.settle(&brokers))
+pub(super) fn reconcile_all(image: &MetadataImage) -> Vec<MetadataRecord> {
+    let brokers = BrokerAvailability::of(image);
+    update_partitions(
+        image,
+        |it| it.replicas.len() > 1,
+        |it| it.reconcile(&brokers),
+    )
 }
 
 /// A single-replica partition has no follower to wait for, so it stops recovering once the brokers
 /// have seen that state.
-pub(crate) fn end_lone_recoveries(image: &MetadataImage) -> Vec<MetadataRecord> {
+pub(crate) fn end_single_replica_recoveries(image: &MetadataImage) -> Vec<MetadataRecord> {
     let is_over = |it: &PartitionImage| {
         it.recovering_since.is_some() && it.replicas.len() == 1 && it.leader.is_some()
     };
-    revise_all(image, is_over, |it| it.recovering_since = None)
+    update_partitions(image, is_over, |it| it.recovering_since = None)
 }
 
-impl Revision<'_> {
-    pub(super) fn settle(&mut self, brokers: &Brokers) {
+impl PartitionBuilder<'_> {
+    pub(super) fn reconcile(&mut self, brokers: &BrokerAvailability) {
         if self.replicas.len() > 1 {
             self.leave(|it| !brokers.is_live(it));
             if !self
@@ -60,13 +64,20 @@ impl Revision<'_> {
             self.end_reassignment();
         }
         if let [only] = self.replicas[..] {
-            return self.settle_alone(only, brokers);
+            return self.reconcile_single_replica(only, brokers);
         }
-        self.let_stopping_go(brokers);
+        self.shrink_isr_for_shutdown(brokers);
         self.successor = self.wanted_successor(brokers);
-        debug_assert!(self.successor.is_none_or(|it| self.in_sync_replicas.contains(&it)), "the successor is in the ISR");
-        debug_assert!(self.successor.is_none_or(|it| self.leader != Some(it)), "the successor is not the leader");
-        self.drop_overtaken_replicas();
+        debug_assert!(
+            self.successor
+                .is_none_or(|it| self.in_sync_replicas.contains(&it)),
+            "the successor is in the ISR"
+        );
+        debug_assert!(
+            self.successor.is_none_or(|it| self.leader != Some(it)),
+            "the successor is not the leader"
+        );
+        self.clear_stale_elr();
         if self.in_sync_replicas.len() == self.replicas.len() {
             self.recovering_since = None;
             self.compared_since = None;
@@ -75,11 +86,12 @@ impl Revision<'_> {
 
     /// A partition's only replica is authoritative, whatever it has lost. If it is the last of
     /// several and was in neither ISR nor ELR, this is an unclean election.
-    fn settle_alone(&mut self, only: BrokerId, brokers: &Brokers) {
+    fn reconcile_single_replica(&mut self, only: BrokerId, brokers: &BrokerAvailability) {
         let leader = brokers.is_live(only).then_some(only);
-        let is_unclean = self.had_several_replicas() && self.holders().all(|it| it != only);
+        let is_unclean =
+            self.had_several_replicas() && self.complete_replicas().all(|it| it != only);
         if self.leader != leader || is_unclean {
-            self.lead(leader);
+            self.set_leader(leader);
         }
         if is_unclean {
             self.recovering_since = Some(self.leader_epoch);
@@ -89,12 +101,12 @@ impl Revision<'_> {
             leader_epoch: self.leader_epoch,
             partition_epoch: self.partition_epoch,
             recovering_since: self.recovering_since,
-            is_handed_over: self.is_handed_over,
+            is_leader_transferred: self.is_leader_transferred,
             ..PartitionImage::on(&[only])
         };
     }
 
-    fn elect(&mut self, brokers: &Brokers) {
+    fn elect(&mut self, brokers: &BrokerAvailability) {
         let among = |set: &[BrokerId]| {
             brokers.best(self.replicas.iter().copied().filter(|it| set.contains(it)))
         };
@@ -102,10 +114,10 @@ impl Revision<'_> {
         verified.retain(|it| !self.unverified.contains(it));
         if let Some(leader) = among(&self.in_sync_replicas).or_else(|| among(&verified)) {
             self.join(leader);
-            return self.lead(Some(leader));
+            return self.set_leader(Some(leader));
         }
         if let Some(before) = self.leader {
-            self.lead(None);
+            self.set_leader(None);
             self.last_known_leader = Some(before);
         }
         if self.compares_logs {
@@ -120,13 +132,13 @@ impl Revision<'_> {
             false => last_known.filter(|_| self.eligible.is_empty()),
         };
         if let Some(leader) = unclean {
-            self.lead_uncleanly(leader);
+            self.set_unclean_leader(leader);
         }
     }
 
     /// The live replica with the best reported log. Without reports, guesses: the last known leader
     /// first, and replicas being added last, since they have only begun to copy.
-    pub(super) fn best_unclean(&self, brokers: &Brokers) -> Option<BrokerId> {
+    pub(super) fn best_unclean(&self, brokers: &BrokerAvailability) -> Option<BrokerId> {
         let can_lead = |it: BrokerId| brokers.is_live(it) && !self.has_unusable_log(it);
         let guess = self.replicas.iter().copied().filter(|it| can_lead(*it));
         let guess = guess.min_by_key(|it| {
@@ -137,10 +149,10 @@ impl Revision<'_> {
     }
 
     /// Bumps the leader epoch, even if the leader stays the same.
-    pub(super) fn lead(&mut self, leader: Option<BrokerId>) {
+    pub(super) fn set_leader(&mut self, leader: Option<BrokerId>) {
         self.leader = leader;
         self.leader_epoch = LeaderEpoch::new(self.leader_epoch.get().saturating_add(1));
-        self.is_handed_over = false;
+        self.is_leader_transferred = false;
         self.log_ends.clear();
         if leader.is_some() {
             self.last_known_leader = None;
@@ -148,8 +160,8 @@ impl Revision<'_> {
     }
 
     /// Records that `leader` lacks are lost, so no other replica stays in the ISR or ELR.
-    pub(super) fn lead_uncleanly(&mut self, leader: BrokerId) {
-        self.lead(Some(leader));
+    pub(super) fn set_unclean_leader(&mut self, leader: BrokerId) {
+        self.set_leader(Some(leader));
         self.in_sync_replicas = [leader][..].into();
         self.eligible.clear();
         self.last_known_eligible.clear();
@@ -159,23 +171,23 @@ impl Revision<'_> {
     /// The target of a leader transfer, if any. A leader that is draining or reassigned away must
     /// transfer. A transfer to the preferred leader happens only on request, and stays pending for
     /// as long as it is possible.
-    fn wanted_successor(&self, brokers: &Brokers) -> Option<BrokerId> {
+    fn wanted_successor(&self, brokers: &BrokerAvailability) -> Option<BrokerId> {
         let leader = self.leader?;
         let others = self.replicas.iter().copied();
         let others = others.filter(|it| *it != leader && self.in_sync_replicas.contains(it));
         if self.removing.contains(&leader) && self.has_reached_target() {
-            let heir = brokers.best(others.filter(|it| !self.removing.contains(it)));
-            return heir.filter(|it| brokers.get(*it) < Availability::Stopping);
+            let best_replica = brokers.best(others.filter(|it| !self.removing.contains(it)));
+            return best_replica.filter(|it| brokers.get(*it) < Availability::Stopping);
         }
-        let relief = brokers.best(others);
-        let relief = relief.filter(|it| brokers.get(*it) < brokers.get(leader));
-        relief.or(self
+        let replacement = brokers.best(others);
+        let replacement = replacement.filter(|it| brokers.get(*it) < brokers.get(leader));
+        replacement.or(self
             .successor
             .filter(|it| self.preferred(brokers) == Some(*it)))
     }
 
     /// The preferred leader, if it is not leading but could.
-    pub(super) fn preferred(&self, brokers: &Brokers) -> Option<BrokerId> {
+    pub(super) fn preferred(&self, brokers: &BrokerAvailability) -> Option<BrokerId> {
         self.replicas.first().copied().filter(|first| {
             self.leader != Some(*first)
                 && self.in_sync_replicas.contains(first)

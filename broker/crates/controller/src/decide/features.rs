@@ -8,7 +8,7 @@ use super::Decision;
 
 /// Rejects `what`, naming the remedy, unless the feature level allows replication.
 pub(super) fn check_replication(image: &MetadataImage, what: &str) -> Result<(), String> {
-    match image.replicates() {
+    match image.supports_replication() {
         true => Ok(()),
         false => Err(format!(
             "{what} needs feature level {REPLICATION_LEVEL}, and the cluster is at {}: when all nodes run this \
@@ -28,11 +28,11 @@ pub(crate) fn finalize(
     let level = level.unwrap_or(FeatureLevels::OWN.highest);
     let checked = check(image, level, members);
     let rises = checked.is_ok() && level > image.feature_level;
-    let refusal =
-        |words| TopicError::named("feature level", ErrorCode::InvalidUpdateVersion, words);
+    let rejection =
+        |summary| TopicError::named("feature level", ErrorCode::InvalidUpdateVersion, summary);
     Decision {
         records: Vec::from_iter(rises.then_some(MetadataRecord::FeatureLevelRaised { level })),
-        outcome: Outcome::Finalize(checked.map(|()| level).map_err(refusal)),
+        outcome: Outcome::Finalize(checked.map(|()| level).map_err(rejection)),
     }
 }
 

@@ -6,51 +6,51 @@
 //! that leaves without joining the ELR stays in the last known ELR while the ISR has fewer than two
 //! members.
 
-use corelog_metadata::command::{InSyncProposal, Outcome, SeenPartition};
+use corelog_metadata::command::{IsrProposal, Outcome, PartitionEpochs};
 use corelog_metadata::{Incarnation, MetadataImage, Replicas};
 use corelog_protocol::{BrokerId, ErrorCode, PartitionIndex, TopicId};
 
 use super::Decision;
-use super::availability::{Availability, Brokers};
-use super::revision::{Revision, Revisions};
+use super::availability::{Availability, BrokerAvailability};
+use super::builder::{PartitionBuilder, PartitionChanges};
 
-pub(super) fn change_in_sync(image: &MetadataImage, proposals: &[InSyncProposal]) -> Decision {
-    let (brokers, mut revisions) = (Brokers::of(image), Revisions::new(image));
+pub(super) fn change_in_sync(image: &MetadataImage, proposals: &[IsrProposal]) -> Decision {
+    let (brokers, mut builders) = (BrokerAvailability::of(image), PartitionChanges::new(image));
     let outcomes = proposals.iter().map(|proposal| {
-        let mut revision = as_seen(&mut revisions, proposal.seen)?;
+        let mut builder = check_epochs(&mut builders, proposal.seen)?;
         let mut outcome = Ok(());
         for &(broker, broker_epoch) in &proposal.joining {
-            match revision.replicas.contains(&broker) && image.may_join(broker, broker_epoch) {
-                true => revision.join(broker),
+            match builder.replicas.contains(&broker) && image.may_join_isr(broker, broker_epoch) {
+                true => builder.join(broker),
                 false => outcome = Err(ErrorCode::IneligibleReplica),
             }
         }
-        let leader = revision.leader;
-        revision.leave(|it| Some(it) != leader && proposal.leaving.contains(&it));
+        let leader = builder.leader;
+        builder.leave(|it| Some(it) != leader && proposal.leaving.contains(&it));
         // Always bump the partition epoch. A late duplicate of a rejected proposal must not succeed
         // after the leader has stopped waiting for that follower.
-        revision.touch();
-        revision.settle(&brokers);
-        revisions.keep(&revision);
+        builder.touch();
+        builder.reconcile(&brokers);
+        builders.keep(&builder);
         outcome
     });
     Decision {
         outcome: Outcome::ChangeInSync(outcomes.collect()),
-        records: revisions.into_records(),
+        records: builders.into_records(),
     }
 }
 
 /// Starts a change to the partition, if it has a leader and both epochs match `seen`.
-pub(super) fn as_seen<'a>(
-    revisions: &mut Revisions<'a>,
-    seen: SeenPartition,
-) -> Result<Revision<'a>, ErrorCode> {
-    let revision = revisions.begin(seen.topic_id, seen.partition)?;
-    if revision.leader.is_none() || revision.leader_epoch != seen.leader_epoch {
+pub(super) fn check_epochs<'a>(
+    builders: &mut PartitionChanges<'a>,
+    seen: PartitionEpochs,
+) -> Result<PartitionBuilder<'a>, ErrorCode> {
+    let builder = builders.begin(seen.topic_id, seen.partition)?;
+    if builder.leader.is_none() || builder.leader_epoch != seen.leader_epoch {
         return Err(ErrorCode::FencedLeaderEpoch);
     }
-    match revision.partition_epoch == seen.partition_epoch {
-        true => Ok(revision),
+    match builder.partition_epoch == seen.partition_epoch {
+        true => Ok(builder),
         false => Err(ErrorCode::InvalidUpdateVersion),
     }
 }
@@ -62,40 +62,40 @@ pub(super) fn replica_damaged(
     partitions: &[(TopicId, PartitionIndex)],
 ) -> Decision {
     let registered = image.brokers.get(&broker).map(|it| it.incarnation);
-    let brokers = Brokers::of(image).with(broker, Availability::Fenced);
-    let mut revisions = Revisions::new(image);
+    let brokers = BrokerAvailability::of(image).with(broker, Availability::Fenced);
+    let mut builders = PartitionChanges::new(image);
     let outcomes = partitions.iter().map(|&(topic_id, index)| {
         if registered != Some(incarnation) {
             return Err(ErrorCode::StaleBrokerEpoch);
         }
-        let mut revision = revisions.begin(topic_id, index)?;
-        if !revision.replicas.contains(&broker) {
+        let mut builder = builders.begin(topic_id, index)?;
+        if !builder.replicas.contains(&broker) {
             return Ok(());
         }
         // A replica that is being added is never elected automatically.
-        let heir = revision.best_unclean(&brokers);
-        let may_lose = revision.topic.config.unclean_leader_election_enable
-            && heir.is_some_and(|it| !revision.adding.contains(&it));
-        if revision.is_only_held_by(broker) && !may_lose {
+        let best_replica = builder.best_unclean(&brokers);
+        let may_lose = builder.topic.config.unclean_leader_election_enable
+            && best_replica.is_some_and(|it| !builder.adding.contains(&it));
+        if builder.is_sole_complete_replica(broker) && !may_lose {
             return Err(ErrorCode::EligibleLeadersNotAvailable);
         }
-        revision.disown(broker);
+        builder.mark_log_lost(broker);
         // Bump the leader epoch: the leader may be about to propose this replica for the ISR, based
         // on its old log.
-        if let Some(leader) = revision.leader {
-            revision.lead(Some(leader));
+        if let Some(leader) = builder.leader {
+            builder.set_leader(Some(leader));
         }
-        revision.settle(&brokers);
-        revisions.keep(&revision);
+        builder.reconcile(&brokers);
+        builders.keep(&builder);
         Ok(())
     });
     Decision {
         outcome: Outcome::ReplicaDamaged(outcomes.collect()),
-        records: revisions.into_records(),
+        records: builders.into_records(),
     }
 }
 
-impl Revision<'_> {
+impl PartitionBuilder<'_> {
     pub(super) fn minimum(&self) -> usize {
         self.topic.min_in_sync(self)
     }
@@ -121,7 +121,7 @@ impl Revision<'_> {
 
     /// Clears the ELR once the ISR reaches min ISR, and the last known ELR once it also has two
     /// members.
-    pub(super) fn drop_overtaken_replicas(&mut self) {
+    pub(super) fn clear_stale_elr(&mut self) {
         if self.in_sync_replicas.len() >= self.minimum() {
             let overtaken = std::mem::take(&mut self.eligible);
             self.note_last_known_eligible(&overtaken);
@@ -141,7 +141,7 @@ impl Revision<'_> {
 
     /// Removes followers in controlled shutdown from the ISR while they still respond, so that no
     /// produce waits for them. A follower needed for min ISR stays.
-    pub(super) fn let_stopping_go(&mut self, brokers: &Brokers) {
+    pub(super) fn shrink_isr_for_shutdown(&mut self, brokers: &BrokerAvailability) {
         while self.in_sync_replicas.len() > self.minimum() {
             let goes = |it: &BrokerId| {
                 self.leader != Some(*it) && brokers.get(*it) == Availability::Stopping
@@ -156,11 +156,11 @@ impl Revision<'_> {
 
     /// Removes a replica that may have lost the end of its log from the ISR and ELR. Either the
     /// topic's durability allows the loss, or its data directory is a stale copy.
-    pub(super) fn doubt(&mut self, broker: BrokerId) {
-        if self.holders().any(|it| it == broker) {
+    pub(super) fn mark_incomplete(&mut self, broker: BrokerId) {
+        if self.complete_replicas().any(|it| it == broker) {
             self.note_last_known_eligible(&[broker]);
         }
-        if self.is_only_held_by(broker) {
+        if self.is_sole_complete_replica(broker) {
             self.last_known_leader.get_or_insert(broker);
         }
         self.in_sync_replicas.retain(|it| *it != broker);
@@ -168,22 +168,22 @@ impl Revision<'_> {
     }
 
     /// Removes a replica whose log is missing or unusable from all election candidates.
-    pub(super) fn disown(&mut self, broker: BrokerId) {
-        self.doubt(broker);
+    pub(super) fn mark_log_lost(&mut self, broker: BrokerId) {
+        self.mark_incomplete(broker);
         self.last_known_leader.take_if(|it| *it == broker);
         self.last_known_eligible.retain(|it| *it != broker);
         if let Some(report) = self.log_ends.iter_mut().find(|it| it.broker == broker) {
             report.log = None;
         }
         if self.leader == Some(broker) {
-            self.lead(None);
+            self.set_leader(None);
         }
     }
 
     /// Without this replica, only an unclean election gives the partition a leader.
-    pub(super) fn is_only_held_by(&self, broker: BrokerId) -> bool {
-        match self.holders().next() {
-            Some(_) => self.holders().all(|it| it == broker),
+    pub(super) fn is_sole_complete_replica(&self, broker: BrokerId) -> bool {
+        match self.complete_replicas().next() {
+            Some(_) => self.complete_replicas().all(|it| it == broker),
             None => self.last_known_leader == Some(broker),
         }
     }

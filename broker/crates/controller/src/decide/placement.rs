@@ -18,11 +18,11 @@ use corelog_metadata::{BrokerRegistration, MetadataImage, PartitionImage, Replic
 use corelog_protocol::{BrokerId, ErrorCode, TopicId};
 
 use super::availability::Availability;
-use super::brokers_in_words;
 use super::features::check_replication;
+use super::format_brokers;
 
 /// Places the replicas of one command, tracking the load that it adds.
-pub(super) struct Placement<'a> {
+pub(super) struct ReplicaPlacer<'a> {
     image: &'a MetadataImage,
     /// All registered brokers, sorted by id.
     brokers: Vec<Candidate<'a>>,
@@ -30,7 +30,7 @@ pub(super) struct Placement<'a> {
     topic: Option<TopicId>,
     /// How many new partitions of the topic have each (leader, second replica) pair, by index in
     /// `brokers`.
-    seconds: BTreeMap<(usize, usize), usize>,
+    second_replica_counts: BTreeMap<(usize, usize), usize>,
 }
 
 struct Candidate<'a> {
@@ -54,7 +54,7 @@ impl Load {
     }
 }
 
-impl<'a> Placement<'a> {
+impl<'a> ReplicaPlacer<'a> {
     pub(super) fn new(image: &'a MetadataImage) -> Self {
         let brokers = image.brokers.values().map(|broker| Candidate {
             broker,
@@ -66,7 +66,7 @@ impl<'a> Placement<'a> {
             image,
             brokers: brokers.collect(),
             topic: None,
-            seconds: BTreeMap::new(),
+            second_replica_counts: BTreeMap::new(),
         };
         // With one broker, the load does not affect placement.
         if placement.brokers.len() > 1 {
@@ -127,8 +127,8 @@ impl<'a> Placement<'a> {
         if !replicas.iter().any(|it| self.image.is_live(*it)) {
             return Err(format!(
                 "a partition is assigned only to brokers that are not live, {}: choose among {}",
-                brokers_in_words(replicas.iter().copied()),
-                brokers_in_words(self.image.live_brokers().map(|it| it.id)),
+                format_brokers(replicas.iter().copied()),
+                format_brokers(self.image.live_brokers().map(|it| it.id)),
             ));
         }
         match replicas.len() {
@@ -164,7 +164,7 @@ impl<'a> Placement<'a> {
         beside: &[BrokerId],
         except: &[BrokerId],
     ) -> Option<BrokerId> {
-        self.turn_to(topic);
+        self.select_topic(topic);
         let beside: Vec<_> = beside.iter().filter_map(|it| self.position(*it)).collect();
         let at = self.next_follower(&beside, |it| {
             it.availability == Availability::Serving && !except.contains(&it.broker.id)
@@ -174,8 +174,8 @@ impl<'a> Placement<'a> {
 
     /// Picks the broker for a partition that restarts empty with one replica. Requires a live
     /// broker.
-    pub(super) fn new_home(&mut self, topic: &TopicImage) -> BrokerId {
-        self.turn_to(topic);
+    pub(super) fn place_single_replica(&mut self, topic: &TopicImage) -> BrokerId {
+        self.select_topic(topic);
         let at = self.next_leader();
         self.take(at, true)
     }
@@ -217,7 +217,10 @@ impl<'a> Placement<'a> {
             let leader = replicas[0];
             replicas[1..]
                 .sort_by_key(|at| (self.brokers[*at].availability, self.as_second(leader, *at)));
-            *self.seconds.entry((leader, replicas[1])).or_default() += 1;
+            *self
+                .second_replica_counts
+                .entry((leader, replicas[1]))
+                .or_default() += 1;
         }
         partitions.sort_by_key(|replicas| runs.iter().position(|at| *at == replicas[0]));
         let ids = |replicas: Vec<usize>| {
@@ -270,7 +273,10 @@ impl<'a> Placement<'a> {
     }
 
     fn as_second(&self, leader: usize, follower: usize) -> usize {
-        self.seconds.get(&(leader, follower)).copied().unwrap_or(0)
+        self.second_replica_counts
+            .get(&(leader, follower))
+            .copied()
+            .unwrap_or(0)
     }
 
     fn take(&mut self, at: usize, leads: bool) -> BrokerId {
@@ -280,7 +286,7 @@ impl<'a> Placement<'a> {
         candidate.broker.id
     }
 
-    fn turn_to(&mut self, topic: &TopicImage) {
+    fn select_topic(&mut self, topic: &TopicImage) {
         if self.topic != Some(topic.id) {
             self.begin_topic(Some(topic.id), &topic.partitions);
         }
@@ -288,7 +294,7 @@ impl<'a> Placement<'a> {
 
     fn begin_topic(&mut self, id: Option<TopicId>, held: &[PartitionImage]) {
         self.topic = id;
-        self.seconds.clear();
+        self.second_replica_counts.clear();
         for candidate in &mut self.brokers {
             candidate.of_topic = Load::default();
         }
@@ -317,7 +323,7 @@ impl<'a> Placement<'a> {
 
 /// Rejects an empty replica list, unregistered brokers and duplicates.
 pub(super) fn check_replicas(image: &MetadataImage, replicas: &[BrokerId]) -> Result<(), String> {
-    let registered = || brokers_in_words(image.brokers.keys().copied());
+    let registered = || format_brokers(image.brokers.keys().copied());
     if replicas.is_empty() {
         return Err(format!(
             "a partition is assigned to no broker: choose among {}",

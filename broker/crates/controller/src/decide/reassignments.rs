@@ -8,51 +8,54 @@ use corelog_metadata::{
 };
 use corelog_protocol::{BrokerId, ErrorCode};
 
-use super::availability::{Availability, Brokers};
+use super::availability::{Availability, BrokerAvailability};
+use super::builder::{PartitionBuilder, PartitionChanges};
 use super::features::check_replication;
-use super::placement::{Placement, check_replicas};
-use super::revision::{Revision, Revisions};
-use super::{Decision, Rules, brokers_in_words};
+use super::placement::{ReplicaPlacer, check_replicas};
+use super::{ControllerConfig, Decision, format_brokers};
 
 pub(super) fn reassign(
     image: &MetadataImage,
     partitions: &[Reassignment],
     may_change_factor: bool,
 ) -> Decision {
-    let (brokers, mut revisions) = (Brokers::of(image), Revisions::new(image));
+    let (brokers, mut builders) = (BrokerAvailability::of(image), PartitionChanges::new(image));
     let outcomes = partitions.iter().map(|asked| {
-        let mut revision = revisions.begin_named(&asked.partition)?;
+        let mut builder = builders.begin_named(&asked.partition)?;
         let target = match &asked.replicas {
-            Some(target) => checked(image, &revision, target, may_change_factor)?,
-            None => original(&revision)?,
+            Some(target) => checked(image, &builder, target, may_change_factor)?,
+            None => original(&builder)?,
         };
-        let before = revision.replicas.clone();
-        let warnings = warnings(&revision, &target, &brokers);
-        revision.aim_at(&target);
+        let before = builder.replicas.clone();
+        let warnings = warnings(&builder, &target, &brokers);
+        builder.start_reassignment(&target);
         let reassigned = Reassigned {
             adding: without(&target, &before).collect(),
             removing: without(&before, &target).collect(),
             warnings,
         };
-        revision.settle(&brokers);
-        revisions.keep(&revision);
+        builder.reconcile(&brokers);
+        builders.keep(&builder);
         Ok(reassigned)
     });
     Decision {
         outcome: Outcome::Reassign(outcomes.collect()),
-        records: revisions.into_records(),
+        records: builders.into_records(),
     }
 }
 
 /// Internal topics are created with at most one replica per broker. Adds the missing replicas as
 /// more brokers become available.
-pub(crate) fn grow_internal_topics(rules: &Rules, image: &MetadataImage) -> Vec<MetadataRecord> {
+pub(crate) fn grow_internal_topics(
+    rules: &ControllerConfig,
+    image: &MetadataImage,
+) -> Vec<MetadataRecord> {
     let topics = [OFFSETS_TOPIC, TRANSACTIONS_TOPIC].map(|name| image.topic(name));
-    if !image.replicates() || topics.iter().all(Option::is_none) {
+    if !image.supports_replication() || topics.iter().all(Option::is_none) {
         return Vec::new();
     }
-    let (brokers, mut revisions) = (Brokers::of(image), Revisions::new(image));
-    let mut placement = Placement::new(image);
+    let (brokers, mut builders) = (BrokerAvailability::of(image), PartitionChanges::new(image));
+    let mut placement = ReplicaPlacer::new(image);
     for topic in topics.into_iter().flatten() {
         let wanted = rules.replication_factor(&topic.name);
         for (index, partition) in topic.indexed_partitions() {
@@ -64,56 +67,60 @@ pub(crate) fn grow_internal_topics(rules: &Rules, image: &MetadataImage) -> Vec<
                 target.push(another);
             }
             if target.len() > had {
-                let mut revision = Revision::new(image, topic, index, partition);
-                revision.aim_at(&target);
-                revision.settle(&brokers);
-                revisions.keep(&revision);
+                let mut builder = PartitionBuilder::new(image, topic, index, partition);
+                builder.start_reassignment(&target);
+                builder.reconcile(&brokers);
+                builders.keep(&builder);
             }
         }
     }
-    revisions.into_records()
+    builders.into_records()
 }
 
 fn checked(
     image: &MetadataImage,
-    revision: &Revision<'_>,
+    builder: &PartitionBuilder<'_>,
     target: &[BrokerId],
     may_change_factor: bool,
 ) -> Result<Replicas, TopicError> {
-    let invalid = |message| revision.refusal(ErrorCode::InvalidReplicaAssignment, message);
+    let invalid = |message| builder.rejection(ErrorCode::InvalidReplicaAssignment, message);
     check_replicas(image, target).map_err(invalid)?;
-    if *target != *revision.replicas {
+    if *target != *builder.replicas {
         check_replication(image, "moving a replica").map_err(invalid)?;
     }
-    let (had, wanted) = (revision.target().count(), target.len());
+    let (had, wanted) = (builder.target().count(), target.len());
     if had != wanted && !may_change_factor {
         let message = format!(
             "{} has {had} replicas, and the request does not allow another number: name {had}, not {wanted}",
-            revision.name()
+            builder.name()
         );
-        return Err(revision.refusal(ErrorCode::InvalidReplicationFactor, message));
+        return Err(builder.rejection(ErrorCode::InvalidReplicationFactor, message));
     }
     Ok(target.into())
 }
 
 /// The replicas from before the reassignment.
-fn original(revision: &Revision<'_>) -> Result<Replicas, TopicError> {
-    if !revision.is_reassigned() {
-        let message = format!("{} is not being reassigned", revision.name());
-        return Err(revision.refusal(ErrorCode::NoReassignmentInProgress, message));
+fn original(builder: &PartitionBuilder<'_>) -> Result<Replicas, TopicError> {
+    if !builder.is_reassigning() {
+        let message = format!("{} is not being reassigned", builder.name());
+        return Err(builder.rejection(ErrorCode::NoReassignmentInProgress, message));
     }
-    Ok(without(&revision.replicas, &revision.adding).collect())
+    Ok(without(&builder.replicas, &builder.adding).collect())
 }
 
-fn warnings(revision: &Revision<'_>, target: &[BrokerId], brokers: &Brokers) -> Vec<String> {
-    let (name, mut warnings) = (revision.name(), Vec::new());
-    let new: Replicas = without(target, &revision.replicas).collect();
+fn warnings(
+    builder: &PartitionBuilder<'_>,
+    target: &[BrokerId],
+    brokers: &BrokerAvailability,
+) -> Vec<String> {
+    let (name, mut warnings) = (builder.name(), Vec::new());
+    let new: Replicas = without(target, &builder.replicas).collect();
     let that_are = |availability| {
         let found = new.iter().copied();
         let mut found = found
             .filter(move |it| brokers.get(*it) == availability)
             .peekable();
-        found.peek().is_some().then(|| brokers_in_words(found))
+        found.peek().is_some().then(|| format_brokers(found))
     };
     if let Some(fenced) = that_are(Availability::Fenced) {
         warnings.push(format!(
@@ -123,19 +130,19 @@ fn warnings(revision: &Revision<'_>, target: &[BrokerId], brokers: &Brokers) -> 
     if let Some(drained) = that_are(Availability::Draining) {
         warnings.push(format!("{name} moves to {drained} in spite of a drain"));
     }
-    if revision.leader.is_none() && !new.is_empty() {
+    if builder.leader.is_none() && !new.is_empty() {
         warnings.push(format!(
             "{name} has no leader: nothing is copied until it has one"
         ));
     }
-    let (had, wanted) = (revision.replication_factor(), target.len());
+    let (had, wanted) = (builder.replication_factor(), target.len());
     if wanted < had {
         warnings.push(match wanted {
             1 => format!("{name} goes from {had} replicas to one: its records are lost with that broker's disk"),
             _ => format!("{name} goes from {had} replicas to {wanted}: fewer copies hold what is acknowledged"),
         });
     }
-    if wanted != had && revision.topic.needs_all_of(wanted) {
+    if wanted != had && builder.topic.min_isr_requires_all(wanted) {
         warnings.push(format!(
             "`min.insync.replicas` asks for all {wanted} replicas of {name}: one stopped broker stops its acks=all \
              produces"
@@ -148,13 +155,13 @@ fn without<'a>(all: &'a [BrokerId], others: &'a [BrokerId]) -> impl Iterator<Ite
     all.iter().copied().filter(|it| !others.contains(it))
 }
 
-impl Revision<'_> {
+impl PartitionBuilder<'_> {
     /// Replaces any reassignment in progress. Replicas that it had added and that are not in
     /// `target` are dropped at once, unless an election may need them.
-    pub(super) fn aim_at(&mut self, target: &[BrokerId]) {
+    pub(super) fn start_reassignment(&mut self, target: &[BrokerId]) {
         let stays = |it: &BrokerId| {
             !self.adding.contains(it)
-                || self.holders().any(|holder| holder == *it)
+                || self.complete_replicas().any(|holder| holder == *it)
                 || self.last_known_leader == Some(*it)
         };
         let removing: Replicas = without(&self.replicas, target).filter(stays).collect();
@@ -177,7 +184,7 @@ impl Revision<'_> {
 
     pub(super) fn end_reassignment(&mut self) {
         let leader_stays = self.leader.is_some_and(|it| !self.removing.contains(&it));
-        if self.is_reassigned() && leader_stays && self.has_reached_target() {
+        if self.is_reassigning() && leader_stays && self.has_reached_target() {
             let target = self.target().collect();
             self.adding.clear();
             self.assign(target);
@@ -203,7 +210,7 @@ impl Revision<'_> {
         self.log_ends.retain(|it| replicas.contains(&it.broker));
         self.replicas = replicas;
         if let Some(leader) = self.leader.filter(|_| has_lost_one) {
-            self.lead(Some(leader));
+            self.set_leader(Some(leader));
         }
     }
 }

@@ -4,10 +4,10 @@ mod brokers;
 mod comparison;
 mod elections;
 mod features;
+mod fixture;
 mod moves;
 mod placement;
 mod random;
-mod rig;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,12 +23,12 @@ use corelog_protocol::{BrokerId, LeaderEpoch};
 use super::topic_configs::check_internal;
 use super::*;
 
-fn rules() -> Rules {
-    Rules {
+fn rules() -> ControllerConfig {
+    ControllerConfig {
         num_partitions: 3,
         topic_partitions_max: 100,
         partitions_max: 150,
-        ..Rules::from(&BrokerConfig::default())
+        ..ControllerConfig::from(&BrokerConfig::default())
     }
 }
 
@@ -77,7 +77,7 @@ fn topic(name: &str) -> NewTopic {
     }
 }
 
-fn refusal<T: std::fmt::Debug>(outcome: &Result<T, TopicError>) -> (ErrorCode, &str) {
+fn rejection<T: std::fmt::Debug>(outcome: &Result<T, TopicError>) -> (ErrorCode, &str) {
     let error = outcome.as_ref().unwrap_err();
     (error.code, &error.message)
 }
@@ -132,7 +132,7 @@ fn a_topics_settings_are_checked_and_stored_in_kafkas_spelling() {
     assert_eq!(described.source, ValueSource::Topic);
 
     let (_, outcomes) = create(&image, &[with(&[("segment.bytes", "1")])]);
-    let (code, message) = refusal(&outcomes[0]);
+    let (code, message) = rejection(&outcomes[0]);
     assert_eq!(code, ErrorCode::InvalidConfig);
     assert_eq!(
         message,
@@ -140,7 +140,7 @@ fn a_topics_settings_are_checked_and_stored_in_kafkas_spelling() {
     );
     let (_, outcomes) = create(&image, &[with(&[("segment.size", "1")])]);
     assert_eq!(
-        refusal(&outcomes[0]),
+        rejection(&outcomes[0]),
         (
             ErrorCode::InvalidConfig,
             "`segment.size` is not a topic setting; did you mean `segment.ms`?"
@@ -148,11 +148,11 @@ fn a_topics_settings_are_checked_and_stored_in_kafkas_spelling() {
     );
     let twice = with(&[("segment.ms", "1"), ("segment.ms", "1")]);
     let (_, outcomes) = create(&image, &[twice]);
-    assert_eq!(refusal(&outcomes[0]).0, ErrorCode::InvalidRequest);
+    assert_eq!(rejection(&outcomes[0]).0, ErrorCode::InvalidRequest);
 }
 
 #[test]
-fn one_refused_topic_does_not_stop_the_others() {
+fn one_rejected_topic_does_not_stop_the_others() {
     let image = image_of_brokers(&[1]);
     let (image, _) = create(&image, &[topic("taken"), topic("a.b")]);
     let many = |partitions| NewTopic {
@@ -171,31 +171,31 @@ fn one_refused_topic_does_not_stop_the_others() {
         ],
     );
     assert_eq!(
-        refusal(&outcomes[0]),
+        rejection(&outcomes[0]),
         (ErrorCode::TopicAlreadyExists, "topic `taken` exists")
     );
-    assert_eq!(refusal(&outcomes[1]).0, ErrorCode::InvalidTopicException);
+    assert_eq!(rejection(&outcomes[1]).0, ErrorCode::InvalidTopicException);
     assert_eq!(
-        refusal(&outcomes[2]),
+        rejection(&outcomes[2]),
         (
             ErrorCode::InvalidTopicException,
             "topic `a_b` collides with topic `a.b`: metrics do not tell `.` from `_`"
         )
     );
     assert!(outcomes[3].is_ok());
-    assert_eq!(refusal(&outcomes[4]).0, ErrorCode::InvalidRequest);
-    assert_eq!(refusal(&outcomes[5]).0, ErrorCode::InvalidRequest);
+    assert_eq!(rejection(&outcomes[4]).0, ErrorCode::InvalidRequest);
+    assert_eq!(rejection(&outcomes[5]).0, ErrorCode::InvalidRequest);
     assert_eq!(next.topics().len(), 3);
 
     for partitions in [0, -1, 101, i32::MAX] {
         let (_, outcomes) = create(&image, &[many(partitions)]);
-        let (code, message) = refusal(&outcomes[0]);
+        let (code, message) = rejection(&outcomes[0]);
         assert_eq!(code, ErrorCode::InvalidPartitions);
         assert!(message.contains("1 to 100"), "{message}");
     }
     let (_, outcomes) = create(&image, &[topic("x.y"), topic("x_y")]);
     assert!(outcomes[0].is_ok());
-    assert_eq!(refusal(&outcomes[1]).0, ErrorCode::InvalidTopicException);
+    assert_eq!(rejection(&outcomes[1]).0, ErrorCode::InvalidTopicException);
 }
 
 #[test]
@@ -207,11 +207,11 @@ fn the_cluster_holds_a_bounded_number_of_partitions() {
     };
     let (next, outcomes) = create(&image, &[of("a", 100), of("b", 51), of("c", 50)]);
     assert!(outcomes[0].is_ok() && outcomes[2].is_ok());
-    let (code, message) = refusal(&outcomes[1]);
+    let (code, message) = rejection(&outcomes[1]);
     assert_eq!(code, ErrorCode::PolicyViolation);
     assert!(message.contains("`partitions.max` (150)"), "{message}");
     let (_, outcomes) = create(&next, &[of("d", 1)]);
-    assert_eq!(refusal(&outcomes[0]).0, ErrorCode::PolicyViolation);
+    assert_eq!(rejection(&outcomes[0]).0, ErrorCode::PolicyViolation);
 }
 
 #[test]
@@ -222,7 +222,7 @@ fn a_replication_factor_needs_the_brokers_and_the_feature_level() {
     };
     let (_, outcomes) = create(&image_of_brokers(&[1, 2, 3]), &[replicated(3)]);
     assert_eq!(
-        refusal(&outcomes[0]),
+        rejection(&outcomes[0]),
         (
             ErrorCode::InvalidReplicationFactor,
             "replication factor 3 needs feature level 2, and the cluster is at 1: when all nodes run this version, \
@@ -231,12 +231,15 @@ fn a_replication_factor_needs_the_brokers_and_the_feature_level() {
     );
     let (_, outcomes) = create(&image_of_brokers(&[1, 2]), &[replicated(3)]);
     assert!(
-        refusal(&outcomes[0])
+        rejection(&outcomes[0])
             .1
             .ends_with("add brokers, or ask for 2")
     );
     let (_, outcomes) = create(&image_of_brokers(&[7]), &[replicated(0)]);
-    assert_eq!(refusal(&outcomes[0]).0, ErrorCode::InvalidReplicationFactor);
+    assert_eq!(
+        rejection(&outcomes[0]).0,
+        ErrorCode::InvalidReplicationFactor
+    );
 }
 
 #[test]
@@ -275,12 +278,12 @@ fn topics_are_deleted_by_name_or_id() {
     };
     assert_eq!(outcomes[0].as_ref().unwrap().id, a);
     assert_eq!(outcomes[1].as_ref().unwrap().name, "b");
-    assert_eq!(refusal(&outcomes[2]).0, ErrorCode::InvalidRequest);
+    assert_eq!(rejection(&outcomes[2]).0, ErrorCode::InvalidRequest);
     assert_eq!(
-        refusal(&outcomes[3]),
+        rejection(&outcomes[3]),
         (ErrorCode::UnknownTopicOrPartition, "there is no topic `c`")
     );
-    assert_eq!(refusal(&outcomes[4]).0, ErrorCode::UnknownTopicId);
+    assert_eq!(rejection(&outcomes[4]).0, ErrorCode::UnknownTopicId);
     assert_eq!(next.topics().len(), 0);
     assert!(next.is_deleted(a) && next.is_deleted(b));
 
@@ -344,7 +347,7 @@ fn settings_are_altered_one_by_one() {
         ),
     ] {
         let (same, outcome) = run(&next, &alter(changes, false));
-        assert_eq!(refusal(&result(outcome)).0, code);
+        assert_eq!(rejection(&result(outcome)).0, code);
         assert_eq!(same, next);
     }
     let elsewhere = Command::AlterTopicConfigs {
@@ -356,7 +359,7 @@ fn settings_are_altered_one_by_one() {
     };
     let (_, outcome) = run(&next, &elsewhere);
     assert_eq!(
-        refusal(&result(outcome)).0,
+        rejection(&result(outcome)).0,
         ErrorCode::UnknownTopicOrPartition
     );
 }
@@ -414,7 +417,7 @@ fn a_topic_gets_the_partitions_that_it_lacks() {
 }
 
 #[test]
-fn partitions_are_added_topic_by_topic_or_refused_with_kafkas_errors() {
+fn partitions_are_added_topic_by_topic_or_rejected_with_kafkas_errors() {
     let (image, _) = create(
         &image_of_brokers(&[1]),
         &[topic("a"), topic("b"), topic("c"), topic("d")],
@@ -424,27 +427,27 @@ fn partitions_are_added_topic_by_topic_or_refused_with_kafkas_errors() {
         &[("a", 3), ("b", 2), ("c", 4), ("d", 5), ("d", 6), ("e", 1)],
     );
     assert_eq!(
-        refusal(&outcomes[0]),
+        rejection(&outcomes[0]),
         (
             ErrorCode::InvalidPartitions,
             "topic `a` has 3 partitions, 3 would not be more: partitions are added and never taken \
              away"
         )
     );
-    let (code, message) = refusal(&outcomes[1]);
+    let (code, message) = rejection(&outcomes[1]);
     assert_eq!(code, ErrorCode::InvalidPartitions);
     assert!(message.contains("has 3 partitions, 2 would"), "{message}");
     assert!(outcomes[2].is_ok());
     assert_eq!(
-        refusal(&outcomes[3]),
+        rejection(&outcomes[3]),
         (
             ErrorCode::InvalidRequest,
             "the request names topic `d` twice"
         )
     );
-    assert_eq!(refusal(&outcomes[4]).0, ErrorCode::InvalidRequest);
+    assert_eq!(rejection(&outcomes[4]).0, ErrorCode::InvalidRequest);
     assert_eq!(
-        refusal(&outcomes[5]),
+        rejection(&outcomes[5]),
         (ErrorCode::UnknownTopicOrPartition, "there is no topic `e`")
     );
     let counts: Vec<usize> = next.topics().map(|topic| topic.partitions.len()).collect();
@@ -452,7 +455,7 @@ fn partitions_are_added_topic_by_topic_or_refused_with_kafkas_errors() {
 
     for count in [0, -1, i32::MIN] {
         let (same, outcomes) = more(&image, &[("a", count)]);
-        assert_eq!(refusal(&outcomes[0]).0, ErrorCode::InvalidPartitions);
+        assert_eq!(rejection(&outcomes[0]).0, ErrorCode::InvalidPartitions);
         assert_eq!(same, image);
     }
 }
@@ -462,7 +465,7 @@ fn added_partitions_are_bounded_as_created_ones_are() {
     let (image, _) = create(&image_of_brokers(&[1]), &[topic("a"), topic("b")]);
     for count in [101, i32::MAX] {
         let (_, outcomes) = more(&image, &[("a", count)]);
-        let (code, message) = refusal(&outcomes[0]);
+        let (code, message) = rejection(&outcomes[0]);
         assert_eq!(code, ErrorCode::InvalidPartitions);
         assert!(message.contains("1 to 100"), "{message}");
     }
@@ -470,7 +473,7 @@ fn added_partitions_are_bounded_as_created_ones_are() {
     let (next, outcomes) = more(&image, &[("a", 100), ("b", 51)]);
     assert!(outcomes[0].is_ok());
     assert_eq!(
-        refusal(&outcomes[1]),
+        rejection(&outcomes[1]),
         (
             ErrorCode::PolicyViolation,
             "48 partitions more would exceed `partitions.max` (150): the cluster holds 103"
@@ -495,7 +498,7 @@ fn the_clusters_own_topics_keep_their_number_of_partitions() {
     };
     let image = image.apply(&[own]).unwrap();
     let (same, outcomes) = more(&image, &[("__consumer_offsets", 50)]);
-    let (code, message) = refusal(&outcomes[0]);
+    let (code, message) = rejection(&outcomes[0]);
     assert_eq!(code, ErrorCode::InvalidPartitions);
     assert!(message.contains("`__consumer_offsets`"), "{message}");
     assert_eq!(same, image);
@@ -512,7 +515,7 @@ fn the_topic_of_transactions_stays_and_stays_durable() {
     assert!(check_internal(own, &alter("segment.ms", "60000")).is_ok());
     for (name, value) in [("durability", "written"), ("cleanup.policy", "delete")] {
         let checked = check_internal(own, &alter(name, value));
-        assert_eq!(refusal(&checked).0, ErrorCode::InvalidTopicException);
+        assert_eq!(rejection(&checked).0, ErrorCode::InvalidTopicException);
     }
     let by_name = TopicSelector::Name(TRANSACTIONS_TOPIC.to_owned());
     assert_eq!(delete_topics(&image, &[by_name]).records, []);
@@ -531,12 +534,12 @@ fn validating_more_partitions_checks_all_and_adds_none() {
         panic!("{outcome:?}");
     };
     assert_eq!(outcomes[0], Ok("a".to_owned()));
-    assert_eq!(refusal(&outcomes[1]).0, ErrorCode::PolicyViolation);
+    assert_eq!(rejection(&outcomes[1]).0, ErrorCode::PolicyViolation);
 }
 
 /// A conflict that an older version accepted stays, and does not block changes to other configs.
 #[test]
-fn settings_that_exclude_each_other_are_refused_when_one_of_them_is_set() {
+fn settings_that_exclude_each_other_are_rejected_when_one_of_them_is_set() {
     let image = image_of_brokers(&[1]);
     let orders = |configs: &[(&str, &str)]| NewTopic {
         configs: configs
@@ -550,7 +553,7 @@ fn settings_that_exclude_each_other_are_refused_when_one_of_them_is_set() {
         ("max.compaction.lag.ms", "1000"),
     ];
     let (_, outcomes) = create(&image, &[orders(&lags)]);
-    let (code, message) = refusal(&outcomes[0]);
+    let (code, message) = rejection(&outcomes[0]);
     assert_eq!(code, ErrorCode::InvalidConfig);
     assert!(message.contains("`min.compaction.lag.ms`"), "{message}");
 
@@ -569,7 +572,7 @@ fn settings_that_exclude_each_other_are_refused_when_one_of_them_is_set() {
     };
     let (image, _) = create(&image, &[orders(&[("min.compaction.lag.ms", "2000")])]);
     let (same, outcome) = alter(&image, &[("max.compaction.lag.ms", Some("1000"))]);
-    assert_eq!(refusal(&outcome).0, ErrorCode::InvalidConfig);
+    assert_eq!(rejection(&outcome).0, ErrorCode::InvalidConfig);
     assert_eq!(same, image);
     let both = [
         ("max.compaction.lag.ms", Some("1000")),
@@ -698,7 +701,7 @@ fn settings_of_brokers_groups_and_client_metrics_are_altered() {
 }
 
 #[test]
-fn defaults_of_brokers_must_agree_and_take_little_room() {
+fn defaults_of_brokers_must_agree_and_take_little_space() {
     const LEAST: &str = "log.cleaner.min.compaction.lag.ms";
     const MOST: &str = "log.cleaner.max.compaction.lag.ms";
     let image = image_of_brokers(&[1]);

@@ -51,7 +51,7 @@ fn a_command_is_answered_when_every_shard_has_applied_it() {
     run(1, 2, async |controller, _| {
         let (mut command, offset) = committed(controller).await;
         controller.note_applied(ShardId::new(0), offset);
-        sleep(PATIENCE * 2).await;
+        sleep(CONTROLLER_TIMEOUT * 2).await;
         let early = (&mut command).now_or_never();
         assert!(early.is_none(), "shard 1 does not know the topic yet");
         controller.note_applied(ShardId::new(1), offset);
@@ -65,12 +65,12 @@ fn commands_that_wait_together_see_each_other_and_share_an_entry() {
     for seed in 0..20 {
         run(seed, 1, async |controller, _| {
             controller.note_applied(ShardId::new(0), i64::MAX);
-            let before = controller.own_view().committed;
+            let before = controller.local_view().committed;
             let names = (0..100).map(|number| format!("topic-{}", number % 50));
             let outcomes = join_all(names.map(|name| controller.execute(create(&name)))).await;
             let created = outcomes.into_iter().map(is_created);
             assert_eq!(created.filter(|it| *it).count(), 50, "seed {seed}");
-            assert_eq!(controller.own_view().committed, before + 1, "seed {seed}");
+            assert_eq!(controller.local_view().committed, before + 1, "seed {seed}");
             controller.close().await.unwrap();
         });
     }
@@ -92,9 +92,9 @@ fn the_late_registration_of_a_start_that_has_died_leaves_the_next_start_register
         };
         let (dead, next) = (start(), start());
         for _ in 0..2 {
-            controller.enrol(next.clone()).await.unwrap();
+            controller.handle_register(next.clone()).await.unwrap();
         }
-        let refusal = controller.enrol(dead).await.unwrap_err();
+        let refusal = controller.handle_register(dead).await.unwrap_err();
         assert!(refusal.code().is_retriable(), "{refusal}");
         assert_eq!(registered(), next.registration.incarnation);
         controller.close().await.unwrap();
@@ -126,7 +126,7 @@ fn a_failed_disk_is_reported_as_a_storage_error() {
 }
 
 #[test]
-fn a_refused_command_writes_nothing_and_waits_for_nobody() {
+fn a_rejected_command_writes_nothing_and_waits_for_nobody() {
     run(5, 1, async |controller, disk| {
         controller.note_applied(ShardId::new(0), controller.image().offset);
         let before = disk.counters();

@@ -12,9 +12,9 @@ use corelog_peer::Peers;
 use corelog_runtime::{Storage, now};
 use futures_util::future::LocalBoxFuture;
 
-use super::{EnterError, Node, Waiting};
+use super::{JoinError, Node, StartupWait};
+use crate::bootstrap::ProbedNode;
 use crate::catch_up::Membership;
-use crate::forming::Asked;
 use crate::member::Controller;
 use crate::store::{EmptyStore, MetadataStore};
 
@@ -24,7 +24,7 @@ impl Node {
     pub fn catch_up<'a>(
         self: &'a Rc<Self>,
         storage: &'a Storage,
-    ) -> LocalBoxFuture<'a, Result<Controller, EnterError>> {
+    ) -> LocalBoxFuture<'a, Result<Controller, JoinError>> {
         Box::pin(async move {
             loop {
                 let controller = self.controller().expect("the node has entered");
@@ -37,9 +37,9 @@ impl Node {
                 controller.close().await?;
                 let empty = self.replacement(storage, "the cluster has replaced this copy of it");
                 let cluster_id = self.cluster_id.borrow().clone();
-                let asking = Peers::new(&self.own.config);
-                let store = self.form(&asking, empty, cluster_id).await?;
-                self.take_part(store, asking).await?;
+                let probe_client = Peers::new(&self.own.config);
+                let store = self.form(&probe_client, empty, cluster_id).await?;
+                self.start_quorum(store, probe_client).await?;
             }
         })
     }
@@ -62,16 +62,16 @@ impl Node {
     /// voters run in the quorum.
     pub(super) async fn outdated_sole_voter(
         &self,
-        asking: &Peers,
+        probe_client: &Peers,
         store: &MetadataStore,
-        mut asked: Vec<Asked>,
+        mut probed: Vec<ProbedNode>,
     ) -> Option<String> {
         let members = store.newest_members();
         if members.sole_voter() != Some(store.node()) {
             return None;
         }
         let last = store.entries().last().map(|it| it.id).or(store.state().id);
-        let is_ahead = |it: &&Asked| {
+        let is_ahead = |it: &&ProbedNode| {
             let cluster = it.answer.as_ref().ok().and_then(|it| it.cluster.as_ref());
             let cluster = cluster.filter(|it| it.id == store.cluster_id());
             cluster.is_some_and(|it| {
@@ -82,27 +82,27 @@ impl Node {
         };
         // A new cluster waits for all listed nodes anyway.
         let is_forming = store.image().brokers.is_empty();
-        let is_awaited = |it: &&Asked| {
+        let is_awaited = |it: &&ProbedNode| {
             let is_member = members.nodes.values().any(|node| node.broker == it.broker);
             it.answer.is_err() && (is_forming || is_member)
         };
-        let (began, mut waiting) = (now(), Waiting::new(&self.own));
+        let (began, mut waiting) = (now(), StartupWait::new(&self.own));
         loop {
-            if let Some(Asked { broker, .. }) = asked.iter().find(is_ahead) {
+            if let Some(ProbedNode { broker, .. }) = probed.iter().find(is_ahead) {
                 return Some(format!("it is older than that of node {broker}"));
             }
-            let Asked {
+            let ProbedNode {
                 broker, address, ..
-            } = asked.iter().find(is_awaited)?;
+            } = probed.iter().find(is_awaited)?;
             if began.elapsed() >= self.own.config.controller_quorum_restart_timeout {
                 return None;
             }
-            let words = format!(
+            let message = format!(
                 "waiting for node {broker} at {address}, which may have newer metadata, for \
                  `controller.quorum.restart.timeout.ms` at most"
             );
-            waiting.pause(words).await;
-            asked = self.ask_others(asking).await;
+            waiting.pause(message).await;
+            probed = self.probe_peers(probe_client).await;
         }
     }
 }

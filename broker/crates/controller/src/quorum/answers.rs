@@ -14,7 +14,8 @@ use openraft::raft::{
 use openraft::rt::Mutex;
 
 use super::calls::{
-    Answer, Append, Appended, AskVote, Envelope, HandOver, Refusal, SnapshotPiece, Voted,
+    Answer, AppendEntries, AppendResult, Envelope, RequestVote, RpcError, SnapshotChunk,
+    TransferLeader, VoteResult,
 };
 use super::engine::Lock;
 use super::node::Node;
@@ -39,11 +40,11 @@ pub(super) struct Inbox {
     defaults: BrokerDefaults,
     /// Also serializes the leader's requests. While a snapshot waits behind an earlier request's
     /// writes, openraft would try to apply the entries that it replaces.
-    arriving: Lock<Option<Arriving>>,
+    arriving: Lock<Option<PartialSnapshot>>,
 }
 
 /// The snapshot chunks received so far.
-struct Arriving {
+struct PartialSnapshot {
     checksum: u32,
     bytes: Vec<u8>,
 }
@@ -58,30 +59,30 @@ impl Inbox {
 impl Node {
     pub(super) async fn answer(&self, request: Request) -> Reply {
         match request.kind {
-            Append::KIND => {
+            AppendEntries::KIND => {
                 request
-                    .answer::<Append>(async |it| self.append(it).await)
+                    .answer::<AppendEntries>(async |it| self.append(it).await)
                     .await
             }
-            AskVote::KIND => {
+            RequestVote::KIND => {
                 request
-                    .answer::<AskVote>(async |it| self.vote(it).await)
+                    .answer::<RequestVote>(async |it| self.vote(it).await)
                     .await
             }
-            SnapshotPiece::KIND => {
-                let take = async |it| self.take_piece(it).await;
-                request.answer::<SnapshotPiece>(take).await
+            SnapshotChunk::KIND => {
+                let take = async |it| self.receive_chunk(it).await;
+                request.answer::<SnapshotChunk>(take).await
             }
-            HandOver::KIND => {
+            TransferLeader::KIND => {
                 request
-                    .answer::<HandOver>(async |it| self.take_over(it).await)
+                    .answer::<TransferLeader>(async |it| self.handle_transfer(it).await)
                     .await
             }
             _ => request.unknown(),
         }
     }
 
-    async fn append(&self, call: Append) -> Answer<Appended> {
+    async fn append(&self, call: AppendEntries) -> Answer<AppendResult> {
         self.check_leader(&call.envelope, call.vote)?;
         let mut last = call.after;
         check_id(last, call.vote)?;
@@ -90,7 +91,7 @@ impl Node {
             let follows = entry.id.index == last.map_or(0, |id| id.index + 1);
             require(follows && Some(entry.id) > last, "entries out of order")?;
             if let EntryKind::Members(members) = &entry.kind {
-                require(members::are_sound(members), "voters that are no members")?;
+                require(members::are_valid(members), "voters that are no members")?;
             }
             last = Some(entry.id);
         }
@@ -106,27 +107,29 @@ impl Node {
             leader_commit: call.committed.map(Into::into),
         };
         let appended = match self.raft.append_entries(request).await {
-            Ok(AppendEntriesResponse::Success) => Appended::Flushed,
-            Ok(AppendEntriesResponse::Conflict) => Appended::Conflict,
+            Ok(AppendEntriesResponse::Success) => AppendResult::Flushed,
+            Ok(AppendEntriesResponse::Conflict) => AppendResult::Conflict,
             Ok(AppendEntriesResponse::HigherVote(vote)) => {
-                return Ok(Appended::HigherVote(vote.into()));
+                return Ok(AppendResult::HigherVote(vote.into()));
             }
-            Ok(AppendEntriesResponse::PartialSuccess(_)) => unreachable!("only a network layer returns PartialSuccess"),
-            Err(_) => return Err(Refusal::Stopped),
+            Ok(AppendEntriesResponse::PartialSuccess(_)) => {
+                unreachable!("only a network layer returns PartialSuccess")
+            }
+            Err(_) => return Err(RpcError::Stopped),
         };
-        if has_entries && appended == Appended::Flushed {
+        if has_entries && appended == AppendResult::Flushed {
             // Drop any partial snapshot from a previous leader.
             *arriving = None;
         }
-        self.leader_heard.set(Some(corelog_runtime::now()));
+        self.last_leader_contact.set(Some(corelog_runtime::now()));
         Ok(appended)
     }
 
-    async fn vote(&self, call: AskVote) -> Answer<Voted> {
+    async fn vote(&self, call: RequestVote) -> Answer<VoteResult> {
         self.check_sender(&call.envelope, call.vote)?;
         require(!call.vote.is_committed, "a leader that asks for votes")?;
         if !self.restart.may_elect(call.last) {
-            return Ok(Voted {
+            return Ok(VoteResult {
                 vote: self.log.vote(),
                 is_granted: false,
                 last: self.last(),
@@ -135,70 +138,73 @@ impl Node {
         let request = VoteRequest {
             vote: call.vote.into(),
             last_log_id: call.last.map(Into::into),
-            leadership_transfer: call.is_hand_over,
+            leadership_transfer: call.is_leader_transfer,
         };
-        let voted = match call.is_trial {
+        let voted = match call.is_pre_vote {
             true => self.raft.pre_vote(request).await,
             false => self.raft.vote(request).await,
         };
-        let voted = voted.map_err(|_| Refusal::Stopped)?;
-        Ok(Voted {
+        let voted = voted.map_err(|_| RpcError::Stopped)?;
+        Ok(VoteResult {
             vote: voted.vote.into(),
             is_granted: voted.vote_granted,
             last: voted.last_log_id.map(Into::into),
         })
     }
 
-    async fn take_piece(&self, piece: SnapshotPiece) -> Answer<Option<Vote>> {
-        self.check_leader(&piece.envelope, piece.vote)?;
-        require(piece.length <= SNAPSHOT_BYTES_MAX, "a snapshot above 1 GiB")?;
+    async fn receive_chunk(&self, chunk: SnapshotChunk) -> Answer<Option<Vote>> {
+        self.check_leader(&chunk.envelope, chunk.vote)?;
+        require(chunk.length <= SNAPSHOT_BYTES_MAX, "a snapshot above 1 GiB")?;
         self.check_may_follow().await?;
         let mut arriving = self.inbox.arriving.lock().await;
         let own = Vote::from(self.report().vote);
-        if own.term > piece.vote.term {
+        if own.term > chunk.vote.term {
             return Ok(Some(own));
         }
-        let checksum = piece.checksum;
-        if piece.position == 0 {
+        let checksum = chunk.checksum;
+        if chunk.position == 0 {
             let bytes = Vec::new();
-            *arriving = Some(Arriving { checksum, bytes });
+            *arriving = Some(PartialSnapshot { checksum, bytes });
         }
-        let goes_on =
-            |it: &mut Arriving| (it.checksum, it.bytes.len() as u64) == (checksum, piece.position);
-        let Some(Arriving { mut bytes, .. }) = arriving.take_if(goes_on) else {
-            return Err(Refusal::Malformed("a snapshot chunk out of order".to_owned()));
+        let goes_on = |it: &mut PartialSnapshot| {
+            (it.checksum, it.bytes.len() as u64) == (checksum, chunk.position)
         };
-        bytes.extend_from_slice(&piece.bytes);
-        if (bytes.len() as u64) < piece.length {
-            *arriving = Some(Arriving { checksum, bytes });
+        let Some(PartialSnapshot { mut bytes, .. }) = arriving.take_if(goes_on) else {
+            return Err(RpcError::Malformed(
+                "a snapshot chunk out of order".to_owned(),
+            ));
+        };
+        bytes.extend_from_slice(&chunk.bytes);
+        if (bytes.len() as u64) < chunk.length {
+            *arriving = Some(PartialSnapshot { checksum, bytes });
             return Ok(None);
         }
         let state = State::decode(&bytes, self.inbox.defaults.clone())
-            .map_err(|error| Refusal::Malformed(error.to_string()))?;
+            .map_err(|error| RpcError::Malformed(error.to_string()))?;
         drop(bytes);
-        check_id(state.id, piece.vote)?;
+        check_id(state.id, chunk.vote)?;
         require(
-            members::are_sound(&state.members),
+            members::are_valid(&state.members),
             "voters that are no members",
         )?;
         require(
             *state.image.cluster_id == *self.cluster_id,
             "another cluster's snapshot",
         )?;
-        self.check_history(piece.vote, state.id.into_iter())?;
+        self.check_history(chunk.vote, state.id.into_iter())?;
         let snapshot = types::snapshot(Rc::new(state));
-        let installed = self.raft.install_full_snapshot(piece.vote.into(), snapshot);
-        let installed = installed.await.map_err(|_| Refusal::Stopped)?;
+        let installed = self.raft.install_full_snapshot(chunk.vote.into(), snapshot);
+        let installed = installed.await.map_err(|_| RpcError::Stopped)?;
         Ok(Some(installed.vote.into()))
     }
 
-    async fn take_over(&self, call: HandOver) -> Answer<()> {
+    async fn handle_transfer(&self, call: TransferLeader) -> Answer<()> {
         self.check_leader(&call.envelope, call.vote)?;
         let last = call.last.map(Into::into);
         let request = TransferLeaderRequest::new(call.vote.into(), call.successor, last);
         // If the transfer fails, the voters elect a leader after the election timeout.
         let taken = self.raft.handle_transfer_leader(request).await;
-        taken.map(drop).map_err(|_| Refusal::Stopped)
+        taken.map(drop).map_err(|_| RpcError::Stopped)
     }
 
     /// Stops this node's quorum if the leader's `ids` conflict with entries committed here.
@@ -206,7 +212,11 @@ impl Node {
     /// the leader's.
     fn check_history(&self, leader: Vote, mut ids: impl Iterator<Item = EntryId>) -> Answer<()> {
         // A deposed leader may have any entries.
-        let committed = self.machine.shown().id.filter(|it| it.term < leader.term);
+        let committed = self
+            .machine
+            .published()
+            .id
+            .filter(|it| it.term < leader.term);
         if let Some(committed) = committed
             && leader.term >= self.log.vote().term
             && ids.any(|id| match id.index.cmp(&committed.index) {
@@ -216,30 +226,30 @@ impl Node {
             })
         {
             self.disk.fail(&Diverged);
-            return Err(Refusal::Stopped);
+            return Err(RpcError::Stopped);
         }
         self.disk
             .failure()
-            .map_or(Ok(()), |_| Err(Refusal::Stopped))
+            .map_or(Ok(()), |_| Err(RpcError::Stopped))
     }
 
     async fn check_may_follow(&self) -> Answer<()> {
         self.may_follow()
             .await
             .then_some(())
-            .ok_or(Refusal::Stopped)
+            .ok_or(RpcError::Stopped)
     }
 
     /// Accepts an unknown node number, since this node's membership may be stale.
     fn check_sender(&self, envelope: &Envelope, vote: Vote) -> Answer<()> {
         if envelope.cluster_id != self.cluster_id {
-            return Err(Refusal::OtherCluster(self.cluster_id.clone()));
+            return Err(RpcError::OtherCluster(self.cluster_id.clone()));
         }
         if envelope.to != self.number {
-            return Err(Refusal::OtherNode(self.number));
+            return Err(RpcError::OtherNode(self.number));
         }
-        if members::is_removed(&self.machine.shown().members, envelope.from) {
-            return Err(Refusal::Removed);
+        if members::is_removed(&self.machine.published().members, envelope.from) {
+            return Err(RpcError::Removed);
         }
         let is_own = vote.node == envelope.from && vote.node != self.number;
         require(
@@ -262,6 +272,6 @@ fn check_id(id: Option<EntryId>, vote: Vote) -> Answer<()> {
 fn require(holds: bool, otherwise: &str) -> Answer<()> {
     match holds {
         true => Ok(()),
-        false => Err(Refusal::Malformed(otherwise.to_owned())),
+        false => Err(RpcError::Malformed(otherwise.to_owned())),
     }
 }

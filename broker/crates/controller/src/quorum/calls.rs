@@ -8,9 +8,9 @@ use serde::{Deserialize, Serialize};
 use crate::store::{Entry, EntryId, NodeNumber, Vote};
 
 /// The snapshot chunk size. Also limits an `AppendEntries`, unless a single entry is larger.
-pub(super) const PIECE_BYTES: usize = 1 << 20;
+pub(super) const CHUNK_BYTES: usize = 1 << 20;
 
-pub(super) type Answer<T> = Result<T, Refusal>;
+pub(super) type Answer<T> = Result<T, RpcError>;
 
 /// Addresses a request by cluster id and node number, because broker ids are reused across disks
 /// and clusters.
@@ -23,7 +23,7 @@ pub(super) struct Envelope {
 
 /// Why a request was rejected. It had no effect.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, thiserror::Error)]
-pub(super) enum Refusal {
+pub(super) enum RpcError {
     #[error("it belongs to cluster `{0}`")]
     OtherCluster(String),
     #[error("it has another data folder now, as node {0}")]
@@ -38,7 +38,7 @@ pub(super) enum Refusal {
 
 /// Sent by the leader. Without entries it is a heartbeat, or advances the commit index.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Append {
+pub(super) struct AppendEntries {
     pub(super) envelope: Envelope,
     pub(super) vote: Vote,
     pub(super) after: Option<EntryId>,
@@ -47,47 +47,47 @@ pub(super) struct Append {
 }
 
 #[derive(PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(super) enum Appended {
+pub(super) enum AppendResult {
     Flushed,
     /// The follower's log lacks the entry `after`.
     Conflict,
     HigherVote(Vote),
 }
 
-impl Call for Append {
+impl Call for AppendEntries {
     const KIND: u16 = 1;
-    type Answer = Answer<Appended>;
+    type Answer = Answer<AppendResult>;
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct AskVote {
+pub(super) struct RequestVote {
     pub(super) envelope: Envelope,
     pub(super) vote: Vote,
     pub(super) last: Option<EntryId>,
     /// Asks whether the vote would be granted, and changes nothing.
     #[serde(rename = "is_trial")]
-    pub(super) is_trial: bool,
+    pub(super) is_pre_vote: bool,
     /// The leader has asked the candidate to take over.
     #[serde(rename = "is_hand_over")]
-    pub(super) is_hand_over: bool,
+    pub(super) is_leader_transfer: bool,
 }
 
 #[derive(PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(super) struct Voted {
+pub(super) struct VoteResult {
     pub(super) vote: Vote,
     pub(super) is_granted: bool,
     pub(super) last: Option<EntryId>,
 }
 
-impl Call for AskVote {
+impl Call for RequestVote {
     const KIND: u16 = 2;
-    type Answer = Answer<Voted>;
+    type Answer = Answer<VoteResult>;
 }
 
 /// Chunks are sent sequentially. The response to the last one carries the receiver's vote, once the
 /// snapshot is durable.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct SnapshotPiece {
+pub(super) struct SnapshotChunk {
     pub(super) envelope: Envelope,
     pub(super) vote: Vote,
     /// CRC-32C of the whole snapshot.
@@ -97,7 +97,7 @@ pub(super) struct SnapshotPiece {
     pub(super) bytes: Bytes,
 }
 
-impl Call for SnapshotPiece {
+impl Call for SnapshotChunk {
     const KIND: u16 = 3;
     type Answer = Answer<Option<Vote>>;
 }
@@ -105,14 +105,14 @@ impl Call for SnapshotPiece {
 /// Sent by the leader to all voters: `successor` starts an election as soon as it has the entry
 /// `last`.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct HandOver {
+pub(super) struct TransferLeader {
     pub(super) envelope: Envelope,
     pub(super) vote: Vote,
     pub(super) successor: NodeNumber,
     pub(super) last: Option<EntryId>,
 }
 
-impl Call for HandOver {
+impl Call for TransferLeader {
     const KIND: u16 = 4;
     type Answer = Answer<()>;
 }
@@ -124,9 +124,9 @@ mod tests {
 
     #[test]
     fn field_and_variant_names_match_the_fixtures() {
-        assert_matches_fixtures::<Append>();
-        assert_matches_fixtures::<AskVote>();
-        assert_matches_fixtures::<SnapshotPiece>();
-        assert_matches_fixtures::<HandOver>();
+        assert_matches_fixtures::<AppendEntries>();
+        assert_matches_fixtures::<RequestVote>();
+        assert_matches_fixtures::<SnapshotChunk>();
+        assert_matches_fixtures::<TransferLeader>();
     }
 }

@@ -18,10 +18,10 @@ use super::types::{self, Leader, Payload, Raft};
 use super::{MembersError, ProposeError, Role};
 use crate::store::{EntryKind, Members, MetadataError};
 
-const MAKE_WAY_EVERY: Duration = Duration::from_secs(60);
+const FULL_DISK_RESIGN_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The exclusive right to propose: no other entry is in flight while this is held.
-pub(super) struct Turn {
+pub(super) struct ProposalPermit {
     term: u64,
     permit: Permit,
 }
@@ -33,8 +33,8 @@ impl Node {
         after: i64,
         records: &[MetadataRecord],
     ) -> Result<Arc<MetadataImage>, ProposeError> {
-        let turn = self.take_turn(term).await?;
-        let before = Arc::clone(&self.machine.shown().image);
+        let turn = self.acquire_permit(term).await?;
+        let before = Arc::clone(&self.machine.published().image);
         if before.offset != after {
             return Err(ProposeError::NotLeader);
         }
@@ -43,29 +43,34 @@ impl Node {
         }
         let image = Arc::new(before.apply(records).map_err(MetadataError::from)?);
         let kind = EntryKind::records(after + 1, records)?;
-        let room = self.while_leading(term, self.disk.check_room(records));
-        if let Err(error) = room.await.ok_or_else(|| self.refusal())? {
+        let room = self.while_leading(term, self.disk.check_space(records));
+        if let Err(error) = room.await.ok_or_else(|| self.rejection())? {
             drop(turn);
-            return Err(match error.is_full() && self.make_way(term).await {
-                true => ProposeError::NotLeader,
-                false => error.into(),
-            });
+            return Err(
+                match error.is_full() && self.resign_for_full_disk(term).await {
+                    true => ProposeError::NotLeader,
+                    false => error.into(),
+                },
+            );
         }
         // If leadership was lost during the await, other entries may have been applied.
         self.check_leads(term)?;
-        self.machine.foresee(kind.clone(), Arc::clone(&image));
+        self.machine
+            .cache_proposal(kind.clone(), Arc::clone(&image));
         self.commit(turn, kind).await?;
         Ok(image)
     }
 
     /// Transfers leadership, so that one full disk does not block the whole cluster. Rate-limited:
     /// if all disks are full, each node tries once and then returns the error.
-    async fn make_way(&self, term: u64) -> bool {
-        let has_tried = (self.made_way.get()).is_some_and(|at| at.elapsed() < MAKE_WAY_EVERY);
-        if has_tried || !self.hand_over(term).await {
+    async fn resign_for_full_disk(&self, term: u64) -> bool {
+        let has_tried = (self.resigned_for_full_disk_at.get())
+            .is_some_and(|at| at.elapsed() < FULL_DISK_RESIGN_INTERVAL);
+        if has_tried || !self.transfer_leadership(term).await {
             return false;
         }
-        self.made_way.set(Some(corelog_runtime::now()));
+        self.resigned_for_full_disk_at
+            .set(Some(corelog_runtime::now()));
         true
     }
 
@@ -74,7 +79,7 @@ impl Node {
         let asked = self.raft.get_read_linearizer(ReadPolicy::ReadIndex);
         match self.while_leading(term, asked).await {
             Some(Ok(_)) => self.check_leads(term),
-            Some(Err(_)) | None => Err(self.refusal()),
+            Some(Err(_)) | None => Err(self.rejection()),
         }
     }
 
@@ -84,20 +89,20 @@ impl Node {
         &self,
         decide: impl FnOnce(&Members, &MemberProgress) -> Result<(T, Option<Members>), MembersError>,
     ) -> Result<T, MembersError> {
-        let Role::Leads { term } = self.role() else {
-            return Err(self.refusal().into());
+        let Role::Leader { term } = self.role() else {
+            return Err(self.rejection().into());
         };
-        let turn = self.take_settled_turn(term).await;
-        let turn = turn.map_err(|_| self.refusal())?;
-        let (outcome, next) = decide(&self.machine.shown().members, &self.sight())?;
+        let turn = self.acquire_non_joint_permit(term).await;
+        let turn = turn.map_err(|_| self.rejection())?;
+        let (outcome, next) = decide(&self.machine.published().members, &self.progress())?;
         if let Some(next) = next {
             let is_joint = next.voters.len() > 1;
             self.commit(turn, EntryKind::Members(next)).await?;
             if is_joint {
-                let settled = self.take_settled_turn(term).await;
+                let settled = self.acquire_non_joint_permit(term).await;
                 // The maintenance task may have completed the change, and transferred leadership
                 // because this node is no longer a voter.
-                if settled.is_err() && self.machine.shown().members.voters.len() > 1 {
+                if settled.is_err() && self.machine.published().members.voters.len() > 1 {
                     return Err(ProposeError::Unknown.into());
                 }
             }
@@ -106,27 +111,27 @@ impl Node {
     }
 
     /// Acquires the permit, after completing any joint consensus in progress.
-    async fn take_settled_turn(&self, term: u64) -> Result<Turn, ProposeError> {
+    async fn acquire_non_joint_permit(&self, term: u64) -> Result<ProposalPermit, ProposeError> {
         loop {
-            let turn = self.take_turn(term).await?;
-            let state = self.machine.shown();
+            let turn = self.acquire_permit(term).await?;
+            let state = self.machine.published();
             let is_joint = state.members.voters.len() > 1;
-            match members::next_step(&state.members, &self.sight()).filter(|_| is_joint) {
+            match members::next_step(&state.members, &self.progress()).filter(|_| is_joint) {
                 Some(next) => self.commit(turn, EntryKind::Members(next)).await?,
                 None => return Ok(turn),
             }
         }
     }
 
-    pub(super) async fn take_turn(&self, term: u64) -> Result<Turn, ProposeError> {
+    pub(super) async fn acquire_permit(&self, term: u64) -> Result<ProposalPermit, ProposeError> {
         let permit = self.while_leading(term, self.turn.acquire(1)).await;
         self.check_leads(term)?;
         let permit = permit.ok_or(ProposeError::NotLeader)?;
-        Ok(Turn { term, permit })
+        Ok(ProposalPermit { term, permit })
     }
 
-    async fn commit(&self, turn: Turn, kind: EntryKind) -> Result<(), ProposeError> {
-        let Turn { term, permit } = turn;
+    async fn commit(&self, turn: ProposalPermit, kind: EntryKind) -> Result<(), ProposeError> {
+        let ProposalPermit { term, permit } = turn;
         let node = self.number;
         let appending = append(self.raft.clone(), Leader { term, node }, kind);
         let (sender, outcome) = corelog_runtime::oneshot::channel();
@@ -149,13 +154,13 @@ impl Node {
     fn check_leads(&self, term: u64) -> Result<(), ProposeError> {
         match self.can_write(term) {
             true => Ok(()),
-            false => Err(self.refusal()),
+            false => Err(self.rejection()),
         }
     }
 
-    fn refusal(&self) -> ProposeError {
-        let obstacle = self.disk.obstacle();
-        obstacle.map_or(ProposeError::NotLeader, Into::into)
+    fn rejection(&self) -> ProposeError {
+        let write_error = self.disk.write_error();
+        write_error.map_or(ProposeError::NotLeader, Into::into)
     }
 }
 

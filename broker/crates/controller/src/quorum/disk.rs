@@ -13,43 +13,43 @@ use corelog_metadata::MetadataRecord;
 use corelog_runtime::{Instant, Notify};
 use openraft::rt::Mutex;
 
-use super::engine::{Held, Lock};
+use super::engine::{Lock, LockGuard};
 use crate::store::{Entry, EntryId, MetadataError, MetadataStore, State, Vote};
 
-const LOOK_FOR_ROOM_EVERY: Duration = Duration::from_millis(250);
+const FULL_DISK_RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A leader steps down if one disk operation takes this long.
-const STALL: Duration = Duration::from_secs(2);
+const STALL_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) struct Disk {
     /// `None` once it is closed.
     store: Lock<Option<MetadataStore>>,
     busy_since: Cell<Option<Instant>>,
-    waits_for_room: Cell<bool>,
+    waits_for_space: Cell<bool>,
     is_closing: Cell<bool>,
     failure: RefCell<Option<String>>,
     /// The failure was caused by a missing file or directory.
     pub(super) has_lost_files: Cell<bool>,
-    stirred: Rc<Notify>,
+    state_changed: Rc<Notify>,
 }
 
 /// Exclusive access to the store for one operation.
-struct Busy<'a> {
-    store: Held<'a, Option<MetadataStore>>,
+struct StoreGuard<'a> {
+    store: LockGuard<'a, Option<MetadataStore>>,
     disk: &'a Disk,
 }
 
 impl Disk {
     /// `state_changed` is notified when the store fails or starts waiting for free space.
-    pub(super) fn new(store: MetadataStore, stirred: Rc<Notify>) -> Self {
+    pub(super) fn new(store: MetadataStore, state_changed: Rc<Notify>) -> Self {
         Self {
             store: Lock::new(Some(store)),
             busy_since: Cell::new(None),
-            waits_for_room: Cell::new(false),
+            waits_for_space: Cell::new(false),
             is_closing: Cell::new(false),
             failure: RefCell::new(None),
             has_lost_files: Cell::new(false),
-            stirred,
+            state_changed,
         }
     }
 
@@ -62,7 +62,7 @@ impl Disk {
         let mut busy = self.take().await;
         loop {
             match busy.store()?.write(vote, entries, committed).await {
-                Err(error) if error.is_full() => self.wait_for_room(error).await?,
+                Err(error) if error.is_full() => self.wait_for_space(error).await?,
                 written => return self.check(written),
             }
         }
@@ -94,29 +94,32 @@ impl Disk {
         let mut busy = self.take().await;
         loop {
             match busy.store()?.install_snapshot(&bytes).await {
-                Err(error) if error.is_full() => self.wait_for_room(error).await?,
+                Err(error) if error.is_full() => self.wait_for_space(error).await?,
                 installed => return self.check(installed.map(drop)),
             }
         }
     }
 
-    pub(super) async fn check_room(&self, records: &[MetadataRecord]) -> Result<(), MetadataError> {
-        self.take().await.store()?.check_room(records).await
+    pub(super) async fn check_space(
+        &self,
+        records: &[MetadataRecord],
+    ) -> Result<(), MetadataError> {
+        self.take().await.store()?.check_space(records).await
     }
 
     pub(super) fn is_stalled(&self) -> bool {
-        (self.busy_since.get()).is_some_and(|since| since.elapsed() >= STALL)
+        (self.busy_since.get()).is_some_and(|since| since.elapsed() >= STALL_TIMEOUT)
     }
 
     /// Why writes are impossible right now: a failure or a full disk.
-    pub(super) fn obstacle(&self) -> Option<MetadataError> {
+    pub(super) fn write_error(&self) -> Option<MetadataError> {
         let full = || {
             io::Error::new(
                 io::ErrorKind::StorageFull,
                 "no space left on the broker's disk",
             )
         };
-        (self.failure()).or_else(|| self.waits_for_room.get().then(|| full().into()))
+        (self.failure()).or_else(|| self.waits_for_space.get().then(|| full().into()))
     }
 
     pub(super) fn failure(&self) -> Option<MetadataError> {
@@ -129,7 +132,7 @@ impl Disk {
         if self.failure.borrow().is_none() && !self.is_closing.get() {
             tracing::error!(%cause, "the metadata log has failed on this node: restart it");
             self.failure.replace(Some(cause.to_string()));
-            self.stirred.notify_waiters();
+            self.state_changed.notify_waiters();
         }
     }
 
@@ -157,35 +160,35 @@ impl Disk {
         }
     }
 
-    async fn take(&self) -> Busy<'_> {
+    async fn take(&self) -> StoreGuard<'_> {
         let store = self.store.lock().await;
         assert!(self.busy_since.get().is_none(), "one operation at a time");
         self.busy_since.set(Some(corelog_runtime::now()));
-        Busy { store, disk: self }
+        StoreGuard { store, disk: self }
     }
 
-    async fn wait_for_room(&self, error: MetadataError) -> io::Result<()> {
+    async fn wait_for_space(&self, error: MetadataError) -> io::Result<()> {
         if self.is_closing.get() {
             return Err(io::Error::other(error));
         }
-        if !self.waits_for_room.replace(true) {
+        if !self.waits_for_space.replace(true) {
             tracing::error!(%error, "metadata writes are stalled on this node until its disk has free space");
-            self.stirred.notify_waiters();
+            self.state_changed.notify_waiters();
         }
-        corelog_runtime::sleep(LOOK_FOR_ROOM_EVERY).await;
+        corelog_runtime::sleep(FULL_DISK_RETRY_INTERVAL).await;
         Ok(())
     }
 }
 
-impl Busy<'_> {
+impl StoreGuard<'_> {
     fn store(&mut self) -> io::Result<&mut MetadataStore> {
         (self.store.as_mut()).ok_or_else(|| io::Error::other("the metadata is closed"))
     }
 }
 
-impl Drop for Busy<'_> {
+impl Drop for StoreGuard<'_> {
     fn drop(&mut self) {
         self.disk.busy_since.set(None);
-        self.disk.waits_for_room.set(false);
+        self.disk.waits_for_space.set(false);
     }
 }

@@ -20,26 +20,26 @@ use openraft::rt;
 
 /// The executor of the calling thread, real or simulated.
 #[derive(Debug)]
-pub(super) struct Engine;
+pub(super) struct RaftRuntime;
 
-impl rt::AsyncRuntime for Engine {
+impl rt::AsyncRuntime for RaftRuntime {
     /// A task that panics ends the process.
     type JoinError = Infallible;
-    type JoinHandle<T: 'static> = Joining<T>;
+    type JoinHandle<T: 'static> = DetachOnDrop<T>;
     type Sleep = LocalBoxFuture<'static, ()>;
     type Instant = Time;
     type TimeoutError = Elapsed;
     type Timeout<R, F: Future<Output = R>> = Timeout<F>;
-    type ThreadLocalRng = Dice;
+    type ThreadLocalRng = RuntimeRng;
     type Mpsc = Self;
     type Watch = Self;
     type Oneshot = Self;
     type Mutex<T: 'static> = Lock<T>;
 
-    fn spawn<F: Future<Output: 'static> + 'static>(future: F) -> Joining<F::Output> {
+    fn spawn<F: Future<Output: 'static> + 'static>(future: F) -> DetachOnDrop<F::Output> {
         // Boxed, so that the executors are compiled once for each output, not for each future.
         let future: LocalBoxFuture<'static, F::Output> = Box::pin(future);
-        Joining(Some(corelog_runtime::spawn(future)))
+        DetachOnDrop(Some(corelog_runtime::spawn(future)))
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {
@@ -65,8 +65,8 @@ impl rt::AsyncRuntime for Engine {
         match *never {}
     }
 
-    fn thread_rng() -> Dice {
-        Dice
+    fn thread_rng() -> RuntimeRng {
+        RuntimeRng
     }
 
     fn new(_threads: usize) -> Self {
@@ -79,9 +79,9 @@ impl rt::AsyncRuntime for Engine {
 }
 
 /// A join handle that detaches its task on drop, as openraft expects.
-pub(super) struct Joining<T: 'static>(Option<Task<T>>);
+pub(super) struct DetachOnDrop<T: 'static>(Option<Task<T>>);
 
-impl<T> Future for Joining<T> {
+impl<T> Future for DetachOnDrop<T> {
     type Output = Result<T, Infallible>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
@@ -90,7 +90,7 @@ impl<T> Future for Joining<T> {
     }
 }
 
-impl<T> Drop for Joining<T> {
+impl<T> Drop for DetachOnDrop<T> {
     fn drop(&mut self) {
         if let Some(task) = self.0.take() {
             task.detach();
@@ -160,9 +160,9 @@ impl Sub for Time {
     }
 }
 
-pub(super) struct Dice;
+pub(super) struct RuntimeRng;
 
-impl rand_core::TryRng for Dice {
+impl rand_core::TryRng for RuntimeRng {
     type Error = Infallible;
 
     fn try_next_u32(&mut self) -> Result<u32, Infallible> {
@@ -181,7 +181,7 @@ impl rand_core::TryRng for Dice {
     }
 }
 
-impl rt::Oneshot for Engine {
+impl rt::Oneshot for RaftRuntime {
     type Sender<T> = OneshotSender<T>;
     type Receiver<T> = oneshot::Receiver<T>;
     type ReceiverError = Closed;
@@ -206,14 +206,14 @@ pub(super) struct Lock<T> {
     value: RefCell<T>,
 }
 
-pub(super) struct Held<'a, T> {
+pub(super) struct LockGuard<'a, T> {
     // Field order matters: the borrow must end before the permit goes to the next waiter.
     value: RefMut<'a, T>,
     _turn: Permit,
 }
 
 impl<T: 'static> rt::Mutex<T> for Lock<T> {
-    type Guard<'a> = Held<'a, T>;
+    type Guard<'a> = LockGuard<'a, T>;
 
     fn new(value: T) -> Self {
         Self {
@@ -222,16 +222,16 @@ impl<T: 'static> rt::Mutex<T> for Lock<T> {
         }
     }
 
-    async fn lock(&self) -> Held<'_, T> {
+    async fn lock(&self) -> LockGuard<'_, T> {
         let turn = self.turn.acquire(1).await;
-        Held {
+        LockGuard {
             value: self.value.borrow_mut(),
             _turn: turn,
         }
     }
 }
 
-impl<T> Deref for Held<'_, T> {
+impl<T> Deref for LockGuard<'_, T> {
     type Target = T;
 
     fn deref(&self) -> &T {
@@ -239,7 +239,7 @@ impl<T> Deref for Held<'_, T> {
     }
 }
 
-impl<T> DerefMut for Held<'_, T> {
+impl<T> DerefMut for LockGuard<'_, T> {
     fn deref_mut(&mut self) -> &mut T {
         &mut self.value
     }

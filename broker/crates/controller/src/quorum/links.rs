@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use corelog_peer::{Call, Peers, Seat};
+use corelog_peer::{Call, Endpoint, Peers};
 use corelog_protocol::BrokerId;
 use futures_util::future::{Either, select};
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
@@ -16,10 +16,11 @@ use openraft::raft::{
 use openraft::{RaftNetworkFactory, RaftNetworkV2};
 
 use super::calls::{
-    Answer, Append, Appended, AskVote, Envelope, HandOver, PIECE_BYTES, SnapshotPiece,
+    Answer, AppendEntries, AppendResult, CHUNK_BYTES, Envelope, RequestVote, SnapshotChunk,
+    TransferLeader,
 };
 use super::log::Log;
-use super::restart::Restart;
+use super::restart::RestartGuard;
 use super::types::{RaftSnapshot, RaftVote, Types};
 use crate::store::{EntryId, NodeNumber, State};
 
@@ -31,13 +32,13 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_FIRST: Duration = Duration::from_millis(10);
 const RETRY_LONGEST: Duration = Duration::from_millis(320);
 /// The delay before reporting the same conflict again, because openraft retries immediately.
-const CONFLICT_PAUSE: Duration = Duration::from_millis(50);
+const CONFLICT_BACKOFF: Duration = Duration::from_millis(50);
 
 pub(super) struct Links {
     pub(super) peers: Rc<Peers>,
     pub(super) cluster_id: String,
     pub(super) node: NodeNumber,
-    pub(super) restart: Rc<Restart>,
+    pub(super) restart: Rc<RestartGuard>,
     pub(super) log: Log,
 }
 
@@ -46,7 +47,7 @@ pub(super) struct Link {
     peers: Rc<Peers>,
     broker: BrokerId,
     envelope: Envelope,
-    restart: Rc<Restart>,
+    restart: Rc<RestartGuard>,
     log: Log,
     /// The entry that the member lacked in the last call.
     conflict: Option<EntryId>,
@@ -76,10 +77,10 @@ impl Link {
     where
         C: Call<Answer = Answer<T>>,
     {
-        let answer = (self.peers).call(self.broker, Seat::Metadata, &call, CALL_TIMEOUT);
+        let answer = (self.peers).call(self.broker, Endpoint::Metadata, &call, CALL_TIMEOUT);
         let cause = match answer.await {
             Ok(Ok(answer)) => return Ok(answer),
-            Ok(Err(refusal)) => refusal.to_string(),
+            Ok(Err(rejection)) => rejection.to_string(),
             Err(error) => error.to_string(),
         };
         tracing::debug!(broker = %self.broker, %cause, "a call to a member of the quorum failed");
@@ -89,14 +90,14 @@ impl Link {
     async fn ask_vote(
         &self,
         request: VoteRequest<Types>,
-        is_trial: bool,
+        is_pre_vote: bool,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        let call = AskVote {
+        let call = RequestVote {
             envelope: self.envelope.clone(),
             vote: request.vote.into(),
             last: request.last_log_id.map(Into::into),
-            is_trial,
-            is_hand_over: request.leadership_transfer,
+            is_pre_vote,
+            is_leader_transfer: request.leadership_transfer,
         };
         if !self.restart.may_elect(call.last) {
             return Err(Unreachable::from_string("this node may lack committed entries").into());
@@ -109,7 +110,7 @@ impl Link {
         })
     }
 
-    async fn send_pieces(
+    async fn send_chunks(
         &self,
         vote: RaftVote,
         state: &State,
@@ -118,18 +119,20 @@ impl Link {
         let length = rest.len() as u64;
         let checksum = crc32c::crc32c(&rest);
         loop {
-            let piece = SnapshotPiece {
+            let chunk = SnapshotChunk {
                 envelope: self.envelope.clone(),
                 vote: vote.into(),
                 checksum,
                 length,
                 position: length - rest.len() as u64,
-                bytes: rest.split_to(rest.len().min(PIECE_BYTES)),
+                bytes: rest.split_to(rest.len().min(CHUNK_BYTES)),
             };
-            match self.call(piece).await? {
+            match self.call(chunk).await? {
                 Some(vote) => return Ok(vote.into()),
                 None if rest.is_empty() => {
-                    return Err(Unreachable::from_string("the member expects more snapshot chunks"));
+                    return Err(Unreachable::from_string(
+                        "the member expects more snapshot chunks",
+                    ));
                 }
                 None => {}
             }
@@ -145,7 +148,7 @@ impl RaftNetworkV2<Types> for Link {
         request: AppendEntriesRequest<Types>,
         _: RPCOption,
     ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
-        let call = Append {
+        let call = AppendEntries {
             envelope: self.envelope.clone(),
             vote: request.vote.into(),
             after: request.prev_log_id.map(Into::into),
@@ -160,17 +163,19 @@ impl RaftNetworkV2<Types> for Link {
             return Err(Unreachable::from_string("the next entries are purged").into());
         }
         let appended = self.call(call).await?;
-        let conflict = after.filter(|_| appended == Appended::Conflict);
+        let conflict = after.filter(|_| appended == AppendResult::Conflict);
         if std::mem::replace(&mut self.conflict, conflict) == conflict && conflict.is_some() {
-            corelog_runtime::sleep(CONFLICT_PAUSE).await;
+            corelog_runtime::sleep(CONFLICT_BACKOFF).await;
         }
         match appended {
-            Appended::Flushed => Ok(AppendEntriesResponse::Success),
-            Appended::HigherVote(vote) => Ok(AppendEntriesResponse::HigherVote(vote.into())),
-            Appended::Conflict if request.prev_log_id.is_some() => {
+            AppendResult::Flushed => Ok(AppendEntriesResponse::Success),
+            AppendResult::HigherVote(vote) => Ok(AppendEntriesResponse::HigherVote(vote.into())),
+            AppendResult::Conflict if request.prev_log_id.is_some() => {
                 Ok(AppendEntriesResponse::Conflict)
             }
-            Appended::Conflict => Err(Unreachable::from_string("a conflict with no entry").into()),
+            AppendResult::Conflict => {
+                Err(Unreachable::from_string("a conflict with no entry").into())
+            }
         }
     }
 
@@ -197,7 +202,7 @@ impl RaftNetworkV2<Types> for Link {
         cancel: impl Future<Output = ReplicationClosed> + 'static,
         _: RPCOption,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
-        let sending = Box::pin(self.send_pieces(vote, &snapshot.snapshot));
+        let sending = Box::pin(self.send_chunks(vote, &snapshot.snapshot));
         match select(Box::pin(cancel), sending).await {
             Either::Left((closed, _)) => Err(closed.into()),
             Either::Right((vote, _)) => Ok(SnapshotResponse::new(vote?)),
@@ -209,7 +214,7 @@ impl RaftNetworkV2<Types> for Link {
         request: TransferLeaderRequest<Types>,
         _: RPCOption,
     ) -> Result<TransferLeaderResponse<Types>, RPCError<Types>> {
-        let call = HandOver {
+        let call = TransferLeader {
             envelope: self.envelope.clone(),
             vote: (*request.from_leader()).into(),
             successor: *request.to_node_id(),

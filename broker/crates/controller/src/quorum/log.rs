@@ -18,7 +18,7 @@ use corelog_runtime::BLOCK;
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::{LogState, RaftLogReader};
 
-use super::calls::PIECE_BYTES;
+use super::calls::CHUNK_BYTES;
 use super::disk::Disk;
 use super::types::{RaftEntry, RaftId, RaftVote, Types};
 use crate::store::{Entry, EntryId, EntryKind, Members, MetadataStore, Vote};
@@ -46,7 +46,7 @@ impl Tail {
             vote: Cell::new(store.vote()),
             dropped: Cell::new(store.snapshot_id()),
             entries: RefCell::new(store.entries().iter().cloned().collect()),
-            bytes: Cell::new(store.entries().iter().map(weight).sum()),
+            bytes: Cell::new(store.entries().iter().map(estimated_bytes).sum()),
             missed: Cell::new(None),
         }
     }
@@ -77,14 +77,14 @@ impl Log {
 
     /// The index to purge through so that `kept_bytes` remain. `None` until the cache exceeds that
     /// by a quarter.
-    pub(super) fn surplus(&self, kept_bytes: usize) -> Option<u64> {
+    pub(super) fn purgeable_index(&self, kept_bytes: usize) -> Option<u64> {
         let mut bytes = self.tail.bytes.get();
         if bytes <= kept_bytes + kept_bytes / 4 {
             return None;
         }
         let entries = self.tail.entries.borrow();
         let last = entries.iter().find(|entry| {
-            bytes -= weight(entry);
+            bytes -= estimated_bytes(entry);
             bytes <= kept_bytes
         });
         last.map(|entry| entry.id.index)
@@ -110,10 +110,10 @@ impl Log {
         let first = entries.partition_point(|entry| entry.id.index < start);
         let mut read = Vec::new();
         for entry in entries.range(first..) {
-            if entry.id.index >= end || (weight(entry) > bytes && !read.is_empty()) {
+            if entry.id.index >= end || (estimated_bytes(entry) > bytes && !read.is_empty()) {
                 break;
             }
-            bytes = bytes.saturating_sub(weight(entry));
+            bytes = bytes.saturating_sub(estimated_bytes(entry));
             read.push(entry.clone().into());
         }
         read
@@ -122,7 +122,9 @@ impl Log {
     fn retain(&self, is_kept: impl Fn(u64) -> bool) {
         let mut entries = self.tail.entries.borrow_mut();
         entries.retain(|entry| is_kept(entry.id.index));
-        self.tail.bytes.set(entries.iter().map(weight).sum());
+        self.tail
+            .bytes
+            .set(entries.iter().map(estimated_bytes).sum());
     }
 
     async fn append_flushed(&self, entries: Vec<Entry>) -> io::Result<()> {
@@ -131,7 +133,7 @@ impl Log {
             assert_eq!(entry.id.index, index, "entries go on where the log ends");
         }
         self.disk.write(None, &entries, None).await?;
-        let bytes: usize = entries.iter().map(weight).sum();
+        let bytes: usize = entries.iter().map(estimated_bytes).sum();
         self.tail.bytes.set(self.tail.bytes.get() + bytes);
         self.tail.entries.borrow_mut().extend(entries);
         Ok(())
@@ -139,7 +141,7 @@ impl Log {
 }
 
 /// The entry's approximate size on disk.
-fn weight(entry: &Entry) -> usize {
+fn estimated_bytes(entry: &Entry) -> usize {
     match &entry.kind {
         EntryKind::Records { bytes, .. } => bytes.len().max(BLOCK),
         EntryKind::Blank | EntryKind::Members(_) => BLOCK,
@@ -176,7 +178,7 @@ impl RaftLogReader<Types> for Log {
             self.tail.missed.set(Some(start));
             return Ok(Vec::new());
         }
-        Ok(self.read(start, end, PIECE_BYTES))
+        Ok(self.read(start, end, CHUNK_BYTES))
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<RaftVote>> {

@@ -19,8 +19,8 @@ use openraft::type_config::alias::SnapshotMetaOf;
 use super::disk::Disk;
 use super::types::{self, RaftId, RaftMembers, RaftSnapshot, Types};
 use crate::canary::{Canary, is_planted};
+use crate::observer::{self, ObservedEvent};
 use crate::store::{Entry, EntryKind, MetadataError, State};
-use crate::witness::{self, Sight};
 
 /// Clones share the same state machine.
 #[derive(Clone)]
@@ -28,37 +28,37 @@ pub(super) struct Machine(Rc<Inner>);
 
 struct Inner {
     disk: Rc<Disk>,
-    shown: RefCell<Rc<State>>,
+    published: RefCell<Rc<State>>,
     /// This node's last proposal, and the image built to validate it.
-    foreseen: RefCell<Option<(EntryKind, Arc<MetadataImage>)>>,
-    stirred: Rc<Notify>,
+    cached_proposal: RefCell<Option<(EntryKind, Arc<MetadataImage>)>>,
+    state_changed: Rc<Notify>,
 }
 
 impl Machine {
     /// `state_changed` is notified whenever a state is published.
-    pub(super) fn new(disk: Rc<Disk>, state: State, stirred: Rc<Notify>) -> Self {
+    pub(super) fn new(disk: Rc<Disk>, state: State, state_changed: Rc<Notify>) -> Self {
         Self(Rc::new(Inner {
             disk,
-            shown: RefCell::new(Rc::new(state)),
-            foreseen: RefCell::new(None),
-            stirred,
+            published: RefCell::new(Rc::new(state)),
+            cached_proposal: RefCell::new(None),
+            state_changed,
         }))
     }
 
-    pub(super) fn shown(&self) -> Rc<State> {
-        Rc::clone(&self.0.shown.borrow())
+    pub(super) fn published(&self) -> Rc<State> {
+        Rc::clone(&self.0.published.borrow())
     }
 
     /// Avoids applying `records` twice if they become the next entry.
-    pub(super) fn foresee(&self, records: EntryKind, image: Arc<MetadataImage>) {
-        self.0.foreseen.replace(Some((records, image)));
+    pub(super) fn cache_proposal(&self, records: EntryKind, image: Arc<MetadataImage>) {
+        self.0.cached_proposal.replace(Some((records, image)));
     }
 
     fn step(&self, state: &mut State, entry: &Entry) -> Result<(), MetadataError> {
         let next = state.id.map_or(0, |id| id.index + 1);
         assert_eq!(entry.id.index, next, "entries are applied in order, once");
         assert!(Some(entry.id) > state.id, "terms never fall");
-        match self.0.foreseen.take() {
+        match self.0.cached_proposal.take() {
             Some((records, image)) if records == entry.kind => {
                 (state.id, state.image) = (Some(entry.id), image);
                 Ok(())
@@ -67,15 +67,15 @@ impl Machine {
         }
     }
 
-    fn show(&self, state: Rc<State>) {
-        let before = self.0.shown.replace(Rc::clone(&state));
+    fn emit(&self, state: Rc<State>) {
+        let before = self.0.published.replace(Rc::clone(&state));
         let index = |state: &State| state.id.map(|id| id.index);
         assert!(index(&state) > index(&before), "indexes only grow");
         if let ([voters], Some(id)) = (&state.members.voters[..], state.id) {
             let brokers = voters.iter().map(|it| state.members.nodes[it].broker);
-            witness::show(|| Sight::Voters(id.index, brokers.collect()));
+            observer::emit(|| ObservedEvent::Voters(id.index, brokers.collect()));
         }
-        self.0.stirred.notify_waiters();
+        self.0.state_changed.notify_waiters();
     }
 }
 
@@ -84,7 +84,7 @@ impl RaftStateMachine<Types> for Machine {
     type SnapshotBuilder = Self;
 
     async fn applied_state(&mut self) -> io::Result<(Option<RaftId>, RaftMembers)> {
-        let state = self.shown();
+        let state = self.published();
         Ok((state.id.map(Into::into), types::stored_members(&state)))
     }
 
@@ -93,7 +93,7 @@ impl RaftStateMachine<Types> for Machine {
         S: Stream<Item = io::Result<EntryResponder<Types>>> + Unpin,
     {
         let disk = &self.0.disk;
-        let mut state = State::clone(&self.shown());
+        let mut state = State::clone(&self.published());
         let mut waiting = Vec::new();
         while let Some(next) = entries.next().await {
             let (entry, responder) = next?;
@@ -103,7 +103,7 @@ impl RaftStateMachine<Types> for Machine {
         if !is_planted(Canary::ImageBeforeFlush) {
             disk.write(None, &[], state.id).await?;
         }
-        self.show(Rc::new(state.clone()));
+        self.emit(Rc::new(state.clone()));
         for responder in waiting {
             responder.send(());
         }
@@ -119,15 +119,15 @@ impl RaftStateMachine<Types> for Machine {
         _: &SnapshotMetaOf<Types>,
         state: Rc<State>,
     ) -> io::Result<()> {
-        self.0.foreseen.take();
+        self.0.cached_proposal.take();
         self.0.disk.install(&state).await?;
-        witness::show(|| Sight::SnapshotInstalled);
-        self.show(state);
+        observer::emit(|| ObservedEvent::SnapshotInstalled);
+        self.emit(state);
         Ok(())
     }
 
     async fn get_current_snapshot(&mut self) -> io::Result<Option<RaftSnapshot>> {
-        let state = self.shown();
+        let state = self.published();
         Ok(state.id.is_some().then(|| types::snapshot(state)))
     }
 }
@@ -137,6 +137,6 @@ impl RaftSnapshotBuilder<Types> for Machine {
     type SnapshotData = Rc<State>;
 
     async fn build_snapshot(&mut self) -> io::Result<RaftSnapshot> {
-        Ok(types::snapshot(self.shown()))
+        Ok(types::snapshot(self.published()))
     }
 }

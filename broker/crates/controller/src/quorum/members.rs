@@ -32,7 +32,7 @@ pub(super) fn is_voter(members: &Members, node: NodeNumber) -> bool {
 }
 
 /// Validates a membership received from another node.
-pub(super) fn are_sound(members: &Members) -> bool {
+pub(super) fn are_valid(members: &Members) -> bool {
     let is_member = |node| members.nodes.contains_key(node);
     matches!(members.voters.len(), 1 | 2)
         && members.voters.iter().all(|voters| !voters.is_empty())
@@ -49,30 +49,30 @@ pub(super) fn is_removed(members: &Members, node: NodeNumber) -> bool {
 /// is already in it.
 pub(super) fn admit(
     members: &Members,
-    sight: &MemberProgress,
+    progress: &MemberProgress,
     mut member: Member,
 ) -> Result<(NodeNumber, Option<Members>), MembersError> {
     let broker = member.broker;
     let earlier = nodes_of(members, broker);
     if let Some(&node) = earlier
         .last()
-        .filter(|_| is_planted(Canary::NumberUsedAgain))
+        .filter(|_| is_planted(Canary::NodeNumberReused))
     {
         return Ok((node, None));
     }
     let has_directory = |node: &&NodeNumber| members.nodes[node].directory == member.directory;
     if let Some(&node) = earlier.iter().find(has_directory) {
         // It has forgotten its votes and acknowledgements, so it must not reuse its number.
-        if is_voter(members, node) || sight.begun.contains(&node) {
-            return refuse(format!(
+        if is_voter(members, node) || progress.begun.contains(&node) {
+            return reject(format!(
                 "broker {broker} has been a member with this data folder, whose metadata is now gone: \
                  it must join as a new node"
             ));
         }
         return Ok((node, None));
     }
-    if earlier.contains(&sight.leader) {
-        return refuse(format!(
+    if earlier.contains(&progress.leader) {
+        return reject(format!(
             "broker id {broker} is in use by the active controller: give this broker another `broker.id`"
         ));
     }
@@ -82,12 +82,12 @@ pub(super) fn admit(
         member.wants_vote = members.nodes[newest].wants_vote;
     }
     for node in earlier {
-        if !is_voter(members, node) && !sight.caught_up.contains(&node) {
+        if !is_voter(members, node) && !progress.caught_up.contains(&node) {
             next.nodes.remove(&node);
         }
     }
     if next.nodes.len() >= MEMBERS_MAX {
-        return refuse(format!(
+        return reject(format!(
             "the quorum has {MEMBERS_MAX} members: remove the brokers that are gone"
         ));
     }
@@ -98,18 +98,18 @@ pub(super) fn admit(
 }
 
 /// The next automatic membership change, if any.
-pub(super) fn next_step(members: &Members, sight: &MemberProgress) -> Option<Members> {
+pub(super) fn next_step(members: &Members, progress: &MemberProgress) -> Option<Members> {
     let voters = members.voters.last()?;
     let mut next = members.clone();
     next.voters = vec![voters.clone()];
     // Each broker is represented by its newest node that is a voter or has caught up.
     let present: BTreeMap<BrokerId, NodeNumber> = (members.nodes.iter())
-        .filter(|(node, _)| sight.caught_up.contains(node) || voters.contains(node))
+        .filter(|(node, _)| progress.caught_up.contains(node) || voters.contains(node))
         .map(|(node, member)| (member.broker, *node))
         .collect();
     let is_replaced = |node: &NodeNumber| {
         let newest = present.get(&members.nodes[node].broker);
-        newest.is_some_and(|newest| newest > node) && *node != sight.leader
+        newest.is_some_and(|newest| newest > node) && *node != progress.leader
     };
     next.nodes
         .retain(|node, _| voters.contains(node) || !is_replaced(node));
@@ -124,7 +124,7 @@ pub(super) fn next_step(members: &Members, sight: &MemberProgress) -> Option<Mem
         .collect();
     // Two voters lose their majority when either is down, so they are less available than one.
     let is_worse = voters.len() == 1 && wanted.len() == 2;
-    if wanted == *voters || is_worse || !has_majority(&wanted, sight) {
+    if wanted == *voters || is_worse || !has_majority(&wanted, progress) {
         return None;
     }
     next.voters.push(wanted);
@@ -135,7 +135,7 @@ pub(super) fn next_step(members: &Members, sight: &MemberProgress) -> Option<Mem
 /// in joint consensus.
 pub(super) fn set_wants_vote(
     members: &Members,
-    sight: &MemberProgress,
+    progress: &MemberProgress,
     broker: BrokerId,
     wants_vote: bool,
 ) -> Result<Option<Members>, MembersError> {
@@ -149,8 +149,8 @@ pub(super) fn set_wants_vote(
     if !wants_vote {
         wanted.retain(|node| !nodes.contains(node));
     } else if voters.is_disjoint(&nodes) {
-        let Some(node) = nodes.intersection(&sight.caught_up).last() else {
-            return refuse(format!(
+        let Some(node) = nodes.intersection(&progress.caught_up).last() else {
+            return reject(format!(
                 "broker {broker} does not answer, or has not caught up with the metadata: start it, \
                  and try again when `corelog cluster describe` shows that it has"
             ));
@@ -158,7 +158,7 @@ pub(super) fn set_wants_vote(
         wanted.insert(*node);
     }
     if wanted.is_empty() {
-        return refuse(format!(
+        return reject(format!(
             "broker {broker} is the only voter: add another one first"
         ));
     }
@@ -167,12 +167,12 @@ pub(super) fn set_wants_vote(
         member.wants_vote = wants_vote;
     }
     if wanted != *voters {
-        if !has_majority(&wanted, sight) {
-            let away = wanted.difference(&sight.caught_up);
+        if !has_majority(&wanted, progress) {
+            let away = wanted.difference(&progress.caught_up);
             let away: Vec<_> = away
                 .map(|it| members.nodes[it].broker.to_string())
                 .collect();
-            return refuse(format!(
+            return reject(format!(
                 "the voters would have no majority after this change: first start or remove those \
                  that do not answer (broker {})",
                 away.join(", ")
@@ -184,9 +184,9 @@ pub(super) fn set_wants_vote(
 }
 
 /// Removes all nodes of `member`'s broker, provided that `member` is its newest disk.
-pub(super) fn expel(
+pub(super) fn remove_member(
     members: &Members,
-    sight: &MemberProgress,
+    progress: &MemberProgress,
     member: Member,
 ) -> Result<Option<Members>, MembersError> {
     let broker = member.broker;
@@ -194,8 +194,8 @@ pub(super) fn expel(
     if nodes.last().map(|it| members.nodes[it].directory) != Some(member.directory) {
         return Ok(None);
     }
-    if nodes.contains(&sight.leader) || nodes.iter().any(|node| is_voter(members, *node)) {
-        return refuse(format!(
+    if nodes.contains(&progress.leader) || nodes.iter().any(|node| is_voter(members, *node)) {
+        return reject(format!(
             "broker {broker} is a voter: first run `corelog cluster voters remove {broker}`"
         ));
     }
@@ -210,12 +210,12 @@ fn nodes_of(members: &Members, broker: BrokerId) -> Nodes {
     nodes.map(|(node, _)| *node).collect()
 }
 
-fn has_majority(voters: &Nodes, sight: &MemberProgress) -> bool {
-    voters.intersection(&sight.caught_up).count() * 2 > voters.len()
+fn has_majority(voters: &Nodes, progress: &MemberProgress) -> bool {
+    voters.intersection(&progress.caught_up).count() * 2 > voters.len()
 }
 
-fn refuse<T>(words: String) -> Result<T, MembersError> {
-    Err(MembersError::Refused(words))
+fn reject<T>(message: String) -> Result<T, MembersError> {
+    Err(MembersError::Refused(message))
 }
 
 #[cfg(test)]

@@ -17,18 +17,18 @@
 //! Out of scope: the meaning of records, node addresses, and how an empty node finds its cluster.
 
 mod answers;
+mod api;
 mod calls;
 mod changes;
 mod disk;
 mod engine;
-mod keeper;
 mod links;
 mod log;
 mod machine;
+mod maintenance;
 mod members;
 mod node;
 mod restart;
-mod terms;
 #[cfg(test)]
 mod tests;
 mod types;
@@ -43,9 +43,9 @@ use corelog_peer::{Call, Peers, Reply, Request};
 use corelog_protocol::BrokerId;
 use corelog_runtime::Task;
 
-use self::calls::{AskVote, Refusal};
+pub(crate) use self::api::{MemberState, MembersError, ProposeError, QuorumStatus, Role};
+use self::calls::{RequestVote, RpcError};
 use self::node::{LEASE, Node};
-pub(crate) use self::terms::{Description, MemberState, MembersError, ProposeError, Role};
 use super::store::{EntryId, Member, Members, MetadataError, MetadataStore, NodeNumber};
 
 #[derive(Clone, Debug)]
@@ -60,7 +60,7 @@ pub(crate) struct QuorumOptions {
 
 impl QuorumOptions {
     /// Caches a fifth of the snapshot interval, capped at the default.
-    pub(crate) fn beside_snapshots_every(interval: ByteSize) -> Self {
+    pub(crate) fn for_snapshot_interval(interval: ByteSize) -> Self {
         let kept_bytes = (interval.as_usize() / 5).min(Self::default().kept_bytes);
         Self {
             kept_bytes,
@@ -82,7 +82,7 @@ impl Default for QuorumOptions {
 #[derive(Clone)]
 pub(crate) struct Quorum {
     node: Rc<Node>,
-    _keeper: Rc<[Task<()>; 3]>,
+    _maintenance: Rc<[Task<()>; 3]>,
 }
 
 impl Quorum {
@@ -94,9 +94,9 @@ impl Quorum {
         options: QuorumOptions,
     ) -> Result<Self, MetadataError> {
         let node = Rc::new(Node::start(store, Rc::clone(&peers), options.restart_timeout).await?);
-        let keeper = [
-            corelog_runtime::spawn(keeper::watch(Rc::clone(&node), options.kept_bytes)),
-            corelog_runtime::spawn(keeper::tend_members(Rc::clone(&node))),
+        let maintenance = [
+            corelog_runtime::spawn(maintenance::watch(Rc::clone(&node), options.kept_bytes)),
+            corelog_runtime::spawn(maintenance::reconcile_members(Rc::clone(&node))),
             corelog_runtime::spawn(restart::run(Rc::clone(&node), peers)),
         ];
         let is_ready = || {
@@ -106,19 +106,19 @@ impl Quorum {
                 .voter_ids()
                 .any(|it| it != node.number);
             others_vote
-                || node.machine.shown().members.sole_voter() != Some(node.number)
-                || matches!(node.role(), Role::Leads { .. })
+                || node.machine.published().members.sole_voter() != Some(node.number)
+                || matches!(node.role(), Role::Leader { .. })
         };
-        let obstacle = node.until(|| match node.disk.obstacle() {
+        let write_error = node.until(|| match node.disk.write_error() {
             None => is_ready().then_some(None),
-            obstacle => Some(obstacle),
+            write_error => Some(write_error),
         });
-        let obstacle = obstacle.await;
+        let write_error = write_error.await;
         let quorum = Self {
             node,
-            _keeper: Rc::new(keeper),
+            _maintenance: Rc::new(maintenance),
         };
-        match obstacle {
+        match write_error {
             Some(error) => quorum.close().await.and(Err(error)),
             None => Ok(quorum),
         }
@@ -134,12 +134,12 @@ impl Quorum {
 
     /// The latest image that is committed and would survive a restart of this node.
     pub(crate) fn image(&self) -> Arc<MetadataImage> {
-        Arc::clone(&self.node.machine.shown().image)
+        Arc::clone(&self.node.machine.published().image)
     }
 
     /// The last entry applied to the image.
     pub(crate) fn committed(&self) -> Option<EntryId> {
-        self.node.machine.shown().id
+        self.node.machine.published().id
     }
 
     /// An upper bound on the indexes that this node has acknowledged.
@@ -156,17 +156,17 @@ impl Quorum {
 
     /// The membership as of the image. Empty on a new node that has received nothing yet.
     pub(crate) fn members(&self) -> Members {
-        self.node.machine.shown().members.clone()
+        self.node.machine.published().members.clone()
     }
 
-    pub(crate) fn describe(&self) -> Description {
+    pub(crate) fn describe(&self) -> QuorumStatus {
         self.node.describe()
     }
 
     /// Subscribes to future changes of the role, image and membership.
     pub(crate) fn watch(&self) -> Watch {
         Watch {
-            seen: Seen::of(&self.node),
+            seen: WatchedState::of(&self.node),
             node: Rc::clone(&self.node),
         }
     }
@@ -190,7 +190,7 @@ impl Quorum {
     /// Adds a node with an empty log as a learner. A retry returns the same number, until the node
     /// has acknowledged entries.
     pub(crate) async fn admit(&self, member: Member) -> Result<NodeNumber, MembersError> {
-        let admit = |members: &_, sight: &_| members::admit(members, sight, member);
+        let admit = |members: &_, progress: &_| members::admit(members, progress, member);
         self.node.change_members(admit).await
     }
 
@@ -200,21 +200,23 @@ impl Quorum {
         broker: BrokerId,
         wants_vote: bool,
     ) -> Result<(), MembersError> {
-        let set = |members: &_, sight: &_| {
+        let set = |members: &_, progress: &_| {
             Ok((
                 (),
-                members::set_wants_vote(members, sight, broker, wants_vote)?,
+                members::set_wants_vote(members, progress, broker, wants_vote)?,
             ))
         };
-        self.node.take_attendance().await;
+        self.node.refresh_liveness().await;
         self.node.change_members(set).await
     }
 
     /// Removes a learner permanently; a voter is rejected. Does nothing if it is not a member, or
     /// if its broker has a newer disk.
-    pub(crate) async fn expel(&self, member: Member) -> Result<(), MembersError> {
-        let expel = |members: &_, sight: &_| Ok(((), members::expel(members, sight, member)?));
-        self.node.change_members(expel).await
+    pub(crate) async fn remove_member(&self, member: Member) -> Result<(), MembersError> {
+        let remove_member = |members: &_, progress: &_| {
+            Ok(((), members::remove_member(members, progress, member)?))
+        };
+        self.node.change_members(remove_member).await
     }
 
     /// Reports that a broker's process has exited. If it was the leader, an election starts at
@@ -227,8 +229,8 @@ impl Quorum {
     /// caught up.
     pub(crate) async fn resign(&self) -> bool {
         match self.node.role() {
-            Role::Leads { term } => self.node.hand_over(term).await,
-            Role::Follows(_) => false,
+            Role::Leader { term } => self.node.transfer_leadership(term).await,
+            Role::Follower(_) => false,
         }
     }
 
@@ -237,16 +239,16 @@ impl Quorum {
         (1..20).contains(&kind)
     }
 
-    /// Whether a call of this kind is for [`Quorum::answer_without_log`].
+    /// Whether a call of this kind is for [`Quorum::respond_without_log`].
     pub(crate) fn is_election(kind: u16) -> bool {
-        kind == AskVote::KIND
+        kind == RequestVote::KIND
     }
 
     /// Handles a vote request on a node that waits to join, so that restarted voters need not wait
     /// for it.
-    pub(crate) async fn answer_without_log(request: Request) -> Reply {
-        let refuse = async |_| Err(Refusal::OtherNode(NodeNumber::NONE));
-        request.answer::<AskVote>(refuse).await
+    pub(crate) async fn respond_without_log(request: Request) -> Reply {
+        let reject = async |_| Err(RpcError::OtherNode(NodeNumber::NONE));
+        request.answer::<RequestVote>(reject).await
     }
 
     /// Handles a Raft RPC. Not cancel safe.
@@ -270,11 +272,11 @@ impl Quorum {
         if node.is_closing.replace(true) {
             return Ok(());
         }
-        if let Role::Leads { term } = node.role() {
+        if let Role::Leader { term } = node.role() {
             let handing_over = async {
-                if node.hand_over(term).await {
-                    let is_followed = || matches!(node.role(), Role::Follows(Some(_)));
-                    node.until(|| is_followed().then_some(())).await;
+                if node.transfer_leadership(term).await {
+                    let has_followers = || matches!(node.role(), Role::Follower(Some(_)));
+                    node.until(|| has_followers().then_some(())).await;
                 }
             };
             // On a timeout, the voters hold a normal election.
@@ -289,11 +291,11 @@ impl Quorum {
 /// A subscription to changes of the role, image and membership.
 pub(crate) struct Watch {
     node: Rc<Node>,
-    seen: Seen,
+    seen: WatchedState,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-struct Seen {
+struct WatchedState {
     role: Role,
     offset: i64,
     members_id: Option<EntryId>,
@@ -302,14 +304,14 @@ struct Seen {
 impl Watch {
     /// Waits for a change since the previous call. Cancel safe.
     pub(crate) async fn changed(&mut self) {
-        let news = || Some(Seen::of(&self.node)).filter(|now| *now != self.seen);
+        let news = || Some(WatchedState::of(&self.node)).filter(|now| *now != self.seen);
         self.seen = self.node.until(news).await;
     }
 }
 
-impl Seen {
+impl WatchedState {
     fn of(node: &Node) -> Self {
-        let state = node.machine.shown();
+        let state = node.machine.published();
         Self {
             role: node.role(),
             offset: state.image.offset,

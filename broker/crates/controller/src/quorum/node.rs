@@ -21,21 +21,27 @@ use super::links::Links;
 use super::log::{Log, Tail};
 use super::machine::Machine;
 use super::members::{self, MemberProgress};
-use super::restart::Restart;
+use super::restart::RestartGuard;
 use super::types::{Raft, Types};
-use super::{Description, MemberState, Role};
+use super::{MemberState, QuorumStatus, Role};
 use crate::canary::{Canary, is_planted};
+use crate::observer;
 use crate::store::{EntryId, Members, MetadataError, MetadataStore, NodeNumber, Vote};
-use crate::witness;
 
 /// The Raft heartbeat interval, which is also a heartbeat's timeout.
 pub(super) const HEARTBEAT: Duration = Duration::from_millis(200);
 const ELECTION_TIMEOUT_MIN: Duration = Duration::from_millis(500);
-const _: () = assert!(HEARTBEAT.as_millis() < ELECTION_TIMEOUT_MIN.as_millis(), "a heartbeat precedes the election timeout");
+const _: () = assert!(
+    HEARTBEAT.as_millis() < ELECTION_TIMEOUT_MIN.as_millis(),
+    "a heartbeat precedes the election timeout"
+);
 /// The maximum election timeout, and the Raft leader's lease: a voter grants no vote for this long
 /// after a heartbeat.
 pub(super) const LEASE: Duration = Duration::from_secs(1);
-const _: () = assert!(ELECTION_TIMEOUT_MIN.as_millis() < LEASE.as_millis(), "the lease is the longest election timeout");
+const _: () = assert!(
+    ELECTION_TIMEOUT_MIN.as_millis() < LEASE.as_millis(),
+    "the lease is the longest election timeout"
+);
 
 /// A member that lags by at most this many entries has caught up.
 const LAG_MAX: u64 = 16;
@@ -49,18 +55,18 @@ pub(super) struct Node {
     pub(super) log: Log,
     pub(super) machine: Machine,
     pub(super) inbox: Inbox,
-    pub(super) restart: Rc<Restart>,
+    pub(super) restart: Rc<RestartGuard>,
     /// Allows one proposal in flight. Held from computing an entry until it is applied or
     /// truncated.
     pub(super) turn: Semaphore,
     /// Notified whenever something here may have changed.
-    pub(super) stirred: Rc<Notify>,
+    pub(super) state_changed: Rc<Notify>,
     /// When an `AppendEntries` was last accepted.
-    pub(super) leader_heard: Cell<Option<Instant>>,
+    pub(super) last_leader_contact: Cell<Option<Instant>>,
     /// The term in which this node started a leader transfer.
-    pub(super) handed_over: Cell<Option<u64>>,
+    pub(super) transferred_term: Cell<Option<u64>>,
     /// When it last transferred leadership because its disk was full.
-    pub(super) made_way: Cell<Option<Instant>>,
+    pub(super) resigned_for_full_disk_at: Cell<Option<Instant>>,
     pub(super) is_closing: Cell<bool>,
 }
 
@@ -75,16 +81,16 @@ impl Node {
         let newest = store.newest_members();
         let is_sole_voter = newest.sole_voter() == Some(number);
         let config = config(is_sole_voter && newest.nodes.len() == 1);
-        let restart = Rc::new(Restart::new(match is_sole_voter {
+        let restart = Rc::new(RestartGuard::new(match is_sole_voter {
             true => Duration::ZERO,
             false => restart_timeout,
         }));
 
-        let stirred = Rc::new(Notify::new());
+        let state_changed = Rc::new(Notify::new());
         let (tail, inbox) = (Tail::of(&store), Inbox::new(store.defaults().clone()));
-        let disk = Rc::new(Disk::new(store, Rc::clone(&stirred)));
+        let disk = Rc::new(Disk::new(store, Rc::clone(&state_changed)));
         let log = Log::new(Rc::clone(&disk), tail);
-        let machine = Machine::new(Rc::clone(&disk), state, Rc::clone(&stirred));
+        let machine = Machine::new(Rc::clone(&disk), state, Rc::clone(&state_changed));
         let links = Links {
             peers,
             cluster_id: cluster_id.clone(),
@@ -118,10 +124,10 @@ impl Node {
             inbox,
             restart,
             turn: Semaphore::new(1),
-            stirred,
-            leader_heard: Cell::new(None),
-            handed_over: Cell::new(None),
-            made_way: Cell::new(None),
+            state_changed,
+            last_leader_contact: Cell::new(None),
+            transferred_term: Cell::new(None),
+            resigned_for_full_disk_at: Cell::new(None),
             is_closing: Cell::new(false),
         })
     }
@@ -133,14 +139,14 @@ impl Node {
 
     /// The last locally durable entry.
     pub(super) fn last(&self) -> Option<EntryId> {
-        self.log.last().max(self.machine.shown().id)
+        self.log.last().max(self.machine.published().id)
     }
 
     /// As of the last entry, committed or not.
     pub(super) fn newest_members(&self) -> Members {
-        let shown = self.machine.shown();
-        let newer = self.log.members_after(shown.id);
-        newer.unwrap_or_else(|| shown.members.clone())
+        let published = self.machine.published();
+        let newer = self.log.members_after(published.id);
+        newer.unwrap_or_else(|| published.members.clone())
     }
 
     /// Checks the lease against the current time, so a leader that resumes from a pause does not
@@ -150,27 +156,27 @@ impl Node {
         let vote = Vote::from(report.vote);
         let members = report.membership_config.membership();
         if !vote.is_committed || vote.term != report.current_term {
-            return Role::Follows(None);
+            return Role::Follower(None);
         }
         if vote.node != self.number {
-            let is_heard = self.leader_heard.get().is_some_and(is_recent);
-            return Role::Follows(members.get_node(&vote.node).copied().filter(|_| is_heard));
+            let is_heard = self.last_leader_contact.get().is_some_and(is_recent);
+            return Role::Follower(members.get_node(&vote.node).copied().filter(|_| is_heard));
         }
-        witness::show(|| witness::Sight::LeadsTerm(vote.term));
+        observer::emit(|| observer::ObservedEvent::LeadsTerm(vote.term));
         let is_sole_voter = members.voter_ids().eq([self.number]);
         let is_backed = (report.last_quorum_acked).is_some_and(|at| is_recent(at.into_inner().0));
         let leads = report.state == ServerState::Leader
             && (is_sole_voter || (is_backed && !self.disk.is_stalled()))
-            && (self.machine.shown().id).is_some_and(|id| id.term == vote.term)
-            && self.handed_over.get() != Some(vote.term);
+            && (self.machine.published().id).is_some_and(|id| id.term == vote.term)
+            && self.transferred_term.get() != Some(vote.term);
         match leads {
-            true => Role::Leads { term: vote.term },
-            false => Role::Follows(None),
+            true => Role::Leader { term: vote.term },
+            false => Role::Follower(None),
         }
     }
 
-    pub(super) fn describe(&self) -> Description {
-        let (state, report) = (self.machine.shown(), self.report());
+    pub(super) fn describe(&self) -> QuorumStatus {
+        let (state, report) = (self.machine.published(), self.report());
         let members = state.members.nodes.iter().map(|(&number, &member)| {
             let (reached, last_heard) = if number == self.number {
                 (
@@ -193,19 +199,19 @@ impl Node {
                 last_heard,
             }
         });
-        Description {
+        QuorumStatus {
             term: report.current_term,
             leader: match self.role() {
-                Role::Leads { .. } => self.broker(),
-                Role::Follows(leader) => leader,
+                Role::Leader { .. } => self.broker(),
+                Role::Follower(leader) => leader,
             },
             committed: state.id,
             members: members.collect(),
         }
     }
 
-    pub(super) fn sight(&self) -> MemberProgress {
-        let Description {
+    pub(super) fn progress(&self) -> MemberProgress {
+        let QuorumStatus {
             committed, members, ..
         } = self.describe();
         let committed = committed.map_or(0, |id| id.index);
@@ -228,7 +234,7 @@ impl Node {
 
     /// Waits, at most [`LEASE`], until each member has responded to a new request or timed out.
     /// Before that, a member that has just stopped still counts as [caught up](Self::progress).
-    pub(super) async fn take_attendance(&self) {
+    pub(super) async fn refresh_liveness(&self) {
         let began = corelog_runtime::now();
         let is_in_doubt =
             |it: &MemberState| it.last_heard.is_some_and(|at| at < began && is_recent(at));
@@ -242,7 +248,7 @@ impl Node {
         loop {
             match look() {
                 Some(found) => return found,
-                None => self.stirred.notified().await,
+                None => self.state_changed.notified().await,
             }
         }
     }
@@ -261,11 +267,11 @@ impl Node {
     }
 
     pub(super) fn can_write(&self, term: u64) -> bool {
-        self.role() == (Role::Leads { term }) && self.disk.obstacle().is_none()
+        self.role() == (Role::Leader { term }) && self.disk.write_error().is_none()
     }
 
     fn broker(&self) -> Option<BrokerId> {
-        let state = self.machine.shown();
+        let state = self.machine.published();
         state.members.nodes.get(&self.number).map(|it| it.broker)
     }
 }

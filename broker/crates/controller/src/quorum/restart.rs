@@ -16,25 +16,25 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
-use corelog_peer::{Peers, Seat};
+use corelog_peer::{Endpoint, Peers};
 use corelog_protocol::BrokerId;
 use corelog_runtime::Instant;
 use futures_util::future::{Either, join_all, select};
 use openraft::raft::VoteRequest;
 
-use super::calls::{AskVote, Envelope, Refusal, Voted};
+use super::calls::{Envelope, RequestVote, RpcError, VoteResult};
 use super::members::{self, Nodes};
 use super::node::{HEARTBEAT, LEASE, Node};
 use crate::canary::{Canary, is_planted};
 use crate::store::{EntryId, Members, NodeNumber, Vote};
 
 /// The delay before unresponsive voters are asked again.
-const PAUSE: Duration = Duration::from_millis(50);
+const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
-type Answers = BTreeMap<NodeNumber, Voted>;
+type Answers = BTreeMap<NodeNumber, VoteResult>;
 
 /// Restricts a restarted voter until it has learned what it may have forgotten.
-pub(super) struct Restart {
+pub(super) struct RestartGuard {
     phase: Cell<Phase>,
     timeout: Duration,
 }
@@ -47,7 +47,7 @@ enum Phase {
     Over,
 }
 
-impl Restart {
+impl RestartGuard {
     /// A zero `timeout` disables the check.
     pub(super) fn new(timeout: Duration) -> Self {
         let phase = match timeout.is_zero() || is_planted(Canary::RestartedVoterTrusted) {
@@ -96,7 +96,7 @@ pub(super) async fn run(node: Rc<Node>, peers: Rc<Peers>) {
         }
     }
     restart.phase.set(Phase::Over);
-    node.stirred.notify_waiters();
+    node.state_changed.notify_waiters();
 }
 
 impl Node {
@@ -122,7 +122,7 @@ impl Node {
     async fn catch_up_with(&self, peers: &Peers, mut answers: Answers) {
         while let Some(end) = furthest(&answers).filter(|end| Some(*end) > self.last()) {
             if self.restart.phase.replace(Phase::Behind(end)) != Phase::Behind(end) {
-                self.stirred.notify_waiters();
+                self.state_changed.notify_waiters();
             }
             let ahead = answers.iter().filter(|(_, it)| it.last == Some(end));
             let ahead: Nodes = ahead.map(|(voter, _)| *voter).collect();
@@ -171,7 +171,7 @@ impl Node {
                 warn_of(&members, &absent);
                 return None;
             }
-            corelog_runtime::sleep(PAUSE).await;
+            corelog_runtime::sleep(RETRY_INTERVAL).await;
         }
     }
 
@@ -185,9 +185,14 @@ impl Node {
 
     /// If the broker has since rejoined as another node, or has no metadata, returns that state
     /// instead.
-    async fn ask_voter(&self, peers: &Peers, broker: BrokerId, voter: NodeNumber) -> Option<Voted> {
+    async fn ask_voter(
+        &self,
+        peers: &Peers,
+        broker: BrokerId,
+        voter: NodeNumber,
+    ) -> Option<VoteResult> {
         let ask = async |to| {
-            let call = AskVote {
+            let call = RequestVote {
                 envelope: Envelope {
                     cluster_id: self.cluster_id.clone(),
                     from: self.number,
@@ -199,18 +204,21 @@ impl Node {
                     is_committed: false,
                 },
                 last: None,
-                is_trial: true,
-                is_hand_over: false,
+                is_pre_vote: true,
+                is_leader_transfer: false,
             };
-            peers.call(broker, Seat::Metadata, &call, LEASE).await.ok()
+            peers
+                .call(broker, Endpoint::Metadata, &call, LEASE)
+                .await
+                .ok()
         };
         match ask(voter).await? {
-            Err(Refusal::OtherNode(NodeNumber::NONE)) => Some(Voted {
+            Err(RpcError::OtherNode(NodeNumber::NONE)) => Some(VoteResult {
                 vote: Vote::for_nobody(0),
                 is_granted: false,
                 last: None,
             }),
-            Err(Refusal::OtherNode(other)) => ask(other).await?.ok(),
+            Err(RpcError::OtherNode(other)) => ask(other).await?.ok(),
             answer => answer.ok(),
         }
     }

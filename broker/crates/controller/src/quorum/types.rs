@@ -10,7 +10,7 @@ use openraft::entry::RaftPayload;
 use openraft::vote::RaftLeaderId;
 use openraft::{Membership, SnapshotMeta, StoredMembership};
 
-use super::engine::Engine;
+use super::engine::RaftRuntime;
 use super::machine::Machine;
 use crate::store::{Entry, EntryId, EntryKind, Members, NodeNumber, State, Vote};
 
@@ -22,7 +22,7 @@ openraft::declare_raft_types!(
         Node = BrokerId,
         LeaderId = Candidate,
         Payload = Payload,
-        AsyncRuntime = Engine,
+        AsyncRuntime = RaftRuntime,
 );
 
 pub(super) type Raft = openraft::Raft<Types, Machine>;
@@ -119,7 +119,11 @@ impl RaftPayload for Payload {
 
     fn with_membership(self, membership: Membership<NodeNumber, BrokerId>) -> Self {
         let own = self.get_membership();
-        assert_eq!(own, Some(membership), "openraft does not change the membership");
+        assert_eq!(
+            own,
+            Some(membership),
+            "openraft does not change the membership"
+        );
         self
     }
 

@@ -37,7 +37,7 @@ fn beat(broker: BrokerId) -> Heartbeat {
         features: corelog_metadata::FeatureLevels::OWN,
         applied: REGISTERED_AT,
         deletions_finished: None,
-        trouble: None,
+        fault: None,
         degradation: None,
     }
 }
@@ -47,10 +47,10 @@ fn begun() -> (Sessions, Instant) {
     (Sessions::new(SESSION, start), start)
 }
 
-fn why_fenced(verdicts: Vec<Verdict>) -> String {
-    match &verdicts[..] {
-        [Verdict::Fence { why, .. }] => why.clone(),
-        _ => panic!("not one broker is fenced: {verdicts:?}"),
+fn why_fenced(actions: Vec<SessionAction>) -> String {
+    match &actions[..] {
+        [SessionAction::Fence { why, .. }] => why.clone(),
+        _ => panic!("not one broker is fenced: {actions:?}"),
     }
 }
 
@@ -80,46 +80,46 @@ fn a_broker_is_unfenced_once_it_has_applied_its_registration() {
         applied: REGISTERED_AT - 1,
         ..beat(ONE)
     };
-    sessions.hear(behind, &image, now);
-    assert_eq!(sessions.verdicts(&image, now), []);
-    sessions.hear(beat(ONE), &image, now);
-    assert_eq!(sessions.verdicts(&image, now), [Verdict::Unfence(ONE)]);
+    sessions.handle_heartbeat(behind, &image, now);
+    assert_eq!(sessions.actions(&image, now), []);
+    sessions.handle_heartbeat(beat(ONE), &image, now);
+    assert_eq!(sessions.actions(&image, now), [SessionAction::Unfence(ONE)]);
 }
 
 #[test]
 fn silence_fences_after_a_session_that_a_new_controller_begins_anew() {
     let ((mut sessions, start), image) = (begun(), image(&[registered(ONE, false)]));
-    sessions.hear(beat(ONE), &image, start);
-    assert_eq!(sessions.verdicts(&image, start + SESSION / 2), []);
-    assert!(why_fenced(sessions.verdicts(&image, start + SESSION)).contains("3000 ms"));
+    sessions.handle_heartbeat(beat(ONE), &image, start);
+    assert_eq!(sessions.actions(&image, start + SESSION / 2), []);
+    assert!(why_fenced(sessions.actions(&image, start + SESSION)).contains("3000 ms"));
     sessions.begin(start + SESSION);
-    assert_eq!(sessions.verdicts(&image, start + SESSION), []);
-    why_fenced(sessions.verdicts(&image, start + SESSION * 2));
+    assert_eq!(sessions.actions(&image, start + SESSION), []);
+    why_fenced(sessions.actions(&image, start + SESSION * 2));
 }
 
 #[test]
 fn a_broker_that_is_gone_is_fenced_at_once_by_a_new_controller_too() {
     let ((mut sessions, start), image) = (begun(), image(&[registered(ONE, false)]));
-    sessions.hear(beat(ONE), &image, start);
+    sessions.handle_heartbeat(beat(ONE), &image, start);
     sessions.note_gone(ONE, Incarnation::new(6));
-    assert_eq!(sessions.verdicts(&image, start), [], "an earlier start");
+    assert_eq!(sessions.actions(&image, start), [], "an earlier start");
     sessions.note_gone(ONE, Incarnation::new(7));
     let later = start + SESSION / 3;
     sessions.begin(later);
-    assert!(why_fenced(sessions.verdicts(&image, later)).contains("ended"));
+    assert!(why_fenced(sessions.actions(&image, later)).contains("ended"));
 }
 
 #[test]
-fn a_broker_that_does_not_vouch_for_its_shards_is_fenced_and_stays_so() {
+fn a_broker_that_reports_a_shard_fault_is_fenced_and_stays_so() {
     let (mut sessions, now) = begun();
     let [live, fenced] = [false, true].map(|fenced| image(&[registered(ONE, fenced)]));
-    let troubled = Heartbeat {
-        trouble: Some("shard 1 hangs".to_owned()),
+    let fault_reported = Heartbeat {
+        fault: Some("shard 1 hangs".to_owned()),
         ..beat(ONE)
     };
-    sessions.hear(troubled, &live, now);
-    assert_eq!(why_fenced(sessions.verdicts(&live, now)), "shard 1 hangs");
-    assert_eq!(sessions.verdicts(&fenced, now), []);
+    sessions.handle_heartbeat(fault_reported, &live, now);
+    assert_eq!(why_fenced(sessions.actions(&live, now)), "shard 1 hangs");
+    assert_eq!(sessions.actions(&fenced, now), []);
 }
 
 #[test]
@@ -129,10 +129,10 @@ fn a_second_process_does_not_take_the_session_of_one_that_lives() {
         incarnation: Incarnation::new(8),
         ..beat(ONE)
     };
-    assert!(sessions.hear(beat(ONE), &image, start));
-    assert!(!sessions.hear(second.clone(), &image, start));
-    assert!(sessions.hear(second, &image, start + SESSION));
-    why_fenced(sessions.verdicts(&image, start + SESSION));
+    assert!(sessions.handle_heartbeat(beat(ONE), &image, start));
+    assert!(!sessions.handle_heartbeat(second.clone(), &image, start));
+    assert!(sessions.handle_heartbeat(second, &image, start + SESSION));
+    why_fenced(sessions.actions(&image, start + SESSION));
 }
 
 #[test]
@@ -148,13 +148,13 @@ fn deleted_topics_are_forgotten_as_far_as_all_registered_brokers_are_done_with_t
             deletions_finished: Some(offset),
             ..beat(broker)
         };
-        sessions.hear(beat, &image, now);
-        sessions.verdicts(&image, now)
+        sessions.handle_heartbeat(beat, &image, now);
+        sessions.actions(&image, now)
     };
     assert_eq!(verdicts_after(ONE, 20), [], "broker 2 has said nothing");
     assert_eq!(verdicts_after(TWO, 9), []);
     let through_offset = 12;
-    let forget = Verdict::ForgetDeletedTopics { through_offset };
+    let forget = SessionAction::ForgetDeletedTopics { through_offset };
     assert_eq!(verdicts_after(TWO, 12), [forget]);
 }
 
@@ -165,7 +165,7 @@ fn a_degraded_controller_resigns_only_to_voters_that_have_been_sound_for_a_while
     let mut resigns = |is_other_degraded: bool, at| {
         for (broker, is_degraded) in [(ONE, true), (TWO, is_other_degraded)] {
             let degradation = is_degraded.then(|| "its disk is full".to_owned());
-            sessions.hear(
+            sessions.handle_heartbeat(
                 Heartbeat {
                     degradation,
                     ..beat(broker)
@@ -192,7 +192,7 @@ fn a_controller_resigns_if_most_voters_are_silent_unless_they_are_starting() {
     for (applied, resigns) in [(REGISTERED_AT, true), (-1, false)] {
         let (mut sessions, start) = begun();
         for voter in voters {
-            sessions.hear(
+            sessions.handle_heartbeat(
                 Heartbeat {
                     applied,
                     ..beat(voter)

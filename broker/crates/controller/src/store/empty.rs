@@ -11,14 +11,14 @@ use corelog_runtime::Storage;
 
 use super::folder::{create_log, quarantine, remove_other_logs, replace_snapshot};
 use super::item::Item;
-use super::ledger::Ledger;
 use super::log_file::LogFile;
-use super::snapshot::{Identity, LogStart, Snapshot};
+use super::log_state::RaftLogState;
+use super::snapshot::{LogStart, Snapshot, StoreIdentity};
 use super::{EntryId, Member, Members, MetadataError, MetadataStore, NodeNumber, State, Vote};
 
 /// The entry id of a new cluster's first snapshot. No log contains it, so every joining node is
 /// sent a snapshot.
-pub(super) const FOUNDING: EntryId = EntryId {
+pub(super) const BOOTSTRAP_ENTRY: EntryId = EntryId {
     term: 1,
     leader: NodeNumber::FIRST,
     index: 1,
@@ -95,7 +95,7 @@ impl EmptyStore {
 
     /// Generates a new [id](Self::directory), because the cluster already has a member with the
     /// current one.
-    pub(crate) fn draw_directory(&mut self) {
+    pub(crate) fn regenerate_directory_id(&mut self) {
         self.copy = DirectoryId::draw();
     }
 
@@ -116,8 +116,9 @@ impl EmptyStore {
         let raised = (level > FIRST_LEVEL).then_some(MetadataRecord::FeatureLevelRaised { level });
         let image = MetadataImage::empty(self.defaults.clone())
             .apply([&formed].into_iter().chain(&raised))?;
-        let identity = Identity::of(self.this, cluster_id);
-        let snapshot = begin_alone(identity, FOUNDING, image, LogStart::of_empty(1));
+        let identity = StoreIdentity::of(self.this, cluster_id);
+        let snapshot =
+            single_voter_snapshot(identity, BOOTSTRAP_ENTRY, image, LogStart::of_empty(1));
         self.begin(snapshot).await
     }
 
@@ -133,7 +134,7 @@ impl EmptyStore {
             Some(former) => (former.identity, former.state.image, former.log.number + 1),
             None => {
                 let image = MetadataImage::empty(self.defaults.clone());
-                (Identity::of(self.this, cluster_id), Arc::new(image), 1)
+                (StoreIdentity::of(self.this, cluster_id), Arc::new(image), 1)
             }
         };
         if identity.cluster_id != cluster_id {
@@ -145,7 +146,7 @@ impl EmptyStore {
             quarantine(&self.storage).await?;
         }
         let log = LogStart::of_empty(log_number);
-        self.begin(begin_without_members(identity, node, image, log))
+        self.begin(learner_snapshot(identity, node, image, log))
             .await
     }
 
@@ -156,7 +157,7 @@ impl EmptyStore {
         named
             .adopt(&self.storage, &snapshot.identity.cluster_id)
             .await?;
-        log.hold_space_if_there_is(0).await?;
+        log.try_reserve_space(0).await?;
         self.into_store(snapshot, log)
     }
 
@@ -166,17 +167,17 @@ impl EmptyStore {
         log: LogFile,
     ) -> Result<MetadataStore, MetadataError> {
         let mut state = snapshot.state;
-        for entry in snapshot.ledger.committed_entries() {
+        for entry in snapshot.log_state.committed_entries() {
             state.apply(entry)?;
         }
         Ok(MetadataStore {
             storage: self.storage,
             defaults: self.defaults,
             identity: snapshot.identity,
-            ledger: snapshot.ledger,
+            log_state: snapshot.log_state,
             state,
             log,
-            unwritten_cut: None,
+            pending_truncation: None,
             snapshot_interval: self.snapshot_interval,
             snapshot_at: self.snapshot_interval.get(),
             stopped: None,
@@ -184,7 +185,7 @@ impl EmptyStore {
     }
 }
 
-impl Identity {
+impl StoreIdentity {
     pub(super) fn of(this: Member, cluster_id: &str) -> Self {
         Self {
             cluster_id: cluster_id.to_owned(),
@@ -196,8 +197,8 @@ impl Identity {
 }
 
 /// The snapshot of a single-node cluster whose node has already won the term of `id`.
-pub(super) fn begin_alone(
-    identity: Identity,
+pub(super) fn single_voter_snapshot(
+    identity: StoreIdentity,
     id: EntryId,
     image: MetadataImage,
     log: LogStart,
@@ -218,19 +219,19 @@ pub(super) fn begin_alone(
         node: id.leader,
         is_committed: true,
     };
-    let mut ledger = Ledger::new(id.leader, &state);
-    ledger.take(Item::Vote(vote)).expect("any vote is taken");
+    let mut log_state = RaftLogState::new(id.leader, &state);
+    log_state.take(Item::Vote(vote)).expect("any vote is taken");
     Snapshot {
         identity,
-        ledger,
+        log_state,
         state,
         log,
     }
 }
 
 /// The snapshot of a node that has neither voted nor received any entry.
-pub(super) fn begin_without_members(
-    identity: Identity,
+pub(super) fn learner_snapshot(
+    identity: StoreIdentity,
     node: NodeNumber,
     image: Arc<MetadataImage>,
     log: LogStart,
@@ -238,7 +239,7 @@ pub(super) fn begin_without_members(
     let state = State::without_members(image);
     Snapshot {
         identity,
-        ledger: Ledger::new(node, &state),
+        log_state: RaftLogState::new(node, &state),
         state,
         log,
     }

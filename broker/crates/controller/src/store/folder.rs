@@ -8,7 +8,7 @@ use corelog_runtime::{File, OpenMode, Storage, unix_millis};
 
 use super::MetadataError;
 
-pub(super) const FOLDER: &str = "metadata";
+pub(super) const METADATA_DIR: &str = "metadata";
 pub const SNAPSHOT: &str = "metadata/snapshot";
 
 /// The largest snapshot that is read.
@@ -17,7 +17,7 @@ pub const SNAPSHOT_MAX_BYTES: u64 = 1 << 30;
 const QUARANTINE: &str = "quarantine";
 
 /// Directories that are empty or missing until the first append.
-const RECORD_FOLDERS: [&str; 2] = ["journal", "data"];
+const RECORD_DIRS: [&str; 2] = ["journal", "data"];
 
 /// Durably creates an empty log for the next snapshot to reference.
 pub(super) async fn create_log(storage: &Storage, number: u64) -> io::Result<File> {
@@ -25,7 +25,7 @@ pub(super) async fn create_log(storage: &Storage, number: u64) -> io::Result<Fil
     // A crash during startup or a snapshot may have left this file. No snapshot references it.
     storage.remove_if_there(&path).await?;
     let log = storage.open(&path, OpenMode::CreateNew).await?;
-    storage.sync_dir(Path::new(FOLDER)).await?;
+    storage.sync_dir(Path::new(METADATA_DIR)).await?;
     Ok(log)
 }
 
@@ -53,8 +53,8 @@ pub(super) async fn replace_snapshot(storage: &Storage, bytes: &[u8]) -> io::Res
 }
 
 /// A missing snapshot means a new data directory only if there is no other trace of use.
-pub(super) async fn refuse_used_folder(storage: &Storage) -> Result<(), MetadataError> {
-    for folder in RECORD_FOLDERS {
+pub(super) async fn reject_used_directory(storage: &Storage) -> Result<(), MetadataError> {
+    for folder in RECORD_DIRS {
         let folder = Path::new(folder);
         if storage.exists(folder).await? && !storage.list(folder).await?.is_empty() {
             return Err(MetadataError::SnapshotMissing {
@@ -62,10 +62,10 @@ pub(super) async fn refuse_used_folder(storage: &Storage) -> Result<(), Metadata
             });
         }
     }
-    for entry in storage.list(Path::new(FOLDER)).await? {
+    for entry in storage.list(Path::new(METADATA_DIR)).await? {
         if is_log(&entry.name) && entry.len > 0 {
             return Err(MetadataError::SnapshotMissing {
-                found: format!("{FOLDER}/{}", entry.name),
+                found: format!("{METADATA_DIR}/{}", entry.name),
             });
         }
     }
@@ -79,14 +79,18 @@ pub(super) async fn refuse_used_folder(storage: &Storage) -> Result<(), Metadata
 
 /// Moves a non-empty `metadata` directory to `quarantine`, and creates an empty one.
 pub(super) async fn quarantine(storage: &Storage) -> io::Result<()> {
-    let (root, folder, quarantine) = (Path::new(""), Path::new(FOLDER), Path::new(QUARANTINE));
+    let (root, folder, quarantine) = (
+        Path::new(""),
+        Path::new(METADATA_DIR),
+        Path::new(QUARANTINE),
+    );
     if storage.list(folder).await?.is_empty() {
         return Ok(());
     }
     storage.create_dir_all(quarantine).await?;
     // Otherwise a power failure could persist the rename but lose its target directory.
     storage.sync_dir(root).await?;
-    let to = quarantine.join(format!("{FOLDER}.{}.replaced", unix_millis()));
+    let to = quarantine.join(format!("{METADATA_DIR}.{}.replaced", unix_millis()));
     storage.rename(folder, &to).await?;
     storage.sync_dir(quarantine).await?;
     storage.sync_dir(root).await?;
@@ -100,8 +104,8 @@ pub(super) async fn remove_other_logs(
     storage: &Storage,
     log_number: u64,
 ) -> Result<(), MetadataError> {
-    for entry in storage.list(Path::new(FOLDER)).await? {
-        let path = Path::new(FOLDER).join(&entry.name);
+    for entry in storage.list(Path::new(METADATA_DIR)).await? {
+        let path = Path::new(METADATA_DIR).join(&entry.name);
         if is_log(&entry.name) && path != log_path(log_number) {
             storage.remove_file(&path).await?;
         }
@@ -114,5 +118,5 @@ fn is_log(name: &str) -> bool {
 }
 
 pub(super) fn log_path(number: u64) -> PathBuf {
-    Path::new(FOLDER).join(format!("log-{number:020}"))
+    Path::new(METADATA_DIR).join(format!("log-{number:020}"))
 }

@@ -11,7 +11,7 @@ const BLANK: u8 = 1;
 const MEMBERS: u8 = 2;
 const VOTE: u8 = 3;
 const COMMITTED: u8 = 4;
-const CUT: u8 = 5;
+const TRUNCATE: u8 = 5;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Item {
@@ -21,7 +21,7 @@ pub(super) enum Item {
     /// This entry is committed, and so are all before it.
     Committed(EntryId),
     /// Discards the entries from this index on.
-    Cut(u64),
+    Truncate(u64),
 }
 
 impl Field for Item {
@@ -57,8 +57,8 @@ impl Field for Item {
                 COMMITTED.put(out);
                 id.put(out);
             }
-            Self::Cut(index) => {
-                CUT.put(out);
+            Self::Truncate(index) => {
+                TRUNCATE.put(out);
                 index.put(out);
             }
         }
@@ -84,7 +84,7 @@ impl Field for Item {
             }),
             VOTE => Self::Vote(Vote::get(reader)?),
             COMMITTED => Self::Committed(EntryId::get(reader)?),
-            CUT => Self::Cut(reader.u64()?),
+            TRUNCATE => Self::Truncate(reader.u64()?),
             _ => return None,
         })
     }

@@ -9,17 +9,20 @@ use corelog_types::FieldReader;
 use super::MetadataError;
 use super::fields::{Field, in_order};
 use super::item::Item;
-use super::ledger::Ledger;
+use super::log_state::RaftLogState;
 use super::snapshot::LogStart;
 use crate::canary::{Canary, is_planted};
 
 pub(super) const HEADER_BYTES: usize = 32;
-const _: () = assert!(HEADER_BYTES <= BLOCK, "replay reads the header from the first block");
+const _: () = assert!(
+    HEADER_BYTES <= BLOCK,
+    "replay reads the header from the first block"
+);
 const MAGIC: [u8; 4] = *b"CLM2";
 
 /// Space preallocated past the end of the log, for 64 commands on a full disk. Each frees more than
 /// its write takes.
-pub(super) const HELD_BYTES: u64 = 64 * BLOCK as u64;
+pub(super) const RESERVED_BYTES: u64 = 64 * BLOCK as u64;
 
 /// The log, open for appending.
 pub(super) struct LogFile {
@@ -30,7 +33,7 @@ pub(super) struct LogFile {
     /// Where the next write goes.
     position: u64,
     /// The end of the space known to be preallocated.
-    held_to: u64,
+    reserved_to: u64,
 }
 
 /// The header fields between the magic and the header checksum.
@@ -51,7 +54,7 @@ impl LogFile {
             pool: BufferPool::new(MAX_IO),
             number: at.number,
             position: at.position,
-            held_to: 0,
+            reserved_to: 0,
         }
     }
 
@@ -68,7 +71,7 @@ impl LogFile {
         assert!(!items.is_empty(), "a write has at least one item");
         let bytes = self.encode(items)?;
         let padded = bytes.len().next_multiple_of(BLOCK) as u64;
-        self.hold_space_if_there_is(padded).await?;
+        self.try_reserve_space(padded).await?;
         for (position, part) in (self.position..).step_by(MAX_IO).zip(bytes.chunks(MAX_IO)) {
             let blocks = part.len().next_multiple_of(BLOCK);
             let mut buffer = self.pool.aligned_wait(blocks).await;
@@ -85,7 +88,10 @@ impl LogFile {
 
     /// Applies every complete write from the current position to `log_state`, and advances past the
     /// last one. Read-only.
-    pub(super) async fn replay(&mut self, ledger: &mut Ledger) -> Result<(), MetadataError> {
+    pub(super) async fn replay(
+        &mut self,
+        log_state: &mut RaftLogState,
+    ) -> Result<(), MetadataError> {
         let length = self.file.len().await?;
         if length < self.position {
             return Err(self.unreadable("it ends before the position that the snapshot references"));
@@ -93,12 +99,13 @@ impl LogFile {
         while self.position < length {
             let bytes = match self.read_write(length).await? {
                 Ok(bytes) => bytes,
-                Err(reason) => return self.refuse_unless_last(length, reason).await,
+                Err(reason) => return self.check_torn_tail(length, reason).await,
             };
             let reader = &mut FieldReader::new(&bytes);
             while !reader.rest().is_empty() {
                 let item = Item::get(reader);
-                ledger.take(item.ok_or_else(|| self.unreadable("it holds something unknown"))?)?;
+                log_state
+                    .take(item.ok_or_else(|| self.unreadable("it holds something unknown"))?)?;
             }
             self.position += (HEADER_BYTES + bytes.len()).next_multiple_of(BLOCK) as u64;
         }
@@ -106,7 +113,7 @@ impl LogFile {
     }
 
     /// Truncates the file after the replayed writes, and makes them durable.
-    pub(super) async fn settle(&mut self) -> io::Result<()> {
+    pub(super) async fn finish_recovery(&mut self) -> io::Result<()> {
         // Remove a torn write, so that its remains cannot be misread after shorter writes overwrite
         // its start.
         if self.file.len().await? > self.position {
@@ -120,28 +127,28 @@ impl LogFile {
         // A crashed process may not have fsynced its last write. The broker must not act on data
         // that a power failure can still lose.
         self.file.sync_data().await?;
-        self.hold_space_if_there_is(0).await
+        self.try_reserve_space(0).await
     }
 
     /// Preallocates `bytes`, plus the reserve for a full disk.
     pub(super) async fn hold_space(&mut self, bytes: u64) -> io::Result<()> {
-        let least = self.position + bytes + HELD_BYTES / 2;
-        if self.held_to < least {
-            self.hold_to(least + HELD_BYTES / 2).await?;
+        let least = self.position + bytes + RESERVED_BYTES / 2;
+        if self.reserved_to < least {
+            self.reserve_to(least + RESERVED_BYTES / 2).await?;
         }
         Ok(())
     }
 
     /// Ensures space for `bytes`, using the full-disk reserve if necessary.
-    pub(super) async fn hold_least_space(&mut self, bytes: u64) -> io::Result<()> {
-        self.hold_space_if_there_is(bytes).await?;
-        if self.held_to < self.position + bytes {
-            self.hold_to(self.position + bytes).await?;
+    pub(super) async fn reserve_minimum(&mut self, bytes: u64) -> io::Result<()> {
+        self.try_reserve_space(bytes).await?;
+        if self.reserved_to < self.position + bytes {
+            self.reserve_to(self.position + bytes).await?;
         }
         Ok(())
     }
 
-    pub(super) async fn hold_space_if_there_is(&mut self, bytes: u64) -> io::Result<()> {
+    pub(super) async fn try_reserve_space(&mut self, bytes: u64) -> io::Result<()> {
         match self.hold_space(bytes).await {
             Err(error) if is_full(&error) => Ok(()),
             held => held,
@@ -152,9 +159,9 @@ impl LogFile {
         self.file.close().await
     }
 
-    async fn hold_to(&mut self, end: u64) -> io::Result<()> {
+    async fn reserve_to(&mut self, end: u64) -> io::Result<()> {
         self.file.hold_space(end).await?;
-        self.held_to = end;
+        self.reserved_to = end;
         Ok(())
     }
 
@@ -180,9 +187,9 @@ impl LogFile {
     fn header(&self, bytes: &[u8], position: u64) -> Option<Header> {
         let (head, crc) = bytes.get(..HEADER_BYTES)?.split_last_chunk()?;
         let header = Header::get(&mut FieldReader::new(head.strip_prefix(&MAGIC)?))?;
-        let is_whole = u32::from_le_bytes(*crc) == crc32c::crc32c(head);
+        let is_intact = u32::from_le_bytes(*crc) == crc32c::crc32c(head);
         let is_here = (header.log_number, header.position) == (self.number, position);
-        (is_whole && is_here).then_some(header)
+        (is_intact && is_here).then_some(header)
     }
 
     /// Reads the encoded items at the current position, or returns why the write there is invalid.
@@ -207,11 +214,7 @@ impl LogFile {
 
     /// Fails if a valid write follows the invalid one. Only the last write can be torn, because
     /// each is fsynced before the next begins.
-    async fn refuse_unless_last(
-        &self,
-        file_length: u64,
-        reason: &str,
-    ) -> Result<(), MetadataError> {
+    async fn check_torn_tail(&self, file_length: u64, reason: &str) -> Result<(), MetadataError> {
         for position in (self.position + BLOCK as u64..file_length).step_by(BLOCK) {
             let bytes = self.file.read_at(position, HEADER_BYTES).await?;
             if self.header(&bytes, position).is_some() {
@@ -239,6 +242,6 @@ fn is_left_unflushed(item: &Item) -> bool {
     match item {
         Item::Entry(_) => is_planted(Canary::EntryNotFlushed),
         Item::Vote(_) => is_planted(Canary::VoteNotFlushed),
-        Item::Committed(_) | Item::Cut(_) => false,
+        Item::Committed(_) | Item::Truncate(_) => false,
     }
 }

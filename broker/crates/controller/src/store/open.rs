@@ -6,10 +6,10 @@ use corelog_config::ByteSize;
 use corelog_metadata::{BrokerDefaults, cluster_id};
 use corelog_runtime::{OpenMode, Storage};
 
-use super::empty::{FOUNDING, begin_alone};
-use super::folder::{self, FOLDER, SNAPSHOT};
+use super::empty::{BOOTSTRAP_ENTRY, single_voter_snapshot};
+use super::folder::{self, METADATA_DIR, SNAPSHOT};
 use super::log_file::LogFile;
-use super::snapshot::{self, Identity, Snapshot};
+use super::snapshot::{self, Snapshot, StoreIdentity};
 use super::{EmptyStore, Member, MetadataError, MetadataStore, NodeNumber, format1};
 
 /// The result of opening the store.
@@ -20,7 +20,7 @@ pub(crate) enum Opened {
 }
 
 /// The contents of the `metadata` directory.
-pub(super) struct Found {
+pub(super) struct LoadedStore {
     /// Its `log_state` includes the replayed log.
     pub(super) snapshot: Snapshot,
     pub(super) log: LogFile,
@@ -35,17 +35,17 @@ impl MetadataStore {
         defaults: BrokerDefaults,
         snapshot_interval: ByteSize,
     ) -> Result<Opened, MetadataError> {
-        storage.create_dir_all(Path::new(FOLDER)).await?;
+        storage.create_dir_all(Path::new(METADATA_DIR)).await?;
         storage.sync_dir(Path::new("")).await?;
         let mut empty = EmptyStore::new(storage.clone(), this, defaults.clone(), snapshot_interval);
         if !storage.exists(Path::new(SNAPSHOT)).await? {
-            folder::refuse_used_folder(&storage).await?;
+            folder::reject_used_directory(&storage).await?;
             return Ok(Opened::Empty(Box::new(empty)));
         }
         // A crashed process may have renamed the snapshot without an fsync of the directory. The
         // rename must be durable before the old log is removed.
-        storage.sync_dir(Path::new(FOLDER)).await?;
-        let mut found = Found::read(&storage, this, defaults, OpenMode::ReadWrite).await?;
+        storage.sync_dir(Path::new(METADATA_DIR)).await?;
+        let mut found = LoadedStore::read(&storage, this, defaults, OpenMode::ReadWrite).await?;
         let identity = &found.snapshot.identity;
         let named = cluster_id::read(&storage).await?;
         if let Some(expected) = named.id.clone().filter(|id| *id != identity.cluster_id) {
@@ -58,11 +58,11 @@ impl MetadataStore {
         }
         named.adopt(&storage, &identity.cluster_id).await?;
         folder::remove_other_logs(&storage, found.log.number()).await?;
-        found.log.settle().await?;
+        found.log.finish_recovery().await?;
         if found.is_format_1 {
             format1::rewrite(&storage, &found.snapshot).await?;
         }
-        if found.snapshot.ledger.node() == NodeNumber::NONE {
+        if found.snapshot.log_state.node() == NodeNumber::NONE {
             found.log.close().await?;
             empty.remember(found.snapshot);
             return Ok(Opened::Empty(Box::new(empty)));
@@ -72,7 +72,7 @@ impl MetadataStore {
     }
 }
 
-impl Found {
+impl LoadedStore {
     /// Read-only. Format 1 is converted in memory.
     pub(super) async fn read(
         storage: &Storage,
@@ -84,14 +84,14 @@ impl Found {
         let is_format_1 = snapshot::version(&bytes)? == 1;
         let (snapshot, log) = if is_format_1 {
             let (image, file, end) = format1::read(storage, &bytes, defaults, mode).await?;
-            let identity = Identity::of(this, &image.cluster_id);
-            let snapshot = begin_alone(identity, FOUNDING, image, end);
+            let identity = StoreIdentity::of(this, &image.cluster_id);
+            let snapshot = single_voter_snapshot(identity, BOOTSTRAP_ENTRY, image, end);
             (snapshot, LogFile::new(file, end))
         } else {
             let mut snapshot = snapshot::decode(&bytes, defaults)?;
             let file = folder::open_log(storage, snapshot.log.number, mode).await?;
             let mut log = LogFile::new(file, snapshot.log);
-            log.replay(&mut snapshot.ledger).await?;
+            log.replay(&mut snapshot.log_state).await?;
             (snapshot, log)
         };
         Ok(Self {

@@ -10,29 +10,29 @@ use corelog_protocol::{BrokerId, LeaderEpoch, ProducerId};
 use corelog_runtime::{OpenMode, Storage};
 use futures_util::future::LocalBoxFuture;
 
-use super::empty::{begin_alone, write_with_empty_log};
-use super::ledger::Ledger;
-use super::open::Found;
-use super::snapshot::{Identity, LogStart, Snapshot};
+use super::empty::{single_voter_snapshot, write_with_empty_log};
+use super::log_state::RaftLogState;
+use super::open::LoadedStore;
+use super::snapshot::{LogStart, Snapshot, StoreIdentity};
 use super::{EntryId, Member, MetadataError, NodeNumber, State};
 
 /// Added to terms, indexes, node numbers, metadata offsets (and so broker epochs) and producer ids.
-pub(super) const LEAP: u32 = 1_000_000_000;
+pub(super) const RECOVERY_GAP: u32 = 1_000_000_000;
 
 /// Added to epochs, which have only 31 bits.
-pub(super) const EPOCH_LEAP: i32 = 100_000;
+pub(super) const RECOVERY_EPOCH_GAP: i32 = 100_000;
 
 impl NodeNumber {
     /// How many times the cluster had been recovered when this number was assigned.
     pub(crate) fn recoveries(self) -> u64 {
-        self.0 / u64::from(LEAP)
+        self.0 / u64::from(RECOVERY_GAP)
     }
 }
 
 /// The metadata of a stopped broker's data directory.
-pub struct StoredCopy {
+pub struct OfflineStore {
     this: Member,
-    identity: Identity,
+    identity: StoreIdentity,
     log_number: u64,
     term: u64,
     node: NodeNumber,
@@ -40,7 +40,7 @@ pub struct StoredCopy {
     last: State,
 }
 
-impl StoredCopy {
+impl OfflineStore {
     /// Read-only. Accepts metadata copied from another data directory.
     pub fn read(
         storage: &Storage,
@@ -48,25 +48,30 @@ impl StoredCopy {
     ) -> LocalBoxFuture<'_, Result<Self, MetadataError>> {
         Box::pin(async move {
             let found =
-                Found::read(storage, this, BrokerDefaults::default(), OpenMode::Read).await?;
+                LoadedStore::read(storage, this, BrokerDefaults::default(), OpenMode::Read).await?;
             found.log.close().await?;
             let Snapshot {
                 identity,
-                ledger,
+                log_state,
                 mut state,
                 log,
             } = found.snapshot;
-            let (known, open) = ledger.entries().split_at(ledger.committed_entries().len());
+            let (known, open) = log_state
+                .entries()
+                .split_at(log_state.committed_entries().len());
             known.iter().try_for_each(|entry| state.apply(entry))?;
             let committed = state.clone();
             open.iter().try_for_each(|entry| state.apply(entry))?;
-            let terms = [ledger.vote().map(|it| it.term), state.id.map(|it| it.term)];
+            let terms = [
+                log_state.vote().map(|it| it.term),
+                state.id.map(|it| it.term),
+            ];
             Ok(Self {
                 this,
                 identity,
                 log_number: log.number,
                 term: terms.into_iter().flatten().max().unwrap_or(0),
-                node: ledger.node(),
+                node: log_state.node(),
                 committed,
                 last: state,
             })
@@ -100,20 +105,23 @@ impl StoredCopy {
 
     /// Makes this node the only member. Keeps all its entries, since the lost voters may have
     /// committed any of them.
-    pub fn lead_alone(self, storage: &Storage) -> LocalBoxFuture<'_, Result<(), MetadataError>> {
+    pub fn force_single_voter(
+        self,
+        storage: &Storage,
+    ) -> LocalBoxFuture<'_, Result<(), MetadataError>> {
         Box::pin(self.lead_alone_unboxed(storage))
     }
 
     async fn lead_alone_unboxed(self, storage: &Storage) -> Result<(), MetadataError> {
-        let leap = u64::from(LEAP);
+        let gap = u64::from(RECOVERY_GAP);
         let id = EntryId {
-            term: self.term + leap,
-            leader: NodeNumber(self.last.members.next_number.0 + leap),
-            index: self.last.id.map_or(0, |id| id.index) + leap,
+            term: self.term + gap,
+            leader: NodeNumber(self.last.members.next_number.0 + gap),
+            index: self.last.id.map_or(0, |id| id.index) + gap,
         };
-        let identity = Identity::of(self.this, self.cluster_id());
-        let image = after_leap(&self.last.image)?;
-        let snapshot = begin_alone(identity, id, image, self.next_log());
+        let identity = StoreIdentity::of(self.this, self.cluster_id());
+        let image = with_recovery_gap(&self.last.image)?;
+        let snapshot = single_voter_snapshot(identity, id, image, self.next_log());
         replace(storage, &snapshot).await
     }
 
@@ -125,11 +133,11 @@ impl StoredCopy {
 
     async fn leave_unboxed(self, storage: &Storage) -> Result<(), MetadataError> {
         let snapshot = Snapshot {
-            identity: Identity {
+            identity: StoreIdentity {
                 copy: DirectoryId::draw(),
-                ..Identity::of(self.this, self.cluster_id())
+                ..StoreIdentity::of(self.this, self.cluster_id())
             },
-            ledger: Ledger::new(NodeNumber::NONE, &self.committed),
+            log_state: RaftLogState::new(NodeNumber::NONE, &self.committed),
             log: self.next_log(),
             state: self.committed,
         };
@@ -143,28 +151,32 @@ impl StoredCopy {
 
 async fn replace(storage: &Storage, snapshot: &Snapshot) -> Result<(), MetadataError> {
     let mut log = write_with_empty_log(storage, snapshot).await?;
-    log.hold_space_if_there_is(0).await?;
+    log.try_reserve_space(0).await?;
     Ok(log.close().await?)
 }
 
-fn after_leap(image: &MetadataImage) -> Result<MetadataImage, MetadataError> {
+fn with_recovery_gap(image: &MetadataImage) -> Result<MetadataImage, MetadataError> {
     let mut records = image.to_records();
     for record in &mut records {
         let MetadataRecord::TopicCreated { partitions, .. } = record else {
             continue;
         };
         for partition in partitions {
-            let leader_epoch = partition.leader_epoch.get().saturating_add(EPOCH_LEAP);
+            let leader_epoch = partition
+                .leader_epoch
+                .get()
+                .saturating_add(RECOVERY_EPOCH_GAP);
             partition.leader_epoch = LeaderEpoch::new(leader_epoch);
-            partition.partition_epoch = partition.partition_epoch.saturating_add(EPOCH_LEAP);
+            partition.partition_epoch =
+                partition.partition_epoch.saturating_add(RECOVERY_EPOCH_GAP);
             // The logs may have grown since this copy of the metadata.
             partition.log_ends.clear();
         }
     }
-    let next = ProducerId::new(image.next_producer_id.get() + i64::from(LEAP));
+    let next = ProducerId::new(image.next_producer_id.get() + i64::from(RECOVERY_GAP));
     records.push(MetadataRecord::ProducerIdsAllocated { next });
-    let offset = image.offset + i64::from(LEAP);
-    let epoch = image.epoch.saturating_add(EPOCH_LEAP);
+    let offset = image.offset + i64::from(RECOVERY_GAP);
+    let epoch = image.epoch.saturating_add(RECOVERY_EPOCH_GAP);
     let image = MetadataImage::from_records(offset, epoch, &records, BrokerDefaults::default())?;
     Ok(image)
 }

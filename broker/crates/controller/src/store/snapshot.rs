@@ -7,7 +7,7 @@ use corelog_types::FieldReader;
 
 use super::fields::{Field, get_bytes, in_order, put_bytes};
 use super::item::Item;
-use super::ledger::Ledger;
+use super::log_state::RaftLogState;
 use super::{MetadataError, NodeNumber, SnapshotError, State};
 
 /// The magic, version and header checksum have the same positions in all versions, so that an older
@@ -18,15 +18,15 @@ pub(super) const VERSION: u16 = 2;
 
 /// What a snapshot file holds.
 pub(super) struct Snapshot {
-    pub(super) identity: Identity,
-    pub(super) ledger: Ledger,
+    pub(super) identity: StoreIdentity,
+    pub(super) log_state: RaftLogState,
     pub(super) state: State,
     pub(super) log: LogStart,
 }
 
 /// Identifies the owner of this copy of the metadata.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Identity {
+pub struct StoreIdentity {
     pub cluster_id: String,
     /// The ids from `meta.properties`, to detect metadata copied into another data directory.
     pub broker: BrokerId,
@@ -36,14 +36,14 @@ pub struct Identity {
     pub(super) copy: DirectoryId,
 }
 
-in_order!(Identity: cluster_id, broker, folder, copy);
+in_order!(StoreIdentity: cluster_id, broker, folder, copy);
 
-impl Identity {
+impl StoreIdentity {
     /// Reads the identity from an intact snapshot of the current version.
     pub fn read(bytes: &[u8]) -> Option<Self> {
         let (header, body) = bytes.split_first_chunk()?;
-        let is_whole = version(bytes).ok()? == VERSION && is_whole(header, body);
-        is_whole.then(|| Field::get(&mut FieldReader::new(body)))?
+        let is_intact = version(bytes).ok()? == VERSION && is_intact(header, body);
+        is_intact.then(|| Field::get(&mut FieldReader::new(body)))?
     }
 }
 
@@ -70,9 +70,9 @@ impl Snapshot {
     pub(super) fn encode(&self) -> Vec<u8> {
         let mut body = Vec::new();
         self.identity.put(&mut body);
-        self.ledger.node().put(&mut body);
+        self.log_state.node().put(&mut body);
         put_bytes(&self.state.encode(), &mut body);
-        self.ledger.to_items().put(&mut body);
+        self.log_state.to_items().put(&mut body);
 
         let mut bytes = MAGIC.to_vec();
         VERSION.put(&mut bytes);
@@ -117,26 +117,26 @@ pub(super) fn decode(bytes: &[u8], defaults: BrokerDefaults) -> Result<Snapshot,
         number: u64::from_le_bytes(field(header, 8)),
         position: u64::from_le_bytes(field(header, 16)),
     };
-    let parts = is_whole(header, body).then(|| split(body)).flatten();
+    let parts = is_intact(header, body).then(|| split(body)).flatten();
     let (identity, node, state, items) = parts.ok_or(SnapshotError::Contents)?;
     let state = State::decode(state, defaults)?;
-    let mut ledger = Ledger::new(node, &state);
+    let mut log_state = RaftLogState::new(node, &state);
     for item in items {
-        ledger.take(item)?;
+        log_state.take(item)?;
     }
     Ok(Snapshot {
         identity,
-        ledger,
+        log_state,
         state,
         log,
     })
 }
 
-fn is_whole(header: &[u8; HEADER_BYTES], body: &[u8]) -> bool {
+fn is_intact(header: &[u8; HEADER_BYTES], body: &[u8]) -> bool {
     u32::from_le_bytes(field(header, 28)) == crc32c::crc32c(body)
 }
 
-fn split(body: &[u8]) -> Option<(Identity, NodeNumber, &[u8], Vec<Item>)> {
+fn split(body: &[u8]) -> Option<(StoreIdentity, NodeNumber, &[u8], Vec<Item>)> {
     let reader = &mut FieldReader::new(body);
     let (identity, node) = (Field::get(reader)?, Field::get(reader)?);
     let (state, items) = (get_bytes(reader)?, Field::get(reader)?);

@@ -121,7 +121,7 @@ async fn append(
     let next = id(last.term, last.leader.0, last.index + 1);
     let entry = records(next, state.image.offset + 1, proposed);
     state.apply(&entry)?;
-    store.check_room(proposed).await?;
+    store.check_space(proposed).await?;
     store.write(None, &[entry], Some(next)).await?;
     store.note_applied(state);
     if store.wants_snapshot()

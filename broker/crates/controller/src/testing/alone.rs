@@ -12,7 +12,7 @@ use corelog_protocol::BrokerId;
 use corelog_runtime::{Progress, Simulator, Storage};
 
 use crate::store::{Member, MetadataStore, Opened, SNAPSHOT};
-use crate::{Controller, Node, Own};
+use crate::{Controller, LocalNode, Node};
 
 /// Starts the controller and registers the broker. `None` if the disk fails.
 pub async fn start(storage: &Storage, shards: u16) -> Option<(Rc<Node>, Controller)> {
@@ -23,7 +23,7 @@ pub async fn start(storage: &Storage, shards: u16) -> Option<(Rc<Node>, Controll
         features: FeatureLevels::OWN,
         ..BrokerRegistration::new(config.broker_id, "simulated", 1, shards)
     };
-    let node = Node::new(Own {
+    let node = Node::new(LocalNode {
         config,
         directory: registration.directory,
         incarnation: registration.incarnation,
@@ -31,10 +31,14 @@ pub async fn start(storage: &Storage, shards: u16) -> Option<(Rc<Node>, Controll
         shards,
         progress: Progress::default(),
     });
-    let (_, seats) = corelog_peer::door(0);
-    let entered = node.enter(storage.clone(), Some("cluster".to_owned()), seats.metadata);
+    let (_, endpoints) = corelog_peer::peer_acceptor(0);
+    let entered = node.enter(
+        storage.clone(),
+        Some("cluster".to_owned()),
+        endpoints.metadata,
+    );
     let controller = entered.await.ok()?;
-    controller.register_alone(registration).await.ok()?;
+    controller.register_standalone(registration).await.ok()?;
     Some((node, controller))
 }
 

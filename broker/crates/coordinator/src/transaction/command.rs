@@ -2,7 +2,7 @@
 
 use corelog_protocol::{TransactionOutcome, TransactionState};
 use corelog_runtime::Instant;
-use corelog_types::{Identity, Protocol, TopicPartition, TransactionalId};
+use corelog_types::{ProducerIdAndEpoch, Protocol, TopicPartition, TransactionalId};
 use serde::{Deserialize, Serialize};
 
 /// A command for one transactional id.
@@ -12,42 +12,42 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug)]
 pub enum Command {
     /// InitProducerId: takes over the id, or bumps its epoch (KIP-360). Returns
-    /// [`Answer::Producer`].
+    /// [`Response::Producer`].
     Init {
-        current: Option<Identity>,
+        current: Option<ProducerIdAndEpoch>,
         /// Not validated yet.
         timeout_ms: i32,
         connected: Instant,
     },
-    /// Adds partitions to the producer's transaction. Returns [`Answer::Done`].
-    Enlist {
-        producer: Identity,
+    /// Adds partitions to the producer's transaction. Returns [`Response::Done`].
+    AddPartitions {
+        producer: ProducerIdAndEpoch,
         partitions: Vec<TopicPartition>,
         protocol: Protocol,
         connected: Instant,
     },
-    /// Checks that the partition is in the producer's open transaction. Returns [`Answer::Done`].
+    /// Checks that the partition is in the producer's open transaction. Returns [`Response::Done`].
     Verify {
-        producer: Identity,
+        producer: ProducerIdAndEpoch,
         partition: TopicPartition,
     },
-    /// EndTxn. Returns [`Answer::Producer`] with the id and epoch for the next transaction.
+    /// EndTxn. Returns [`Response::Producer`] with the id and epoch for the next transaction.
     End {
-        producer: Identity,
+        producer: ProducerIdAndEpoch,
         outcome: TransactionOutcome,
         protocol: Protocol,
         connected: Instant,
     },
     /// An operator aborts the open transaction of exactly this producer id and epoch, as a timeout
-    /// would. Returns [`Answer::Done`] once the markers are written.
-    Abort { producer: Identity },
-    /// Returns [`Answer::Described`].
+    /// would. Returns [`Response::Done`] once the markers are written.
+    Abort { producer: ProducerIdAndEpoch },
+    /// Returns [`Response::Described`].
     Describe,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Answer {
-    Producer(Identity),
+pub enum Response {
+    Producer(ProducerIdAndEpoch),
     Done,
     Described(Description),
 }
@@ -65,7 +65,7 @@ pub enum Scope {
 pub struct Description {
     pub transactional_id: TransactionalId,
     /// In Prepare, the producer id and epoch that the markers carry.
-    pub producer: Identity,
+    pub producer: ProducerIdAndEpoch,
     pub state: TransactionState,
     pub timeout_ms: i32,
     /// When its latest transaction began, in ms since the epoch.

@@ -6,7 +6,7 @@ use corelog_protocol::ProducerEpoch;
 /// A shard's transactional ids may use `shard.memory.bytes` divided by this.
 const ID_MEMORY_SHARE: usize = 8;
 /// Enough for a dozen ids of maximum length per coordinator, however many a shard hosts.
-const LEAST_ID_MEMORY_BYTES: usize = 16 << 10;
+const MIN_ID_MEMORY_BYTES: usize = 16 << 10;
 
 /// Transaction coordinator settings, under Kafka's keys where they exist.
 #[derive(Clone, Debug)]
@@ -31,10 +31,10 @@ pub struct TransactionConfig {
 impl TransactionConfig {
     /// The settings for one of a shard's coordinators. Memory is split evenly, because ids are
     /// distributed by hash.
-    pub fn for_one_of(&self, coordinators: usize) -> Self {
+    pub fn per_coordinator(&self, coordinators: usize) -> Self {
         let share = self.id_memory_bytes / coordinators.max(1);
         Self {
-            id_memory_bytes: share.max(LEAST_ID_MEMORY_BYTES),
+            id_memory_bytes: share.max(MIN_ID_MEMORY_BYTES),
             ..self.clone()
         }
     }

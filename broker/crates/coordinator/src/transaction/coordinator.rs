@@ -1,7 +1,7 @@
 //! The coordinator for one partition of `__transaction_state`.
 //!
 //! The caller drives it in batches. It feeds in events ([`Coordinator::handle`],
-//! [`Coordinator::marked`], [`Coordinator::tick`], [`Coordinator::supply`]) until none are left or
+//! [`Coordinator::marker_written`], [`Coordinator::tick`], [`Coordinator::supply_producer_id`]) until none are left or
 //! the batch [is full](Coordinator::is_full). It then takes the records and makes them durable
 //! atomically. Only then may it send the batch's responses and markers.
 
@@ -13,52 +13,54 @@ use corelog_protocol::{LeaderEpoch, ProducerId};
 use corelog_runtime::Instant;
 use corelog_types::{Marker, TopicPartition, TransactionalId};
 
-use super::entry::{Entry, Moment, NoSpareId, Phase, Step, Tally};
-use super::rules::{Halt, Wait, decide_unknown};
+use super::entry::{
+    NoSpareId, Phase, RequestContext, TransactionMetadata, TransactionStats, Transition,
+};
+use super::pending_records::PendingRecords;
+use super::purgatory::{DelayedCommand, Purgatory};
+use super::rules::{Blocked, DelayReason, decide_unknown};
 use super::schedule::Schedule;
-use super::unrecorded::Unrecorded;
-use super::waiting::{Waiter, Waiting};
-use super::{Answer, Command, Description, Scope, TransactionConfig, TransactionError};
+use super::{Command, Description, Response, Scope, TransactionConfig, TransactionError};
 
 /// After a reload, deferrable records (expirations and Complete) do not start a batch for this
 /// long. The disk that failed the last append may still be full, and each failure costs a reload.
-pub(super) const RESPITE: Duration = Duration::from_secs(60);
-/// Transactions loaded as Ongoing do not time out until this long after [`Load::available_since`].
+pub(super) const RELOAD_BACKOFF: Duration = Duration::from_secs(60);
+/// Transactions loaded as Ongoing do not time out until this long after [`LoadedState::available_since`].
 /// Their producers could not make progress earlier, and a disk that failed one abort may fail the
 /// next.
-pub(super) const GRACE: Duration = Duration::from_secs(10);
+pub(super) const TIMEOUT_GRACE: Duration = Duration::from_secs(10);
 
 /// The transaction state machine. `R` is the caller's handle for routing a response.
 pub struct Coordinator<R> {
     config: TransactionConfig,
     epoch: LeaderEpoch,
     /// Boxed, because ascending ids leave each B-tree node half empty.
-    pub(super) entries: BTreeMap<TransactionalId, Box<Entry>>,
+    pub(super) entries: BTreeMap<TransactionalId, Box<TransactionMetadata>>,
     /// The sum of [`memory_of`] over the entries.
     memory_bytes: usize,
     /// When to start evicting loaded ids that exceed the limits.
     excess_due: Instant,
     schedule: Schedule,
-    waiting: Waiting<R>,
+    purgatory: Purgatory<R>,
     spare_id: Option<ProducerId>,
     /// Ids with a command or a timeout that needs a new producer id.
-    starved: BTreeSet<TransactionalId>,
-    unrecorded: Unrecorded,
-    answers: Vec<(R, Result<Answer, TransactionError>)>,
-    endings: Vec<Ending>,
-    tally: Tally,
+    awaiting_producer_id: BTreeSet<TransactionalId>,
+    pending_records: PendingRecords,
+    responses: Vec<(R, Result<Response, TransactionError>)>,
+    decided_transactions: Vec<DecidedTransaction>,
+    stats: TransactionStats,
 }
 
 /// A transaction in Prepare: the marker must be written to each of its partitions.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Ending {
+pub struct DecidedTransaction {
     pub id: TransactionalId,
     pub marker: Marker,
     pub partitions: Vec<TopicPartition>,
 }
 
 /// The state from which a coordinator is built.
-pub struct Load {
+pub struct LoadedState {
     pub config: TransactionConfig,
     /// The leader epoch of its partition.
     pub epoch: LeaderEpoch,
@@ -74,69 +76,85 @@ pub struct Load {
 
 impl<R> Coordinator<R> {
     /// Builds the coordinator. Transactions loaded in Prepare have their markers sent again.
-    pub fn new(load: Load, moment: Moment<'_>) -> Self {
-        let respite_ends = load.is_reload.then(|| moment.now + RESPITE);
+    pub fn new(load: LoadedState, moment: RequestContext<'_>) -> Self {
+        let backoff_ends = load.is_reload.then(|| moment.now + RELOAD_BACKOFF);
         let mut coordinator = Self {
             config: load.config,
             epoch: load.epoch,
             entries: BTreeMap::new(),
             memory_bytes: 0,
-            excess_due: respite_ends.unwrap_or(moment.now),
+            excess_due: backoff_ends.unwrap_or(moment.now),
             schedule: Schedule::default(),
-            waiting: Waiting::new(),
+            purgatory: Purgatory::new(),
             spare_id: None,
-            starved: BTreeSet::new(),
-            unrecorded: Unrecorded::default(),
-            answers: Vec::new(),
-            endings: Vec::new(),
-            tally: Tally::default(),
+            awaiting_producer_id: BTreeSet::new(),
+            pending_records: PendingRecords::default(),
+            responses: Vec::new(),
+            decided_transactions: Vec::new(),
+            stats: TransactionStats::default(),
         };
-        coordinator.unrecorded.linger_until = respite_ends;
+        coordinator.pending_records.linger_until = backoff_ends;
         for (id, value) in load.values {
-            let mut entry = Entry::from_record(&value, &coordinator.config, moment);
+            let mut entry = TransactionMetadata::from_record(&value, &coordinator.config, moment);
             entry.newest_connection = load.is_reload.then_some(moment.now);
-            if let (Phase::Empty | Phase::Complete(_), Some(ends)) = (entry.phase, respite_ends) {
+            if let (Phase::Empty | Phase::Complete(_), Some(ends)) = (entry.phase, backoff_ends) {
                 entry.due = entry.due.max(ends);
             }
             if entry.phase == Phase::Ongoing {
-                entry.due = entry.due.max(load.available_since + GRACE);
+                entry.due = entry.due.max(load.available_since + TIMEOUT_GRACE);
             }
-            coordinator.endings.extend(ending(&id, &entry, load.epoch));
+            coordinator
+                .decided_transactions
+                .extend(ending(&id, &entry, load.epoch));
             coordinator.insert(&id, entry);
             // All of the transaction's topics may have been deleted.
-            coordinator.complete_if_marked(&id, moment);
+            coordinator.complete_if_markers_written(&id, moment);
         }
         coordinator
     }
 
     /// Handles a command. The response comes with this batch, or a later one within `MAX_DELAY`.
-    pub fn handle(&mut self, id: TransactionalId, command: Command, reply: R, moment: Moment<'_>) {
-        let waiter = Waiter {
+    pub fn handle(
+        &mut self,
+        id: TransactionalId,
+        command: Command,
+        reply: R,
+        moment: RequestContext<'_>,
+    ) {
+        let waiter = DelayedCommand {
             id,
             command,
             reply,
-            turn: self.waiting.next_turn(moment.now),
+            turn: self.purgatory.next_arrival(moment.now),
         };
         self.decide(waiter, None, moment);
     }
 
     /// Reports that a transaction's marker is durable in `partition`, or that the partition was
     /// deleted.
-    pub fn marked(&mut self, id: &TransactionalId, partition: TopicPartition, moment: Moment<'_>) {
+    pub fn marker_written(
+        &mut self,
+        id: &TransactionalId,
+        partition: TopicPartition,
+        moment: RequestContext<'_>,
+    ) {
         if let Some(entry) = self.entries.get_mut(id).filter(|entry| entry.is_ending()) {
             entry.partitions.remove(partition);
-            self.complete_if_marked(id, moment);
+            self.complete_if_markers_written(id, moment);
         }
     }
 
     /// Expires delayed commands, transactions and idle ids, until the batch is full.
-    pub fn tick(&mut self, moment: Moment<'_>) {
-        while let Some((waiter, wait)) = self.waiting.take_due(moment.now) {
+    pub fn tick(&mut self, moment: RequestContext<'_>) {
+        while let Some((waiter, wait)) = self.purgatory.take_due(moment.now) {
             // Keep no state for an id that was never created.
-            if !self.entries.contains_key(&waiter.id) && !self.waiting.has_some_of(&waiter.id) {
-                self.starved.remove(&waiter.id);
+            if !self.entries.contains_key(&waiter.id)
+                && !self.purgatory.has_commands_for(&waiter.id)
+            {
+                self.awaiting_producer_id.remove(&waiter.id);
             }
-            self.answers.push((waiter.reply, Err(wait.in_vain())));
+            self.responses
+                .push((waiter.reply, Err(wait.retriable_error())));
         }
         while !self.is_full()
             && let Some(id) = self.schedule.take_due(moment.now)
@@ -161,22 +179,22 @@ impl<R> Coordinator<R> {
         let deadlines = [
             self.schedule.due(),
             excess,
-            self.waiting.due(),
-            self.unrecorded.due(),
+            self.purgatory.due(),
+            self.pending_records.due(),
         ];
         deadlines.into_iter().flatten().min()
     }
 
-    /// True while something waits for [`Self::supply`].
+    /// True while something waits for [`Self::supply_producer_id`].
     pub fn wants_producer_id(&self) -> bool {
-        !self.starved.is_empty()
+        !self.awaiting_producer_id.is_empty()
     }
 
     /// Provides an unused producer id. It is kept as a spare if it is no longer needed.
-    pub fn supply(&mut self, producer_id: ProducerId, moment: Moment<'_>) {
+    pub fn supply_producer_id(&mut self, producer_id: ProducerId, moment: RequestContext<'_>) {
         self.spare_id = Some(producer_id);
         while self.spare_id.is_some()
-            && let Some(id) = self.starved.pop_first()
+            && let Some(id) = self.awaiting_producer_id.pop_first()
         {
             self.time_out_if_due(&id, moment);
             self.resume(&id, moment);
@@ -185,12 +203,12 @@ impl<R> Coordinator<R> {
 
     /// Whether the caller must take the records before it feeds in more events.
     pub fn is_full(&self) -> bool {
-        self.unrecorded.is_full()
+        self.pending_records.is_full()
     }
 
     /// Takes the records of the batch that ends at `now`.
     pub fn take_records(&mut self, now: Instant) -> Vec<TransactionRecord> {
-        let ids = self.unrecorded.take(now).into_iter();
+        let ids = self.pending_records.take(now).into_iter();
         let records = ids.map(|id| TransactionRecord {
             transactional_id: id.as_str().to_owned(),
             value: self.entries.get(&id).map(|entry| entry.to_record()),
@@ -203,22 +221,24 @@ impl<R> Coordinator<R> {
         self.take_records(now + Duration::MAX)
     }
 
-    pub fn take_answers(&mut self) -> impl Iterator<Item = (R, Result<Answer, TransactionError>)> {
-        self.answers.drain(..)
+    pub fn take_responses(
+        &mut self,
+    ) -> impl Iterator<Item = (R, Result<Response, TransactionError>)> {
+        self.responses.drain(..)
     }
 
-    pub fn take_endings(&mut self) -> Vec<Ending> {
-        std::mem::take(&mut self.endings)
+    pub fn take_decided_transactions(&mut self) -> Vec<DecidedTransaction> {
+        std::mem::take(&mut self.decided_transactions)
     }
 
-    pub fn take_tally(&mut self) -> Tally {
-        std::mem::take(&mut self.tally)
+    pub fn take_stats(&mut self) -> TransactionStats {
+        std::mem::take(&mut self.stats)
     }
 
     /// Returns the reply handles of all commands whose response has not been taken.
     pub fn into_replies(self) -> impl Iterator<Item = R> {
-        let answered = self.answers.into_iter().map(|(reply, _)| reply);
-        answered.chain(self.waiting.into_replies())
+        let answered = self.responses.into_iter().map(|(reply, _)| reply);
+        answered.chain(self.purgatory.into_replies())
     }
 
     /// Describes the ids in `scope`, sorted by id.
@@ -244,23 +264,28 @@ impl<R> Coordinator<R> {
         self.schedule.ending_since()
     }
 
-    fn decide(&mut self, waiter: Waiter<R>, waited: Option<Wait>, moment: Moment<'_>) {
-        let Waiter { id, command, .. } = &waiter;
+    fn decide(
+        &mut self,
+        waiter: DelayedCommand<R>,
+        waited: Option<DelayReason>,
+        moment: RequestContext<'_>,
+    ) {
+        let DelayedCommand { id, command, .. } = &waiter;
         let decided = self.change(id, moment, |entry, step| {
             entry.decide(id, command, waited, step)
         });
         let result = match decided.unwrap_or_else(|| self.admit(id, command, moment)) {
             Ok(answer) => Ok(answer),
-            Err(Halt::Refused(error)) => Err(error),
-            Err(Halt::Waits(wait)) if self.waiting.is_full() => Err(wait.in_vain()),
-            Err(Halt::Waits(wait)) => {
-                if wait == Wait::ProducerId {
-                    self.starved.insert(id.clone());
+            Err(Blocked::Rejected(error)) => Err(error),
+            Err(Blocked::Delayed(wait)) if self.purgatory.is_full() => Err(wait.retriable_error()),
+            Err(Blocked::Delayed(wait)) => {
+                if wait == DelayReason::ProducerId {
+                    self.awaiting_producer_id.insert(id.clone());
                 }
-                return self.waiting.add(waiter, wait);
+                return self.purgatory.add(waiter, wait);
             }
         };
-        self.answers.push((waiter.reply, result));
+        self.responses.push((waiter.reply, result));
     }
 
     /// Handles a command for an unknown id.
@@ -268,31 +293,31 @@ impl<R> Coordinator<R> {
         &mut self,
         id: &TransactionalId,
         command: &Command,
-        moment: Moment<'_>,
-    ) -> Result<Answer, Halt> {
+        moment: RequestContext<'_>,
+    ) -> Result<Response, Blocked> {
         let ids = self.entries.len();
         let (evictions, room) = match self.evictions_for(id) {
             Some(evictions) => (evictions, Ok(())),
             None => (Vec::new(), Err(TransactionError::TooManyIds { ids })),
         };
-        let mut step = Step {
+        let mut step = Transition {
             moment,
             config: &self.config,
             spare_id: &mut self.spare_id,
-            tally: &mut self.tally,
+            stats: &mut self.stats,
             is_changed: false,
         };
         let decided = decide_unknown(command, room, &mut step);
-        if let Err(Halt::Refused(TransactionError::TooManyIds { .. })) = &decided {
-            self.tally.refused_ids += 1;
+        if let Err(Blocked::Rejected(TransactionError::TooManyIds { .. })) = &decided {
+            self.stats.rejected_ids += 1;
         }
         let entry = decided?;
         for idle in &evictions {
             self.evict(idle);
         }
-        let answer = Answer::Producer(entry.current);
+        let answer = Response::Producer(entry.current);
         self.insert(id, entry);
-        self.unrecorded.note(id, 0);
+        self.pending_records.note(id, 0);
         Ok(answer)
     }
 
@@ -327,15 +352,15 @@ impl<R> Coordinator<R> {
     fn evictable(&self) -> impl Iterator<Item = &TransactionalId> {
         self.schedule
             .idle()
-            .filter(move |id| !self.waiting.has_some_of(id))
+            .filter(move |id| !self.purgatory.has_commands_for(id))
     }
 
     fn evict(&mut self, id: &TransactionalId) {
-        self.tally.evicted_ids += 1;
+        self.stats.evicted_ids += 1;
         self.forget(id);
     }
 
-    fn insert(&mut self, id: &TransactionalId, entry: Entry) {
+    fn insert(&mut self, id: &TransactionalId, entry: TransactionMetadata) {
         debug_assert!(!self.entries.contains_key(id), "the id is new");
         self.memory_bytes += memory_of(id);
         self.schedule.add(id, &entry);
@@ -347,7 +372,7 @@ impl<R> Coordinator<R> {
         if let Some(entry) = self.entries.remove(id) {
             self.memory_bytes -= memory_of(id);
             self.schedule.remove(id, entry.phase, entry.due);
-            self.unrecorded.note(id, 0);
+            self.pending_records.note(id, 0);
         }
     }
 
@@ -356,35 +381,39 @@ impl<R> Coordinator<R> {
     fn change<T>(
         &mut self,
         id: &TransactionalId,
-        moment: Moment<'_>,
-        decide: impl FnOnce(&mut Entry, &mut Step<'_>) -> T,
+        moment: RequestContext<'_>,
+        decide: impl FnOnce(&mut TransactionMetadata, &mut Transition<'_>) -> T,
     ) -> Option<T> {
         // Use the map's own key, so that the schedule does not retain the request's allocation.
         let id = &self.entries.get_key_value(id)?.0.clone();
-        let entry: &mut Entry = self.entries.get_mut(id)?.as_mut();
+        let entry: &mut TransactionMetadata = self.entries.get_mut(id)?.as_mut();
         let (phase, due, was_ending) = (entry.phase, entry.due, entry.is_ending());
-        let mut step = Step {
+        let mut step = Transition {
             moment,
             config: &self.config,
             spare_id: &mut self.spare_id,
-            tally: &mut self.tally,
+            stats: &mut self.stats,
             is_changed: false,
         };
         let decided = decide(entry, &mut step);
         if step.is_changed {
             self.schedule.remove(id, phase, due);
             self.schedule.add(id, entry);
-            self.endings.extend(ending(id, entry, self.epoch));
-            assert!(!was_ending || matches!(entry.phase, Phase::Complete(_)), "Prepare leads only to Complete");
+            self.decided_transactions
+                .extend(ending(id, entry, self.epoch));
+            assert!(
+                !was_ending || matches!(entry.phase, Phase::Complete(_)),
+                "Prepare leads only to Complete"
+            );
             match was_ending {
-                true => self.unrecorded.note_complete(id, moment.now),
-                false => self.unrecorded.note(id, entry.partitions.bytes()),
+                true => self.pending_records.note_complete(id, moment.now),
+                false => self.pending_records.note(id, entry.partitions.bytes()),
             }
         }
         Some(decided)
     }
 
-    fn complete_if_marked(&mut self, id: &TransactionalId, moment: Moment<'_>) {
+    fn complete_if_markers_written(&mut self, id: &TransactionalId, moment: RequestContext<'_>) {
         let is_complete = self.change(id, moment, |entry, step| {
             if let Phase::Prepare { outcome, .. } = entry.phase
                 && entry.partitions.is_empty()
@@ -398,12 +427,12 @@ impl<R> Coordinator<R> {
         }
     }
 
-    fn time_out_if_due(&mut self, id: &TransactionalId, moment: Moment<'_>) {
+    fn time_out_if_due(&mut self, id: &TransactionalId, moment: RequestContext<'_>) {
         let fenced = self.change(id, moment, |entry, step| {
             if entry.phase == Phase::Ongoing && entry.due <= moment.now {
                 let (producer, timeout) = (entry.current, entry.timeout());
                 entry.fence(step)?;
-                step.tally.timeouts += 1;
+                step.stats.timeouts += 1;
                 tracing::info!(
                     transactional_id = %id,
                     "the transaction of {producer} is aborted: it was open for more than {timeout:?}"
@@ -412,16 +441,16 @@ impl<R> Coordinator<R> {
             Ok(())
         });
         if let Some(Err(NoSpareId)) = fenced {
-            self.starved.insert(id.clone());
+            self.awaiting_producer_id.insert(id.clone());
         }
     }
 
     /// Retries the delayed commands of an id.
-    fn resume(&mut self, id: &TransactionalId, moment: Moment<'_>) {
+    fn resume(&mut self, id: &TransactionalId, moment: RequestContext<'_>) {
         let is_ending = self.entries.get(id).is_some_and(|entry| entry.is_ending());
-        for (waiter, wait) in self.waiting.take_of(id) {
-            match is_ending && wait != Wait::ProducerId {
-                true => self.waiting.add(waiter, wait),
+        for (waiter, wait) in self.purgatory.take_for(id) {
+            match is_ending && wait != DelayReason::ProducerId {
+                true => self.purgatory.add(waiter, wait),
                 false => self.decide(waiter, Some(wait), moment),
             }
         }
@@ -432,14 +461,18 @@ impl<R> Coordinator<R> {
 pub(super) fn memory_of(id: &TransactionalId) -> usize {
     /// Slots in two half-full B-trees, the name's reference counts, and allocator rounding.
     const OVERHEAD_BYTES: usize = 168;
-    size_of::<Entry>() + OVERHEAD_BYTES + id.as_str().len()
+    size_of::<TransactionMetadata>() + OVERHEAD_BYTES + id.as_str().len()
 }
 
-fn ending(id: &TransactionalId, entry: &Entry, epoch: LeaderEpoch) -> Option<Ending> {
+fn ending(
+    id: &TransactionalId,
+    entry: &TransactionMetadata,
+    epoch: LeaderEpoch,
+) -> Option<DecidedTransaction> {
     let Phase::Prepare { outcome, ended } = entry.phase else {
         return None;
     };
-    Some(Ending {
+    Some(DecidedTransaction {
         id: id.clone(),
         marker: Marker {
             producer: ended,

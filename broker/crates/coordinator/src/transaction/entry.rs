@@ -5,7 +5,7 @@ use std::time::Duration;
 use corelog_metadata::MetadataImage;
 use corelog_protocol::{ProducerEpoch, ProducerId, TransactionOutcome, TransactionState};
 use corelog_runtime::Instant;
-use corelog_types::{Identity, Protocol};
+use corelog_types::{ProducerIdAndEpoch, Protocol};
 
 use super::TransactionConfig;
 use super::canary::{Canary, is_planted};
@@ -15,12 +15,12 @@ use super::partitions::Partitions;
 pub(super) const LAST_EPOCH: ProducerEpoch = ProducerEpoch::new(i16::MAX - 1);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Entry {
+pub(super) struct TransactionMetadata {
     /// The producer that owns the id, or will once the markers are written.
-    pub current: Identity,
+    pub current: ProducerIdAndEpoch,
     /// The same producer's previous id and epoch, in case it missed the bump. `None` after a
     /// takeover.
-    pub last: Option<Identity>,
+    pub last: Option<ProducerIdAndEpoch>,
     pub timeout_ms: i32,
     pub phase: Phase,
     /// The protocol of the open transaction. From Prepare on, V2 if ending it bumped the epoch.
@@ -42,14 +42,14 @@ pub(super) enum Phase {
     Prepare {
         outcome: TransactionOutcome,
         /// The producer id and epoch that ran the transaction.
-        ended: Identity,
+        ended: ProducerIdAndEpoch,
     },
     Complete(TransactionOutcome),
 }
 
 /// The time and metadata against which an event is handled.
 #[derive(Clone, Copy)]
-pub struct Moment<'a> {
+pub struct RequestContext<'a> {
     pub now: Instant,
     pub unix_millis: i64,
     pub image: &'a MetadataImage,
@@ -57,7 +57,7 @@ pub struct Moment<'a> {
 
 /// Counters for metrics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Tally {
+pub struct TransactionStats {
     pub commits: u64,
     /// All aborts, including `timeouts` and `fenced`.
     pub aborts: u64,
@@ -67,15 +67,15 @@ pub struct Tally {
     /// Idle ids evicted before they expired.
     pub evicted_ids: u64,
     /// New ids rejected because too few ids could be evicted.
-    pub refused_ids: u64,
+    pub rejected_ids: u64,
 }
 
 /// The inputs and side effects of one state transition.
-pub(super) struct Step<'a> {
-    pub moment: Moment<'a>,
+pub(super) struct Transition<'a> {
+    pub moment: RequestContext<'a>,
     pub config: &'a TransactionConfig,
     pub spare_id: &'a mut Option<ProducerId>,
-    pub tally: &'a mut Tally,
+    pub stats: &'a mut TransactionStats,
     /// The entry has to be recorded.
     pub is_changed: bool,
 }
@@ -84,27 +84,30 @@ pub(super) struct Step<'a> {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct NoSpareId;
 
-impl Step<'_> {
-    fn new_producer(&mut self) -> Result<Identity, NoSpareId> {
-        Ok(Identity {
+impl Transition<'_> {
+    fn new_producer(&mut self) -> Result<ProducerIdAndEpoch, NoSpareId> {
+        Ok(ProducerIdAndEpoch {
             id: self.spare_id.take().ok_or(NoSpareId)?,
             epoch: self.config.first_epoch,
         })
     }
 
-    fn successor_of(&mut self, producer: Identity) -> Result<Identity, NoSpareId> {
+    fn successor_of(
+        &mut self,
+        producer: ProducerIdAndEpoch,
+    ) -> Result<ProducerIdAndEpoch, NoSpareId> {
         match producer.epoch < LAST_EPOCH {
-            true => Ok(raised(producer)),
+            true => Ok(bumped(producer)),
             false => self.new_producer(),
         }
     }
 }
 
-impl Entry {
+impl TransactionMetadata {
     pub(super) fn new(
         timeout_ms: i32,
         connected: Instant,
-        step: &mut Step<'_>,
+        step: &mut Transition<'_>,
     ) -> Result<Self, NoSpareId> {
         let mut entry = Self {
             current: step.new_producer()?,
@@ -153,16 +156,16 @@ impl Entry {
     }
 
     /// The producer id and epoch for records and descriptions; in Prepare, those of the markers.
-    pub(super) fn named(&self) -> Identity {
+    pub(super) fn named(&self) -> ProducerIdAndEpoch {
         match self.phase {
-            Phase::Prepare { ended, .. } if ended != self.current => raised(ended),
+            Phase::Prepare { ended, .. } if ended != self.current => bumped(ended),
             _ => self.current,
         }
     }
 
     /// Bumps the epoch, or switches to a new producer id if epochs are exhausted. The old pair
     /// becomes `last`.
-    pub(super) fn raise(&mut self, step: &mut Step<'_>) -> Result<(), NoSpareId> {
+    pub(super) fn bump_epoch(&mut self, step: &mut Transition<'_>) -> Result<(), NoSpareId> {
         let successor = step.successor_of(self.current)?;
         self.last = Some(std::mem::replace(&mut self.current, successor));
         // No request with the new epoch can be stale yet.
@@ -171,15 +174,21 @@ impl Entry {
     }
 
     /// Resets the id to Empty.
-    pub(super) fn clear(&mut self, step: &mut Step<'_>) {
-        assert!(matches!(self.phase, Phase::Empty | Phase::Complete(_)), "no transaction is open");
+    pub(super) fn clear(&mut self, step: &mut Transition<'_>) {
+        assert!(
+            matches!(self.phase, Phase::Empty | Phase::Complete(_)),
+            "no transaction is open"
+        );
         self.started_ms = None;
         self.protocol = Protocol::V1;
         self.enter(Phase::Empty, step);
     }
 
-    pub(super) fn begin(&mut self, protocol: Protocol, step: &mut Step<'_>) {
-        assert!(matches!(self.phase, Phase::Empty | Phase::Complete(_)), "no transaction is open");
+    pub(super) fn begin(&mut self, protocol: Protocol, step: &mut Transition<'_>) {
+        assert!(
+            matches!(self.phase, Phase::Empty | Phase::Complete(_)),
+            "no transaction is open"
+        );
         self.started_ms = Some(step.moment.unix_millis);
         self.protocol = protocol;
         self.enter(Phase::Ongoing, step);
@@ -190,20 +199,20 @@ impl Entry {
         &mut self,
         outcome: TransactionOutcome,
         protocol: Protocol,
-        step: &mut Step<'_>,
+        step: &mut Transition<'_>,
     ) -> Result<(), NoSpareId> {
         assert!(!self.is_ending(), "the outcome in Prepare is final");
         let ended = self.current;
         self.protocol = match protocol {
             Protocol::V2 if !is_planted(Canary::EpochNotRaised) => {
-                self.raise(step)?;
+                self.bump_epoch(step)?;
                 Protocol::V2
             }
             _ => Protocol::V1,
         };
         match outcome {
-            TransactionOutcome::Commit => step.tally.commits += 1,
-            TransactionOutcome::Abort => step.tally.aborts += 1,
+            TransactionOutcome::Commit => step.stats.commits += 1,
+            TransactionOutcome::Abort => step.stats.aborts += 1,
         }
         match self.partitions.is_empty() {
             true => self.enter(Phase::Complete(outcome), step),
@@ -214,12 +223,15 @@ impl Entry {
 
     /// Aborts the transaction and bumps the epoch, which fences the producer's later batches and
     /// requests.
-    pub(super) fn fence(&mut self, step: &mut Step<'_>) -> Result<(), NoSpareId> {
-        assert!(self.phase == Phase::Ongoing, "only an open transaction is fenced");
+    pub(super) fn fence(&mut self, step: &mut Transition<'_>) -> Result<(), NoSpareId> {
+        assert!(
+            self.phase == Phase::Ongoing,
+            "only an open transaction is fenced"
+        );
         self.end(TransactionOutcome::Abort, Protocol::V2, step)
     }
 
-    pub(super) fn enter(&mut self, phase: Phase, step: &mut Step<'_>) {
+    pub(super) fn enter(&mut self, phase: Phase, step: &mut Transition<'_>) {
         self.phase = phase;
         self.due = step.moment.now
             + match phase {
@@ -230,14 +242,14 @@ impl Entry {
         self.touch(step);
     }
 
-    pub(super) fn touch(&mut self, step: &mut Step<'_>) {
+    pub(super) fn touch(&mut self, step: &mut Transition<'_>) {
         self.updated_ms = step.moment.unix_millis;
         step.is_changed = true;
     }
 }
 
-fn raised(producer: Identity) -> Identity {
-    Identity {
+fn bumped(producer: ProducerIdAndEpoch) -> ProducerIdAndEpoch {
+    ProducerIdAndEpoch {
         id: producer.id,
         epoch: ProducerEpoch::new(producer.epoch.get().saturating_add(1)),
     }

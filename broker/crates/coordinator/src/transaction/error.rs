@@ -1,5 +1,5 @@
 use corelog_protocol::{ErrorCode, ProducerId, TransactionOutcome, TransactionState};
-use corelog_types::{Identity, Refusal, TopicPartition};
+use corelog_types::{ApiError, ProducerIdAndEpoch, TopicPartition};
 
 /// Why the transaction coordinator rejected a command.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -16,28 +16,28 @@ pub enum TransactionError {
         "{0} is fenced: another producer has taken the transactional id over, or its transaction \
          was open for longer than transaction.timeout.ms"
     )]
-    Fenced(Identity),
+    Fenced(ProducerIdAndEpoch),
     #[error(
         "the transaction of {0} was aborted, by an operator or because it was open for longer than \
          transaction.timeout.ms: abort it, and begin the next"
     )]
-    Aborted(Identity),
+    Aborted(ProducerIdAndEpoch),
     #[error("there is no transaction to {outcome}: the transactional id is in state {state}")]
     NothingToEnd {
         outcome: TransactionOutcome,
         state: TransactionState,
     },
     #[error("the partition is not part of an open transaction of {0}: add it to one first")]
-    NotEnlisted(Identity),
+    PartitionNotAdded(ProducerIdAndEpoch),
     #[error("there is no partition {0}")]
     UnknownPartition(TopicPartition),
     #[error(
         "the request came over a connection that is older than one which its producer has used \
          since: connect again"
     )]
-    Late,
+    StaleConnection,
     #[error("the previous transaction's markers are still being written: try again")]
-    StillEnding,
+    MarkersPending,
     #[error("the coordinator has not got a new producer id yet: try again")]
     NoProducerId,
     #[error(
@@ -63,11 +63,11 @@ impl TransactionError {
             Self::NotFound => ErrorCode::TransactionalIdNotFound,
             Self::WrongProducer(_) => ErrorCode::InvalidProducerIdMapping,
             Self::Fenced(_) => ErrorCode::ProducerFenced,
-            Self::Aborted(_) | Self::NotEnlisted(_) => ErrorCode::TransactionAbortable,
+            Self::Aborted(_) | Self::PartitionNotAdded(_) => ErrorCode::TransactionAbortable,
             Self::NothingToEnd { .. } => ErrorCode::InvalidTxnState,
             Self::UnknownPartition(_) => ErrorCode::UnknownTopicOrPartition,
-            Self::Late => ErrorCode::NotCoordinator,
-            Self::StillEnding => ErrorCode::ConcurrentTransactions,
+            Self::StaleConnection => ErrorCode::NotCoordinator,
+            Self::MarkersPending => ErrorCode::ConcurrentTransactions,
             Self::NoProducerId => ErrorCode::CoordinatorNotAvailable,
             Self::Timeout { .. } => ErrorCode::InvalidTransactionTimeout,
             Self::TooManyIds { .. } | Self::TooManyPartitions { .. } => ErrorCode::PolicyViolation,
@@ -75,7 +75,7 @@ impl TransactionError {
     }
 }
 
-impl From<TransactionError> for Refusal {
+impl From<TransactionError> for ApiError {
     fn from(error: TransactionError) -> Self {
         Self::new(error.code(), error.to_string())
     }

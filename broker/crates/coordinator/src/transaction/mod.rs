@@ -37,16 +37,16 @@ mod coordinator;
 mod entry;
 mod error;
 mod partitions;
+mod pending_records;
+mod purgatory;
 mod record;
 mod rules;
 mod schedule;
 #[cfg(test)]
 mod tests;
-mod unrecorded;
-mod waiting;
 
-pub use command::{Answer, Command, Description, Scope};
+pub use command::{Command, Description, Response, Scope};
 pub use config::TransactionConfig;
-pub use coordinator::{Coordinator, Ending, Load};
-pub use entry::{Moment, Tally};
+pub use coordinator::{Coordinator, DecidedTransaction, LoadedState};
+pub use entry::{RequestContext, TransactionStats};
 pub use error::TransactionError;

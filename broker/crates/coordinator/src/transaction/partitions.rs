@@ -17,13 +17,13 @@ const TOPIC_BYTES: usize = 6;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Partitions {
-    topics: BTreeMap<TopicId, OfTopic>,
+    topics: BTreeMap<TopicId, TopicPartitionSet>,
     /// An upper bound on the encoded size.
     bytes: usize,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct OfTopic {
+struct TopicPartitionSet {
     name: Arc<str>,
     partitions: BTreeSet<PartitionIndex>,
 }
@@ -126,7 +126,7 @@ impl Partitions {
     fn insert(&mut self, topic: &TopicImage, partition: PartitionIndex) -> bool {
         let of_topic = self.topics.entry(topic.id).or_insert_with(|| {
             self.bytes += TOPIC_BYTES + topic.name.len();
-            OfTopic {
+            TopicPartitionSet {
                 name: Arc::clone(&topic.name),
                 partitions: BTreeSet::new(),
             }

@@ -7,16 +7,16 @@ use std::time::Duration;
 
 use corelog_protocol::kafka::TransactionValue;
 use corelog_protocol::{ProducerEpoch, Timestamp, TransactionOutcome, TransactionState};
-use corelog_types::{Identity, Protocol};
+use corelog_types::{ProducerIdAndEpoch, Protocol};
 
 use super::TransactionConfig;
-use super::entry::{Entry, LAST_EPOCH, Moment, Phase};
+use super::entry::{LAST_EPOCH, Phase, RequestContext, TransactionMetadata};
 use super::partitions::Partitions;
 
 /// The first `transaction.version` in which EndTxn bumps the epoch.
-const RAISING_VERSION: i16 = 2;
+const EPOCH_BUMP_VERSION: i16 = 2;
 
-impl Entry {
+impl TransactionMetadata {
     pub(super) fn to_record(&self) -> TransactionValue {
         let named = self.named();
         TransactionValue {
@@ -31,7 +31,7 @@ impl Entry {
             started: self.started_ms.map(Timestamp::new),
             client_version: match self.protocol {
                 Protocol::V1 => 0,
-                Protocol::V2 => RAISING_VERSION,
+                Protocol::V2 => EPOCH_BUMP_VERSION,
             },
         }
     }
@@ -39,24 +39,26 @@ impl Entry {
     pub(super) fn from_record(
         value: &TransactionValue,
         config: &TransactionConfig,
-        moment: Moment<'_>,
+        moment: RequestContext<'_>,
     ) -> Self {
-        let named = Identity {
+        let named = ProducerIdAndEpoch {
             id: value.producer_id,
             epoch: value.producer_epoch,
         };
         let epoch = config.first_epoch;
-        let next = value.next_producer_id.map(|id| Identity { id, epoch });
+        let next = value
+            .next_producer_id
+            .map(|id| ProducerIdAndEpoch { id, epoch });
         let current = next.unwrap_or(named);
         let last = value.previous_producer_id.map(|id| match id == current.id {
-            true => lowered(current),
-            false => Identity {
+            true => previous_epoch(current),
+            false => ProducerIdAndEpoch {
                 id,
                 epoch: LAST_EPOCH,
             },
         });
         let (protocol, ended) = match value.client_version {
-            RAISING_VERSION.. => (Protocol::V2, lowered(named)),
+            EPOCH_BUMP_VERSION.. => (Protocol::V2, previous_epoch(named)),
             _ => (Protocol::V1, named),
         };
         let prepare = |outcome| Phase::Prepare { outcome, ended };
@@ -98,8 +100,8 @@ impl Entry {
     }
 }
 
-fn lowered(producer: Identity) -> Identity {
-    Identity {
+fn previous_epoch(producer: ProducerIdAndEpoch) -> ProducerIdAndEpoch {
+    ProducerIdAndEpoch {
         id: producer.id,
         epoch: ProducerEpoch::new((producer.epoch.get() - 1).max(0)),
     }

@@ -17,41 +17,41 @@
 
 use corelog_protocol::TransactionOutcome;
 use corelog_runtime::Instant;
-use corelog_types::{Identity, Protocol, TopicPartition, TransactionalId};
+use corelog_types::{ProducerIdAndEpoch, Protocol, TopicPartition, TransactionalId};
 
 use super::canary::{Canary, is_planted};
-use super::entry::{Entry, NoSpareId, Phase, Step};
-use super::{Answer, Command, Description, TransactionConfig, TransactionError};
+use super::entry::{NoSpareId, Phase, TransactionMetadata, Transition};
+use super::{Command, Description, Response, TransactionConfig, TransactionError};
 
 /// Why a command did not complete.
 #[derive(Debug)]
-pub(super) enum Halt {
-    Refused(TransactionError),
-    Waits(Wait),
+pub(super) enum Blocked {
+    Rejected(TransactionError),
+    Delayed(DelayReason),
 }
 
 /// What a command waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Wait {
+pub(super) enum DelayReason {
     /// The previous transaction's markers; the command is then retried.
     Markers,
     /// A new producer id; the command is then retried.
     ProducerId,
     /// The markers of the transaction that this Init fenced; it then returns this id and epoch.
-    Takeover(Identity),
+    Takeover(ProducerIdAndEpoch),
     /// The markers of the transaction that this Abort ended; it then succeeds.
     Abort,
 }
 
-impl From<TransactionError> for Halt {
+impl From<TransactionError> for Blocked {
     fn from(error: TransactionError) -> Self {
-        Self::Refused(error)
+        Self::Rejected(error)
     }
 }
 
-impl From<NoSpareId> for Halt {
+impl From<NoSpareId> for Blocked {
     fn from(_: NoSpareId) -> Self {
-        Self::Waits(Wait::ProducerId)
+        Self::Delayed(DelayReason::ProducerId)
     }
 }
 
@@ -60,8 +60,8 @@ impl From<NoSpareId> for Halt {
 pub(super) fn decide_unknown(
     command: &Command,
     room: Result<(), TransactionError>,
-    step: &mut Step<'_>,
-) -> Result<Entry, Halt> {
+    step: &mut Transition<'_>,
+) -> Result<TransactionMetadata, Blocked> {
     let error = match *command {
         Command::Init {
             timeout_ms,
@@ -70,9 +70,9 @@ pub(super) fn decide_unknown(
         } => {
             check_timeout(timeout_ms, step.config)?;
             room?;
-            return Ok(Entry::new(timeout_ms, connected, step)?);
+            return Ok(TransactionMetadata::new(timeout_ms, connected, step)?);
         }
-        Command::Enlist { producer, .. }
+        Command::AddPartitions { producer, .. }
         | Command::Verify { producer, .. }
         | Command::End { producer, .. }
         | Command::Abort { producer } => TransactionError::WrongProducer(producer.id),
@@ -81,18 +81,20 @@ pub(super) fn decide_unknown(
     Err(error.into())
 }
 
-impl Entry {
+impl TransactionMetadata {
     /// Handles a command. `waited` is set when a delayed command is retried.
     pub(super) fn decide(
         &mut self,
         id: &TransactionalId,
         command: &Command,
-        waited: Option<Wait>,
-        step: &mut Step<'_>,
-    ) -> Result<Answer, Halt> {
+        waited: Option<DelayReason>,
+        step: &mut Transition<'_>,
+    ) -> Result<Response, Blocked> {
         match waited {
-            Some(Wait::Abort) => return Ok(Answer::Done),
-            Some(Wait::Takeover(heir)) if heir == self.current => return self.hand_over(step),
+            Some(DelayReason::Abort) => return Ok(Response::Done),
+            Some(DelayReason::Takeover(new_owner)) if new_owner == self.current => {
+                return self.complete_init(step);
+            }
             _ => {}
         }
         match *command {
@@ -101,7 +103,7 @@ impl Entry {
                 timeout_ms,
                 connected,
             } => self.init(current, timeout_ms, connected, step),
-            Command::Enlist {
+            Command::AddPartitions {
                 producer,
                 ref partitions,
                 protocol,
@@ -109,7 +111,7 @@ impl Entry {
             } => {
                 self.check_owner(producer, protocol)?;
                 self.check_connection(protocol, connected)?;
-                self.enlist(partitions, protocol, step)
+                self.add_partitions(partitions, protocol, step)
             }
             Command::Verify {
                 producer,
@@ -117,8 +119,8 @@ impl Entry {
             } => {
                 self.check_owner(producer, Protocol::V1)?;
                 match self.phase == Phase::Ongoing && self.partitions.contains(partition) {
-                    true => Ok(Answer::Done),
-                    false => Err(TransactionError::NotEnlisted(producer).into()),
+                    true => Ok(Response::Done),
+                    false => Err(TransactionError::PartitionNotAdded(producer).into()),
                 }
             }
             Command::End {
@@ -127,17 +129,17 @@ impl Entry {
                 protocol,
                 connected,
             } => {
-                if protocol == Protocol::V2 && self.was_ended_by_raising(producer) {
-                    return self.end_again(producer, outcome);
+                if protocol == Protocol::V2 && self.was_ended_with_epoch_bump(producer) {
+                    return self.handle_retried_end(producer, outcome);
                 }
                 self.check_owner(producer, protocol)?;
                 if !is_planted(Canary::LateEndTaken) {
                     self.check_connection(protocol, connected)?;
                 }
-                self.end_as_asked(outcome, protocol, step)
+                self.handle_end(outcome, protocol, step)
             }
             Command::Abort { producer } => self.abort(producer, step),
-            Command::Describe => Ok(Answer::Described(self.describe(id))),
+            Command::Describe => Ok(Response::Described(self.describe(id))),
         }
     }
 
@@ -154,11 +156,11 @@ impl Entry {
 
     fn init(
         &mut self,
-        by: Option<Identity>,
+        by: Option<ProducerIdAndEpoch>,
         timeout_ms: i32,
         connected: Instant,
-        step: &mut Step<'_>,
-    ) -> Result<Answer, Halt> {
+        step: &mut Transition<'_>,
+    ) -> Result<Response, Blocked> {
         check_timeout(timeout_ms, step.config)?;
         let is_repeated = match by {
             Some(by) if by != self.current && Some(by) != self.last => {
@@ -167,43 +169,45 @@ impl Entry {
             by => by.is_some_and(|by| by != self.current),
         };
         if self.is_ending() {
-            return Err(Halt::Waits(Wait::Markers));
+            return Err(Blocked::Delayed(DelayReason::Markers));
         }
         if is_repeated {
-            return Ok(Answer::Producer(self.current));
+            return Ok(Response::Producer(self.current));
         }
         if self.phase == Phase::Ongoing {
             self.fence(step)?;
-            step.tally.fenced += u64::from(by.is_none());
+            step.stats.fenced += u64::from(by.is_none());
         } else {
-            self.raise(step)?;
+            self.bump_epoch(step)?;
         }
         self.last = by;
         self.timeout_ms = timeout_ms;
         // Accept a connection of any age: a standby producer may have connected long ago.
         self.newest_connection = Some(connected);
-        self.hand_over(step)
+        self.complete_init(step)
     }
 
     /// Completes the Init that bumped the epoch.
-    fn hand_over(&mut self, step: &mut Step<'_>) -> Result<Answer, Halt> {
+    fn complete_init(&mut self, step: &mut Transition<'_>) -> Result<Response, Blocked> {
         match self.phase {
-            Phase::Prepare { .. } => return Err(Halt::Waits(Wait::Takeover(self.current))),
+            Phase::Prepare { .. } => {
+                return Err(Blocked::Delayed(DelayReason::Takeover(self.current)));
+            }
             Phase::Empty | Phase::Complete(_) => self.clear(step),
             // A retry of this Init completed first, and the producer has begun a transaction.
             Phase::Ongoing => {}
         }
-        Ok(Answer::Producer(self.current))
+        Ok(Response::Producer(self.current))
     }
 
-    fn enlist(
+    fn add_partitions(
         &mut self,
         partitions: &[TopicPartition],
         protocol: Protocol,
-        step: &mut Step<'_>,
-    ) -> Result<Answer, Halt> {
+        step: &mut Transition<'_>,
+    ) -> Result<Response, Blocked> {
         if self.is_ending() {
-            return Err(Halt::Waits(Wait::Markers));
+            return Err(Blocked::Delayed(DelayReason::Markers));
         }
         let has_grown = self.partitions.add(partitions, step.moment.image)?;
         if self.phase != Phase::Ongoing {
@@ -211,44 +215,54 @@ impl Entry {
         } else if has_grown {
             self.touch(step);
         }
-        Ok(Answer::Done)
+        Ok(Response::Done)
     }
 
-    fn end_as_asked(
+    fn handle_end(
         &mut self,
         outcome: TransactionOutcome,
         protocol: Protocol,
-        step: &mut Step<'_>,
-    ) -> Result<Answer, Halt> {
+        step: &mut Transition<'_>,
+    ) -> Result<Response, Blocked> {
         match (self.phase, protocol) {
             (Phase::Ongoing, _) => self.end(outcome, protocol, step)?,
             (_, Protocol::V1) if self.outcome() == Some(outcome) => {}
-            (Phase::Prepare { .. }, Protocol::V2) => return Err(Halt::Waits(Wait::Markers)),
+            (Phase::Prepare { .. }, Protocol::V2) => {
+                return Err(Blocked::Delayed(DelayReason::Markers));
+            }
             // A batch may be in flight to a partition that was not added yet. The epoch bump fences
             // it.
             (_, Protocol::V2) if outcome == TransactionOutcome::Abort => {
                 self.end(outcome, protocol, step)?;
                 self.started_ms = Some(step.moment.unix_millis);
             }
-            _ => return Err(self.nothing_to(outcome)),
+            _ => return Err(self.nothing_to_end(outcome)),
         }
-        Ok(Answer::Producer(self.current))
+        Ok(Response::Producer(self.current))
     }
 
     /// Handles an EndTxn from a producer that has not learned that its transaction ended.
-    fn end_again(&self, by: Identity, outcome: TransactionOutcome) -> Result<Answer, Halt> {
+    fn handle_retried_end(
+        &self,
+        by: ProducerIdAndEpoch,
+        outcome: TransactionOutcome,
+    ) -> Result<Response, Blocked> {
         match outcome {
-            _ if self.outcome() == Some(outcome) => Ok(Answer::Producer(self.current)),
+            _ if self.outcome() == Some(outcome) => Ok(Response::Producer(self.current)),
             TransactionOutcome::Commit => Err(TransactionError::Aborted(by).into()),
-            TransactionOutcome::Abort => Err(self.nothing_to(outcome)),
+            TransactionOutcome::Abort => Err(self.nothing_to_end(outcome)),
         }
     }
 
-    fn abort(&mut self, producer: Identity, step: &mut Step<'_>) -> Result<Answer, Halt> {
+    fn abort(
+        &mut self,
+        producer: ProducerIdAndEpoch,
+        step: &mut Transition<'_>,
+    ) -> Result<Response, Blocked> {
         use TransactionOutcome::Abort;
         let is_latest = match self.phase {
             Phase::Prepare { ended, .. } => producer == ended,
-            _ => producer == self.current || self.was_ended_by_raising(producer),
+            _ => producer == self.current || self.was_ended_with_epoch_bump(producer),
         };
         if !is_latest {
             return Err(self.not_the_owner(producer).into());
@@ -257,32 +271,36 @@ impl Entry {
             self.fence(step)?;
         }
         match self.phase {
-            Phase::Prepare { outcome: Abort, .. } => Err(Halt::Waits(Wait::Abort)),
-            Phase::Complete(Abort) => Ok(Answer::Done),
-            _ => Err(self.nothing_to(Abort)),
+            Phase::Prepare { outcome: Abort, .. } => Err(Blocked::Delayed(DelayReason::Abort)),
+            Phase::Complete(Abort) => Ok(Response::Done),
+            _ => Err(self.nothing_to_end(Abort)),
         }
     }
 
     /// Whether `producer` ran the latest transaction, and ending it bumped the epoch.
-    fn was_ended_by_raising(&self, producer: Identity) -> bool {
+    fn was_ended_with_epoch_bump(&self, producer: ProducerIdAndEpoch) -> bool {
         self.last == Some(producer) && self.outcome().is_some() && self.protocol == Protocol::V2
     }
 
-    fn check_owner(&self, producer: Identity, protocol: Protocol) -> Result<(), TransactionError> {
+    fn check_owner(
+        &self,
+        producer: ProducerIdAndEpoch,
+        protocol: Protocol,
+    ) -> Result<(), TransactionError> {
         if producer == self.current {
             return Ok(());
         }
         // Only in V2 can the producer learn its new epoch by aborting.
-        let can_go_on = protocol == Protocol::V2
-            && self.was_ended_by_raising(producer)
+        let can_continue = protocol == Protocol::V2
+            && self.was_ended_with_epoch_bump(producer)
             && self.outcome() == Some(TransactionOutcome::Abort);
-        Err(match can_go_on {
+        Err(match can_continue {
             true => TransactionError::Aborted(producer),
             false => self.not_the_owner(producer),
         })
     }
 
-    fn not_the_owner(&self, producer: Identity) -> TransactionError {
+    fn not_the_owner(&self, producer: ProducerIdAndEpoch) -> TransactionError {
         let known = [Some(self.current), Some(self.named()), self.last];
         match known.into_iter().flatten().any(|it| it.id == producer.id) {
             true => TransactionError::Fenced(producer),
@@ -299,16 +317,16 @@ impl Entry {
     ) -> Result<(), TransactionError> {
         if protocol == Protocol::V1 {
             if Some(connected) < self.newest_connection {
-                return Err(TransactionError::Late);
+                return Err(TransactionError::StaleConnection);
             }
             self.newest_connection = Some(connected);
         }
         Ok(())
     }
 
-    fn nothing_to(&self, outcome: TransactionOutcome) -> Halt {
+    fn nothing_to_end(&self, outcome: TransactionOutcome) -> Blocked {
         let state = self.state();
-        Halt::Refused(TransactionError::NothingToEnd { outcome, state })
+        Blocked::Rejected(TransactionError::NothingToEnd { outcome, state })
     }
 }
 

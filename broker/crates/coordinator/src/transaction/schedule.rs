@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use corelog_runtime::Instant;
 use corelog_types::TransactionalId;
 
-use super::entry::{Entry, Phase};
+use super::entry::{Phase, TransactionMetadata};
 
 type ByDue = BTreeSet<(Instant, TransactionalId)>;
 
@@ -19,7 +19,7 @@ pub(super) struct Schedule {
 }
 
 impl Schedule {
-    pub(super) fn add(&mut self, id: &TransactionalId, entry: &Entry) {
+    pub(super) fn add(&mut self, id: &TransactionalId, entry: &TransactionMetadata) {
         self.ongoing += usize::from(entry.phase == Phase::Ongoing);
         self.of(entry.phase).insert((entry.due, id.clone()));
     }

@@ -5,13 +5,13 @@ use corelog_protocol::kafka::KafkaApi;
 use corelog_protocol::kafka::messages::api_versions::ApiVersion;
 use corelog_protocol::kafka::messages::{ApiVersionsRequest, ApiVersionsResponse};
 
-use super::call::{Answer, Call};
+use super::call::{Call, Response};
 use super::features::{self, Feature};
 use crate::close::Close;
 
 const FIRST_WITH_FEATURES: i16 = 3;
 
-pub(super) fn answer(call: &Call) -> Result<Answer, Close> {
+pub(super) fn answer(call: &Call) -> Result<Response, Close> {
     let api_keys = KafkaApi::ALL.iter().map(|api| {
         let versions = api.advertised_versions();
         ApiVersion {

@@ -14,7 +14,7 @@ use super::connection::Connection;
 use super::nodes::NodeMap;
 use super::server::Server;
 use crate::close::Close;
-use crate::flow::ReadUnderWay;
+use crate::flow::ReadInFlight;
 use crate::receive_budget::ReceiveCharge;
 
 /// A parked JoinGroup or SyncGroup may hold this much outside the receive budget. Sized for a
@@ -35,7 +35,7 @@ pub(super) struct Call {
 }
 
 /// The result of handling a request.
-pub(super) enum Answer {
+pub(super) enum Response {
     Reply(Reply),
     /// The request has no reply: a produce with acks=0.
     Nothing,
@@ -111,12 +111,12 @@ impl Call {
     /// Maps the image's brokers to the nodes advertised to this client.
     pub(super) fn nodes<'a>(&'a self, image: &'a MetadataImage) -> NodeMap<'a> {
         let own = &self.server().shared.nodes;
-        own.among(image, &self.connection.reached_by)
+        own.among(image, &self.connection.local_address)
     }
 
     /// Marks the request as a long wait that shutdown may abandon.
-    pub(super) fn read_under_way(&self) -> ReadUnderWay {
-        self.connection.flow.read_under_way()
+    pub(super) fn read_in_flight(&self) -> ReadInFlight {
+        self.connection.flow.read_in_flight()
     }
 
     /// Decodes the request body.
@@ -132,7 +132,7 @@ impl Call {
     }
 
     /// Encodes the response.
-    pub(super) fn reply<'a>(&self, response: &impl KafkaMessage<'a>) -> Answer {
+    pub(super) fn reply<'a>(&self, response: &impl KafkaMessage<'a>) -> Response {
         self.reply_with(response, Vec::new())
     }
 
@@ -141,7 +141,7 @@ impl Call {
         &self,
         response: &impl KafkaMessage<'a>,
         records: Vec<FetchedData>,
-    ) -> Answer {
+    ) -> Response {
         self.reply_in(self.version, response, records)
     }
 
@@ -151,15 +151,15 @@ impl Call {
         version: i16,
         response: &impl KafkaMessage<'a>,
         records: Vec<FetchedData>,
-    ) -> Answer {
+    ) -> Response {
         let mut writer = Writer::frame();
         encode_response_header(&mut writer, self.api, version, self.correlation_id);
         let written = response
             .encode(&mut writer, version)
             .and_then(|()| writer.finish_frame());
         match written {
-            Ok(pieces) => Answer::Reply(Reply { pieces, records }),
-            Err(error) => Answer::Close(Close::Unanswerable {
+            Ok(pieces) => Response::Reply(Reply { pieces, records }),
+            Err(error) => Response::Close(Close::UnencodableResponse {
                 api: self.api,
                 error,
             }),

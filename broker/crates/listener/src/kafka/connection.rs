@@ -21,37 +21,37 @@ use super::framing::KafkaFraming;
 use super::request;
 use super::sender::{Requests, send_replies};
 use super::server::Server;
-use crate::close::{Close, Ending};
-use crate::flow::{Flow, InFlight};
+use crate::close::{Close, CloseMode};
+use crate::flow::{FlowControl, InFlight};
 use crate::frame_buffer::FrameBuffer;
 use crate::kafka::fetch_session::FetchSessions;
-use crate::reached_by::ReachedBy;
+use crate::local_address::LocalAddress;
 use crate::receiver::{Receiver, discard_input};
-use crate::server::{LAST_WORDS_TIMEOUT, Origin, Served};
+use crate::server::{CLOSE_TIMEOUT, Origin, ProtocolConnection};
 
 pub(super) struct Connection {
     pub(super) server: Rc<Server>,
-    pub(super) flow: Rc<Flow>,
+    pub(super) flow: Rc<FlowControl>,
     pub(super) peer: SocketAddr,
     /// The original accept time, preserved across connection migration.
     pub(super) accepted: Instant,
-    pub(super) reached_by: ReachedBy,
+    pub(super) local_address: LocalAddress,
     pub(super) sessions: RefCell<FetchSessions>,
 }
 
-impl Served for Connection {
+impl ProtocolConnection for Connection {
     type Shared = super::server::Shared;
 
     fn new(server: Rc<Server>, peer: SocketAddr, accepted: Instant) -> Rc<Self> {
         let flow = server.new_flow();
         // The Kafka protocol has no handshake.
-        flow.greeted();
+        flow.handshake_done();
         Rc::new(Self {
             server,
             flow,
             peer,
             accepted,
-            reached_by: ReachedBy::default(),
+            local_address: LocalAddress::default(),
             sessions: RefCell::default(),
         })
     }
@@ -63,7 +63,7 @@ impl Served for Connection {
         permit: ConnectionPermit,
         _: Origin,
     ) {
-        self.reached_by.note(&socket);
+        self.local_address.note(&socket);
         let framing = KafkaFraming::new(self.server.options.kafka_request_max_bytes);
         let frames = FrameBuffer::new(bytes_read, framing);
         let (read_half, write_half) = socket.split();
@@ -80,9 +80,9 @@ impl Served for Connection {
         }
     }
 
-    fn sweep(&self, pressed: bool) {
+    fn sweep(&self, memory_pressure: bool) {
         let timeouts = &self.server.timeouts;
-        if let Some(close) = self.flow.overdue(false, pressed, timeouts) {
+        if let Some(close) = self.flow.overdue(false, memory_pressure, timeouts) {
             self.close(close);
         }
     }
@@ -106,12 +106,12 @@ impl Connection {
                 Err(close) => self.close(close),
             }
         }
-        let limit = match self.flow.ending() {
-            Some(Ending::Drain | Ending::DrainWrites) => {
-                self.server.options.drain_timeout.max(LAST_WORDS_TIMEOUT)
+        let limit = match self.flow.close_mode() {
+            Some(CloseMode::Drain | CloseMode::DrainWrites) => {
+                self.server.options.drain_timeout.max(CLOSE_TIMEOUT)
             }
-            Some(Ending::Flush) => LAST_WORDS_TIMEOUT,
-            Some(Ending::Abandon) | None => {
+            Some(CloseMode::Flush) => CLOSE_TIMEOUT,
+            Some(CloseMode::Abandon) | None => {
                 sender.cancel().await;
                 requests.abandon();
                 return;
@@ -119,7 +119,7 @@ impl Connection {
         };
         if corelog_runtime::timeout(limit, sender).await.is_ok() {
             let (_, mut read_half) = receiver.into_parts();
-            discard_input(&mut read_half, LAST_WORDS_TIMEOUT).await;
+            discard_input(&mut read_half, CLOSE_TIMEOUT).await;
         }
         // Break the reference cycle: each request holds the connection.
         requests.abandon();
@@ -136,8 +136,8 @@ impl Connection {
         };
         let bytes = frame.len();
         let mut call = Call::new(self, frame)?;
-        let joins_the_line = call.api == KafkaApi::Produce && requests.are_all_produces();
-        if !joins_the_line && self.flow.unless_closing(self.flow.idle()).await.is_none() {
+        let is_pipelined = call.api == KafkaApi::Produce && requests.are_all_produces();
+        if !is_pipelined && self.flow.unless_closing(self.flow.idle()).await.is_none() {
             return Ok(None);
         }
         let admitted = receiver.admit(bytes).await;

@@ -9,13 +9,13 @@ use std::time::Duration;
 use corelog_metadata::PartitionImage;
 use corelog_runtime::Instant;
 
-use crate::LONGEST_TIMEOUT;
+use crate::MAX_TIMEOUT;
 
 /// The clients' default request timeout.
-const USUAL_TIMEOUT: Duration = Duration::from_secs(30);
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 /// The deadline also covers the leader's append, which would keep failing with a timeout of a few
 /// milliseconds.
-const LEAST_TIMEOUT: Duration = Duration::from_secs(1);
+const MIN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// When a request's partitions fail with REQUEST_TIMED_OUT.
 #[derive(Clone, Copy)]
@@ -28,10 +28,10 @@ impl Deadlines {
     /// A timeout of zero or less means the default.
     pub(super) fn new(now: Instant, timeout_ms: i32) -> Self {
         let asked = u64::try_from(timeout_ms).ok().filter(|&ms| ms > 0);
-        let asked = asked.map_or(USUAL_TIMEOUT, Duration::from_millis);
+        let asked = asked.map_or(DEFAULT_TIMEOUT, Duration::from_millis);
         Self {
-            leader_only: now + asked.clamp(USUAL_TIMEOUT, LONGEST_TIMEOUT),
-            with_followers: now + asked.clamp(LEAST_TIMEOUT, LONGEST_TIMEOUT),
+            leader_only: now + asked.clamp(DEFAULT_TIMEOUT, MAX_TIMEOUT),
+            with_followers: now + asked.clamp(MIN_TIMEOUT, MAX_TIMEOUT),
         }
     }
 
@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_short_time_out_bounds_the_wait_for_followers_only() {
+    fn a_short_timeout_bounds_the_wait_for_followers_only() {
         let now = corelog_runtime::now();
         let brokers = [BrokerId::new(1), BrokerId::new(2)];
         let alone = PartitionImage::on(&brokers[..1]);

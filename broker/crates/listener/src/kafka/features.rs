@@ -10,9 +10,9 @@ use corelog_protocol::kafka::messages::api_versions::{FinalizedFeatureKey, Suppo
 use corelog_protocol::kafka::messages::update_features::{FeatureUpdate, UpdatableFeatureResult};
 use corelog_protocol::kafka::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 use corelog_shard::Router;
-use corelog_types::Refusal;
+use corelog_types::ApiError;
 
-use super::call::{Answer, Call};
+use super::call::{Call, Response};
 use crate::close::Close;
 use crate::topics::wrong_outcome;
 
@@ -38,7 +38,7 @@ pub(super) fn of(image: &MetadataImage) -> [Feature; 5] {
         feature(
             "eligible.leader.replicas.version",
             0..=1,
-            image.replicates().into(),
+            image.supports_replication().into(),
         ),
         feature("group.version", 0..=1, 1),
         feature("metadata.version", 7..=33, 33),
@@ -67,30 +67,33 @@ impl Feature {
 }
 
 /// UpdateFeatures: all updates or none, as in Kafka 4.
-pub(super) async fn update(call: &Call) -> Result<Answer, Close> {
+pub(super) async fn update(call: &Call) -> Result<Response, Close> {
     let request: UpdateFeaturesRequest<'_> = call.decode()?;
-    let refusal = carry_out(&call.server().router, &request).await.err();
-    let done = request.feature_updates.iter().filter(|_| refusal.is_none());
+    let rejection = execute(&call.server().router, &request).await.err();
+    let done = request
+        .feature_updates
+        .iter()
+        .filter(|_| rejection.is_none());
     let results = done.map(|update| UpdatableFeatureResult {
         feature: update.feature,
         error_code: ErrorCode::None.code(),
         error_message: None,
     });
     Ok(call.reply(&UpdateFeaturesResponse {
-        error_code: call.code(refusal.as_ref().map_or(ErrorCode::None, |it| it.code)),
-        error_message: refusal.as_ref().map(|it| &*it.message),
+        error_code: call.code(rejection.as_ref().map_or(ErrorCode::None, |it| it.code)),
+        error_message: rejection.as_ref().map(|it| &*it.message),
         results: results.collect(),
         ..Default::default()
     }))
 }
 
-async fn carry_out(router: &Router, request: &UpdateFeaturesRequest<'_>) -> Result<(), Refusal> {
+async fn execute(router: &Router, request: &UpdateFeaturesRequest<'_>) -> Result<(), ApiError> {
     let features = of(&router.image());
     let mut level = None;
     for update in &request.feature_updates {
         let raised = raised_level(&features, update);
         level =
-            level.max(raised.map_err(|why| Refusal::new(ErrorCode::InvalidUpdateVersion, why))?);
+            level.max(raised.map_err(|why| ApiError::new(ErrorCode::InvalidUpdateVersion, why))?);
     }
     if level.is_none() {
         return Ok(());
@@ -102,7 +105,7 @@ async fn carry_out(router: &Router, request: &UpdateFeaturesRequest<'_>) -> Resu
     match router.control(command).await {
         Ok(Outcome::Finalize(result)) => result
             .map(drop)
-            .map_err(|it| Refusal::new(it.code, it.message)),
+            .map_err(|it| ApiError::new(it.code, it.message)),
         other => Err(wrong_outcome(other)),
     }
 }

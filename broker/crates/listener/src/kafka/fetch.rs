@@ -16,19 +16,19 @@ use corelog_protocol::{ErrorCode, IsolationLevel, LeaderEpoch, Offset, Partition
 use corelog_replica::partition::{FetchOutcome, FetchedData};
 use corelog_shard::Reader;
 
-use super::call::{Answer, Call};
-use super::fetch_session::{Asked, Fetch, Told};
+use super::call::{Call, Response};
+use super::fetch_session::{CachedPartition, Fetch, SentOffsets};
 use super::list_offsets::isolation_level;
 use super::new_leaders;
 use crate::close::Close;
 use crate::flow::InFlight;
-use crate::partition_reads::{Appetite, PartitionReads};
+use crate::partition_reads::{FetchParams, PartitionReads};
 
 /// From this version on topics are named by their ids.
 const FIRST_WITH_IDS: i16 = 13;
 
-pub(super) async fn answer(mut call: Call, in_flight: &mut InFlight) -> Result<Answer, Close> {
-    let (fetch, isolation, mut appetite, reader) = {
+pub(super) async fn answer(mut call: Call, in_flight: &mut InFlight) -> Result<Response, Close> {
+    let (fetch, isolation, mut fetch_params, reader) = {
         let request: FetchRequest<'_> = call.decode()?;
         let isolation = isolation_level(&call, request.isolation_level)?;
         let ids = &call.server().shared.last_session;
@@ -44,7 +44,7 @@ pub(super) async fn answer(mut call: Call, in_flight: &mut InFlight) -> Result<A
         match begun {
             Ok(fetch) => {
                 let reader = Reader::of_kafka(request.rack_id);
-                (fetch, isolation, appetite(&request), reader)
+                (fetch, isolation, fetch_params(&request), reader)
             }
             Err(code) => {
                 return Ok(call.reply(&FetchResponse {
@@ -63,7 +63,7 @@ pub(super) async fn answer(mut call: Call, in_flight: &mut InFlight) -> Result<A
         .collect();
     if wanted.iter().any(Result::is_err) {
         // Report partition errors immediately.
-        appetite.max_wait = Duration::ZERO;
+        fetch_params.max_wait = Duration::ZERO;
     }
     let reads = PartitionReads::new(
         call.server().router.clone(),
@@ -73,11 +73,11 @@ pub(super) async fn answer(mut call: Call, in_flight: &mut InFlight) -> Result<A
             .filter_map(|it| it.as_ref().ok().copied())
             .collect(),
         isolation,
-        appetite,
+        fetch_params,
         &call.server().options,
     );
     in_flight.add_reply_bytes(reads.max_bytes());
-    let under_way = call.read_under_way();
+    let under_way = call.read_in_flight();
     let mut outcomes = reads.outcomes().await.into_iter();
     drop(under_way);
     let mut answered: Vec<_> = fetch
@@ -87,18 +87,19 @@ pub(super) async fn answer(mut call: Call, in_flight: &mut InFlight) -> Result<A
         .map(|(asked, wanted)| {
             let outcome = wanted.map(|_| outcomes.next().expect("one for each partition read"));
             let read = wanted.ok().zip(outcome.as_ref().ok());
-            let nearer = read.and_then(|(it, outcome)| nearer_node(&call, &image, &it, outcome));
+            let nearer =
+                read.and_then(|(it, outcome)| preferred_read_node(&call, &image, &it, outcome));
             let (mut data, records) =
                 partition_data(&call, asked.from.partition, isolation, outcome);
             data.preferred_read_replica = nearer.unwrap_or(-1);
             (data, records)
         })
         .collect();
-    let told = answered
+    let sent_offsets = answered
         .iter()
-        .map(|(data, records)| (told(data), !records.is_empty()));
+        .map(|(data, records)| (sent_offsets(data), !records.is_empty()));
     let mut sessions = call.connection.sessions.borrow_mut();
-    sessions.told(&fetch, told);
+    sessions.sent_offsets(&fetch, sent_offsets);
     drop(sessions);
     let records = answered.iter_mut();
     let records: Vec<_> = records
@@ -107,9 +108,9 @@ pub(super) async fn answer(mut call: Call, in_flight: &mut InFlight) -> Result<A
     Ok(reply(&call, &fetch, answered, records))
 }
 
-fn appetite(request: &FetchRequest<'_>) -> Appetite {
+fn fetch_params(request: &FetchRequest<'_>) -> FetchParams {
     let at_least_0 = |number: i32| usize::try_from(number).unwrap_or(0);
-    Appetite {
+    FetchParams {
         min_bytes: at_least_0(request.min_bytes),
         // A limit of 0 still returns the first batch.
         max_bytes: at_least_0(request.max_bytes).max(1),
@@ -122,7 +123,7 @@ fn appetite(request: &FetchRequest<'_>) -> Appetite {
 ///
 /// # Errors
 /// The topic is unknown, or the partition or offset is negative.
-fn wanted(image: &MetadataImage, asked: &Asked) -> Result<FetchPartition, ErrorCode> {
+fn wanted(image: &MetadataImage, asked: &CachedPartition) -> Result<FetchPartition, ErrorCode> {
     let from = &asked.from;
     let topic = match &*asked.topic {
         "" => image
@@ -145,13 +146,13 @@ fn wanted(image: &MetadataImage, asked: &Asked) -> Result<FetchPartition, ErrorC
 }
 
 /// The preferred read replica in the consumer's rack (KIP-392).
-fn nearer_node(
+fn preferred_read_node(
     call: &Call,
     image: &MetadataImage,
     read: &FetchPartition,
     outcome: &FetchOutcome,
 ) -> Option<i32> {
-    let broker = call.server().router.nearer_replica(outcome)?;
+    let broker = call.server().router.preferred_read_replica(outcome)?;
     Some(
         call.nodes(image)
             .of_replica(read.topic_id, read.partition, broker),
@@ -209,9 +210,9 @@ fn partition_data(
     (data, fetched.data)
 }
 
-fn told(data: &PartitionData<'_>) -> Option<Told> {
+fn sent_offsets(data: &PartitionData<'_>) -> Option<SentOffsets> {
     // Errors are not cached, so they are repeated in incremental responses.
-    (data.error_code == ErrorCode::None.code()).then_some(Told {
+    (data.error_code == ErrorCode::None.code()).then_some(SentOffsets {
         high_watermark: data.high_watermark,
         last_stable_offset: data.last_stable_offset,
         log_start_offset: data.log_start_offset,
@@ -223,18 +224,18 @@ fn reply(
     fetch: &Fetch,
     answered: Vec<(PartitionData<'static>, FetchedData)>,
     records: Vec<FetchedData>,
-) -> Answer {
+) -> Response {
     let mut response = FetchResponse {
         session_id: fetch.session_id,
         ..Default::default()
     };
     for (asked, (data, _)) in fetch.partitions.iter().zip(answered) {
-        let has_news = matches!(data.records, Records::Apart(_))
+        let has_changed = matches!(data.records, Records::Apart(_))
             || data.diverging_epoch != EpochEndOffset::default()
             || data.preferred_read_replica >= 0
-            || told(&data).is_none()
-            || told(&data) != asked.told;
-        if fetch.is_incremental && !has_news {
+            || sent_offsets(&data).is_none()
+            || sent_offsets(&data) != asked.sent_offsets;
+        if fetch.is_incremental && !has_changed {
             continue;
         }
         match response.responses.last_mut() {
@@ -250,7 +251,7 @@ fn reply(
     }
     let records = records.into_iter().filter(|records| !records.is_empty());
     if new_leaders::is_due_in_fetch(call, &response) {
-        let image = call.server().router.image_of_roles();
+        let image = call.server().router.roles_image();
         let response = new_leaders::in_fetch(call, &image, response);
         return call.reply_with(&response, records.collect());
     }

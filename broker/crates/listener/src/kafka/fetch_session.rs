@@ -28,21 +28,21 @@ struct Session {
     next_epoch: i32,
     names_topics_by_id: bool,
     /// Partitions that returned records move to the end, for fairness.
-    partitions: Vec<Asked>,
+    partitions: Vec<CachedPartition>,
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Asked {
+pub(super) struct CachedPartition {
     /// Empty where the topic is named by its id.
     pub(super) topic: Arc<str>,
     pub(super) topic_id: TopicId,
     pub(super) from: FetchPartition,
     /// The offsets in the last response.
-    pub(super) told: Option<Told>,
+    pub(super) sent_offsets: Option<SentOffsets>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Told {
+pub(super) struct SentOffsets {
     pub(super) high_watermark: i64,
     pub(super) last_stable_offset: i64,
     pub(super) log_start_offset: i64,
@@ -55,12 +55,12 @@ pub(super) struct Fetch {
     pub(super) session_id: i32,
     /// Whether unchanged partitions are omitted from the response.
     pub(super) is_incremental: bool,
-    pub(super) partitions: Vec<Asked>,
+    pub(super) partitions: Vec<CachedPartition>,
 }
 
 type Key = (Arc<str>, TopicId, i32);
 
-impl Asked {
+impl CachedPartition {
     fn key(&self) -> Key {
         (Arc::clone(&self.topic), self.topic_id, self.from.partition)
     }
@@ -78,7 +78,7 @@ impl FetchSessions {
         names_topics_by_id: bool,
         new_id: impl FnOnce() -> i32,
     ) -> Result<Fetch, ErrorCode> {
-        let asked = || request.topics.iter().flat_map(asked_of_topic);
+        let asked = || request.topics.iter().flat_map(partitions_of_topic);
         if matches!(request.session_epoch, INITIAL_EPOCH | FINAL_EPOCH) {
             if self
                 .0
@@ -133,10 +133,10 @@ impl FetchSessions {
 
     /// Caches the offsets sent for each of the [`Fetch`]'s partitions; the flag says whether it
     /// returned records. A sessionless fetch leaves the session unchanged.
-    pub(super) fn told(
+    pub(super) fn sent_offsets(
         &mut self,
         fetch: &Fetch,
-        partitions: impl Iterator<Item = (Option<Told>, bool)>,
+        partitions: impl Iterator<Item = (Option<SentOffsets>, bool)>,
     ) {
         let session = self.0.as_mut();
         let Some(session) = session.filter(|session| session.id == fetch.session_id) else {
@@ -144,8 +144,8 @@ impl FetchSessions {
         };
         let before = std::mem::take(&mut session.partitions);
         let mut with_records = Vec::new();
-        for (mut partition, (told, had_records)) in before.into_iter().zip(partitions) {
-            partition.told = told;
+        for (mut partition, (sent_offsets, had_records)) in before.into_iter().zip(partitions) {
+            partition.sent_offsets = sent_offsets;
             match had_records {
                 true => with_records.push(partition),
                 false => session.partitions.push(partition),
@@ -171,8 +171,8 @@ impl Session {
     }
 
     /// Adds partitions, or updates their fetch positions.
-    fn take(&mut self, asked: impl Iterator<Item = Asked>) {
-        let mut asked: HashMap<Key, Asked> = asked.map(|it| (it.key(), it)).collect();
+    fn take(&mut self, asked: impl Iterator<Item = CachedPartition>) {
+        let mut asked: HashMap<Key, CachedPartition> = asked.map(|it| (it.key(), it)).collect();
         if asked.is_empty() {
             return;
         }
@@ -182,19 +182,19 @@ impl Session {
             }
         }
         let mut new: Vec<_> = asked.into_values().collect();
-        new.sort_by_key(Asked::key);
+        new.sort_by_key(CachedPartition::key);
         self.partitions.append(&mut new);
     }
 }
 
-fn asked_of_topic(topic: &FetchTopic<'_>) -> impl Iterator<Item = Asked> {
+fn partitions_of_topic(topic: &FetchTopic<'_>) -> impl Iterator<Item = CachedPartition> {
     let name: Arc<str> = Arc::from(topic.topic);
     let topic_id = topic.topic_id;
-    topic.partitions.iter().map(move |from| Asked {
+    topic.partitions.iter().map(move |from| CachedPartition {
         topic: Arc::clone(&name),
         topic_id,
         from: from.clone(),
-        told: None,
+        sent_offsets: None,
     })
 }
 
@@ -263,17 +263,17 @@ mod tests {
     #[test]
     fn partitions_that_brought_records_have_their_next_turn_last() {
         let mut sessions = begun();
-        let told = Some(Told {
+        let sent_offsets = Some(SentOffsets {
             high_watermark: 5,
             last_stable_offset: 5,
             log_start_offset: 0,
         });
         let fetch = step(&mut sessions, &request((77, 1), &[], &[])).unwrap();
-        let marks = [(told, true), (None, false), (told, false)];
-        sessions.told(&fetch, marks.into_iter());
+        let marks = [(sent_offsets, true), (None, false), (sent_offsets, false)];
+        sessions.sent_offsets(&fetch, marks.into_iter());
         let fetch = step(&mut sessions, &request((77, 2), &[], &[])).unwrap();
         assert_eq!(positions(&fetch), [(1, 20), (2, 30), (0, 10)]);
-        assert_eq!(fetch.partitions[2].told, told);
+        assert_eq!(fetch.partitions[2].sent_offsets, sent_offsets);
     }
 
     #[test]
@@ -282,13 +282,13 @@ mod tests {
         let alone = request((0, -1), &[(9, 5)], &[]);
         let fetch = sessions.begin(&alone, false, || 78).unwrap();
         assert_eq!(positions(&fetch), [(9, 5)]);
-        sessions.told(&fetch, [(None, true)].into_iter());
+        sessions.sent_offsets(&fetch, [(None, true)].into_iter());
         let fetch = step(&mut sessions, &request((77, 1), &[], &[])).unwrap();
         assert_eq!(positions(&fetch), [(0, 10), (1, 20), (2, 30)]);
     }
 
     #[test]
-    fn a_step_that_does_not_follow_is_refused() {
+    fn a_step_that_does_not_follow_is_rejected() {
         let mut sessions = begun();
         let refused = |sessions: &mut FetchSessions, id, epoch| {
             step(sessions, &request((id, epoch), &[], &[])).unwrap_err()

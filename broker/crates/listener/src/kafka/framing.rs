@@ -8,7 +8,7 @@ use crate::wrong_port::is_native;
 
 const LENGTH_BYTES: usize = 4;
 /// The smallest request header: API key, version, correlation id and a null client id.
-const LEAST_REQUEST_BYTES: usize = 10;
+const MIN_REQUEST_BYTES: usize = 10;
 
 #[derive(Debug)]
 pub(super) struct KafkaFraming {
@@ -37,7 +37,7 @@ impl Framing for KafkaFraming {
         }
         let claimed = i32::from_be_bytes(*head);
         let length = usize::try_from(claimed).unwrap_or(usize::MAX);
-        if length < LEAST_REQUEST_BYTES || length > self.max_bytes {
+        if length < MIN_REQUEST_BYTES || length > self.max_bytes {
             return Err(Close::RequestLength {
                 claimed,
                 max: self.max_bytes,

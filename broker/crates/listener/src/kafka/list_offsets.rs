@@ -7,12 +7,12 @@ use corelog_protocol::kafka::messages::list_offsets::{
 };
 use corelog_protocol::kafka::messages::{ListOffsetsRequest, ListOffsetsResponse};
 use corelog_protocol::{ErrorCode, IsolationLevel, LeaderEpoch, PartitionIndex, Timestamp};
-use corelog_replica::partition::{ListOffsetsCommand, ListOffsetsOutcome, OffsetQuestion};
+use corelog_replica::partition::{ListOffsetsCommand, ListOffsetsOutcome, OffsetSpec};
 use corelog_runtime::{Instant, now};
-use corelog_types::{Refusal, TopicPartition};
+use corelog_types::{ApiError, TopicPartition};
 use futures_util::{StreamExt, stream};
 
-use super::call::{Answer, Call};
+use super::call::{Call, Response};
 use crate::close::Close;
 
 /// How many partitions of one request are queried concurrently. A timestamp lookup may read from
@@ -38,7 +38,7 @@ const FIRST_WITH_PENDING_UPLOAD: i16 = 11;
 /// Older clients do not know OFFSET_NOT_AVAILABLE and treat it as fatal (KIP-207).
 const FIRST_WITH_OFFSET_NOT_AVAILABLE: i16 = 5;
 
-pub(super) async fn answer(call: &Call) -> Result<Answer, Close> {
+pub(super) async fn answer(call: &Call) -> Result<Response, Close> {
     let request: ListOffsetsRequest<'_> = call.decode()?;
     let isolation = isolation_level(call, request.isolation_level)?;
     let (image, came) = (call.server().router.image(), now());
@@ -65,7 +65,7 @@ pub(super) async fn answer(call: &Call) -> Result<Answer, Close> {
 /// The level is unknown. Responses cannot express that, so the connection is closed.
 pub(super) fn isolation_level(call: &Call, level: i8) -> Result<IsolationLevel, Close> {
     let known = u8::try_from(level).ok().and_then(IsolationLevel::from_id);
-    known.ok_or_else(|| Close::Senseless {
+    known.ok_or_else(|| Close::InvalidRequest {
         api: call.api,
         what: format!("isolation level {level} is neither 0 nor 1"),
     })
@@ -81,7 +81,7 @@ async fn list(
     let outcome = match command(call.version, topic, isolation, asked) {
         Ok(Some(command)) => call.server().router.list_offsets(command, came).await,
         Ok(None) => return nothing(asked, ErrorCode::None.code()),
-        Err(refusal) => ListOffsetsOutcome::refused(refusal, None),
+        Err(rejection) => ListOffsetsOutcome::rejected(rejection, None),
     };
     let error = match outcome.error_code() {
         ErrorCode::OffsetNotAvailable if call.version < FIRST_WITH_OFFSET_NOT_AVAILABLE => {
@@ -114,25 +114,25 @@ fn command(
     topic: Option<&TopicImage>,
     isolation: IsolationLevel,
     asked: &ListOffsetsPartition,
-) -> Result<Option<ListOffsetsCommand>, Refusal> {
-    let unknown = |reason: String| Refusal::new(ErrorCode::UnknownTopicOrPartition, reason);
+) -> Result<Option<ListOffsetsCommand>, ApiError> {
+    let unknown = |reason: String| ApiError::new(ErrorCode::UnknownTopicOrPartition, reason);
     let topic = topic.ok_or_else(|| unknown("there is no such topic".to_owned()))?;
     let partition = PartitionIndex::try_from(asked.partition_index)
         .map_err(|error| unknown(error.to_string()))?;
     let query = match asked.timestamp {
-        LATEST => OffsetQuestion::Listed(OffsetQuery::Latest),
-        EARLIEST => OffsetQuestion::Listed(OffsetQuery::Earliest),
+        LATEST => OffsetSpec::Listed(OffsetQuery::Latest),
+        EARLIEST => OffsetSpec::Listed(OffsetQuery::Earliest),
         LARGEST_TIMESTAMP if version >= FIRST_WITH_LARGEST_TIMESTAMP => {
-            OffsetQuestion::LargestTimestamp
+            OffsetSpec::LargestTimestamp
         }
         EARLIEST_LOCAL if version >= FIRST_WITH_EARLIEST_LOCAL => {
-            OffsetQuestion::Listed(OffsetQuery::Earliest)
+            OffsetSpec::Listed(OffsetQuery::Earliest)
         }
         LATEST_TIERED if version >= FIRST_WITH_LATEST_TIERED => return Ok(None),
         EARLIEST_PENDING_UPLOAD if version >= FIRST_WITH_PENDING_UPLOAD => return Ok(None),
-        time @ 0.. => OffsetQuestion::Listed(OffsetQuery::Timestamp(Timestamp::new(time))),
+        time @ 0.. => OffsetSpec::Listed(OffsetQuery::Timestamp(Timestamp::new(time))),
         other => {
-            return Err(Refusal::new(
+            return Err(ApiError::new(
                 ErrorCode::UnsupportedVersion,
                 format!("version {version} of the request has no timestamp {other}"),
             ));

@@ -13,7 +13,7 @@ use corelog_protocol::kafka::messages::metadata::{
 use corelog_protocol::kafka::messages::{MetadataRequest, MetadataResponse};
 use corelog_protocol::{ErrorCode, PartitionIndex, TopicId};
 
-use super::call::{Answer, Call};
+use super::call::{Call, Response};
 use super::nodes::NodeMap;
 use super::operations;
 use crate::close::Close;
@@ -21,7 +21,7 @@ use crate::close::Close;
 /// Before this version an empty list asks for all topics, as there was no null.
 const FIRST_WITH_NULL: i16 = 1;
 
-pub(super) async fn answer(call: &Call) -> Result<Answer, Close> {
+pub(super) async fn answer(call: &Call) -> Result<Response, Close> {
     let request: MetadataRequest<'_> = call.decode()?;
     let server = call.server();
     let asked = match request.topics {
@@ -36,7 +36,7 @@ pub(super) async fn answer(call: &Call) -> Result<Answer, Close> {
         refused = create_missing(call, asked).await;
     }
     if let Some(asked) = &asked {
-        refuse_if_behind(call, asked, &mut refused).await;
+        reject_if_behind(call, asked, &mut refused).await;
         // Wait for a failover in progress: librdkafka refreshes once when the leader's connection
         // closes, then not again for up to a second.
         let leads = |image: &MetadataImage, broker| {
@@ -71,7 +71,8 @@ pub(super) async fn answer(call: &Call) -> Result<Answer, Close> {
     // broker list.
     let stays_listed = |node| {
         let is_its = |broker| nodes.broker(node) == Some(broker);
-        asked.as_ref().is_some_and(|it| !it.is_empty()) && server.router.has_just_lost(is_its)
+        asked.as_ref().is_some_and(|it| !it.is_empty())
+            && server.router.has_recently_lost_leader(is_its)
     };
     let mut response = MetadataResponse {
         brokers: nodes
@@ -97,8 +98,8 @@ pub(super) async fn answer(call: &Call) -> Result<Answer, Close> {
             operations::of_topic(request.include_topic_authorized_operations);
     }
     Ok(match call.reply(&response) {
-        Answer::Reply(reply) if is_outdated => {
-            Answer::Last(reply, Box::new(Close::OutdatedMetadata))
+        Response::Reply(reply) if is_outdated => {
+            Response::Last(reply, Box::new(Close::OutdatedMetadata))
         }
         answer => answer,
     })
@@ -162,7 +163,7 @@ async fn create_missing(
 
 /// A broker with stale metadata cannot know that a topic does not exist, so it returns the
 /// retriable LEADER_NOT_AVAILABLE.
-async fn refuse_if_behind(
+async fn reject_if_behind(
     call: &Call,
     asked: &[MetadataRequestTopic<'_>],
     refused: &mut BTreeMap<String, ErrorCode>,

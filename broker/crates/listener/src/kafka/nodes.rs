@@ -11,7 +11,7 @@ use corelog_config::{BrokerConfig, THROTTLED_REPLICAS};
 use corelog_metadata::{BrokerRegistration, KafkaPorts, MetadataImage, PartitionImage, shard_of};
 use corelog_protocol::{BrokerId, ErrorCode, PartitionIndex, ShardId, TopicId};
 
-use crate::reached_by::{ReachedBy, is_every_address};
+use crate::local_address::{LocalAddress, is_wildcard_address};
 
 /// This broker's node layout.
 #[derive(Clone, Debug)]
@@ -25,7 +25,7 @@ pub struct Nodes {
 pub(super) struct NodeMap<'a> {
     own: &'a Nodes,
     image: &'a MetadataImage,
-    reached_by: &'a ReachedBy,
+    local_address: &'a LocalAddress,
 }
 
 /// A broker entry in a Metadata response.
@@ -78,12 +78,12 @@ impl Nodes {
     pub(super) fn among<'a>(
         &'a self,
         image: &'a MetadataImage,
-        reached_by: &'a ReachedBy,
+        local_address: &'a LocalAddress,
     ) -> NodeMap<'a> {
         NodeMap {
             own: self,
             image,
-            reached_by,
+            local_address,
         }
     }
 }
@@ -145,7 +145,7 @@ impl<'a> NodeMap<'a> {
     }
 
     /// Converts a topic config for storage: node ids in replica lists become broker ids.
-    pub(super) fn kept_value(self, setting: &str, value: &str) -> String {
+    pub(super) fn stored_value(self, setting: &str, value: &str) -> String {
         renumbered(setting, value, |_, node| Some(self.member(node)?.get()))
     }
 
@@ -231,11 +231,13 @@ impl<'a> NodeMap<'a> {
     /// The host to advertise. A wildcard is replaced by the address that the client connected to if
     /// the broker is on this machine, else by its native or inter-broker host.
     fn host(self, broker: &'a BrokerRegistration, told: &'a str) -> &'a str {
-        if !is_every_address(told) || broker.id == self.own.broker || is_loopback(&broker.peer_host)
+        if !is_wildcard_address(told)
+            || broker.id == self.own.broker
+            || is_loopback(&broker.peer_host)
         {
-            return self.reached_by.host(told);
+            return self.local_address.host(told);
         }
-        match is_every_address(&broker.host) {
+        match is_wildcard_address(&broker.host) {
             true => &broker.peer_host,
             false => &broker.host,
         }

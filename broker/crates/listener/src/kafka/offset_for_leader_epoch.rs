@@ -8,14 +8,14 @@ use corelog_protocol::kafka::messages::{
     OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse,
 };
 use corelog_protocol::{ErrorCode, IsolationLevel, LeaderEpoch, Offset, PartitionIndex};
-use corelog_replica::partition::{ListOffsetsCommand, OffsetQuestion};
+use corelog_replica::partition::{ListOffsetsCommand, OffsetSpec};
 use corelog_runtime::now;
 use corelog_types::TopicPartition;
 
-use super::call::{Answer, Call};
+use super::call::{Call, Response};
 use crate::close::Close;
 
-pub(super) async fn answer(call: &Call) -> Result<Answer, Close> {
+pub(super) async fn answer(call: &Call) -> Result<Response, Close> {
     let request: OffsetForLeaderEpochRequest<'_> = call.decode()?;
     let image = call.server().router.image();
     let mut topics = Vec::with_capacity(request.topics.len());
@@ -65,10 +65,10 @@ async fn end_of_epoch(
         },
         leader_epoch: LeaderEpoch::from_sentinel(asked.current_leader_epoch),
         isolation: IsolationLevel::ReadUncommitted,
-        query: OffsetQuestion::EpochEnd(epoch),
+        query: OffsetSpec::EpochEnd(epoch),
     };
     let outcome = call.server().router.list_offsets(command, now()).await;
-    let found = outcome.result.map_err(|refusal| refusal.code)?;
+    let found = outcome.result.map_err(|rejection| rejection.code)?;
     Ok(EpochEndOffset {
         leader_epoch: LeaderEpoch::to_sentinel(found.leader_epoch),
         end_offset: Offset::to_sentinel(found.offset),

@@ -13,21 +13,21 @@ const ALTER_CONFIGS: i32 = 1 << 11;
 const IDEMPOTENT_WRITE: i32 = 1 << 12;
 
 /// The client did not request authorized operations.
-const UNSAID: i32 = i32::MIN;
+const UNSET: i32 = i32::MIN;
 
 pub(super) fn of_topic(is_asked: bool) -> i32 {
     match is_asked {
         true => {
             READ | WRITE | CREATE | DELETE | ALTER | DESCRIBE | DESCRIBE_CONFIGS | ALTER_CONFIGS
         }
-        false => UNSAID,
+        false => UNSET,
     }
 }
 
 pub(super) fn of_group(is_asked: bool) -> i32 {
     match is_asked {
         true => READ | DELETE | DESCRIBE | DESCRIBE_CONFIGS | ALTER_CONFIGS,
-        false => UNSAID,
+        false => UNSET,
     }
 }
 
@@ -42,6 +42,6 @@ pub(super) fn of_cluster(is_asked: bool) -> i32 {
                 | ALTER_CONFIGS
                 | IDEMPOTENT_WRITE
         }
-        false => UNSAID,
+        false => UNSET,
     }
 }

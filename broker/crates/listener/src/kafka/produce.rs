@@ -13,47 +13,47 @@ use corelog_protocol::kafka::messages::{ProduceRequest, ProduceResponse};
 use corelog_protocol::{Acks, ErrorCode, PartitionIndex, TopicId};
 use corelog_replica::partition::{ProduceCommand, ProduceOutcome};
 use corelog_shard::PendingProduce;
-use corelog_types::{Refusal, Sender, TopicPartition};
+use corelog_types::{ApiError, Sender, TopicPartition};
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
 
-use super::call::{Answer, Call};
+use super::call::{Call, Response};
 use super::deadlines::Deadlines;
 use super::{new_leaders, transactions};
 use crate::close::Close;
 use crate::transactions::check_acks;
 
 /// One partition's part of a produce.
-enum Share {
-    InLine(PendingProduce),
-    Refused(Refusal),
+enum PartitionProduce {
+    Queued(PendingProduce),
+    Rejected(ApiError),
 }
 
 /// A topic in the request, identified by name or id depending on the version.
 struct Topic {
     name: String,
     id: TopicId,
-    partitions: Vec<(i32, Share)>,
+    partitions: Vec<(i32, PartitionProduce)>,
 }
 
 /// Queues each partition's batches. Offsets are assigned in call order.
-pub(super) fn start(mut call: Call) -> LocalBoxFuture<'static, Answer> {
-    let (acks, topics) = match put_in_line(&call) {
+pub(super) fn start(mut call: Call) -> LocalBoxFuture<'static, Response> {
+    let (acks, topics) = match enqueue(&call) {
         Ok(in_line) => in_line,
-        Err(close) => return std::future::ready(Answer::Close(close)).boxed_local(),
+        Err(close) => return std::future::ready(Response::Close(close)).boxed_local(),
     };
     // Each partition keeps its own slice of the body.
     call.body = Bytes::new();
     match acks {
-        Acks::None => watch_unanswered(call, topics).boxed_local(),
+        Acks::None => watch_acks_zero(call, topics).boxed_local(),
         _ => answer(call, topics).boxed_local(),
     }
 }
 
-fn put_in_line(call: &Call) -> Result<(Acks, Vec<Topic>), Close> {
+fn enqueue(call: &Call) -> Result<(Acks, Vec<Topic>), Close> {
     let request: ProduceRequest<'_> = call.decode()?;
     let acks = i8::try_from(request.acks).ok().and_then(Acks::from_id);
-    let line = Line {
+    let line = ProduceContext {
         call,
         image: &call.server().router.image(),
         // An invalid `acks` still gets a response.
@@ -73,9 +73,9 @@ fn sender(
     call: &Call,
     request: &ProduceRequest<'_>,
     acks: Option<Acks>,
-) -> Result<Option<Sender>, Refusal> {
+) -> Result<Option<Sender>, ApiError> {
     let Some(acks) = acks else {
-        return Err(Refusal::new(
+        return Err(ApiError::new(
             ErrorCode::InvalidRequiredAcks,
             format!("acks is {}, it must be 0, 1 or -1", request.acks),
         ));
@@ -88,15 +88,15 @@ fn sender(
 }
 
 /// State shared by all partitions of a request.
-struct Line<'a> {
+struct ProduceContext<'a> {
     call: &'a Call,
     image: &'a MetadataImage,
     acks: Acks,
     deadlines: Deadlines,
-    sender: Result<Option<Sender>, Refusal>,
+    sender: Result<Option<Sender>, ApiError>,
 }
 
-impl Line<'_> {
+impl ProduceContext<'_> {
     fn take(&self, topic: &TopicProduceData<'_>) -> Topic {
         /// Names topics by their ids.
         const FIRST_WITH_IDS: i16 = 13;
@@ -117,9 +117,9 @@ impl Line<'_> {
             id: topic.topic_id,
             partitions: partitions
                 .map(|partition| {
-                    let share = match self.put_in_line(found, partition) {
-                        Ok(pending) => Share::InLine(pending),
-                        Err(refusal) => Share::Refused(refusal),
+                    let share = match self.enqueue(found, partition) {
+                        Ok(pending) => PartitionProduce::Queued(pending),
+                        Err(rejection) => PartitionProduce::Rejected(rejection),
                     };
                     (partition.index, share)
                 })
@@ -127,15 +127,16 @@ impl Line<'_> {
         }
     }
 
-    fn put_in_line(
+    fn enqueue(
         &self,
         topic: Result<&TopicImage, ErrorCode>,
         partition: &PartitionProduceData<'_>,
-    ) -> Result<PendingProduce, Refusal> {
+    ) -> Result<PendingProduce, ApiError> {
         let sender = self.sender.clone()?;
-        let topic = topic.map_err(|code| Refusal::new(code, code.message()))?;
-        let index = PartitionIndex::try_from(partition.index)
-            .map_err(|error| Refusal::new(ErrorCode::UnknownTopicOrPartition, error.to_string()))?;
+        let topic = topic.map_err(|code| ApiError::new(code, code.message()))?;
+        let index = PartitionIndex::try_from(partition.index).map_err(|error| {
+            ApiError::new(ErrorCode::UnknownTopicOrPartition, error.to_string())
+        })?;
         let records = partition.records.unwrap_or_default();
         let router = &self.call.server().router;
         // In a transaction, acks=1 is treated as acks=all.
@@ -154,23 +155,23 @@ impl Line<'_> {
             deadline,
         };
         let pending = router.produce(command, sender);
-        if let Some(crowded) = pending.crowded() {
-            self.call.connection.flow.hold_back_until(crowded);
+        if let Some(backpressure) = pending.backpressure() {
+            self.call.connection.flow.mute_until(backpressure);
         }
         Ok(pending)
     }
 }
 
-impl Share {
+impl PartitionProduce {
     async fn outcome(self) -> ProduceOutcome {
         match self {
-            Self::InLine(pending) => pending.await,
-            Self::Refused(refusal) => ProduceOutcome::refused(refusal, None),
+            Self::Queued(pending) => pending.await,
+            Self::Rejected(rejection) => ProduceOutcome::rejected(rejection, None),
         }
     }
 }
 
-async fn answer(call: Call, topics: Vec<Topic>) -> Answer {
+async fn answer(call: Call, topics: Vec<Topic>) -> Response {
     let mut answered = Vec::with_capacity(topics.len());
     for topic in topics {
         let mut outcomes = Vec::with_capacity(topic.partitions.len());
@@ -194,7 +195,7 @@ async fn answer(call: Call, topics: Vec<Topic>) -> Answer {
         ..Default::default()
     };
     if new_leaders::is_due_in_produce(&call, &response) {
-        let image = call.server().router.image_of_roles();
+        let image = call.server().router.roles_image();
         return call.reply(&new_leaders::in_produce(&call, &image, response));
     }
     call.reply(&response)
@@ -219,9 +220,9 @@ fn partition_response<'a>(
             response.base_offset = produced.base_offset.get();
             response.log_append_time_ms = produced.log_append_time.map_or(-1, |time| time.get());
         }
-        Err(refusal) => {
-            response.error_message = Some(&refusal.message);
-            let records = refusal.records.iter().flatten();
+        Err(rejection) => {
+            response.error_message = Some(&rejection.message);
+            let records = rejection.records.iter().flatten();
             response.record_errors = records
                 .map(|record| BatchIndexAndErrorMessage {
                     batch_index: record.index,
@@ -234,12 +235,12 @@ fn partition_response<'a>(
 }
 
 /// Awaits an acks=0 produce. A failure can only be reported by closing the connection.
-async fn watch_unanswered(call: Call, topics: Vec<Topic>) -> Answer {
-    let mut answer = Answer::Nothing;
+async fn watch_acks_zero(call: Call, topics: Vec<Topic>) -> Response {
+    let mut answer = Response::Nothing;
     for (_, share) in topics.into_iter().flat_map(|topic| topic.partitions) {
-        if let Err(refusal) = share.outcome().await.result {
-            call.code(refusal.code);
-            answer = Answer::Close(Close::UnansweredFailure(refusal));
+        if let Err(rejection) = share.outcome().await.result {
+            call.code(rejection.code);
+            answer = Response::Close(Close::AcksZeroFailure(rejection));
         }
     }
     answer

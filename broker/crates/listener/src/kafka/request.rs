@@ -4,7 +4,7 @@ use corelog_protocol::kafka::KafkaApi;
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
 
-use super::call::{Answer, Call};
+use super::call::{Call, Response};
 use super::sender::Finished;
 use super::{
     admin, api_versions, features, fetch, groups, list_offsets, metadata, offset_for_leader_epoch,
@@ -21,17 +21,17 @@ pub(super) fn start(call: Call, mut in_flight: InFlight) -> LocalBoxFuture<'stat
             .map(|answer| Finished { answer, in_flight })
             .boxed_local();
     }
-    let carry_out = async move {
-        let answer = carry_out(call, &mut in_flight).await;
+    let execute = async move {
+        let answer = execute(call, &mut in_flight).await;
         Finished {
-            answer: answer.unwrap_or_else(Answer::Close),
+            answer: answer.unwrap_or_else(Response::Close),
             in_flight,
         }
     };
-    carry_out.boxed_local()
+    execute.boxed_local()
 }
 
-async fn carry_out(call: Call, in_flight: &mut InFlight) -> Result<Answer, Close> {
+async fn execute(call: Call, in_flight: &mut InFlight) -> Result<Response, Close> {
     match call.api {
         KafkaApi::ApiVersions => api_versions::answer(&call),
         KafkaApi::Metadata => metadata::answer(&call).await,

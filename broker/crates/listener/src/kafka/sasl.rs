@@ -6,10 +6,10 @@ use corelog_protocol::kafka::messages::{
     SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
 };
 
-use super::call::{Answer, Call};
+use super::call::{Call, Response};
 use crate::close::Close;
 
-pub(super) fn handshake(call: &Call) -> Result<Answer, Close> {
+pub(super) fn handshake(call: &Call) -> Result<Response, Close> {
     let _: SaslHandshakeRequest<'_> = call.decode()?;
     Ok(call.reply(&SaslHandshakeResponse {
         error_code: call.code(ErrorCode::IllegalSaslState),
@@ -17,7 +17,7 @@ pub(super) fn handshake(call: &Call) -> Result<Answer, Close> {
     }))
 }
 
-pub(super) fn authenticate(call: &Call) -> Result<Answer, Close> {
+pub(super) fn authenticate(call: &Call) -> Result<Response, Close> {
     let _: SaslAuthenticateRequest<'_> = call.decode()?;
     Ok(call.reply(&SaslAuthenticateResponse {
         error_code: call.code(ErrorCode::IllegalSaslState),

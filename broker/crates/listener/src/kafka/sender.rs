@@ -14,16 +14,16 @@ use futures_util::Stream;
 use futures_util::future::LocalBoxFuture;
 use futures_util::stream::FuturesOrdered;
 
-use super::call::{Answer, Reply};
+use super::call::{Reply, Response};
 use super::connection::Connection;
-use crate::close::{Close, Ending};
+use crate::close::{Close, CloseMode};
 use crate::flow::InFlight;
-use crate::server::Served;
+use crate::server::ProtocolConnection;
 use crate::vectored::{BATCH_BYTES, send_slices};
 
 /// A completed request.
 pub(super) struct Finished {
-    pub(super) answer: Answer,
+    pub(super) answer: Response,
     /// Released once the response is sent.
     pub(super) in_flight: InFlight,
 }
@@ -38,7 +38,10 @@ pub(super) struct Requests {
 impl Requests {
     /// Adds a request. The caller must wake the sender to poll it.
     pub(super) fn add(&self, api: KafkaApi, request: LocalBoxFuture<'static, Finished>) {
-        debug_assert!(api == KafkaApi::Produce || self.len() == 0, "only produces are pipelined");
+        debug_assert!(
+            api == KafkaApi::Produce || self.len() == 0,
+            "only produces are pipelined"
+        );
         self.others_than_produces.set(api != KafkaApi::Produce);
         self.under_way.borrow_mut().push_back(request);
     }
@@ -65,7 +68,7 @@ impl Requests {
     }
 }
 
-/// Sends responses until the connection closes and has drained as its [`Ending`] requires.
+/// Sends responses until the connection closes and has drained as its [`CloseMode`] requires.
 pub(super) async fn send_replies(
     connection: Rc<Connection>,
     requests: Rc<Requests>,
@@ -114,28 +117,28 @@ impl Batch {
             && let Poll::Ready(Some(finished)) = requests.poll_next(context)
         {
             match finished.answer {
-                Answer::Reply(reply) => self.push(connection, reply, finished.in_flight),
-                Answer::Nothing => {}
-                Answer::Close(close) => {
+                Response::Reply(reply) => self.push(connection, reply, finished.in_flight),
+                Response::Nothing => {}
+                Response::Close(close) => {
                     self.is_broken = true;
                     connection.close(close);
                 }
-                Answer::Last(reply, close) => {
+                Response::Last(reply, close) => {
                     self.push(connection, reply, finished.in_flight);
                     self.is_broken = true;
                     connection.close(*close);
                 }
             }
         }
-        let ending = connection.flow.ending();
-        if ending != Some(Ending::Abandon) && !self.replies.is_empty() {
+        let close_mode = connection.flow.close_mode();
+        if close_mode != Some(CloseMode::Abandon) && !self.replies.is_empty() {
             return Poll::Ready(Next::Send);
         }
-        let is_finished = match ending {
+        let is_finished = match close_mode {
             None => false,
-            Some(Ending::Drain) => requests.len() == 0,
-            Some(Ending::DrainWrites) => requests.len() == connection.flow.reads_under_way(),
-            Some(Ending::Flush | Ending::Abandon) => true,
+            Some(CloseMode::Drain) => requests.len() == 0,
+            Some(CloseMode::DrainWrites) => requests.len() == connection.flow.reads_in_flight(),
+            Some(CloseMode::Flush | CloseMode::Abandon) => true,
         };
         match is_finished {
             true => Poll::Ready(Next::Finish),

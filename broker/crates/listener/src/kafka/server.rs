@@ -8,7 +8,7 @@ use bytes::BytesMut;
 use corelog_config::BrokerConfig;
 use corelog_protocol::ShardId;
 use corelog_runtime::{AcceptedSocket, Listener, Task};
-use corelog_shard::{ConnectionLimit, ConnectionPermit, HandedOff, Listening, Router};
+use corelog_shard::{ConnectionLimit, ConnectionPermit, ListenerKind, MigratedConnection, Router};
 use futures_util::future::LocalBoxFuture;
 
 use super::connection::Connection;
@@ -50,7 +50,7 @@ impl KafkaListener {
         let server = Rc::new(Server::new(router, options, config, receive_budget, shared));
         let tasks = [
             corelog_runtime::spawn(sweep(Rc::clone(&server))),
-            corelog_runtime::spawn(adopt(Rc::clone(&server), Listening::Kafka)),
+            corelog_runtime::spawn(adopt(Rc::clone(&server), ListenerKind::Kafka)),
         ];
         Self {
             server,
@@ -77,21 +77,26 @@ impl KafkaListener {
             .shards_of(node, server.router.shards())
             .collect();
         let mut turn = shards.iter().copied().cycle();
-        let welcome = |socket| {
-            if let Some((permit, refusal)) = server.admit(&limit) {
+        let on_accept = |socket| {
+            if let Some((permit, rejection)) = server.admit(&limit) {
                 let shard = turn.next().expect("a node has shards");
-                match refusal {
+                match rejection {
                     None if shard != server.router.shard_id() => {
-                        corelog_runtime::spawn(hand_off(Rc::clone(server), shard, socket, permit))
-                            .detach();
+                        corelog_runtime::spawn(migrate_connection(
+                            Rc::clone(server),
+                            shard,
+                            socket,
+                            permit,
+                        ))
+                        .detach();
                     }
-                    refusal => {
-                        server.serve(socket, BytesMut::new(), permit, Origin::Accepted, refusal);
+                    rejection => {
+                        server.serve(socket, BytesMut::new(), permit, Origin::Accepted, rejection);
                     }
                 }
             }
         };
-        server.accept(listener, welcome).await;
+        server.accept(listener, on_accept).await;
     }
 
     /// Drains all connections and waits until they are closed.
@@ -102,7 +107,7 @@ impl KafkaListener {
     }
 }
 
-async fn hand_off(
+async fn migrate_connection(
     server: Rc<Server>,
     shard: ShardId,
     socket: AcceptedSocket,
@@ -110,11 +115,11 @@ async fn hand_off(
 ) {
     let router = &server.router;
     router.metrics().connections_handed_off.increment();
-    let handed_off = HandedOff {
-        listening: Listening::Kafka,
+    let handed_off = MigratedConnection {
+        listening: ListenerKind::Kafka,
         socket,
         bytes_read: BytesMut::new(),
         permit,
     };
-    router.hand_off(shard, handed_off).await;
+    router.migrate_connection(shard, handed_off).await;
 }

@@ -7,7 +7,7 @@ use corelog_protocol::native::messages::{
     AlterTopicConfigsRequest, AlterTopicConfigsResponse, AlteredTopic,
 };
 use corelog_shard::Router;
-use corelog_types::Refusal;
+use corelog_types::ApiError;
 
 use crate::topics::wrong_outcome;
 
@@ -16,7 +16,7 @@ use crate::topics::wrong_outcome;
 pub(super) async fn answer(
     router: Router,
     request: AlterTopicConfigsRequest,
-) -> Result<AlterTopicConfigsResponse, Refusal> {
+) -> Result<AlterTopicConfigsResponse, ApiError> {
     let topics = request
         .topics
         .into_iter()

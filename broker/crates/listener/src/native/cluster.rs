@@ -11,22 +11,22 @@ use corelog_protocol::native::messages::{
     RegisteredBroker, RemoveBrokerRequest, RemoveBrokerResponse,
 };
 use corelog_shard::Router;
-use corelog_types::Refusal;
+use corelog_types::ApiError;
 
-use crate::reached_by::ReachedBy;
+use crate::local_address::LocalAddress;
 use crate::topics::wrong_outcome;
 
 /// # Errors
 /// The broker is stopping.
 pub(super) async fn describe(
     router: Router,
-    reached_by: ReachedBy,
-) -> Result<DescribeClusterResponse, Refusal> {
-    let view = router.quorum().await.map_err(refusal)?;
+    local_address: LocalAddress,
+) -> Result<DescribeClusterResponse, ApiError> {
+    let view = router.quorum().await.map_err(rejection)?;
     let image = router.image();
     let brokers = image.brokers.values().map(|broker| RegisteredBroker {
         id: broker.id,
-        host: reached_by.host(&broker.host).to_owned(),
+        host: local_address.host(&broker.host).to_owned(),
         port: broker.port,
         shards: broker.shards,
         rack: broker.rack.clone(),
@@ -61,7 +61,7 @@ fn member(member: MemberView) -> QuorumMember {
 pub(super) async fn change_voter(
     router: Router,
     request: ChangeVoterRequest,
-) -> Result<ChangeVoterResponse, Refusal> {
+) -> Result<ChangeVoterResponse, ApiError> {
     let change = VoterChange {
         broker: request.id,
         directory: None,
@@ -70,7 +70,7 @@ pub(super) async fn change_voter(
     let (error, error_message) = match router.change_voters(change).await {
         Ok(()) => (ErrorCode::None, None),
         Err(ControllerError::Refused { code, message }) => (code, Some(message)),
-        Err(error) => return Err(refusal(error)),
+        Err(error) => return Err(rejection(error)),
     };
     Ok(ChangeVoterResponse {
         error,
@@ -83,7 +83,7 @@ pub(super) async fn change_voter(
 pub(super) async fn remove_broker(
     router: Router,
     request: RemoveBrokerRequest,
-) -> Result<RemoveBrokerResponse, Refusal> {
+) -> Result<RemoveBrokerResponse, ApiError> {
     let command = Command::UnregisterBroker {
         id: request.id,
         abandon_partitions: request.abandon_partitions,
@@ -106,7 +106,7 @@ pub(super) async fn remove_broker(
 pub(super) async fn finalize_upgrade(
     router: Router,
     request: FinalizeUpgradeRequest,
-) -> Result<FinalizeUpgradeResponse, Refusal> {
+) -> Result<FinalizeUpgradeResponse, ApiError> {
     let command = Command::Finalize {
         level: Some(request.level),
         validate_only: request.validate_only,
@@ -126,7 +126,7 @@ pub(super) async fn finalize_upgrade(
 pub(super) async fn alter_broker_configs(
     router: Router,
     request: AlterBrokerConfigsRequest,
-) -> Result<AlterBrokerConfigsResponse, Refusal> {
+) -> Result<AlterBrokerConfigsResponse, ApiError> {
     let owner = match request.broker {
         None => SettingsOwner::AllBrokers,
         Some(id) if router.image().brokers.contains_key(&id) => SettingsOwner::Broker(id),
@@ -162,6 +162,6 @@ fn told(error: Option<TopicError>) -> (ErrorCode, Option<String>) {
     error.map_or((ErrorCode::None, None), |it| (it.code, Some(it.message)))
 }
 
-fn refusal(error: ControllerError) -> Refusal {
-    Refusal::new(error.code(), error.to_string())
+fn rejection(error: ControllerError) -> ApiError {
+    ApiError::new(error.code(), error.to_string())
 }

@@ -2,7 +2,7 @@
 //!
 //! It has two tasks: [`super::receiver`] reads frames and starts requests, and [`super::sender`]
 //! polls them and writes the responses. A request is a future in the sender's set, not a task. The
-//! connection's [`Flow`] limits requests and bytes in flight, and the shard's receive budget limits
+//! connection's [`FlowControl`] limits requests and bytes in flight, and the shard's receive budget limits
 //! received bytes. At either limit the socket is not read.
 //!
 //! A connection closes once, with one [`Close`] reason. [`Connection::close`] stops the receiver
@@ -13,15 +13,15 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 
 use bytes::BytesMut;
-use corelog_peer::Door;
+use corelog_peer::PeerAcceptor;
 use corelog_protocol::ShardId;
 use corelog_protocol::native::messages::GoodbyePush;
 use corelog_runtime::{AcceptedSocket, Connection as Socket, Instant, WriteHalf};
-use corelog_shard::{ConnectionPermit, HandedOff, Listening, Reader};
+use corelog_shard::{ConnectionPermit, ListenerKind, MigratedConnection, Reader};
 
 use super::framing::{Frame, NativeFraming};
 use super::groups;
-use super::hello::{self, Greeting};
+use super::hello::{self, Handshake};
 use super::outbox::{Outbox, Outgoing, Reply};
 use super::receiver::{first_frame, next_request};
 use super::reply_order::ReplyOrder;
@@ -29,20 +29,20 @@ use super::request;
 use super::sender::{RequestSet, send_replies};
 use super::server::Server;
 use super::subscribe::Subscriptions;
-use crate::close::{Close, Ending};
-use crate::flow::Flow;
+use crate::close::{Close, CloseMode};
+use crate::flow::FlowControl;
 use crate::frame_buffer::FrameBuffer;
-use crate::reached_by::ReachedBy;
+use crate::local_address::LocalAddress;
 use crate::receiver::{Receiver, discard_input};
-use crate::server::{LAST_WORDS_TIMEOUT, Origin, Served};
+use crate::server::{CLOSE_TIMEOUT, Origin, ProtocolConnection};
 
 pub(super) struct Connection {
     pub(super) server: Rc<Server>,
-    pub(super) flow: Rc<Flow>,
+    pub(super) flow: Rc<FlowControl>,
     peer: SocketAddr,
     /// The original accept time, preserved across connection migration.
     pub(super) accepted: Instant,
-    pub(super) reached_by: ReachedBy,
+    pub(super) local_address: LocalAddress,
     /// From Hello.
     client_id: OnceCell<String>,
     /// Set if Hello named a rack.
@@ -53,14 +53,14 @@ pub(super) struct Connection {
     pub(super) subscriptions: Subscriptions,
 }
 
-impl Served for Connection {
+impl ProtocolConnection for Connection {
     type Shared = super::server::Shared;
 
     fn new(server: Rc<Server>, peer: SocketAddr, accepted: Instant) -> Rc<Self> {
         Rc::new(Self {
             peer,
             accepted,
-            reached_by: ReachedBy::default(),
+            local_address: LocalAddress::default(),
             flow: server.new_flow(),
             client_id: OnceCell::new(),
             reader: OnceCell::new(),
@@ -80,7 +80,7 @@ impl Served for Connection {
         permit: ConnectionPermit,
         origin: Origin,
     ) {
-        self.reached_by.note(&socket);
+        self.local_address.note(&socket);
         let framing = NativeFraming::new(self.server.options.frame_limits);
         let frames = FrameBuffer::new(bytes_read, framing);
         let (read_half, mut write_half) = socket.split();
@@ -88,29 +88,30 @@ impl Served for Connection {
         let mut receiver = Receiver::new(Rc::clone(&self.flow), budget, frames, read_half);
         if let Some(frame) = first_frame(&self, &mut receiver).await {
             let header = frame.header;
-            if Door::is_for(&header)
-                && let Some(door) = self.server.shared.door.get()
+            if PeerAcceptor::is_for(&header)
+                && let Some(peer_acceptor) = self.server.shared.peer_acceptor.get()
             {
-                if let Some((socket, bytes_read)) = self.take_off(frame, receiver, write_half) {
-                    door.pass(socket, bytes_read);
+                if let Some((socket, bytes_read)) = self.detach_socket(frame, receiver, write_half)
+                {
+                    peer_acceptor.pass(socket, bytes_read);
                 }
                 return;
             }
-            match hello::greet(&self, &frame, origin) {
-                Ok(Greeting::Here) => self.flow.greeted(),
-                Ok(Greeting::HandOff(shard)) => {
-                    self.hand_off(shard, frame, receiver, write_half, permit)
+            match hello::handshake(&self, &frame, origin) {
+                Ok(Handshake::Here) => self.flow.handshake_done(),
+                Ok(Handshake::MigrateConnection(shard)) => {
+                    self.migrate_connection(shard, frame, receiver, write_half, permit)
                         .await;
                     return;
                 }
                 Err(close) => self.close_at(close, header.api, header.correlation_id),
             }
         } else if let Some(Close::KafkaClient(request)) = self.flow.reason()
-            && let Some(refusal) = request.refusal()
+            && let Some(rejection) = request.rejection()
         {
             // Best effort: the client may not be reading.
-            let sending = write_half.write_all(&refusal);
-            let _ = corelog_runtime::timeout(LAST_WORDS_TIMEOUT, sending).await;
+            let sending = write_half.write_all(&rejection);
+            let _ = corelog_runtime::timeout(CLOSE_TIMEOUT, sending).await;
         }
         self.serve(receiver, write_half).await;
         self.drop_unsent();
@@ -121,17 +122,17 @@ impl Served for Connection {
         self.close_at(reason, 0, 0);
     }
 
-    fn sweep(&self, pressed: bool) {
+    fn sweep(&self, memory_pressure: bool) {
         let is_used = !self.subscriptions.is_empty();
         let timeouts = &self.server.timeouts;
-        if let Some(close) = self.flow.overdue(is_used, pressed, timeouts) {
+        if let Some(close) = self.flow.overdue(is_used, memory_pressure, timeouts) {
             self.close(close);
         }
     }
 }
 
 impl Connection {
-    async fn hand_off(
+    async fn migrate_connection(
         &self,
         shard: ShardId,
         hello: Frame,
@@ -139,21 +140,21 @@ impl Connection {
         write_half: WriteHalf,
         permit: ConnectionPermit,
     ) {
-        if let Some((socket, bytes_read)) = self.take_off(hello, receiver, write_half) {
+        if let Some((socket, bytes_read)) = self.detach_socket(hello, receiver, write_half) {
             let router = &self.server.router;
             router.metrics().connections_handed_off.increment();
-            let handed_off = HandedOff {
-                listening: Listening::Native,
+            let handed_off = MigratedConnection {
+                listening: ListenerKind::Native,
                 socket,
                 bytes_read,
                 permit,
             };
-            router.hand_off(shard, handed_off).await;
+            router.migrate_connection(shard, handed_off).await;
         }
     }
 
     /// Detaches the socket for another thread, and returns it with all bytes read so far.
-    fn take_off(
+    fn detach_socket(
         &self,
         first: Frame,
         receiver: Receiver<NativeFraming>,
@@ -210,19 +211,19 @@ impl Connection {
                 self.flow.sender.wake();
             }
         }
-        let limit = match self.flow.ending() {
-            Some(Ending::Drain | Ending::DrainWrites) => {
-                self.server.options.drain_timeout.max(LAST_WORDS_TIMEOUT)
+        let limit = match self.flow.close_mode() {
+            Some(CloseMode::Drain | CloseMode::DrainWrites) => {
+                self.server.options.drain_timeout.max(CLOSE_TIMEOUT)
             }
-            Some(Ending::Flush) => LAST_WORDS_TIMEOUT,
-            Some(Ending::Abandon) | None => {
+            Some(CloseMode::Flush) => CLOSE_TIMEOUT,
+            Some(CloseMode::Abandon) | None => {
                 sender.cancel().await;
                 return;
             }
         };
         if corelog_runtime::timeout(limit, sender).await.is_ok() {
             let (_, mut read_half) = receiver.into_parts();
-            discard_input(&mut read_half, LAST_WORDS_TIMEOUT).await;
+            discard_input(&mut read_half, CLOSE_TIMEOUT).await;
         }
     }
 
@@ -244,13 +245,13 @@ impl Connection {
         }
         // End subscriptions first: no push may follow the final frame.
         self.subscriptions.end_all();
-        let last_words = match &reason {
+        let final_frame = match &reason {
             Close::Stopping => Some(Reply::Goodbye(GoodbyePush {
                 reason: reason.to_string(),
             })),
-            _ => reason.refusal().map(Reply::error),
+            _ => reason.rejection().map(Reply::error),
         };
-        if let Some(reply) = last_words {
+        if let Some(reply) = final_frame {
             self.outbox
                 .push(Outgoing::new((api, correlation_id), reply, None));
         }

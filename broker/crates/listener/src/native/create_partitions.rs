@@ -4,7 +4,7 @@
 use corelog_metadata::command::{Command, MorePartitions, Outcome};
 use corelog_protocol::native::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
 use corelog_shard::Router;
-use corelog_types::Refusal;
+use corelog_types::ApiError;
 
 use super::alter_topic_configs::altered_topic;
 use crate::topics::wrong_outcome;
@@ -14,7 +14,7 @@ use crate::topics::wrong_outcome;
 pub(super) async fn answer(
     router: Router,
     request: CreatePartitionsRequest,
-) -> Result<CreatePartitionsResponse, Refusal> {
+) -> Result<CreatePartitionsResponse, ApiError> {
     let topics = request
         .topics
         .into_iter()

@@ -4,7 +4,7 @@ use corelog_metadata::command::{self, NewTopic};
 use corelog_protocol::native::messages::{CreateTopicsRequest, CreateTopicsResponse, CreatedTopic};
 use corelog_protocol::{ErrorCode, TopicId};
 use corelog_shard::Router;
-use corelog_types::Refusal;
+use corelog_types::ApiError;
 
 use super::describe_topics::config_entry;
 use crate::topics;
@@ -14,7 +14,7 @@ use crate::topics;
 pub(super) async fn answer(
     router: Router,
     request: CreateTopicsRequest,
-) -> Result<CreateTopicsResponse, Refusal> {
+) -> Result<CreateTopicsResponse, ApiError> {
     let topics = request.topics.into_iter().map(|topic| NewTopic {
         name: topic.name,
         partitions: topic.partitions,

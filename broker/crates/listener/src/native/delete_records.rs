@@ -11,7 +11,7 @@ use corelog_types::TopicPartition;
 use futures_util::{StreamExt, stream};
 
 use super::server::Server;
-use crate::LONGEST_TIMEOUT;
+use crate::MAX_TIMEOUT;
 
 /// Partitions are handled concurrently, so that they share journal fsyncs.
 const CONCURRENT_PARTITIONS: usize = 256;
@@ -20,7 +20,7 @@ pub(super) async fn answer(
     server: Rc<Server>,
     request: DeleteRecordsRequest,
 ) -> DeleteRecordsResponse {
-    let timeout = Duration::from_millis(request.timeout_ms.into()).min(LONGEST_TIMEOUT);
+    let timeout = Duration::from_millis(request.timeout_ms.into()).min(MAX_TIMEOUT);
     let deadline = corelog_runtime::now() + timeout;
     let server = &*server;
     let partitions = stream::iter(request.partitions)
@@ -55,7 +55,7 @@ fn partition_response(
         topic_partition.topic_id,
         topic_partition.partition,
         error,
-        message.map(|refusal| refusal.message.into_owned()),
+        message.map(|rejection| rejection.message.into_owned()),
     );
     if let Some(marks) = outcome.marks {
         response.log_start_offset = Some(marks.log_start_offset);

@@ -6,7 +6,7 @@ use corelog_protocol::native::messages::{
     self, DeleteTopicsRequest, DeleteTopicsResponse, DeletedTopic,
 };
 use corelog_shard::Router;
-use corelog_types::Refusal;
+use corelog_types::ApiError;
 
 use crate::topics::wrong_outcome;
 
@@ -15,7 +15,7 @@ use crate::topics::wrong_outcome;
 pub(super) async fn answer(
     router: Router,
     request: DeleteTopicsRequest,
-) -> Result<DeleteTopicsResponse, Refusal> {
+) -> Result<DeleteTopicsResponse, ApiError> {
     let topics = request
         .topics
         .into_iter()

@@ -8,7 +8,7 @@ use corelog_protocol::native::messages::{
     DescribeConfigsRequest, DescribeConfigsResponse,
 };
 use corelog_shard::Router;
-use corelog_types::Refusal;
+use corelog_types::ApiError;
 
 use super::describe_topics::config_source;
 
@@ -21,13 +21,13 @@ pub(super) fn answer(
     router: &Router,
     config: &BrokerConfig,
     request: DescribeConfigsRequest,
-) -> Result<DescribeConfigsResponse, Refusal> {
+) -> Result<DescribeConfigsResponse, ApiError> {
     let (named, most) = (
         request.resources.len(),
         DescribeConfigsRequest::MAX_RESOURCES,
     );
     if named > most {
-        return Err(Refusal::new(
+        return Err(ApiError::new(
             ErrorCode::InvalidRequest,
             format!("the request names {named} resources, one may name {most}: ask in several"),
         ));
@@ -59,15 +59,15 @@ fn describe(
     let described = described.and_then(|settings| select(settings, &resource));
     let (error, configs) = match described {
         Ok(configs) => (None, configs),
-        Err(refusal) => (Some(refusal), Vec::new()),
+        Err(rejection) => (Some(rejection), Vec::new()),
     };
     ConfigResourceDescription {
         kind: resource.kind,
         name: resource.name,
         error: error
             .as_ref()
-            .map_or(ErrorCode::None, |refusal| refusal.code),
-        error_message: error.map(|refusal| refusal.message.into_owned()),
+            .map_or(ErrorCode::None, |rejection| rejection.code),
+        error_message: error.map(|rejection| rejection.message.into_owned()),
         configs: configs.into_iter().map(message).collect(),
     }
 }
@@ -77,13 +77,13 @@ fn settings(
     router: &Router,
     config: &BrokerConfig,
     resource: &ConfigResource,
-) -> Result<Vec<ConfigDescription>, Refusal> {
+) -> Result<Vec<ConfigDescription>, ApiError> {
     let name = &resource.name;
     match resource.kind {
         ConfigResourceKind::Topic => {
             let image = router.image();
             let topic = image.topic(name).ok_or_else(|| {
-                Refusal::new(
+                ApiError::new(
                     ErrorCode::UnknownTopicOrPartition,
                     format!("there is no topic `{name}`"),
                 )
@@ -98,7 +98,7 @@ fn settings(
                 let own = image.settings(&SettingsOwner::Broker(id));
                 return Ok(config.describe_changed(router.shards(), all, own));
             }
-            Err(Refusal::new(
+            Err(ApiError::new(
                 ErrorCode::InvalidRequest,
                 format!(
                     "this is broker {id}, which does not know the settings of broker `{name}`: \
@@ -113,13 +113,13 @@ fn settings(
 fn select(
     mut settings: Vec<ConfigDescription>,
     resource: &ConfigResource,
-) -> Result<Vec<ConfigDescription>, Refusal> {
+) -> Result<Vec<ConfigDescription>, ApiError> {
     let Some(keys) = &resource.keys else {
         return Ok(settings);
     };
     // Bound the number of keys, so that the lookup cannot stall the shard.
     if keys.len() > settings.len() {
-        return Err(Refusal::new(
+        return Err(ApiError::new(
             ErrorCode::InvalidRequest,
             format!(
                 "{} settings are asked for, there are {}",
@@ -136,7 +136,7 @@ fn select(
             ConfigResourceKind::Topic => "topic",
             ConfigResourceKind::Broker => "broker",
         };
-        return Err(Refusal::new(
+        return Err(ApiError::new(
             ErrorCode::InvalidConfig,
             format!("`{key}` is not a {kind} setting"),
         ));

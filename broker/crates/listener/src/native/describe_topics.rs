@@ -12,8 +12,8 @@ use corelog_shard::Router;
 use corelog_types::TopicPartition;
 use futures_util::{StreamExt, stream};
 
-use crate::duplicates;
 use super::metadata::{find, leader_shard, missing, names_unknown_topic};
+use crate::duplicates;
 
 /// How many of a topic's partitions are queried concurrently.
 const CONCURRENT_PARTITIONS: usize = 64;

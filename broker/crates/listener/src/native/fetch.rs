@@ -9,22 +9,22 @@ use corelog_protocol::native::messages::{
 };
 use corelog_replica::partition::{FetchOutcome, FetchedData};
 use corelog_shard::Router;
-use corelog_types::{Refusal, TopicPartition};
+use corelog_types::{ApiError, TopicPartition};
 
 use super::connection::Connection;
 use super::outbox::{Payload, Reply};
 use super::receiver::Request;
 use super::reply_order::TouchedPartitions;
-use super::request::{Answer, Order, decode};
-use crate::partition_reads::{Appetite, PartitionReads, topic_partition};
+use super::request::{Order, Response, decode};
+use crate::partition_reads::{FetchParams, PartitionReads, topic_partition};
 
 pub(super) fn start(
     connection: &Rc<Connection>,
     request: &mut Request,
-) -> Result<impl Future<Output = Answer> + use<>, Refusal> {
+) -> Result<impl Future<Output = Response> + use<>, ApiError> {
     let fetch: FetchRequest = decode(request)?;
     let server = Rc::clone(&connection.server);
-    let appetite = Appetite {
+    let fetch_params = FetchParams {
         min_bytes: fetch.min_bytes as usize,
         max_bytes: fetch.max_bytes as usize,
         max_wait: Duration::from_millis(fetch.max_wait_ms.into()),
@@ -37,19 +37,19 @@ pub(super) fn start(
         connection.reader().cloned(),
         fetch.partitions,
         fetch.isolation,
-        appetite,
+        fetch_params,
         &server.options,
     );
     request.in_flight.add_reply_bytes(reads.max_bytes());
     let ticket = connection.fetch_order.borrow_mut().admit(partitions);
-    let under_way = connection.flow.read_under_way();
+    let under_way = connection.flow.read_in_flight();
     Ok(async move {
         let outcomes = reads.outcomes().await;
         for outcome in &outcomes {
             server.note_error(outcome.error_code());
         }
         drop(under_way);
-        Answer::Ordered(
+        Response::Ordered(
             Order::Fetch,
             ticket,
             reply(&server.router, reads.partitions(), outcomes),
@@ -77,10 +77,13 @@ pub(super) fn partition_response(
     topic_partition: TopicPartition,
     outcome: FetchOutcome,
 ) -> (FetchPartitionResponse, FetchedData) {
-    let (error, nearer) = (outcome.error_code(), router.nearer_replica(&outcome));
+    let (error, nearer) = (
+        outcome.error_code(),
+        router.preferred_read_replica(&outcome),
+    );
     let (message, fetched) = match outcome.result {
         Ok(fetched) => (None, fetched),
-        Err(refusal) => (Some(refusal.message.into_owned()), Default::default()),
+        Err(rejection) => (Some(rejection.message.into_owned()), Default::default()),
     };
     let mut response = FetchPartitionResponse::refused(
         topic_partition.topic_id,

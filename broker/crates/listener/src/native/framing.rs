@@ -8,7 +8,7 @@ use corelog_replica::partition::Batches;
 
 use crate::close::Close;
 use crate::frame_buffer::Framing;
-use crate::wrong_port::{KafkaOpening, is_native};
+use crate::wrong_port::{KafkaRequestPrefix, is_native};
 
 /// A whole frame, its parts shared with the buffer that received it.
 #[derive(Debug)]
@@ -72,7 +72,7 @@ impl Framing for NativeFraming {
 
     fn frame_length(&mut self, bytes: &[u8]) -> Result<Option<usize>, Close> {
         if !is_native(bytes)
-            && let Some(request) = KafkaOpening::read(bytes)
+            && let Some(request) = KafkaRequestPrefix::read(bytes)
         {
             return Err(Close::KafkaClient(request));
         }
@@ -138,7 +138,7 @@ mod tests {
         let mut most_room = 0;
         let mut rest = stream;
         while !rest.is_empty() {
-            let buffer = reader.buffer_with_room();
+            let buffer = reader.buffer_with_capacity();
             let room = buffer.capacity() - buffer.len();
             assert!(room > 0, "a read needs room");
             most_room = most_room.max(room);
@@ -176,10 +176,12 @@ mod tests {
     fn a_promise_of_bytes_makes_room_for_64_kib_and_not_for_100_mib() {
         let mut reader = reader(&[]);
         let liar = frame(1, 100 * 1024 * 1024);
-        reader.buffer_with_room().extend_from_slice(&liar[..100]);
+        reader
+            .buffer_with_capacity()
+            .extend_from_slice(&liar[..100]);
         assert!(reader.next_frame().unwrap().is_none());
         assert_eq!(reader.frame_charge(), None);
-        assert!(reader.buffer_with_room().capacity() <= 2 * READ_STEP);
+        assert!(reader.buffer_with_capacity().capacity() <= 2 * READ_STEP);
     }
 
     #[test]
@@ -195,9 +197,9 @@ mod tests {
     fn a_steady_producer_of_large_frames_has_each_read_into_place() {
         let mut reader = reader(&[]);
         let large = frame(1, 1024 * 1024);
-        reader.buffer_with_room().extend_from_slice(&large);
+        reader.buffer_with_capacity().extend_from_slice(&large);
         assert!(reader.next_frame().unwrap().is_some());
-        let buffer = reader.buffer_with_room();
+        let buffer = reader.buffer_with_capacity();
         assert!(buffer.capacity() - buffer.len() >= large.len());
         buffer.extend_from_slice(&large[..5000]);
         assert!(reader.next_frame().unwrap().is_none());
@@ -209,7 +211,7 @@ mod tests {
     fn a_short_frame_does_not_keep_the_whole_read_buffer_alive() {
         for (payload, is_budget_busy) in [(0, false), (3000, false), (20_000, true)] {
             let (mut reader, bytes) = (reader(&[]), frame(1, payload));
-            reader.buffer_with_room().extend_from_slice(&bytes);
+            reader.buffer_with_capacity().extend_from_slice(&bytes);
             reader.fit_short_read(is_budget_busy);
             assert_eq!(reader.capacity(), bytes.len());
             assert_eq!(reader.next_frame().unwrap().unwrap().payload.len(), payload);
@@ -219,11 +221,11 @@ mod tests {
     #[test]
     fn silence_costs_no_buffer() {
         let mut reader = reader(&[]);
-        reader.buffer_with_room();
+        reader.buffer_with_capacity();
         reader.release_unused_memory();
         assert_eq!(reader.capacity(), 0);
         reader
-            .buffer_with_room()
+            .buffer_with_capacity()
             .extend_from_slice(&frame(1, 0)[..10]);
         reader.release_unused_memory();
         assert_eq!(reader.unread(), 10);

@@ -9,33 +9,33 @@ use corelog_protocol::ErrorCode;
 use corelog_protocol::ShardId;
 use corelog_protocol::native::messages::{HelloFromRack, HelloRequest, HelloResponse};
 use corelog_protocol::native::{ApiKey, FrameKind, Message};
-use corelog_types::Refusal;
+use corelog_types::ApiError;
 
 use super::api_versions::MESSAGE_VERSION;
 use super::connection::Connection;
 use super::framing::Frame;
 use super::outbox::{Outgoing, Reply};
-use super::request::refuse;
+use super::request::reject;
 use super::server::Server;
 use crate::close::Close;
 use crate::server::Origin;
 
 /// The result of the handshake.
-pub(super) enum Greeting {
+pub(super) enum Handshake {
     /// This shard serves the connection; the response is queued.
     Here,
-    HandOff(ShardId),
+    MigrateConnection(ShardId),
 }
 
 /// Handles the first frame.
 ///
 /// # Errors
 /// The frame is not an acceptable Hello, and the connection must close.
-pub(super) fn greet(
+pub(super) fn handshake(
     connection: &Rc<Connection>,
     frame: &Frame,
     origin: Origin,
-) -> Result<Greeting, Close> {
+) -> Result<Handshake, Close> {
     let header = &frame.header;
     if header.kind != FrameKind::Request {
         return Err(Close::NotARequest(header.kind));
@@ -44,15 +44,15 @@ pub(super) fn greet(
         return Err(Close::HelloExpected { api: header.api });
     }
     let server = &connection.server;
-    let decoded = HelloFromRack::decode(&frame.metadata).map_err(refuse);
-    let HelloFromRack { hello, rack } = decoded.map_err(Close::HelloRefused)?;
-    let hello = check(server, hello).map_err(Close::HelloRefused)?;
+    let decoded = HelloFromRack::decode(&frame.metadata).map_err(reject);
+    let HelloFromRack { hello, rack } = decoded.map_err(Close::HelloRejected)?;
+    let hello = check(server, hello).map_err(Close::HelloRejected)?;
     let serving = match origin {
-        Origin::HandedOff => server.router.shard_id(),
+        Origin::MigratedConnection => server.router.shard_id(),
         Origin::Accepted => server.place(hello.shard),
     };
     if serving != server.router.shard_id() {
-        return Ok(Greeting::HandOff(serving));
+        return Ok(Handshake::MigrateConnection(serving));
     }
     connection.set_client_id(hello.client_id);
     connection.set_rack(rack.as_deref());
@@ -72,13 +72,13 @@ pub(super) fn greet(
         Reply::Hello(response),
         None,
     ));
-    Ok(Greeting::Here)
+    Ok(Handshake::Here)
 }
 
 /// Rejects a client that expects another version, cluster or broker, or wants to authenticate.
-fn check(server: &Server, hello: HelloRequest) -> Result<HelloRequest, Refusal> {
+fn check(server: &Server, hello: HelloRequest) -> Result<HelloRequest, ApiError> {
     if !(hello.min_version..=hello.max_version).contains(&MESSAGE_VERSION) {
-        return Err(Refusal::new(
+        return Err(ApiError::new(
             ErrorCode::UnsupportedVersion,
             format!(
                 "this broker speaks version {MESSAGE_VERSION} of the messages, the client \
@@ -91,7 +91,7 @@ fn check(server: &Server, hello: HelloRequest) -> Result<HelloRequest, Refusal> 
     if let Some(expected) = &hello.cluster_id
         && **expected != *image.cluster_id
     {
-        return Err(Refusal::new(
+        return Err(ApiError::new(
             ErrorCode::InconsistentClusterId,
             format!("this is cluster {}, not {expected}", image.cluster_id),
         ));
@@ -100,13 +100,13 @@ fn check(server: &Server, hello: HelloRequest) -> Result<HelloRequest, Refusal> 
     if let Some(expected) = hello.broker_id
         && expected != broker_id
     {
-        return Err(Refusal::new(
+        return Err(ApiError::new(
             ErrorCode::RebootstrapRequired,
             format!("this is broker {broker_id}, not {expected}"),
         ));
     }
     if let Some(mechanism) = &hello.auth_mechanism {
-        return Err(Refusal::new(
+        return Err(ApiError::new(
             ErrorCode::UnsupportedSaslMechanism,
             format!("this broker has no authentication, so not {mechanism:?} either"),
         ));

@@ -18,11 +18,11 @@ pub(super) async fn answer(
             producer_id,
             producer_epoch,
         },
-        Err(refusal) => {
-            server.note_error(refusal.code);
+        Err(rejection) => {
+            server.note_error(rejection.code);
             InitProducerIdResponse {
-                error: refusal.code,
-                error_message: Some(refusal.message.into_owned()),
+                error: rejection.code,
+                error_message: Some(rejection.message.into_owned()),
                 producer_id: ProducerId::ZERO,
                 producer_epoch: ProducerEpoch::ZERO,
             }

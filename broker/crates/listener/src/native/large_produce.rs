@@ -1,8 +1,8 @@
-//! Reads a large produce in parts: each partition's batches go straight into its log's [`Berth`],
+//! Reads a large produce in parts: each partition's batches go straight into its log's [`AppendReservation`],
 //! which avoids a copy. Other frames and malformed produces are read whole.
 
 use bytes::{BufMut, Bytes, BytesMut};
-use corelog_log::Berth;
+use corelog_log::AppendReservation;
 use corelog_protocol::native::messages::{ProducePartition, ProduceRequest};
 use corelog_protocol::native::{ApiKey, FRAME_HEADER_BYTES, FrameHeader};
 use corelog_replica::partition::Batches;
@@ -32,7 +32,7 @@ pub(super) async fn receive(
         }
         let header = frames.framing().verified().filter(|_| !has_looked);
         has_looked |= header.is_some();
-        let shares = header.and_then(|header| shares_worth_berths(header, frames));
+        let shares = header.and_then(|header| partitions_worth_reserving(header, frames));
         Ok(shares.map(Arrived::Head))
     });
     let frame = match arrived.await? {
@@ -50,11 +50,12 @@ fn payload_length(header: FrameHeader) -> usize {
 }
 
 fn is_large_produce(header: FrameHeader) -> bool {
-    payload_length(header) >= *Berth::LENGTHS.start() && header.api_key() == Some(ApiKey::Produce)
+    payload_length(header) >= *AppendReservation::LENGTHS.start()
+        && header.api_key() == Some(ApiKey::Produce)
 }
 
 /// Each partition costs a separate read, so at least half of them must be large.
-fn shares_worth_berths(
+fn partitions_worth_reserving(
     header: FrameHeader,
     frames: &FrameBuffer<NativeFraming>,
 ) -> Option<Vec<ProducePartition>> {
@@ -62,7 +63,7 @@ fn shares_worth_berths(
     let metadata = &begun[FRAME_HEADER_BYTES..][..header.metadata_length as usize];
     let produce = ProduceRequest::decode(metadata).ok()?;
     let lengths = produce.partitions().map(|share| share.length as usize);
-    let large = lengths.filter(|length| Berth::LENGTHS.contains(length));
+    let large = lengths.filter(|length| AppendReservation::LENGTHS.contains(length));
     let adds_up = produce.payload_length() == payload_length(header) as u64;
     (adds_up && 2 * large.count() >= produce.partition_count())
         .then(|| produce.partitions().collect())
@@ -88,10 +89,10 @@ async fn receive_in_parts(
             partition: share.partition,
         };
         let length = share.length as usize;
-        let batches = match router.berth(topic_partition, length) {
-            Some(mut berth) => {
-                let filled = receiver.fill(berth.room()).await?;
-                filled.map(|()| Batches::Berthed(berth))
+        let batches = match router.reservation(topic_partition, length) {
+            Some(mut reservation) => {
+                let filled = receiver.fill(reservation.room()).await?;
+                filled.map(|()| Batches::Reserved(reservation))
             }
             None => receive_bytes(receiver, length)
                 .await?

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use corelog_protocol::native::messages::{
     ListOffsetsPartitionResponse, ListOffsetsRequest, ListOffsetsResponse,
 };
-use corelog_replica::partition::{ListOffsetsCommand, ListOffsetsOutcome, OffsetQuestion};
+use corelog_replica::partition::{ListOffsetsCommand, ListOffsetsOutcome, OffsetSpec};
 use corelog_runtime::now;
 use corelog_types::TopicPartition;
 use futures_util::{StreamExt, stream};
@@ -29,7 +29,7 @@ pub(super) async fn answer(server: Rc<Server>, request: ListOffsetsRequest) -> L
                 topic_partition,
                 leader_epoch: partition.leader_epoch,
                 isolation,
-                query: OffsetQuestion::Listed(partition.query),
+                query: OffsetSpec::Listed(partition.query),
             };
             let outcome = server.router.list_offsets(command, asked).await;
             server.note_error(outcome.error_code());
@@ -48,7 +48,7 @@ fn partition_response(
     let error = outcome.error_code();
     let (message, listed) = match outcome.result {
         Ok(listed) => (None, Some(listed)),
-        Err(refusal) => (Some(refusal.message.into_owned()), None),
+        Err(rejection) => (Some(rejection.message.into_owned()), None),
     };
     let mut response = ListOffsetsPartitionResponse::refused(
         topic_partition.topic_id,

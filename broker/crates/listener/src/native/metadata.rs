@@ -8,11 +8,11 @@ use corelog_protocol::{BrokerId, Durability, ErrorCode, PartitionIndex, ShardId,
 use corelog_shard::Router;
 
 use crate::duplicates;
-use crate::reached_by::ReachedBy;
+use crate::local_address::LocalAddress;
 
 pub(super) fn answer(
     router: &Router,
-    reached_by: &ReachedBy,
+    local_address: &LocalAddress,
     request: MetadataRequest,
 ) -> MetadataResponse {
     let image = router.image();
@@ -20,7 +20,7 @@ pub(super) fn answer(
         .live_brokers()
         .map(|broker| BrokerInfo {
             id: broker.id,
-            host: reached_by.host(&broker.host).to_owned(),
+            host: local_address.host(&broker.host).to_owned(),
             port: broker.port,
             shards: broker.shards,
         })
@@ -54,13 +54,13 @@ pub(super) fn answer(
 /// Handles a request that [names an unknown topic](names_unknown_topic). A broker with stale
 /// metadata cannot know that the topic does not exist, so it returns the retriable
 /// LEADER_NOT_AVAILABLE.
-pub(super) async fn answer_after_catching_up(
+pub(super) async fn respond_after_catching_up(
     router: Router,
-    reached_by: ReachedBy,
+    local_address: LocalAddress,
     request: MetadataRequest,
 ) -> MetadataResponse {
     let is_behind = !router.catch_up_with_metadata().await;
-    let mut response = answer(&router, &reached_by, request);
+    let mut response = answer(&router, &local_address, request);
     for topic in &mut response.topics {
         if is_behind && topic.error == ErrorCode::UnknownTopicOrPartition {
             topic.error = ErrorCode::LeaderNotAvailable;

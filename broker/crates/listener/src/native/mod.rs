@@ -6,6 +6,7 @@
 //!
 //! The wire format is in `protocol/docs/native_wire_format.md`.
 
+mod acceptor;
 mod alter_topic_configs;
 mod api_versions;
 mod cluster;
@@ -17,7 +18,6 @@ mod delete_topics;
 mod describe_configs;
 mod describe_replicas;
 mod describe_topics;
-mod entrance;
 mod fetch;
 mod framing;
 mod groups;
@@ -26,9 +26,9 @@ mod init_producer_id;
 mod large_produce;
 mod list_offsets;
 mod metadata;
-mod moves;
 mod outbox;
 mod produce;
+mod reassignments;
 mod receiver;
 mod reply_order;
 mod request;
@@ -39,5 +39,5 @@ mod subscribe;
 mod tests;
 mod transactions;
 
-pub use entrance::Entrance;
+pub use acceptor::Acceptor;
 pub use server::NativeListener;

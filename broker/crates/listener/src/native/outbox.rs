@@ -22,7 +22,7 @@ use corelog_protocol::native::messages::{
 use corelog_protocol::native::{Encoder, FrameError, FrameKind};
 use corelog_replica::partition::FetchedData;
 use corelog_runtime::Notify;
-use corelog_types::Refusal;
+use corelog_types::ApiError;
 
 use crate::flow::InFlight;
 
@@ -89,10 +89,10 @@ pub(super) enum Reply {
 }
 
 impl Reply {
-    pub(super) fn error(refusal: Refusal) -> Self {
+    pub(super) fn error(rejection: ApiError) -> Self {
         Self::Error(ErrorResponse {
-            code: refusal.code,
-            message: refusal.message.into_owned(),
+            code: rejection.code,
+            message: rejection.message.into_owned(),
         })
     }
 
@@ -214,9 +214,9 @@ pub(super) struct Outbox {
 
 impl Outbox {
     /// `fetch_memory_limit` is the limit for the whole shard.
-    pub(super) fn new(lending_limit: usize) -> Self {
+    pub(super) fn new(fetch_memory_limit: usize) -> Self {
         Self {
-            push_limit: (lending_limit / PUSH_SHARE).clamp(1, MAX_WAITING_PUSH_BYTES),
+            push_limit: (fetch_memory_limit / PUSH_SHARE).clamp(1, MAX_WAITING_PUSH_BYTES),
             queue: RefCell::default(),
             push_bytes: Cell::new(0),
             pushes_sent: Notify::new(),
@@ -258,7 +258,7 @@ impl Outbox {
     }
 
     /// Waits until pushes may be added.
-    pub(super) async fn room_for_pushes(&self) {
+    pub(super) async fn wait_for_push_capacity(&self) {
         while self.push_bytes.get() >= self.push_limit {
             self.pushes_sent.notified().await;
         }

@@ -13,17 +13,17 @@ use corelog_protocol::native::messages::{
 };
 use corelog_replica::partition::{Batches, ProduceCommand, ProduceOutcome};
 use corelog_shard::PendingProduce;
-use corelog_types::{Refusal, TopicPartition};
+use corelog_types::{ApiError, TopicPartition};
 use futures_util::future::Either;
 
 use super::connection::Connection;
 use super::outbox::Reply;
 use super::receiver::Request;
 use super::reply_order::TouchedPartitions;
-use super::request::{Answer, Order, refuse};
+use super::request::{Order, Response, reject};
 use super::server::Server;
 use super::transactions;
-use crate::LONGEST_TIMEOUT;
+use crate::MAX_TIMEOUT;
 use crate::close::Close;
 use crate::transactions::check_acks;
 
@@ -31,19 +31,19 @@ use crate::transactions::check_acks;
 pub(super) fn start(
     connection: &Rc<Connection>,
     request: &mut Request,
-) -> Result<impl Future<Output = Answer> + use<>, Refusal> {
-    let produce = ProduceRequest::decode(&request.metadata).map_err(refuse)?;
+) -> Result<impl Future<Output = Response> + use<>, ApiError> {
+    let produce = ProduceRequest::decode(&request.metadata).map_err(reject)?;
     let acks = produce.acks;
     let sender = produce.transactional_id.map(|id| {
         check_acks(acks)?;
         transactions::sender(id, connection.accepted)
     });
     let sender = sender.transpose()?;
-    let timeout = Duration::from_millis(produce.timeout_ms.into()).min(LONGEST_TIMEOUT);
+    let timeout = Duration::from_millis(produce.timeout_ms.into()).min(MAX_TIMEOUT);
     let deadline = corelog_runtime::now() + timeout;
     let router = &connection.server.router;
     let mut pending = Vec::with_capacity(produce.partition_count());
-    let mut put_in_line = |share: ProducePartition, batches: Batches| {
+    let mut enqueue = |share: ProducePartition, batches: Batches| {
         let topic_partition = TopicPartition {
             topic_id: share.topic_id,
             partition: share.partition,
@@ -56,21 +56,21 @@ pub(super) fn start(
             deadline,
         };
         let produce = router.produce(command, sender.clone());
-        if let Some(crowded) = produce.crowded() {
-            connection.flow.hold_back_until(crowded);
+        if let Some(backpressure) = produce.backpressure() {
+            connection.flow.mute_until(backpressure);
         }
         pending.push((topic_partition, produce));
     };
     if request.shares.is_empty() {
-        let shares = produce.split_payload(&request.payload).map_err(refuse)?;
-        shares.for_each(|(share, batches)| put_in_line(share, batches.into()));
+        let shares = produce.split_payload(&request.payload).map_err(reject)?;
+        shares.for_each(|(share, batches)| enqueue(share, batches.into()));
     } else {
         let shares = produce.partitions().zip(request.shares.drain(..));
-        shares.for_each(|(share, batches)| put_in_line(share, batches));
+        shares.for_each(|(share, batches)| enqueue(share, batches));
     }
     let server = Rc::clone(&connection.server);
     if acks == Acks::None {
-        return Ok(Either::Left(watch_unanswered(server, pending)));
+        return Ok(Either::Left(watch_acks_zero(server, pending)));
     }
     let partitions =
         TouchedPartitions::new(pending.iter().map(|&(topic_partition, _)| topic_partition));
@@ -83,20 +83,20 @@ pub(super) fn start(
             partitions.push(response);
         }
         let reply = Reply::Produce(ProduceResponse { partitions });
-        Answer::Ordered(Order::Produce, ticket, reply)
+        Response::Ordered(Order::Produce, ticket, reply)
     }))
 }
 
 /// Awaits an acks=0 produce. A failure can only be reported by closing the connection.
-async fn watch_unanswered(
+async fn watch_acks_zero(
     server: Rc<Server>,
     pending: Vec<(TopicPartition, PendingProduce)>,
-) -> Answer {
-    let mut answer = Answer::Nothing;
+) -> Response {
+    let mut answer = Response::Nothing;
     for (_, produce) in pending {
-        if let Err(refusal) = produce.await.result {
-            server.note_error(refusal.code);
-            answer = Answer::Close(Close::UnansweredFailure(refusal));
+        if let Err(rejection) = produce.await.result {
+            server.note_error(rejection.code);
+            answer = Response::Close(Close::AcksZeroFailure(rejection));
         }
     }
     answer
@@ -109,7 +109,7 @@ fn partition_response(
     let error = outcome.error_code();
     let (message, produced) = match outcome.result {
         Ok(produced) => (None, Some(produced)),
-        Err(refusal) => (Some(refusal.message.into_owned()), None),
+        Err(rejection) => (Some(rejection.message.into_owned()), None),
     };
     let mut response = ProducePartitionResponse::refused(
         topic_partition.topic_id,

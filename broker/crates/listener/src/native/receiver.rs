@@ -12,7 +12,7 @@ use crate::close::Close;
 use crate::flow::InFlight;
 use crate::receive_budget::ReceiveCharge;
 use crate::receiver::Receiver;
-use crate::server::Served;
+use crate::server::ProtocolConnection;
 
 /// A request frame, with its shares of the receive budget and the in-flight limits.
 pub(super) struct Request {

@@ -92,7 +92,12 @@ impl<R> Default for ReplyOrder<R> {
 impl<R> ReplyOrder<R> {
     /// Notes a request at the moment it is handed to its partitions.
     pub(super) fn admit(&mut self, partitions: TouchedPartitions) -> Ticket {
-        debug_assert!(self.slots.front().is_none_or(|slot| !matches!(slot.state, State::Released)), "the front slot is never released");
+        debug_assert!(
+            self.slots
+                .front()
+                .is_none_or(|slot| !matches!(slot.state, State::Released)),
+            "the front slot is never released"
+        );
         let ticket = Ticket(self.front + self.slots.len() as u64);
         self.slots.push_back(Slot {
             partitions,

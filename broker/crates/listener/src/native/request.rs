@@ -9,7 +9,7 @@ use corelog_protocol::native::messages::{
     MetadataRequest,
 };
 use corelog_protocol::native::{ApiKey, DecodeError, Message};
-use corelog_types::Refusal;
+use corelog_types::ApiError;
 use futures_util::FutureExt;
 use futures_util::future::{Either, LocalBoxFuture};
 
@@ -21,14 +21,14 @@ use super::server::Server;
 use super::{
     alter_topic_configs, api_versions, cluster, create_partitions, create_topics, delete_records,
     delete_topics, describe_configs, describe_replicas, describe_topics, fetch, groups,
-    init_producer_id, list_offsets, metadata, moves, produce, subscribe, transactions,
+    init_producer_id, list_offsets, metadata, produce, reassignments, subscribe, transactions,
 };
 use crate::close::Close;
 use crate::flow::InFlight;
-use crate::server::Served;
+use crate::server::ProtocolConnection;
 
 /// The result of handling a request.
-pub(super) enum Answer {
+pub(super) enum Response {
     Reply(Reply),
     /// A response that must keep per-partition order.
     Ordered(Order, Ticket, Reply),
@@ -50,7 +50,7 @@ pub(super) struct Completion {
     api: u16,
     correlation_id: u32,
     in_flight: InFlight,
-    answer: Answer,
+    answer: Response,
 }
 
 impl Completion {
@@ -63,8 +63,8 @@ impl Completion {
             outgoing
         };
         match self.answer {
-            Answer::Reply(reply) => connection.outbox.push(outgoing(reply)),
-            Answer::Ordered(order, ticket, reply) => {
+            Response::Reply(reply) => connection.outbox.push(outgoing(reply)),
+            Response::Ordered(order, ticket, reply) => {
                 let order = match order {
                     Order::Produce => &connection.produce_order,
                     Order::Fetch => &connection.fetch_order,
@@ -75,14 +75,14 @@ impl Completion {
                         connection.outbox.push(reply)
                     });
             }
-            Answer::Nothing => {}
-            Answer::Close(close) => connection.close(close),
+            Response::Nothing => {}
+            Response::Close(close) => connection.close(close),
         }
     }
 }
 
 impl Request {
-    fn complete(self, answer: Answer) -> Completion {
+    fn complete(self, answer: Response) -> Completion {
         Completion {
             api: self.header.api,
             correlation_id: self.header.correlation_id,
@@ -100,16 +100,16 @@ pub(super) fn start(
     mut request: Request,
 ) -> Option<impl Future<Output = Completion> + use<>> {
     let answer = match begin(connection, &mut request) {
-        Ok(Begun::UnderWay(work)) => {
+        Ok(Begun::InProgress(work)) => {
             // The future keeps its own slices of the bytes that it needs.
             request.metadata.clear();
             request.payload.clear();
             return Some(work.map(move |answer| request.complete(answer)));
         }
         Ok(Begun::Done(answer)) => answer,
-        Err(refusal) => {
-            connection.server.note_error(refusal.code);
-            Answer::Reply(Reply::error(refusal))
+        Err(rejection) => {
+            connection.server.note_error(rejection.code);
+            Response::Reply(Reply::error(rejection))
         }
     };
     request.complete(answer).settle(connection);
@@ -118,8 +118,8 @@ pub(super) fn start(
 }
 
 enum Begun<F> {
-    Done(Answer),
-    UnderWay(F),
+    Done(Response),
+    InProgress(F),
 }
 
 /// Dispatches by API key. All futures except the produce's are boxed, so that they do not enlarge
@@ -127,9 +127,9 @@ enum Begun<F> {
 fn begin(
     connection: &Rc<Connection>,
     request: &mut Request,
-) -> Result<Begun<impl Future<Output = Answer> + use<>>, Refusal> {
+) -> Result<Begun<impl Future<Output = Response> + use<>>, ApiError> {
     let Some(api) = request.header.api_key() else {
-        return Err(Refusal::new(
+        return Err(ApiError::new(
             ErrorCode::UnsupportedVersion,
             format!(
                 "there is no API {}; ApiVersions lists those that there are",
@@ -141,7 +141,7 @@ fn begin(
         // Only a produce retains the received bytes.
         request.charge = None;
         if !request.payload.is_empty() {
-            return Err(Refusal::new(
+            return Err(ApiError::new(
                 ErrorCode::InvalidRequest,
                 format!(
                     "{api} has no payload, found {} bytes",
@@ -152,10 +152,10 @@ fn begin(
     }
     let server = &connection.server;
     let router = server.router.clone();
-    let boxed: LocalBoxFuture<'static, Answer> = match api {
+    let boxed: LocalBoxFuture<'static, Response> = match api {
         ApiKey::Produce => {
             let work = produce::start(connection, request)?;
-            return Ok(Begun::UnderWay(Either::Left(work)));
+            return Ok(Begun::InProgress(Either::Left(work)));
         }
         ApiKey::Fetch => fetch::start(connection, request)?.boxed_local(),
         ApiKey::Subscribe => return subscribe::subscribe(connection, request).map(Begun::Done),
@@ -163,18 +163,18 @@ fn begin(
         ApiKey::Unsubscribe => return subscribe::unsubscribe(connection, request).map(Begun::Done),
         ApiKey::ApiVersions => {
             decode::<ApiVersionsRequest>(request)?;
-            return Ok(Begun::Done(Answer::Reply(Reply::ApiVersions(
+            return Ok(Begun::Done(Response::Reply(Reply::ApiVersions(
                 api_versions::answer(),
             ))));
         }
         ApiKey::Metadata => {
             let asked: MetadataRequest = decode(request)?;
             if !metadata::names_unknown_topic(&router, asked.topics.as_deref()) {
-                let metadata = metadata::answer(&router, &connection.reached_by, asked);
-                return Ok(Begun::Done(Answer::Reply(Reply::Metadata(metadata))));
+                let metadata = metadata::answer(&router, &connection.local_address, asked);
+                return Ok(Begun::Done(Response::Reply(Reply::Metadata(metadata))));
             }
-            let reached_by = connection.reached_by.clone();
-            let answer = metadata::answer_after_catching_up(router, reached_by, asked);
+            let local_address = connection.local_address.clone();
+            let answer = metadata::respond_after_catching_up(router, local_address, asked);
             reply(answer, Reply::Metadata)
         }
         ApiKey::ListOffsets => {
@@ -209,7 +209,7 @@ fn begin(
             let sender = connection.group_member();
             let heartbeat: ConsumerGroupHeartbeatRequest = decode(request)?;
             // A closing connection does not wait for a long-polling heartbeat.
-            let under_way = (heartbeat.wait_ms > 0).then(|| connection.flow.read_under_way());
+            let under_way = (heartbeat.wait_ms > 0).then(|| connection.flow.read_in_flight());
             let answer = groups::heartbeat(Rc::clone(server), sender, heartbeat);
             let answer = answer.inspect(move |_| drop(under_way));
             reply(answer, Reply::ConsumerGroupHeartbeat)
@@ -248,7 +248,7 @@ fn begin(
         }
         ApiKey::DescribeConfigs => {
             let described = describe_configs::answer(&router, &server.config, decode(request)?)?;
-            return Ok(Begun::Done(Answer::Reply(Reply::DescribeConfigs(
+            return Ok(Begun::Done(Response::Reply(Reply::DescribeConfigs(
                 described,
             ))));
         }
@@ -296,7 +296,7 @@ fn begin(
         }
         ApiKey::DescribeCluster => {
             decode::<DescribeClusterRequest>(request)?;
-            let answer = cluster::describe(router, connection.reached_by.clone());
+            let answer = cluster::describe(router, connection.local_address.clone());
             change(server, answer, Reply::DescribeCluster)
         }
         ApiKey::ChangeVoter => {
@@ -312,15 +312,15 @@ fn begin(
             reply(answer, Reply::DescribeReplicas)
         }
         ApiKey::ElectLeaders => {
-            let answer = moves::elect_leaders(router, decode(request)?);
+            let answer = reassignments::elect_leaders(router, decode(request)?);
             change(server, answer, Reply::ElectLeaders)
         }
         ApiKey::Reassign => {
-            let answer = moves::reassign(router, decode(request)?);
+            let answer = reassignments::reassign(router, decode(request)?);
             change(server, answer, Reply::Reassign)
         }
         ApiKey::DrainBroker => {
-            let answer = moves::drain(router, decode(request)?);
+            let answer = reassignments::drain(router, decode(request)?);
             change(server, answer, Reply::DrainBroker)
         }
         ApiKey::FinalizeUpgrade => {
@@ -332,51 +332,51 @@ fn begin(
             change(server, answer, Reply::AlterBrokerConfigs)
         }
         ApiKey::Hello => {
-            return Err(Refusal::new(
+            return Err(ApiError::new(
                 ErrorCode::InvalidRequest,
                 "Hello is the first frame of a connection and comes once",
             ));
         }
         ApiKey::Goodbye => {
-            return Err(Refusal::new(
+            return Err(ApiError::new(
                 ErrorCode::InvalidRequest,
                 "only the broker sends Goodbye; a client closes its connection",
             ));
         }
         // The test `every_api_has_a_handler` fails if an API ends here.
         _ => {
-            return Err(Refusal::new(
+            return Err(ApiError::new(
                 ErrorCode::UnsupportedVersion,
                 format!("this broker does not serve {api}"),
             ));
         }
     };
-    Ok(Begun::UnderWay(Either::Right(boxed)))
+    Ok(Begun::InProgress(Either::Right(boxed)))
 }
 
 /// Wraps a handler that always returns its API's response.
 fn reply<T: 'static>(
     answer: impl Future<Output = T> + 'static,
     reply: fn(T) -> Reply,
-) -> LocalBoxFuture<'static, Answer> {
+) -> LocalBoxFuture<'static, Response> {
     answer
-        .map(move |response| Answer::Reply(reply(response)))
+        .map(move |response| Response::Reply(reply(response)))
         .boxed_local()
 }
 
 /// Wraps a controller request, which may fail as a whole with an error frame.
 fn change<T: 'static>(
     server: &Rc<Server>,
-    answer: impl Future<Output = Result<T, Refusal>> + 'static,
+    answer: impl Future<Output = Result<T, ApiError>> + 'static,
     reply: fn(T) -> Reply,
-) -> LocalBoxFuture<'static, Answer> {
+) -> LocalBoxFuture<'static, Response> {
     let server = Rc::clone(server);
     let answer = async move {
-        Answer::Reply(match answer.await {
+        Response::Reply(match answer.await {
             Ok(response) => reply(response),
-            Err(refusal) => {
-                server.note_error(refusal.code);
-                Reply::error(refusal)
+            Err(rejection) => {
+                server.note_error(rejection.code);
+                Reply::error(rejection)
             }
         })
     };
@@ -384,11 +384,11 @@ fn change<T: 'static>(
 }
 
 /// Reads a request's table.
-pub(super) fn decode<M: Message>(request: &Request) -> Result<M, Refusal> {
-    M::decode(&request.metadata).map_err(refuse)
+pub(super) fn decode<M: Message>(request: &Request) -> Result<M, ApiError> {
+    M::decode(&request.metadata).map_err(reject)
 }
 
 /// The error for a malformed request.
-pub(super) fn refuse(error: DecodeError) -> Refusal {
-    Refusal::new(ErrorCode::InvalidRequest, error.to_string())
+pub(super) fn reject(error: DecodeError) -> ApiError {
+    ApiError::new(ErrorCode::InvalidRequest, error.to_string())
 }

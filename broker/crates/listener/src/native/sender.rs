@@ -23,8 +23,8 @@ use futures_util::stream::FuturesUnordered;
 use super::connection::Connection;
 use super::outbox::{Outgoing, Reply};
 use super::request::Completion;
-use crate::close::{Close, Ending};
-use crate::server::Served;
+use crate::close::{Close, CloseMode};
+use crate::server::ProtocolConnection;
 use crate::vectored::{BATCH_BYTES, MAX_SLICES, send_slices};
 
 /// The table buffer is freed after a batch if it has grown beyond this.
@@ -55,7 +55,7 @@ impl<F: Future<Output = Completion>> RequestSet<F> {
     }
 }
 
-/// Sends responses until the connection closes and has drained as its [`Ending`] requires.
+/// Sends responses until the connection closes and has drained as its [`CloseMode`] requires.
 pub(super) async fn send_replies<F: Future<Output = Completion>>(
     connection: Rc<Connection>,
     requests: Rc<RequestSet<F>>,
@@ -92,15 +92,15 @@ fn poll_outbox<F: Future<Output = Completion>>(
     while let Poll::Ready(Some(completion)) = requests.poll_next(context) {
         completion.settle(connection);
     }
-    let ending = connection.flow.ending();
-    if ending != Some(Ending::Abandon) && !connection.outbox.is_empty() {
+    let close_mode = connection.flow.close_mode();
+    if close_mode != Some(CloseMode::Abandon) && !connection.outbox.is_empty() {
         return Poll::Ready(Next::Send);
     }
-    let is_finished = match ending {
+    let is_finished = match close_mode {
         None => false,
-        Some(Ending::Drain) => requests.len() == 0,
-        Some(Ending::DrainWrites) => requests.len() == connection.flow.reads_under_way(),
-        Some(Ending::Flush | Ending::Abandon) => true,
+        Some(CloseMode::Drain) => requests.len() == 0,
+        Some(CloseMode::DrainWrites) => requests.len() == connection.flow.reads_in_flight(),
+        Some(CloseMode::Flush | CloseMode::Abandon) => true,
     };
     if is_finished {
         Poll::Ready(Next::Finish)
@@ -140,7 +140,11 @@ impl Batch {
     /// The batch in order, in pieces of at most [`BATCH_BYTES`]. Tables of replies without payload
     /// lie side by side and are one piece.
     fn slices(&self) -> Vec<IoSlice<'_>> {
-        debug_assert_eq!(self.replies.len(), self.table_ends.len(), "one table per reply");
+        debug_assert_eq!(
+            self.replies.len(),
+            self.table_ends.len(),
+            "one table per reply"
+        );
         let mut slices = Vec::with_capacity(2 * self.replies.len() + 1);
         let mut tables = 0..0;
         for (outgoing, &table_end) in self.replies.iter().zip(&self.table_ends) {
@@ -204,19 +208,19 @@ mod tests {
 
     use super::super::outbox::Outbox;
     use super::*;
-    use corelog_log::Loan;
+    use corelog_log::FetchPermit;
     use corelog_replica::partition::CopiedData;
 
     #[test]
     fn a_push_replaced_by_an_error_releases_its_bytes() {
-        let data = CopiedData::new(Bytes::from_static(&[0; 100]), Loan::default(), None);
+        let data = CopiedData::new(Bytes::from_static(&[0; 100]), FetchPermit::default(), None);
         let response = FetchResponse {
             partitions: Vec::new(),
         };
         let push = Reply::Push(response, vec![FetchedData::Forwarded(data)]);
         let outbox = Outbox::new(100);
         outbox.push(Outgoing::new((ApiKey::Subscribe.code(), 1), push, None));
-        assert!(outbox.room_for_pushes().now_or_never().is_none());
+        assert!(outbox.wait_for_push_capacity().now_or_never().is_none());
 
         let mut encoder = Encoder::new(FrameLimits {
             max_payload: 99,
@@ -226,6 +230,6 @@ mod tests {
         encode(&mut outgoing, &mut encoder, &mut BytesMut::new());
         assert!(matches!(outgoing.reply, Reply::Error(_)));
         outbox.note_sent(&outgoing);
-        assert!(outbox.room_for_pushes().now_or_never().is_some());
+        assert!(outbox.wait_for_push_capacity().now_or_never().is_some());
     }
 }

@@ -5,14 +5,14 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use corelog_config::BrokerConfig;
-use corelog_peer::Door;
+use corelog_peer::PeerAcceptor;
 use corelog_protocol::native::Encoder;
 use corelog_runtime::Task;
-use corelog_shard::{ConnectionLimit, Listening, Router};
+use corelog_shard::{ConnectionLimit, ListenerKind, Router};
 use futures_util::future::LocalBoxFuture;
 
+use super::acceptor::Acceptor;
 use super::connection::Connection;
-use super::entrance::Entrance;
 use crate::ReceiveBudget;
 use crate::options::ListenerOptions;
 use crate::server::{self, adopt, sweep};
@@ -24,7 +24,7 @@ pub(super) struct Shared {
     /// Shared, so that idle connections hold no table builder.
     pub(super) encoder: RefCell<Encoder>,
     /// Takes inter-broker connections. Set only on the accepting shard.
-    pub(super) door: OnceCell<Door>,
+    pub(super) peer_acceptor: OnceCell<PeerAcceptor>,
 }
 
 /// A handle to one shard's native listener. Cheap to clone.
@@ -45,12 +45,12 @@ impl NativeListener {
     ) -> Self {
         let shared = Shared {
             encoder: RefCell::new(Encoder::new(options.frame_limits.for_replies())),
-            door: OnceCell::new(),
+            peer_acceptor: OnceCell::new(),
         };
         let server = Rc::new(Server::new(router, options, config, receive_budget, shared));
         let tasks = [
             corelog_runtime::spawn(sweep(Rc::clone(&server))),
-            corelog_runtime::spawn(adopt(Rc::clone(&server), Listening::Native)),
+            corelog_runtime::spawn(adopt(Rc::clone(&server), ListenerKind::Native)),
         ];
         Self {
             server,
@@ -60,8 +60,8 @@ impl NativeListener {
 
     /// Serves the acceptor's waiting and future clients until [`NativeListener::stop`]. Called on
     /// one shard. `limit` is shared by all listeners.
-    pub fn admit(&self, entrance: &Entrance, limit: Rc<ConnectionLimit>) {
-        entrance.admit(Rc::clone(&self.server), limit);
+    pub fn admit(&self, acceptor: &Acceptor, limit: Rc<ConnectionLimit>) {
+        acceptor.admit(Rc::clone(&self.server), limit);
     }
 
     /// Sends Goodbye on all connections, drains them and waits until they are closed.

@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use corelog_log::Room;
+use corelog_log::MemoryWait;
 use corelog_protocol::native::ApiKey;
 use corelog_protocol::native::messages::{
     FetchPartition, FetchResponse, SubscribeCreditRequest, SubscribeRequest, SubscribeResponse,
@@ -26,7 +26,7 @@ use corelog_replica::partition::{FetchCommand, FetchOutcome, batch_end};
 use corelog_runtime::{Instant, Notify, Task};
 use corelog_shard::{Reader, Router};
 use corelog_telemetry::metrics::ShardMetrics;
-use corelog_types::Refusal;
+use corelog_types::ApiError;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 
@@ -34,7 +34,7 @@ use super::connection::Connection;
 use super::fetch::partition_response;
 use super::outbox::{Outgoing, Reply};
 use super::receiver::Request;
-use super::request::{Answer, decode};
+use super::request::{Response, decode};
 use crate::partition_reads::topic_partition;
 
 /// Partitions that all subscriptions of one connection may have. Each holds a waiting fetch.
@@ -43,10 +43,10 @@ const MAX_PARTITIONS: usize = 16 * 1024;
 const FETCH_WAIT: Duration = Duration::from_secs(30);
 /// Shorter for a consumer that may be on a follower, which it must leave if that drops out of the
 /// ISR.
-const NEAR_FETCH_WAIT: Duration = Duration::from_secs(3);
+const FOLLOWER_FETCH_WAIT: Duration = Duration::from_secs(3);
 /// The delay before reissuing a fetch that returned early and empty, because its partition is at
 /// the limit of waiting fetches.
-const CROWDED_PAUSE: Duration = Duration::from_millis(50);
+const FETCH_BACKOFF: Duration = Duration::from_millis(50);
 
 /// The subscriptions of one connection, by the correlation id of their Subscribe.
 #[derive(Default)]
@@ -121,19 +121,22 @@ impl Credit {
     }
 }
 
-pub(super) fn subscribe(connection: &Rc<Connection>, request: &Request) -> Result<Answer, Refusal> {
+pub(super) fn subscribe(
+    connection: &Rc<Connection>,
+    request: &Request,
+) -> Result<Response, ApiError> {
     let subscribe: SubscribeRequest = decode(request)?;
     let id = request.header.correlation_id;
     let options = &connection.server.options;
     let mut by_id = connection.subscriptions.by_id.borrow_mut();
     if by_id.contains_key(&id) {
-        return Err(Refusal::new(
+        return Err(ApiError::new(
             ErrorCode::InvalidRequest,
             format!("subscription {id} exists already on this connection"),
         ));
     }
     if by_id.len() >= options.max_subscriptions {
-        return Err(Refusal::new(
+        return Err(ApiError::new(
             ErrorCode::ThrottlingQuotaExceeded,
             format!(
                 "this connection has {} subscriptions, which is the limit \
@@ -144,7 +147,7 @@ pub(super) fn subscribe(connection: &Rc<Connection>, request: &Request) -> Resul
     }
     let partitions: usize = by_id.values().map(|it| it.partitions).sum();
     if partitions + subscribe.partitions.len() > MAX_PARTITIONS {
-        return Err(Refusal::new(
+        return Err(ApiError::new(
             ErrorCode::ThrottlingQuotaExceeded,
             format!("the subscriptions of one connection may have {MAX_PARTITIONS} partitions"),
         ));
@@ -174,12 +177,12 @@ pub(super) fn subscribe(connection: &Rc<Connection>, request: &Request) -> Resul
             _task: task,
         },
     );
-    Ok(Answer::Reply(Reply::Subscribe(SubscribeResponse {})))
+    Ok(Response::Reply(Reply::Subscribe(SubscribeResponse {})))
 }
 
 /// Handles SubscribeCredit, which has no response. An unknown subscription is ignored: it may have
 /// just ended.
-pub(super) fn credit(connection: &Connection, request: &Request) -> Result<Answer, Refusal> {
+pub(super) fn credit(connection: &Connection, request: &Request) -> Result<Response, ApiError> {
     let SubscribeCreditRequest {
         subscription,
         bytes,
@@ -187,11 +190,14 @@ pub(super) fn credit(connection: &Connection, request: &Request) -> Result<Answe
     if let Some(subscription) = connection.subscriptions.by_id.borrow().get(&subscription) {
         subscription.credit.grant(bytes);
     }
-    Ok(Answer::Nothing)
+    Ok(Response::Nothing)
 }
 
 /// Handles Unsubscribe. No push follows the response. An unknown subscription is ignored.
-pub(super) fn unsubscribe(connection: &Connection, request: &Request) -> Result<Answer, Refusal> {
+pub(super) fn unsubscribe(
+    connection: &Connection,
+    request: &Request,
+) -> Result<Response, ApiError> {
     let UnsubscribeRequest { subscription } = decode(request)?;
     let ended = connection
         .subscriptions
@@ -199,7 +205,7 @@ pub(super) fn unsubscribe(connection: &Connection, request: &Request) -> Result<
         .borrow_mut()
         .remove(&subscription);
     drop(ended);
-    Ok(Answer::Reply(Reply::Unsubscribe(UnsubscribeResponse {})))
+    Ok(Response::Reply(Reply::Unsubscribe(UnsubscribeResponse {})))
 }
 
 struct Pusher {
@@ -240,13 +246,16 @@ impl Pusher {
                 .min(self.max_push_bytes)
                 .min(partition.max_bytes.max(1) as usize);
             let deadline = corelog_runtime::now()
-                + self.reader.as_ref().map_or(FETCH_WAIT, |_| NEAR_FETCH_WAIT);
+                + self
+                    .reader
+                    .as_ref()
+                    .map_or(FETCH_WAIT, |_| FOLLOWER_FETCH_WAIT);
             let outcome = self.fetch(&partition, max_bytes, deadline).await;
             let is_empty = match &outcome.result {
                 Ok(fetched) => fetched.data.is_empty() && fetched.diverging_epoch.is_none(),
                 Err(_) => false,
             };
-            if !is_empty || self.router.nearer_replica(&outcome).is_some() {
+            if !is_empty || self.router.preferred_read_replica(&outcome).is_some() {
                 return Arrival {
                     partition,
                     max_bytes,
@@ -254,7 +263,7 @@ impl Pusher {
                 };
             }
             if corelog_runtime::now() < deadline {
-                corelog_runtime::sleep(CROWDED_PAUSE).await;
+                corelog_runtime::sleep(FETCH_BACKOFF).await;
             }
         }
     }
@@ -275,7 +284,7 @@ impl Pusher {
             min_bytes: 1,
             deadline,
             isolation: self.isolation,
-            room: Room::Awaited,
+            room: MemoryWait::Awaited,
         };
         self.router.fetch_for(self.reader.as_ref(), command).await
     }
@@ -287,7 +296,7 @@ impl Pusher {
             max_bytes,
             outcome,
         } = arrival;
-        connection.outbox.room_for_pushes().await;
+        connection.outbox.wait_for_push_capacity().await;
         let (mut goes_on, mut bytes) = (false, 0);
         if let Ok(fetched) = &outcome.result
             && let Some(end) = batch_end(&fetched.data)

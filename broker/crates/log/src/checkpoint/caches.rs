@@ -10,12 +10,12 @@ use std::rc::Rc;
 use corelog_runtime::Storage;
 
 use crate::partition::PartitionLog;
-use crate::segments::{LoadedIndexes, Segment};
+use crate::segments::{IndexCache, Segment};
 
 /// Writes the indexes of these segments, and the leader epochs of their log.
 pub(super) async fn write(
     storage: &Storage,
-    indexes: &LoadedIndexes,
+    indexes: &IndexCache,
     log: &PartitionLog,
     segments: &[Rc<Segment>],
 ) {

@@ -32,11 +32,11 @@ const WITH_MANIFESTS: u16 = 6;
 /// sequence, count of partitions, count of suspects
 pub(crate) const HEADER_BYTES: usize = 52;
 /// The reason for a suspect partition is truncated to this many bytes.
-pub(crate) const LARGEST_REASON: usize = 1000;
-const _: () = assert!(LARGEST_REASON <= u16::MAX as usize);
+pub(crate) const MAX_REASON_BYTES: usize = 1000;
+const _: () = assert!(MAX_REASON_BYTES <= u16::MAX as usize);
 /// Larger checkpoint files are rejected. At the producer limit, `start.checkpoint` takes 15 MB per
 /// shard by default and 151 MB at most.
-pub(crate) const LARGEST_CHECKPOINT: u64 = 64 << 30;
+pub(crate) const MAX_CHECKPOINT_BYTES: u64 = 64 << 30;
 
 /// The path of the checkpoint that recovery writes for all shards.
 pub(crate) fn start_checkpoint_path() -> PathBuf {
@@ -126,7 +126,7 @@ impl Checkpoint {
         }
         for (id, reason) in &self.suspects {
             id.put(&mut bytes);
-            let mut length = reason.len().min(LARGEST_REASON);
+            let mut length = reason.len().min(MAX_REASON_BYTES);
             while !reason.is_char_boundary(length) {
                 length -= 1;
             }

@@ -20,8 +20,8 @@ use futures_util::stream::{self, TryStreamExt};
 use super::LogFailure;
 use super::canary::{Canary, is_planted};
 use super::journal::JournalFiles;
-use super::journal::begun_blocks::{self, BegunBlocks};
-use super::partition::{OpenLogs, PartitionLog, Reach, Standing, file_lists};
+use super::journal::partial_blocks::{self, PartialBlocks};
+use super::partition::{LogSnapshot, OpenLogs, PartitionLog, WriteOutMode, write_txn_indexes};
 use super::paths::{DATA_FOLDER, ShardFile};
 use super::resources::Resources;
 use super::segments::{Segment, Segments};
@@ -31,11 +31,11 @@ use format::Checkpoint;
 const CONCURRENCY: usize = 8;
 /// Progress steps, for the append throttle, of writing out a log and of finalizing it.
 const STEPS_TO_WRITE: usize = 3;
-const STEPS_TO_SETTLE: usize = 1;
+const STEPS_TO_FINALIZE: usize = 1;
 /// An idle partition's active index is evicted if it takes more memory than this.
 const IDLE_INDEX_BYTES: usize = 32 << 10;
 /// The most idle indexes that one checkpoint writes and evicts.
-const FORGOTTEN_AT_ONCE: usize = 64;
+const MAX_INDEX_EVICTIONS: usize = 64;
 
 /// Writes the checkpoints of a shard.
 pub(crate) struct Checkpointer {
@@ -81,22 +81,22 @@ impl Scope {
     fn includes(self, log: &PartitionLog) -> bool {
         let state = log.state();
         let active = state.active();
-        let is_unfinished = active.has_surplus() || active.was_appended_to();
+        let is_unfinished = active.has_preallocated_space() || active.was_appended_to();
         state.needs_checkpoint() || (self == Scope::Everything && is_unfinished)
     }
 }
 
 /// A log that was written out, and its segments that need an fsync.
-struct Written {
+struct WrittenLog {
     log: Rc<PartitionLog>,
-    standing: Standing,
+    log_snapshot: LogSnapshot,
     /// Segments that get no more appends.
     closed: Vec<Rc<Segment>>,
     active: Option<Rc<Segment>>,
     scope: Scope,
 }
 
-impl Written {
+impl WrittenLog {
     fn segments(&self) -> impl Iterator<Item = Rc<Segment>> {
         self.closed.iter().chain(&self.active).cloned()
     }
@@ -136,12 +136,12 @@ impl Checkpointer {
             .all()
             .into_iter()
             .partition(|log| scope.includes(log));
-        self.save_begun_blocks(&included).await?;
+        self.save_partial_blocks(&included).await?;
         // The last `CONCURRENCY` logs complete together at the end, so they do not count.
         let paced = included.len().saturating_sub(CONCURRENCY);
-        let steps = paced * (STEPS_TO_WRITE + STEPS_TO_SETTLE);
+        let steps = paced * (STEPS_TO_WRITE + STEPS_TO_FINALIZE);
         let pacing = self.journal.pace(steps);
-        let written: Vec<Written> = stream::iter(included)
+        let written: Vec<WrittenLog> = stream::iter(included)
             .map(|log| write_out(log, scope))
             .buffer_unordered(CONCURRENCY)
             .inspect_ok(|_| pacing.step(STEPS_TO_WRITE))
@@ -150,59 +150,59 @@ impl Checkpointer {
         // Fsync the journal first: recovery takes a trimmed segment as proof that the journal or a
         // checkpoint mentions it. See `recovery::omitted`.
         commits.flush_placed().await?;
-        let finished = written.iter().flat_map(Written::finished);
-        self.cut_to_length(finished.collect()).await?;
+        let finished = written.iter().flat_map(WrittenLog::finished);
+        self.trim_segments(finished.collect()).await?;
         if !is_planted(Canary::RecycleBeforeSegmentSync) {
-            let segments = written.iter().flat_map(Written::segments);
+            let segments = written.iter().flat_map(WrittenLog::segments);
             self.sync(segments.collect()).await?;
         }
         let ends = written.iter();
-        let ends = ends.map(|it| (&*it.log, it.standing.start.next_offset));
-        file_lists(&ends.collect::<Vec<_>>()).await?;
+        let ends = ends.map(|it| (&*it.log, it.log_snapshot.start.next_offset));
+        write_txn_indexes(&ends.collect::<Vec<_>>()).await?;
         if scope == Scope::Everything {
             // Back up each log's last block, in case the final write to it turns out corrupt.
             let logs: Vec<_> = written.iter().map(|it| Rc::clone(&it.log)).collect();
-            self.save_begun_blocks(&logs).await?;
+            self.save_partial_blocks(&logs).await?;
         }
-        let settled: Vec<(Rc<PartitionLog>, Standing)> = stream::iter(written)
-            .map(|written| self.settle(written))
+        let finalized: Vec<(Rc<PartitionLog>, LogSnapshot)> = stream::iter(written)
+            .map(|written| self.finalize(written))
             .buffer_unordered(CONCURRENCY)
-            .inspect(|_| pacing.step(STEPS_TO_SETTLE))
+            .inspect(|_| pacing.step(STEPS_TO_FINALIZE))
             .collect()
             .await;
-        let bytes = self.describe(covered, &settled).encode();
+        let bytes = self.describe(covered, &finalized).encode();
         let path = ShardFile::Checkpoint.path(resources.shard);
         let replaced = resources.storage.replace_file(&path, &bytes).await;
         replaced.map_err(CheckpointError::of_write(path))?;
         if scope == Scope::Changes {
             let length = bytes.len() as u64;
-            resources.disk_room.provide_for_checkpoint(length);
+            resources.disk_space.reserve_for_checkpoint(length);
         }
-        for (log, standing) in settled {
-            log.checkpoint_written(standing);
+        for (log, log_snapshot) in finalized {
+            log.checkpoint_written(log_snapshot);
             log.retire_below_log_start();
         }
         self.journal.recycle(covered);
         resources.count(|stats| stats.checkpoints += 1);
         checkpoints.is_durable(number);
         if scope == Scope::Changes {
-            self.forget_idle_indexes(unchanged).await;
+            self.evict_idle_indexes(unchanged).await;
         }
         Ok(())
     }
 
     /// Builds the checkpoint: new state for the logs that were written out, the previous state for
     /// the others, and current high watermarks for all.
-    fn describe(&self, covered: u64, settled: &[(Rc<PartitionLog>, Standing)]) -> Checkpoint {
+    fn describe(&self, covered: u64, finalized: &[(Rc<PartitionLog>, LogSnapshot)]) -> Checkpoint {
         let logs = self.logs.all();
         let known = logs
             .iter()
             .map(|log| (log.id(), log.state().checkpointed().clone()));
         let mut partitions: BTreeMap<_, _> = known.collect();
-        for (log, standing) in settled {
+        for (log, log_snapshot) in finalized {
             // Skip partitions that were deleted in the meantime.
             if let Some(known) = partitions.get_mut(&log.id()) {
-                known.clone_from(&standing.start);
+                known.clone_from(&log_snapshot.start);
             }
         }
         // The high watermark also moves in unchanged logs. Cap it at what the segments hold.
@@ -211,7 +211,7 @@ impl Checkpointer {
                 start.high_watermark = log.high_watermark().min(start.next_offset);
             }
         }
-        partitions.extend(self.logs.given_up());
+        partitions.extend(self.logs.removed_logs());
         let commits = &self.resources.commits;
         Checkpoint {
             generation: self.resources.generation,
@@ -225,30 +225,30 @@ impl Checkpointer {
 
     /// Evicts large active-segment indexes of partitions with no append since the previous
     /// checkpoint, which already closed their files.
-    async fn forget_idle_indexes(&self, logs: Vec<Rc<PartitionLog>>) {
+    async fn evict_idle_indexes(&self, logs: Vec<Rc<PartitionLog>>) {
         let long = logs
             .into_iter()
             .filter(|log| !log.state().needs_checkpoint())
             .map(|log| log.active_segment())
             .filter(|segment| segment.index.borrow().memory_bytes() > IDLE_INDEX_BYTES)
-            .take(FORGOTTEN_AT_ONCE);
+            .take(MAX_INDEX_EVICTIONS);
         for segment in long {
             let size = segment.size();
             // Keep the index if a concurrent append made the file stale.
             let is_written = caches::write_index(&self.resources.storage, &segment).await;
             if is_written && segment.size() == size {
-                segment.forget_index();
+                segment.evict_index();
             }
         }
     }
 
     /// Backs up the partial blocks that this checkpoint's write-outs will overwrite.
-    async fn save_begun_blocks(&self, logs: &[Rc<PartitionLog>]) -> Result<(), CheckpointError> {
+    async fn save_partial_blocks(&self, logs: &[Rc<PartitionLog>]) -> Result<(), CheckpointError> {
         let resources = &self.resources;
-        let blocks: BegunBlocks = logs
+        let blocks: PartialBlocks = logs
             .iter()
             .filter_map(|log| {
-                let block = log.state().begun_block_to_save()?;
+                let block = log.state().partial_block_to_save()?;
                 Some((log.id(), block.to_vec()))
             })
             .collect();
@@ -256,19 +256,19 @@ impl Checkpointer {
             return Ok(());
         }
         let path = ShardFile::SavedBlocks.path(resources.shard);
-        let bytes = begun_blocks::encode(resources.generation, &blocks);
+        let bytes = partial_blocks::encode(resources.generation, &blocks);
         let written = resources.storage.replace_file(&path, &bytes).await;
         written.map_err(CheckpointError::of_write(path))?;
         for log in logs.iter().filter(|log| blocks.contains_key(&log.id())) {
-            log.state_mut().begun_block_saved();
+            log.state_mut().partial_block_saved();
         }
         Ok(())
     }
 
     /// Releases the preallocated space of these segments.
-    async fn cut_to_length(&self, mut segments: Vec<Rc<Segment>>) -> Result<(), LogFailure> {
+    async fn trim_segments(&self, mut segments: Vec<Rc<Segment>>) -> Result<(), LogFailure> {
         let storage = &self.resources.storage;
-        segments.retain(|segment| segment.has_surplus());
+        segments.retain(|segment| segment.has_preallocated_space());
         stream::iter(segments)
             .map(|segment| async move {
                 let cut = segment.cut(storage).await;
@@ -296,11 +296,11 @@ impl Checkpointer {
 
     /// Writes the sidecar files of finished segments. If the log is idle, releases its memory and
     /// closes its files.
-    async fn settle(&self, written: Written) -> (Rc<PartitionLog>, Standing) {
+    async fn finalize(&self, written: WrittenLog) -> (Rc<PartitionLog>, LogSnapshot) {
         // A truncation blocks index loading while it waits for a checkpoint, so loading that
         // segment's index here would deadlock.
         let is_ready = |it: &Rc<Segment>| {
-            it.is_sealed() || (it.was_appended_to() && !it.is_kept_from_loading())
+            it.is_sealed() || (it.was_appended_to() && !it.is_index_load_blocked())
         };
         let finished: Vec<_> = written.finished().filter(is_ready).collect();
         let storage = &self.resources.storage;
@@ -312,28 +312,28 @@ impl Checkpointer {
         )
         .await;
         caches::write_checksums(storage, &written.closed).await;
-        let (log, standing) = (written.log, written.standing);
-        if standing.start.next_offset == log.log_end_offset() {
+        let (log, log_snapshot) = (written.log, written.log_snapshot);
+        if log_snapshot.start.next_offset == log.log_end_offset() {
             log.release_memory(0);
             log.close_files().await;
         }
-        (log, standing)
+        (log, log_snapshot)
     }
 }
 
 /// Writes a log's tail to its segments.
-async fn write_out(log: Rc<PartitionLog>, scope: Scope) -> Result<Written, LogFailure> {
-    let standing = log.write_out(Reach::Everything).await?;
-    let base = standing.start.segment_base;
+async fn write_out(log: Rc<PartitionLog>, scope: Scope) -> Result<WrittenLog, LogFailure> {
+    let log_snapshot = log.write_out(WriteOutMode::Everything).await?;
+    let base = log_snapshot.start.segment_base;
     let (closed, active) = {
         let mut state = log.state_mut();
         let closed = state.take_finished(base);
         closed.iter().for_each(|segment| segment.written_out());
         (closed, state.segments().get(&base).cloned())
     };
-    Ok(Written {
+    Ok(WrittenLog {
         log,
-        standing,
+        log_snapshot,
         closed,
         active,
         scope,

@@ -25,28 +25,28 @@ impl Checkpointer {
         let (checkpoints, end) = (&resources.checkpoints, &resources.end);
         loop {
             checkpoints.due().await;
-            if end.has_come() {
+            if end.is_stopped() {
                 return;
             }
             let turn = checkpoints.turn().await;
-            if checkpoints.last_is_written() && !is_planted(Canary::CheckpointBehindTheLast) {
+            if checkpoints.last_is_written() && !is_planted(Canary::CheckpointAfterFinal) {
                 return; // it happened while this task waited for the lock
             }
             let written = self.write(Scope::Changes).await;
             drop(turn);
             match written {
-                Ok(()) => resources.disk_room.checkpoint_found_room(),
+                Ok(()) => resources.disk_space.on_checkpoint_written(),
                 Err(CheckpointError::NoSpace { path, source }) => {
-                    resources.disk_room.hurry();
-                    if end.is_out_of_patience() {
+                    resources.disk_space.expedite_deletions();
+                    if end.close_timed_out() {
                         self.give_up(&path, &source).await;
                         return;
                     }
                     if !end.is_closing() {
-                        resources.disk_room.checkpoint_refused(path);
+                        resources.disk_space.on_checkpoint_disk_full(path);
                     }
-                    select(pin!(sleep(RETRY)), pin!(end.comes())).await;
-                    checkpoints.ask();
+                    select(pin!(sleep(RETRY)), pin!(end.wait_stopped())).await;
+                    checkpoints.request();
                 }
                 Err(CheckpointError::Ended(failure)) => {
                     resources.fail(failure);
@@ -70,14 +70,14 @@ impl Checkpointer {
             let turn = resources.checkpoints.turn().await;
             let written = self.write(Scope::Everything).await;
             if written.is_ok() {
-                resources.checkpoints.none_may_follow();
+                resources.checkpoints.mark_last_written();
             }
             drop(turn);
             match written {
                 Ok(()) => return Ok(()),
                 Err(CheckpointError::NoSpace { path, source }) => {
-                    resources.disk_room.hurry();
-                    if resources.end.is_out_of_patience() {
+                    resources.disk_space.expedite_deletions();
+                    if resources.end.close_timed_out() {
                         self.give_up(&path, &source).await;
                     } else {
                         sleep(LAST_RETRY).await;
@@ -93,7 +93,7 @@ impl Checkpointer {
         let resources = &self.resources;
         // Groups that are already placed need no more space. No caller is left to handle a failure.
         let _ended = resources.commits.flush_placed().await;
-        if resources.end.has_come() {
+        if resources.end.is_stopped() {
             return;
         }
         tracing::warn!(

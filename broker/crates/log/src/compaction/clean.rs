@@ -10,13 +10,13 @@ use futures_util::future::LocalBoxFuture;
 
 use super::Compaction;
 use super::cleaned::Output;
-use super::key_map::KeyMap;
 use super::last_batches::LastBatches;
+use super::offset_map::OffsetMap;
 use super::plan::{ClosedSegment, GroupLimits, groups};
 use super::rewrite::{Outcome, Round};
-use super::scratch::Scratch;
-use super::source::Source;
-use super::stop::Stop;
+use super::scratch::ScratchMemory;
+use super::source::SegmentReader;
+use super::stop::CleanerError;
 use super::swap::swap;
 use crate::canary::{Canary, is_planted};
 use crate::options::CompactionConfig;
@@ -25,7 +25,7 @@ use crate::producers::Run;
 use crate::segments::{FirstCrc, Segment};
 
 /// Bytes of records processed before yielding to the shard's other tasks.
-const TURN_BYTES: usize = 64 << 10;
+const YIELD_BYTES: usize = 64 << 10;
 /// The offset map is not shrunk below this size; compaction waits for the memory instead.
 const SMALLEST_MAP: usize = 256 << 10;
 /// The most source segments merged into one. All are open at the same time.
@@ -41,23 +41,23 @@ pub(super) struct Job<'a> {
     pub(super) closed: Vec<ClosedSegment>,
     pub(super) first_dirty: Offset,
     /// The log's truncation count when the job was planned.
-    pub(super) cuts: u64,
+    pub(super) truncations: u64,
 }
 
 impl<'a> Job<'a> {
     /// Compacts up to where the offset map, built from the first dirty offset, is full.
-    pub(super) fn run(self) -> LocalBoxFuture<'a, Result<(), Stop>> {
+    pub(super) fn run(self) -> LocalBoxFuture<'a, Result<(), CleanerError>> {
         Box::pin(self.run_unboxed())
     }
 
-    async fn run_unboxed(self) -> Result<(), Stop> {
+    async fn run_unboxed(self) -> Result<(), CleanerError> {
         let end = self.closed.last().map_or(self.first_dirty, |last| last.end);
         let (map, _charge) = self.take_map(end).await?;
         let now = Timestamp::new(unix_millis());
         let (last_batches, retention) = (self.last_batches(end), self.config.delete_retention);
         let mut round = Round::new(map, last_batches, self.first_dirty, now, retention);
-        let mut turn = Turn::default();
-        let mut scratch = Scratch::take(&self.compaction.resources.memory).await?;
+        let mut turn = YieldBudget::default();
+        let mut scratch = ScratchMemory::take(&self.compaction.resources.memory).await?;
         self.note_keys(&mut round, end, &mut scratch, &mut turn)
             .await?;
         let fill = round.map().fill_percent();
@@ -95,9 +95,13 @@ impl<'a> Job<'a> {
 
     /// Gives the round the aborted transactions that overlap a segment. Their markers may be in any
     /// later segment, including the active one.
-    async fn find_aborted(&self, round: &mut Round, closed: &ClosedSegment) -> Result<(), Stop> {
+    async fn find_aborted(
+        &self,
+        round: &mut Round,
+        closed: &ClosedSegment,
+    ) -> Result<(), CleanerError> {
         let aborted = self.log.aborted_within(closed.base, closed.end).await;
-        let aborted = aborted.map_err(Stop::no_list)?;
+        let aborted = aborted.map_err(CleanerError::from_txn_index_error)?;
         let aborted = aborted.iter();
         round.expect_aborted(aborted.map(|it| (it.producer_id, it.first_offset..=it.last_offset)));
         Ok(())
@@ -106,29 +110,33 @@ impl<'a> Job<'a> {
     /// Aborts the round if the clean section holds a transaction that an earlier compaction
     /// skipped: its superseded records would outlive their tombstones. The next round treats the
     /// whole log as dirty.
-    async fn check_clean_part(&self, round: &Round, batch: &BatchView<'_>) -> Result<(), Stop> {
+    async fn check_clean_part(
+        &self,
+        round: &Round,
+        batch: &BatchView<'_>,
+    ) -> Result<(), CleanerError> {
         let is_first = batch.is_transactional() && !round.met_transactions();
         if !is_first || batch.base_offset() >= self.first_dirty {
             return Ok(());
         }
         let (storage, folder) = (&self.compaction.resources.storage, self.log.folder());
-        let _nobody_cuts = self.log.rearranging.acquire(1).await;
+        let _no_truncation = self.log.segments_lock.acquire(1).await;
         if !first_dirty::leaves_transactions_out(storage, folder).await {
             return Ok(());
         }
         let forgotten = first_dirty::forget(storage, folder).await;
-        forgotten.map_err(|error| Stop::failed("remove", folder, &error))?;
+        forgotten.map_err(|error| CleanerError::failed("remove", folder, &error))?;
         self.log.compaction.set_first_dirty(Offset::ZERO);
-        Err(Stop::Ended)
+        Err(CleanerError::Ended)
     }
 
     /// Allocates an offset map for all dirty offsets, limited by the configuration and by free
     /// memory.
-    async fn take_map(&self, end: Offset) -> Result<(KeyMap, Charge), Stop> {
+    async fn take_map(&self, end: Offset) -> Result<(OffsetMap, Charge), CleanerError> {
         let memory = &self.compaction.resources.memory;
         let options = &self.compaction.resources.options.compaction;
         let offsets = u64::try_from(end.distance_from(self.first_dirty)).unwrap_or(0);
-        let wanted = KeyMap::bytes_for(offsets, options.map_load_factor);
+        let wanted = OffsetMap::bytes_for(offsets, options.map_load_factor);
         let allowed = options.map_bytes.min(memory.compaction.budget() / 4);
         let mut bytes = usize::try_from(wanted).unwrap_or(usize::MAX).min(allowed);
         // Prefer a smaller map to waiting for memory: it only costs more rounds.
@@ -138,12 +146,12 @@ impl<'a> Job<'a> {
                 Err(_) if bytes > SMALLEST_MAP => bytes /= 2,
                 Err(_) => {
                     let charge = memory.charge_compaction(bytes).await;
-                    break charge.ok_or(Stop::Ended)?;
+                    break charge.ok_or(CleanerError::Ended)?;
                 }
             }
         };
         let key = self.compaction.key;
-        Ok((KeyMap::new(bytes, options.map_load_factor, key), charge))
+        Ok((OffsetMap::new(bytes, options.map_load_factor, key), charge))
     }
 
     /// The first pass: the newest offset of every key in the dirty section.
@@ -151,9 +159,9 @@ impl<'a> Job<'a> {
         &self,
         round: &mut Round,
         end: Offset,
-        scratch: &mut Scratch<'_>,
-        turn: &mut Turn,
-    ) -> Result<(), Stop> {
+        scratch: &mut ScratchMemory<'_>,
+        turn: &mut YieldBudget,
+    ) -> Result<(), CleanerError> {
         for (segment, closed) in self.segments.iter().zip(&self.closed) {
             if closed.end <= self.first_dirty {
                 continue;
@@ -161,7 +169,7 @@ impl<'a> Job<'a> {
             self.find_aborted(round, closed).await?;
             // Read from the start: a corrupt index could hide keys, which would then outlive their
             // tombstones.
-            let mut source = Source::open(self.compaction, segment).await?;
+            let mut source = SegmentReader::open(self.compaction, segment).await?;
             let mut follows = closed.base;
             while let Some(run) = source.next().await? {
                 let mut rest = &run.bytes[..];
@@ -171,14 +179,16 @@ impl<'a> Job<'a> {
                     let noted = scratch
                         .with(round, &batch, |round, limit| round.note(&batch, limit))
                         .await?
-                        .map_err(|error| Stop::uncleanable(segment.path(), position, error))?;
+                        .map_err(|error| {
+                            CleanerError::uncleanable(segment.path(), position, error)
+                        })?;
                     if !noted {
                         return Ok(());
                     }
                     rest = after;
                     turn.took(batch.size_in_bytes()).await;
                 }
-                scratch.settle(round);
+                scratch.shrink_to_default(round);
                 self.step(run.bytes.len()).await?;
             }
             self.check_end(segment, follows, closed.end)?;
@@ -192,9 +202,9 @@ impl<'a> Job<'a> {
         &self,
         round: &mut Round,
         group: Range<usize>,
-        scratch: &mut Scratch<'_>,
-        turn: &mut Turn,
-    ) -> Result<(), Stop> {
+        scratch: &mut ScratchMemory<'_>,
+        turn: &mut YieldBudget,
+    ) -> Result<(), CleanerError> {
         let sources = &self.segments[group.clone()];
         if sources.iter().all(|source| source.size() == 0) {
             return Ok(());
@@ -206,11 +216,13 @@ impl<'a> Job<'a> {
             self.fill(round, group, &mut output, scratch, turn).await?;
             if let Some(crc) = output.first_crc() {
                 self.compaction
-                    .announce_first_crc(self.log, &sources[0], crc)
+                    .persist_first_crc(self.log, &sources[0], crc)
                     .await?;
             }
             let dropped = round.dropped_tombstones_end();
-            self.compaction.announce_dropped(self.log, dropped).await?;
+            self.compaction
+                .persist_dropped_tombstones(self.log, dropped)
+                .await?;
             output.finish().await
         };
         match finished.await {
@@ -230,9 +242,9 @@ impl<'a> Job<'a> {
         round: &mut Round,
         group: Range<usize>,
         output: &mut Output<'_>,
-        scratch: &mut Scratch<'_>,
-        turn: &mut Turn,
-    ) -> Result<(), Stop> {
+        scratch: &mut ScratchMemory<'_>,
+        turn: &mut YieldBudget,
+    ) -> Result<(), CleanerError> {
         let (sources, closed) = (&self.segments[group.clone()], &self.closed[group]);
         // An imported log may have empty segments at the end of the group.
         let last = sources.iter().rposition(|source| source.size() > 0);
@@ -242,7 +254,7 @@ impl<'a> Job<'a> {
         let mut out = Vec::new();
         for (n, segment) in sources.iter().enumerate() {
             self.find_aborted(round, &closed[n]).await?;
-            let mut source = Source::open(self.compaction, segment).await?;
+            let mut source = SegmentReader::open(self.compaction, segment).await?;
             let mut follows = closed[n].base;
             while let Some(run) = source.next().await? {
                 let mut rest = &run.bytes[..];
@@ -259,7 +271,9 @@ impl<'a> Job<'a> {
                             round.rewrite(&batch, is_boundary, limit, &mut out)
                         })
                         .await?
-                        .map_err(|error| Stop::uncleanable(segment.path(), position, error))?;
+                        .map_err(|error| {
+                            CleanerError::uncleanable(segment.path(), position, error)
+                        })?;
                     match outcome {
                         Outcome::Unchanged => output.push(&batch).await?,
                         Outcome::Gone => output.begin().await?,
@@ -273,7 +287,7 @@ impl<'a> Job<'a> {
                     rest = after;
                     turn.took(batch.size_in_bytes()).await;
                 }
-                if scratch.settle(round) {
+                if scratch.shrink_to_default(round) {
                     out = Vec::new();
                 }
                 self.step(run.bytes.len()).await?;
@@ -291,8 +305,8 @@ impl<'a> Job<'a> {
         position: u64,
         bytes: &'b [u8],
         follows: &mut Offset,
-    ) -> Result<(BatchView<'b>, &'b [u8]), Stop> {
-        let damaged = |reason: String| Stop::damaged(segment.path(), position, reason);
+    ) -> Result<(BatchView<'b>, &'b [u8]), CleanerError> {
+        let damaged = |reason: String| CleanerError::damaged(segment.path(), position, reason);
         let read = BatchView::parse(bytes).and_then(|read| read.0.verify_crc().map(|()| read));
         let (batch, rest) = read.map_err(|error| damaged(error.to_string()))?;
         let checked = self.log.state().check_header(batch.header(), *follows);
@@ -311,45 +325,50 @@ impl<'a> Job<'a> {
 
     /// Checks that a segment ending at offset `end` may be followed by the one at `next`. Merging
     /// them would hide missing offsets.
-    fn check_end(&self, segment: &Segment, end: Offset, next: Offset) -> Result<(), Stop> {
+    fn check_end(&self, segment: &Segment, end: Offset, next: Offset) -> Result<(), CleanerError> {
         let checked = match end > next {
             true => Err(format!("it ends at offset {end}, within the next segment")),
             false => self.log.state().check_gap_before_segment(end, next),
         };
-        checked.map_err(|reason| Stop::damaged(segment.path(), segment.size(), reason))
+        checked.map_err(|reason| CleanerError::damaged(segment.path(), segment.size(), reason))
     }
 
-    fn not_a_batch(&self, segment: &Segment, position: u64, error: &dyn std::error::Error) -> Stop {
+    fn not_a_batch(
+        &self,
+        segment: &Segment,
+        position: u64,
+        error: &dyn std::error::Error,
+    ) -> CleanerError {
         let reason = format!("the filtered batch is invalid: {error}");
-        Stop::uncleanable(segment.path(), position, reason)
+        CleanerError::uncleanable(segment.path(), position, reason)
     }
 
     /// Accounts for bytes read and throttles. Fails if the compaction must be aborted.
-    async fn step(&self, bytes: usize) -> Result<(), Stop> {
+    async fn step(&self, bytes: usize) -> Result<(), CleanerError> {
         let compaction = self.compaction;
         let resources = &compaction.resources;
         resources.count(|stats| stats.compaction_read_bytes += bytes as u64);
         let is_over = || {
             compaction.is_over(self.log)
-                || self.log.state().cuts() != self.cuts
+                || self.log.state().truncations() != self.truncations
                 || (resources.memory).blocks_a_waiter(resources.memory.compaction.in_share())
         };
         compaction.spend(bytes as u64, is_over).await;
         match is_over() {
-            true => Err(Stop::Ended),
+            true => Err(CleanerError::Ended),
             false => Ok(()),
         }
     }
 
-    async fn remember(&self, round: &Round) -> Result<(), Stop> {
+    async fn remember(&self, round: &Round) -> Result<(), CleanerError> {
         let (storage, folder) = (&self.compaction.resources.storage, self.log.folder());
         let end = round.end();
-        let _nobody_cuts = self.log.rearranging.acquire(1).await;
-        if self.log.state().cuts() != self.cuts {
-            return Err(Stop::Ended);
+        let _no_truncation = self.log.segments_lock.acquire(1).await;
+        if self.log.state().truncations() != self.truncations {
+            return Err(CleanerError::Ended);
         }
         let written = first_dirty::write(storage, folder, end, round.met_transactions()).await;
-        written.map_err(|error| Stop::failed("write", folder, &error))?;
+        written.map_err(|error| CleanerError::failed("write", folder, &error))?;
         self.log.compaction.set_first_dirty(end);
         Ok(())
     }
@@ -357,14 +376,14 @@ impl<'a> Job<'a> {
 
 /// Yields to other tasks after every `YIELD_BYTES`.
 #[derive(Default)]
-struct Turn {
+struct YieldBudget {
     bytes: usize,
 }
 
-impl Turn {
+impl YieldBudget {
     async fn took(&mut self, bytes: usize) {
         self.bytes += bytes;
-        if self.bytes >= TURN_BYTES {
+        if self.bytes >= YIELD_BYTES {
             self.bytes = 0;
             yield_now().await;
         }

@@ -10,11 +10,11 @@ use corelog_protocol::record::BatchView;
 use corelog_runtime::{AlignedBuffer, BLOCK, File, OpenMode, Storage, Task, spawn};
 
 use super::Compaction;
-use super::source::Source;
-use super::stop::Stop;
+use super::source::SegmentReader;
+use super::stop::CleanerError;
 use crate::canary::{Canary, is_planted};
 use crate::partition::PartitionLog;
-use crate::segments::{Checksums, LARGEST_SEGMENT, Segment, SegmentIndex, base_offset_of};
+use crate::segments::{Checksums, MAX_SEGMENT_BYTES, Segment, SegmentIndex, base_offset_of};
 
 /// Space is preallocated in steps, because a write that extends a file costs three times as much.
 const ALLOCATION_STEP: u64 = 16 << 20;
@@ -71,7 +71,7 @@ impl<'a> Output<'a> {
 
     /// Creates the file at the first difference, and copies the unchanged prefix of the first
     /// source.
-    pub(super) async fn begin(&mut self) -> Result<(), Stop> {
+    pub(super) async fn begin(&mut self) -> Result<(), CleanerError> {
         if self.file.is_some() {
             return Ok(());
         }
@@ -82,15 +82,15 @@ impl<'a> Output<'a> {
         copied
     }
 
-    async fn copy_prefix(&self, writer: &mut Writer<'a>) -> Result<(), Stop> {
-        let mut source = Source::open(self.compaction, self.first).await?;
+    async fn copy_prefix(&self, writer: &mut Writer<'a>) -> Result<(), CleanerError> {
+        let mut source = SegmentReader::open(self.compaction, self.first).await?;
         let mut left = self.position;
         while left > 0 {
             let Some(run) = source.next().await? else {
                 break;
             };
             if self.compaction.is_over(self.log) {
-                return Err(Stop::Ended);
+                return Err(CleanerError::Ended);
             }
             let length = left.min(run.bytes.len() as u64);
             let bytes = &run.bytes[..usize::try_from(length).expect("part of a buffer")];
@@ -101,11 +101,15 @@ impl<'a> Output<'a> {
     }
 
     /// Appends a retained batch.
-    pub(super) async fn push(&mut self, batch: &BatchView<'_>) -> Result<(), Stop> {
+    pub(super) async fn push(&mut self, batch: &BatchView<'_>) -> Result<(), CleanerError> {
         let size = batch.size_in_bytes();
-        if self.position + size as u64 > LARGEST_SEGMENT {
+        if self.position + size as u64 > MAX_SEGMENT_BYTES {
             let reason = "the cleaned data does not fit a segment";
-            return Err(Stop::uncleanable(self.first.path(), self.position, reason));
+            return Err(CleanerError::uncleanable(
+                self.first.path(),
+                self.position,
+                reason,
+            ));
         }
         let max_timestamp = batch.max_timestamp().get();
         self.index
@@ -125,7 +129,7 @@ impl<'a> Output<'a> {
     }
 
     /// Completes the file. Returns `None` if the source is unchanged.
-    pub(super) async fn finish(&mut self) -> Result<Option<Cleaned>, Stop> {
+    pub(super) async fn finish(&mut self) -> Result<Option<Cleaned>, CleanerError> {
         let Some(file) = &mut self.file else {
             return Ok(None);
         };
@@ -141,7 +145,7 @@ impl<'a> Output<'a> {
     }
 
     /// Removes the partial output and returns the error to report.
-    pub(super) async fn abandon(mut self, stop: Stop) -> Stop {
+    pub(super) async fn abandon(mut self, stop: CleanerError) -> CleanerError {
         let Some(file) = self.file.take() else {
             return stop;
         };
@@ -154,13 +158,13 @@ impl<'a> Output<'a> {
 ///
 /// If removal fails, the log becomes uncleanable: startup discards a `.swap` file as incomplete
 /// while a `.cleaned` file with a lower offset exists.
-pub(super) async fn remove(storage: &Storage, path: &Path, stop: Stop) -> Stop {
+pub(super) async fn remove(storage: &Storage, path: &Path, stop: CleanerError) -> CleanerError {
     match storage.remove_file(path).await {
         Ok(()) => stop,
         Err(error) if error.kind() == io::ErrorKind::NotFound => stop,
         Err(error) => {
             let reason = format!("cannot remove an abandoned file: {error}");
-            Stop::uncleanable(path, 0, reason)
+            CleanerError::uncleanable(path, 0, reason)
         }
     }
 }
@@ -194,14 +198,14 @@ impl<'a> Writer<'a> {
         log: &'a PartitionLog,
         path: PathBuf,
         largest: u64,
-    ) -> Result<Writer<'a>, Stop> {
+    ) -> Result<Writer<'a>, CleanerError> {
         let buffer = memory(compaction, compaction.step_bytes()).await?;
         let opened = compaction
             .resources
             .storage
             .open(&path, OpenMode::CreateOrOpen)
             .await;
-        let file = opened.map_err(|error| Stop::failed("create", &path, &error))?;
+        let file = opened.map_err(|error| CleanerError::failed("create", &path, &error))?;
         Ok(Writer {
             compaction,
             log,
@@ -217,7 +221,7 @@ impl<'a> Writer<'a> {
         })
     }
 
-    async fn write(&mut self, bytes: &[u8]) -> Result<(), Stop> {
+    async fn write(&mut self, bytes: &[u8]) -> Result<(), CleanerError> {
         let mut rest = bytes;
         while !rest.is_empty() {
             let room = (self.buffer.len() - self.gathered).min(rest.len());
@@ -233,7 +237,7 @@ impl<'a> Writer<'a> {
     }
 
     /// Waits for the previous write, then submits the buffered bytes.
-    async fn start_write(&mut self) -> Result<(), Stop> {
+    async fn start_write(&mut self) -> Result<(), CleanerError> {
         self.end_write().await?;
         let end = self.position + self.buffer.len() as u64;
         if end > self.allocated {
@@ -244,7 +248,7 @@ impl<'a> Writer<'a> {
                 .file
                 .allocate(self.allocated, target - self.allocated)
                 .await;
-            asked.map_err(|error| Stop::failed("allocation", &self.path, &error))?;
+            asked.map_err(|error| CleanerError::failed("allocation", &self.path, &error))?;
             self.allocated = target;
         }
         let next = self.next_buffer().await?;
@@ -257,7 +261,7 @@ impl<'a> Writer<'a> {
     }
 
     /// The buffer to fill while the other one is written.
-    async fn next_buffer(&mut self) -> Result<AlignedBuffer, Stop> {
+    async fn next_buffer(&mut self) -> Result<AlignedBuffer, CleanerError> {
         let bytes = self.compaction.step_bytes();
         match self.spare.take() {
             Some(spare) if spare.len() == bytes => Ok(spare),
@@ -268,14 +272,14 @@ impl<'a> Writer<'a> {
         }
     }
 
-    async fn end_write(&mut self) -> Result<(), Stop> {
+    async fn end_write(&mut self) -> Result<(), CleanerError> {
         let Some(writing) = self.writing.take() else {
             return Ok(());
         };
         let (written, buffer) = writing.await;
         let bytes = buffer.len() as u64;
         self.spare = Some(buffer);
-        written.map_err(|error| Stop::failed("write", &self.path, &error))?;
+        written.map_err(|error| CleanerError::failed("write", &self.path, &error))?;
         let resources = &self.compaction.resources;
         resources.count(|stats| stats.compaction_written_bytes += bytes);
         let is_over = || self.compaction.is_over(self.log);
@@ -284,7 +288,7 @@ impl<'a> Writer<'a> {
     }
 
     /// Writes the remainder, truncates the file to `size` and fsyncs it.
-    async fn finish(&mut self, size: u64) -> Result<(), Stop> {
+    async fn finish(&mut self, size: u64) -> Result<(), CleanerError> {
         assert_eq!(self.position + self.gathered as u64, size);
         if self.gathered > 0 {
             let padded = self.gathered.next_multiple_of(BLOCK);
@@ -294,10 +298,10 @@ impl<'a> Writer<'a> {
         }
         self.end_write().await?;
         let cut = self.file.truncate(size).await;
-        cut.map_err(|error| Stop::failed("truncate", &self.path, &error))?;
+        cut.map_err(|error| CleanerError::failed("truncate", &self.path, &error))?;
         if !is_planted(Canary::SourcesRemovedBeforeSwap) {
             let synced = self.file.sync_data().await;
-            synced.map_err(|error| Stop::failed("sync", &self.path, &error))?;
+            synced.map_err(|error| CleanerError::failed("sync", &self.path, &error))?;
         }
         Ok(())
     }
@@ -317,10 +321,12 @@ impl<'a> Writer<'a> {
     }
 }
 
-async fn memory(compaction: &Compaction, bytes: usize) -> Result<AlignedBuffer, Stop> {
+async fn memory(compaction: &Compaction, bytes: usize) -> Result<AlignedBuffer, CleanerError> {
     let memory = &compaction.resources.memory;
     let charge = memory.charge_compaction(bytes).await;
-    Ok(memory.compaction.aligned_from(charge.ok_or(Stop::Ended)?))
+    Ok(memory
+        .compaction
+        .aligned_from(charge.ok_or(CleanerError::Ended)?))
 }
 
 /// The base offset in a name such as `00000000000000000042.log.swap`.

@@ -21,15 +21,15 @@
 mod clean;
 mod cleaned;
 mod key_hash;
-mod key_map;
 mod last_batches;
-mod pace;
+mod offset_map;
 mod plan;
 mod rewrite;
 mod scratch;
 mod source;
 mod stop;
 mod swap;
+mod throttler;
 mod transactions;
 mod write_ahead;
 
@@ -48,10 +48,10 @@ use super::resources::Resources;
 use super::segments::{Segment, Segments};
 use clean::Job;
 use key_hash::HashKey;
-pub use pace::Pace;
 use plan::{ClosedSegment, Dirtiness, is_too_young};
-use stop::Stop;
+use stop::CleanerError;
 pub(crate) use swap::finish_interrupted;
+pub use throttler::Throttler;
 
 /// A shard's log cleaner.
 pub(crate) struct Compaction {
@@ -64,7 +64,7 @@ pub(crate) struct Compaction {
     stopped: Cell<bool>,
     /// The hash key of the offset maps.
     key: HashKey,
-    pace: Pace,
+    throttler: Throttler,
     map_fill_percent: Cell<u64>,
     dirtiest_percent: Cell<u64>,
 }
@@ -82,7 +82,7 @@ impl Compaction {
             only_one: Semaphore::new(1),
             stopped: Cell::new(false),
             key: HashKey(random_u64(), random_u64()),
-            pace: Pace::new(resources.options.compaction.bytes_per_second),
+            throttler: Throttler::new(resources.options.compaction.bytes_per_second),
             map_fill_percent: Cell::new(0),
             dirtiest_percent: Cell::new(0),
         }
@@ -117,12 +117,12 @@ impl Compaction {
 
     /// Bytes of the next read or write.
     fn step_bytes(&self) -> usize {
-        self.pace.step(self.io_bytes(), self.appended())
+        self.throttler.step(self.io_bytes(), self.appended())
     }
 
     /// Throttles after `bytes` of I/O. Returns early once `is_over` is true.
     async fn spend(&self, bytes: u64, is_over: impl Fn() -> bool) {
-        self.pace.spend(bytes, self.appended(), is_over).await;
+        self.throttler.spend(bytes, self.appended(), is_over).await;
     }
 
     /// Bytes appended to the logs of the shard since its start.
@@ -134,7 +134,7 @@ impl Compaction {
     /// Whether the compaction of `log` must be aborted.
     fn is_over(&self, log: &PartitionLog) -> bool {
         let end = &self.resources.end;
-        self.stopped.get() || end.is_closing() || end.has_come() || log.state().is_deleted()
+        self.stopped.get() || end.is_closing() || end.is_stopped() || log.state().is_deleted()
     }
 }
 
@@ -145,7 +145,7 @@ struct Candidate {
     segments: Vec<Rc<Segment>>,
     closed: Vec<ClosedSegment>,
     first_dirty: Offset,
-    cuts: u64,
+    truncations: u64,
     dirtiness: Dirtiness,
     /// A checkpoint would make more segments cleanable.
     waits_for_checkpoint: bool,
@@ -166,7 +166,7 @@ impl Compaction {
             return Ok(false);
         }
         self.resources.check()?;
-        let Some(candidate) = self.most_in_need(readable).await else {
+        let Some(candidate) = self.dirtiest_due(readable).await else {
             return Ok(false);
         };
         let log = Rc::clone(&candidate.log);
@@ -182,11 +182,13 @@ impl Compaction {
             segments: candidate.segments,
             closed: candidate.closed,
             first_dirty: candidate.first_dirty,
-            cuts: candidate.cuts,
+            truncations: candidate.truncations,
         };
         let ended = match job.run().await {
             // Bytes read during a truncation are not evidence of corruption.
-            Err(Stop::Damaged(_)) if log.state().cuts() != candidate.cuts => Err(Stop::Ended),
+            Err(CleanerError::Damaged(_)) if log.state().truncations() != candidate.truncations => {
+                Err(CleanerError::Ended)
+            }
             ended => ended,
         };
         let micros = u64::try_from((now() - started).as_micros()).unwrap_or(u64::MAX);
@@ -194,7 +196,7 @@ impl Compaction {
             stats.compaction_micros += micros;
             match ended {
                 Ok(()) => stats.compactions += 1,
-                Err(Stop::Ended) => {}
+                Err(CleanerError::Ended) => {}
                 Err(_) => stats.compaction_failures += 1,
             }
         });
@@ -204,13 +206,13 @@ impl Compaction {
         }
     }
 
-    fn stopped_by(&self, log: &PartitionLog, stop: Stop) -> Result<bool, LogError> {
+    fn stopped_by(&self, log: &PartitionLog, stop: CleanerError) -> Result<bool, LogError> {
         match stop {
-            Stop::Ended => {
+            CleanerError::Ended => {
                 self.resources.check()?;
                 Ok(false)
             }
-            Stop::Uncleanable {
+            CleanerError::Uncleanable {
                 path,
                 position,
                 reason,
@@ -225,24 +227,24 @@ impl Compaction {
                 log.compaction.uncleanable.set(true);
                 Ok(true)
             }
-            Stop::Damaged(error) => {
+            CleanerError::Damaged(error) => {
                 tracing::error!(
                     partition = %log.folder().display(),
                     "a partition cannot be compacted until the broker is restarted: {error}"
                 );
                 log.compaction.uncleanable.set(true);
-                log.note_damage(error.to_string());
+                log.report_corruption(error.to_string());
                 Ok(true)
             }
-            Stop::DiskFull(path) => {
-                self.resources.disk_room.hurry();
+            CleanerError::DiskFull(path) => {
+                self.resources.disk_space.expedite_deletions();
                 tracing::warn!(
                     path = %path.display(),
                     "no space left for a compaction; it is tried again later"
                 );
                 Ok(false)
             }
-            Stop::Failed(failure) => {
+            CleanerError::Failed(failure) => {
                 self.resources.fail(failure.clone());
                 Err(failure.into())
             }
@@ -257,7 +259,7 @@ impl Compaction {
     }
 
     /// The dirtiest of the logs that are due.
-    async fn most_in_need(
+    async fn dirtiest_due(
         &self,
         readable: impl Fn(TopicPartition) -> Option<Offset>,
     ) -> Option<Candidate> {
@@ -284,7 +286,7 @@ impl Compaction {
             let oldest = self.oldest_dirty(&candidate).await;
             if !candidate.dirtiness.is_due(&candidate.config, oldest, now) {
                 if candidate.waits_for_checkpoint {
-                    checkpoints.ask();
+                    checkpoints.request();
                 }
                 continue;
             }
@@ -317,7 +319,7 @@ impl Compaction {
             let (mut segments, mut closed) = (Vec::new(), Vec::new());
             let mut waits_for_checkpoint = false;
             for (&base, segment) in state.segments() {
-                let next = state.segment_behind(base);
+                let next = state.next_segment_base(base);
                 let Some(end) = next.filter(|end| *end <= readable) else {
                     break;
                 };
@@ -340,7 +342,7 @@ impl Compaction {
                 segments,
                 closed,
                 first_dirty,
-                cuts: state.cuts(),
+                truncations: state.truncations(),
                 waits_for_checkpoint,
             }
         };

@@ -23,8 +23,8 @@ use std::time::Duration;
 use corelog_protocol::record::{BatchView, EndMarker, Filter, FilterError, Record, empty_batch};
 use corelog_protocol::{Offset, ProducerId, Timestamp};
 
-use super::key_map::KeyMap;
 use super::last_batches::LastBatches;
+use super::offset_map::OffsetMap;
 use super::transactions::Transactions;
 use crate::canary::{Canary, is_planted};
 
@@ -41,7 +41,7 @@ pub(super) enum Outcome {
 
 /// One compaction of one log.
 pub(super) struct Round {
-    map: KeyMap,
+    map: OffsetMap,
     first_dirty: Offset,
     /// The map covers the dirty section below this offset.
     end: Offset,
@@ -56,7 +56,7 @@ pub(super) struct Round {
 
 impl Round {
     pub(super) fn new(
-        map: KeyMap,
+        map: OffsetMap,
         last_batches: LastBatches,
         first_dirty: Offset,
         now: Timestamp,
@@ -76,7 +76,7 @@ impl Round {
         }
     }
 
-    pub(super) fn map(&self) -> &KeyMap {
+    pub(super) fn map(&self) -> &OffsetMap {
         &self.map
     }
 

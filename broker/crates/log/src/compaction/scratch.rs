@@ -7,7 +7,7 @@ use corelog_protocol::record::{BatchView, CompressionError, FilterError, ReadBat
 use corelog_runtime::Charge;
 
 use super::rewrite::Round;
-use super::stop::Stop;
+use super::stop::CleanerError;
 use crate::resources::Memory;
 
 /// The limit for a decompressed batch, further capped at an eighth of the memory budget. A larger
@@ -19,16 +19,16 @@ const KEPT: usize = 1 << 20;
 const GROWTH: usize = 4;
 
 /// Memory for a decompressed batch and its filtered copy.
-pub(super) struct Scratch<'a> {
+pub(super) struct ScratchMemory<'a> {
     memory: &'a Memory,
     /// The current decompression limit. Twice as much is charged.
     allowed: usize,
     charge: Option<Charge>,
 }
 
-impl<'a> Scratch<'a> {
-    pub(super) async fn take(memory: &'a Memory) -> Result<Scratch<'a>, Stop> {
-        let mut scratch = Scratch {
+impl<'a> ScratchMemory<'a> {
+    pub(super) async fn take(memory: &'a Memory) -> Result<ScratchMemory<'a>, CleanerError> {
+        let mut scratch = ScratchMemory {
             memory,
             allowed: 0,
             charge: None,
@@ -44,7 +44,7 @@ impl<'a> Scratch<'a> {
         round: &mut Round,
         batch: &BatchView<'_>,
         mut run: impl FnMut(&mut Round, usize) -> Result<T, FilterError>,
-    ) -> Result<Result<T, FilterError>, Stop> {
+    ) -> Result<Result<T, FilterError>, CleanerError> {
         let largest = largest(self.memory);
         let at_least = batch.size_in_bytes().min(largest);
         if at_least > self.allowed {
@@ -64,7 +64,7 @@ impl<'a> Scratch<'a> {
     }
 
     /// Releases the extra memory that a large batch needed. Returns whether there was any.
-    pub(super) fn settle(&mut self, round: &mut Round) -> bool {
+    pub(super) fn shrink_to_default(&mut self, round: &mut Round) -> bool {
         if self.allowed <= KEPT {
             return false;
         }
@@ -77,10 +77,10 @@ impl<'a> Scratch<'a> {
     }
 
     /// Releases the current charge first: waiting for memory while holding it could deadlock.
-    async fn grow(&mut self, allowed: usize) -> Result<(), Stop> {
+    async fn grow(&mut self, allowed: usize) -> Result<(), CleanerError> {
         self.charge = None;
         let charge = self.memory.charge_compaction(2 * allowed).await;
-        self.charge = Some(charge.ok_or(Stop::Ended)?);
+        self.charge = Some(charge.ok_or(CleanerError::Ended)?);
         self.allowed = allowed;
         Ok(())
     }

@@ -4,20 +4,20 @@ use corelog_protocol::record::{BATCH_HEADER_BYTES, BATCH_PREFIX_BYTES};
 use corelog_runtime::{Charge, ReadBuffer, Task, is_media_error, spawn};
 
 use super::Compaction;
-use super::stop::Stop;
-use crate::segments::{FileInUse, Segment};
+use super::stop::CleanerError;
+use crate::segments::{FileGuard, Segment};
 
 /// Consecutive whole batches.
-pub(super) struct Run {
+pub(super) struct BatchChunk {
     pub(super) position: u64,
     pub(super) bytes: ReadBuffer,
 }
 
 /// Reads the batches of one segment.
-pub(super) struct Source<'a> {
+pub(super) struct SegmentReader<'a> {
     compaction: &'a Compaction,
     segment: &'a Segment,
-    file: FileInUse,
+    file: FileGuard,
     position: u64,
     /// The read-ahead in flight, and its length.
     ahead: Option<(Task<std::io::Result<ReadBuffer>>, usize)>,
@@ -27,20 +27,20 @@ pub(super) struct Source<'a> {
     large: Option<Charge>,
 }
 
-impl<'a> Source<'a> {
+impl<'a> SegmentReader<'a> {
     pub(super) async fn open(
         compaction: &'a Compaction,
         segment: &'a Segment,
-    ) -> Result<Source<'a>, Stop> {
+    ) -> Result<SegmentReader<'a>, CleanerError> {
         let resources = &compaction.resources;
         let charge = resources
             .memory
             .charge_compaction(2 * compaction.io_bytes())
             .await
-            .ok_or(Stop::Ended)?;
+            .ok_or(CleanerError::Ended)?;
         let file = segment.file(&resources.storage).await;
-        let file = file.map_err(|error| Stop::not_opened(segment, &error))?;
-        Ok(Source {
+        let file = file.map_err(|error| CleanerError::not_opened(segment, &error))?;
+        Ok(SegmentReader {
             compaction,
             segment,
             file,
@@ -52,7 +52,7 @@ impl<'a> Source<'a> {
     }
 
     /// The next batches; `None` at the end of the segment.
-    pub(super) async fn next(&mut self) -> Result<Option<Run>, Stop> {
+    pub(super) async fn next(&mut self) -> Result<Option<BatchChunk>, CleanerError> {
         self.large = None;
         let position = self.position;
         let left = self.segment.size() - position;
@@ -72,13 +72,13 @@ impl<'a> Source<'a> {
             whole = self.first_size(&buffer, left)?;
             let memory = &self.compaction.resources.memory;
             let charge = memory.charge_compaction(whole).await;
-            self.large = Some(charge.ok_or(Stop::Ended)?);
+            self.large = Some(charge.ok_or(CleanerError::Ended)?);
             let read = self.file.read_at(position, whole).await;
             buffer = self.check(read, whole)?;
         }
         self.position += whole as u64;
         self.read_ahead(left - whole as u64);
-        Ok(Some(Run {
+        Ok(Some(BatchChunk {
             position,
             bytes: buffer.slice(0..whole),
         }))
@@ -88,7 +88,7 @@ impl<'a> Source<'a> {
         &self,
         read: std::io::Result<ReadBuffer>,
         expected: usize,
-    ) -> Result<ReadBuffer, Stop> {
+    ) -> Result<ReadBuffer, CleanerError> {
         let buffer = read.map_err(|error| match is_media_error(&error) {
             true => self.damaged(error),
             false => self.uncleanable(error),
@@ -100,7 +100,7 @@ impl<'a> Source<'a> {
     }
 
     /// The size of a batch that does not fit one read.
-    fn first_size(&self, buffer: &[u8], left: u64) -> Result<usize, Stop> {
+    fn first_size(&self, buffer: &[u8], left: u64) -> Result<usize, CleanerError> {
         let size = batch_size(buffer).ok_or_else(|| self.damaged("not a record batch"))?;
         if size as u64 > left {
             return Err(self.damaged("a batch runs beyond the end of the segment"));
@@ -131,12 +131,12 @@ impl<'a> Source<'a> {
             .min(usize::try_from(left).unwrap_or(usize::MAX))
     }
 
-    fn damaged(&self, reason: impl ToString) -> Stop {
-        Stop::damaged(self.segment.path(), self.position, reason)
+    fn damaged(&self, reason: impl ToString) -> CleanerError {
+        CleanerError::damaged(self.segment.path(), self.position, reason)
     }
 
-    fn uncleanable(&self, reason: impl ToString) -> Stop {
-        Stop::uncleanable(self.segment.path(), self.position, reason)
+    fn uncleanable(&self, reason: impl ToString) -> CleanerError {
+        CleanerError::uncleanable(self.segment.path(), self.position, reason)
     }
 }
 

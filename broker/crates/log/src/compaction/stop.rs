@@ -7,7 +7,7 @@ use crate::segments::Segment;
 use crate::{LogFailure, ReadError};
 
 #[derive(Debug)]
-pub(super) enum Stop {
+pub(super) enum CleanerError {
     /// The shard is shutting down, the log directory has failed, or the log was deleted or
     /// truncated.
     Ended,
@@ -25,17 +25,17 @@ pub(super) enum Stop {
     Failed(LogFailure),
 }
 
-impl Stop {
-    pub(super) fn uncleanable(path: &Path, position: u64, reason: impl ToString) -> Stop {
-        Stop::Uncleanable {
+impl CleanerError {
+    pub(super) fn uncleanable(path: &Path, position: u64, reason: impl ToString) -> CleanerError {
+        CleanerError::Uncleanable {
             path: path.to_owned(),
             position,
             reason: reason.to_string(),
         }
     }
 
-    pub(super) fn damaged(path: &Path, position: u64, reason: impl ToString) -> Stop {
-        Stop::Damaged(ReadError::Corrupt {
+    pub(super) fn damaged(path: &Path, position: u64, reason: impl ToString) -> CleanerError {
+        CleanerError::Damaged(ReadError::Corrupt {
             path: path.to_owned(),
             position,
             reason: reason.to_string(),
@@ -44,43 +44,43 @@ impl Stop {
 
     /// Classifies a failure to open a segment. It is harmless if the segment was retired
     /// concurrently.
-    pub(super) fn not_opened(segment: &Segment, error: &io::Error) -> Stop {
+    pub(super) fn not_opened(segment: &Segment, error: &io::Error) -> CleanerError {
         match segment.is_retired() {
-            true => Stop::Ended,
-            false => Stop::uncleanable(segment.path(), 0, error),
+            true => CleanerError::Ended,
+            false => CleanerError::uncleanable(segment.path(), 0, error),
         }
     }
 
     /// Classifies a failure to rebuild a transaction index. Without the index, aborted records
     /// would be treated as committed.
-    pub(super) fn no_list(error: ReadError) -> Stop {
+    pub(super) fn from_txn_index_error(error: ReadError) -> CleanerError {
         let needed = "cannot rebuild the transaction index";
         match error {
             // The log start offset advanced concurrently.
-            ReadError::OutOfRange { .. } => Stop::Ended,
+            ReadError::OutOfRange { .. } => CleanerError::Ended,
             ReadError::Corrupt {
                 path,
                 position,
                 reason,
-            } => Stop::damaged(&path, position, format!("{needed}: {reason}")),
+            } => CleanerError::damaged(&path, position, format!("{needed}: {reason}")),
             ReadError::Io { path, source } => {
-                Stop::uncleanable(&path, 0, format!("{needed}: {source}"))
+                CleanerError::uncleanable(&path, 0, format!("{needed}: {source}"))
             }
         }
     }
 
     /// Classifies the error of an operation that modifies the disk.
-    pub(super) fn failed(operation: &'static str, path: &Path, error: &io::Error) -> Stop {
+    pub(super) fn failed(operation: &'static str, path: &Path, error: &io::Error) -> CleanerError {
         if error.kind() == io::ErrorKind::StorageFull {
-            return Stop::DiskFull(path.to_owned());
+            return CleanerError::DiskFull(path.to_owned());
         }
-        Stop::Failed(LogFailure::new(operation, path, error))
+        CleanerError::Failed(LogFailure::new(operation, path, error))
     }
 }
 
-impl From<LogFailure> for Stop {
+impl From<LogFailure> for CleanerError {
     /// The log directory has already failed and logged the reason.
-    fn from(_: LogFailure) -> Stop {
-        Stop::Ended
+    fn from(_: LogFailure) -> CleanerError {
+        CleanerError::Ended
     }
 }

@@ -26,11 +26,11 @@ use corelog_types::TopicPartition;
 
 use super::Compaction;
 use super::cleaned::{self, Cleaned, base_of};
-use super::stop::Stop;
+use super::stop::CleanerError;
 use crate::canary::{Canary, is_planted};
 use crate::partition::PartitionLog;
 use crate::segments::{
-    COMPANIONS, FirstCrc, Segment, Source, WalkFrom, base_offset_of, log_file_name, walk,
+    FirstCrc, SIDECAR_EXTENSIONS, ScanStart, Segment, Source, base_offset_of, log_file_name, walk,
 };
 use crate::{LogConfig, LogError, LogFailure, transactions};
 
@@ -40,16 +40,16 @@ const CLEANED: &str = ".cleaned";
 const SWAP: &str = ".swap";
 
 /// Sets the log's `swapping` flag and clears it on drop.
-struct Exchanging<'a>(&'a Cell<bool>);
+struct SwapGuard<'a>(&'a Cell<bool>);
 
-impl<'a> Exchanging<'a> {
-    fn begin(flag: &'a Cell<bool>) -> Exchanging<'a> {
+impl<'a> SwapGuard<'a> {
+    fn begin(flag: &'a Cell<bool>) -> SwapGuard<'a> {
         flag.set(true);
-        Exchanging(flag)
+        SwapGuard(flag)
     }
 }
 
-impl Drop for Exchanging<'_> {
+impl Drop for SwapGuard<'_> {
     fn drop(&mut self) {
         self.0.set(false);
     }
@@ -61,33 +61,33 @@ pub(super) async fn swap(
     log: &PartitionLog,
     sources: &[Rc<Segment>],
     cleaned: Cleaned,
-) -> Result<(), Stop> {
+) -> Result<(), CleanerError> {
     let (storage, folder) = (&compaction.resources.storage, log.folder());
     let failed = |operation: &'static str, error: io::Error| {
-        Stop::Failed(LogFailure::new(operation, folder, &error))
+        CleanerError::Failed(LogFailure::new(operation, folder, &error))
     };
     let mut open = Vec::with_capacity(sources.len());
     for source in sources {
         match source.file(storage).await {
             Ok(file) => open.push(file),
             Err(error) => {
-                let stop = Stop::not_opened(source, &error);
+                let stop = CleanerError::not_opened(source, &error);
                 return Err(cleaned::remove(storage, &cleaned.path, stop).await);
             }
         }
     }
-    let _only_one = log.rearranging.acquire(1).await;
+    let _only_one = log.segments_lock.acquire(1).await;
     // Block reads and writes of the sources' transaction indexes until they are replaced.
-    let _lists = log.hold_lists().await;
-    let _exchanging = Exchanging::begin(&log.compaction.exchanging);
+    let _lists = log.lock_txn_indexes().await;
+    let _swapping = SwapGuard::begin(&log.compaction.swapping);
     if !log.state().still_has(sources) {
-        return Err(cleaned::remove(storage, &cleaned.path, Stop::Ended).await);
+        return Err(cleaned::remove(storage, &cleaned.path, CleanerError::Ended).await);
     }
     let first = &sources[0];
     let swap = swap_path(first.path());
     if let Err(error) = storage.rename(&cleaned.path, &swap).await {
         // Nothing was replaced yet, so a full disk only aborts this compaction.
-        let stop = Stop::failed("rename", folder, &error);
+        let stop = CleanerError::failed("rename", folder, &error);
         return Err(cleaned::remove(storage, &cleaned.path, stop).await);
     }
     if !is_planted(Canary::SourcesRemovedBeforeSwap) {
@@ -114,7 +114,7 @@ pub(super) async fn swap(
         }
     }
     match segment.write_indexes(storage).await {
-        Ok(()) => segment.forget_index(),
+        Ok(()) => segment.evict_index(),
         Err(error) => {
             tracing::warn!(path = %segment.path().display(), "index not written: {error}");
         }
@@ -159,8 +159,8 @@ async fn remove_sources(
         if n > 0 {
             storage.remove_if_there(&log).await?;
         }
-        for extension in COMPANIONS {
-            if is_planted(Canary::OldListWithNewSegment) && extension == transactions::EXTENSION {
+        for extension in SIDECAR_EXTENSIONS {
+            if is_planted(Canary::StaleTxnIndexKept) && extension == transactions::EXTENSION {
                 continue;
             }
             storage
@@ -250,7 +250,7 @@ async fn complete(
         rest_at: size.next_multiple_of(BLOCK as u64),
         known: &[],
     };
-    let from = WalkFrom {
+    let from = ScanStart {
         position: 0,
         next_offset: base,
         epoch: None,

@@ -15,13 +15,15 @@ use corelog_types::TopicPartition;
 use super::extent_checksum::extent_checksum;
 use super::format::{EntryHeader, EntryKind};
 use super::forming::{BypassingChunk, FormingGroup, GROUP_BYTES, Member};
-use crate::canary::{Canary, is_planted};
-use crate::partition::{Chunk, LARGE_APPEND, LARGEST_CHUNK, LogState, Mark, PartitionLog};
-use crate::segments::Segment;
 use crate::LogOptions;
+use crate::canary::{Canary, is_planted};
+use crate::partition::{
+    Chunk, JournalPosition, LARGE_APPEND, LogState, MAX_CHUNK_BYTES, PartitionLog,
+};
+use crate::segments::Segment;
 
 /// The bypass threshold grows with the number of queued logs, up to this.
-const BYPASS_IN_A_CROWD: u64 = 1 << 20;
+const CONTENDED_BYPASS_BYTES: u64 = 1 << 20;
 
 /// Adds as much of a log's pending data to `group` as fits. Returns `false` if some remains.
 pub(super) fn take_from(log: &Rc<PartitionLog>, group: &mut FormingGroup) -> bool {
@@ -30,20 +32,20 @@ pub(super) fn take_from(log: &Rc<PartitionLog>, group: &mut FormingGroup) -> boo
     let id = log.id();
     let log_end = state.tail().end();
     let first_bypassing = group.bypassing.len();
-    let bypass_bytes = bypass_bytes(&log.resources.options, group.logs_in_line);
+    let bypass_bytes = bypass_bytes(&log.resources.options, group.queued_logs);
     let mut mark = state.grouped().clone();
     let awaits_flush = log.awaits_flush_from(state, mark.end_offset());
     let mut takes_bytes = false;
     while mark.cursor() < log_end && (!takes_bytes || !group.is_full()) {
-        let share = next_share(state, mark.cursor(), group.room_inline(), bypass_bytes);
-        push_roll(id, &mut mark, &share.segment, group);
-        push_entries(log, state, &mark, &share, group);
-        group.bytes += usize::try_from(share.end - mark.cursor()).expect("bounded by memory");
-        mark.take_up_to(share.end, share.next_offset);
+        let group_slice = next_slice(state, mark.cursor(), group.inline_capacity(), bypass_bytes);
+        push_roll(id, &mut mark, &group_slice.segment, group);
+        push_entries(log, state, &mark, &group_slice, group);
+        group.bytes += usize::try_from(group_slice.end - mark.cursor()).expect("bounded by memory");
+        mark.take_up_to(group_slice.end, group_slice.next_offset);
         takes_bytes = true;
     }
     let takes_all = mark.cursor() == log_end;
-    state.set_in_line(!takes_all);
+    state.set_queued(!takes_all);
     group.is_waited_for |= takes_bytes && awaits_flush;
     group.wants_write |= takes_bytes && state.config().durability == Durability::Written;
     group.wants_flush |= group.is_waited_for;
@@ -61,11 +63,16 @@ pub(super) fn take_from(log: &Rc<PartitionLog>, group: &mut FormingGroup) -> boo
 }
 
 /// Adds a roll entry, unless `segment` is already the journal's current segment for this log.
-fn push_roll(id: TopicPartition, mark: &mut Mark, segment: &Rc<Segment>, group: &mut FormingGroup) {
+fn push_roll(
+    id: TopicPartition,
+    mark: &mut JournalPosition,
+    segment: &Rc<Segment>,
+    group: &mut FormingGroup,
+) {
     if Rc::ptr_eq(mark.segment(), segment) {
         return;
     }
-    let closed = mark.go_on_in(segment);
+    let closed = mark.roll_to(segment);
     let roll = EntryHeader {
         segment_base: closed.base_offset(),
         position: closed.size(),
@@ -81,14 +88,14 @@ fn push_roll(id: TopicPartition, mark: &mut Mark, segment: &Rc<Segment>, group: 
 fn push_moves(
     id: TopicPartition,
     state: &LogState,
-    mark: &mut Mark,
+    mark: &mut JournalPosition,
     group: &mut FormingGroup,
 ) -> bool {
     let is_rolled = !Rc::ptr_eq(mark.segment(), state.active());
     push_roll(id, mark, state.active(), group);
-    let starts_later = mark.log_start() < state.log_start_asked();
+    let starts_later = mark.log_start() < state.requested_log_start();
     if starts_later {
-        mark.start_at(state.log_start_asked());
+        mark.start_at(state.requested_log_start());
         let log_start = EntryHeader {
             log_start: mark.log_start(),
             ..EntryHeader::of(EntryKind::LogStart, id)
@@ -108,16 +115,16 @@ fn epoch_at(epochs: &[(LeaderEpoch, Offset)], offset: Offset) -> LeaderEpoch {
 
 /// The bypass threshold. It scales with the queue length, because a separate write and fsync must
 /// pay off against sharing the journal's.
-fn bypass_bytes(options: &LogOptions, logs_in_line: usize) -> u64 {
+fn bypass_bytes(options: &LogOptions, queued_logs: usize) -> u64 {
     let alone = options.bypass_bytes;
     alone
-        .saturating_mul(logs_in_line as u64)
-        .min(BYPASS_IN_A_CROWD.max(alone))
+        .saturating_mul(queued_logs as u64)
+        .min(CONTENDED_BYPASS_BYTES.max(alone))
         .min(options.journal.file_bytes / 4)
 }
 
 /// Consecutive batches of one segment that go into a group.
-struct Share {
+struct GroupSlice {
     segment: Rc<Segment>,
     /// The log end offset before and after the batches.
     base_offset: Offset,
@@ -133,11 +140,11 @@ struct Share {
 /// is full, and at most a part of its first block was journaled before.
 fn may_bypass(state: &LogState, chunk: &Chunk, at: u64) -> bool {
     let has_only_new = chunk.start >= at;
-    let has_one_begun_block = chunk.start + BLOCK as u64 > at;
+    let has_one_partial_block = chunk.start + BLOCK as u64 > at;
     let first_block_is_unwritten = chunk.written_out == 0 && !state.is_padding();
     chunk.is_whole()
         && chunk.len() >= LARGE_APPEND
-        && (has_only_new || has_one_begun_block && first_block_is_unwritten)
+        && (has_only_new || has_one_partial_block && first_block_is_unwritten)
 }
 
 /// The cursor at which a bypassing chunk's extent starts. The journal carries the bytes before it.
@@ -150,7 +157,7 @@ fn bypass_start(chunk: &Chunk, at: u64) -> u64 {
 }
 
 /// Selects whole batches, at least one, for a group with `room` bytes of inline capacity left.
-fn next_share(state: &LogState, at: u64, room: usize, bypass_bytes: u64) -> Share {
+fn next_slice(state: &LogState, at: u64, room: usize, bypass_bytes: u64) -> GroupSlice {
     let tail = state.tail();
     let first = tail
         .chunk_at(at)
@@ -181,7 +188,7 @@ fn next_share(state: &LogState, at: u64, room: usize, bypass_bytes: u64) -> Shar
             let group_bytes = GROUP_BYTES as u64;
             if chosen == from || (carried <= room as u64 && taken <= group_bytes) {
                 (chosen, bypassed_by_chosen) = (index + 1, bypassed);
-            } else if carried > (room + LARGEST_CHUNK) as u64 || taken > group_bytes {
+            } else if carried > (room + MAX_CHUNK_BYTES) as u64 || taken > group_bytes {
                 break;
             }
         }
@@ -193,7 +200,7 @@ fn next_share(state: &LogState, at: u64, room: usize, bypass_bytes: u64) -> Shar
         behind = choose(false).0;
     }
     let last = &tail.batches[behind - 1];
-    Share {
+    GroupSlice {
         segment,
         base_offset: tail.batches[from].follows(),
         next_offset: last.next_offset,
@@ -208,12 +215,12 @@ fn next_share(state: &LogState, at: u64, room: usize, bypass_bytes: u64) -> Shar
 fn push_entries(
     log: &Rc<PartitionLog>,
     state: &LogState,
-    mark: &Mark,
-    share: &Share,
+    mark: &JournalPosition,
+    group_slice: &GroupSlice,
     group: &mut FormingGroup,
 ) {
     let tail = state.tail();
-    let range = mark.cursor()..share.end;
+    let range = mark.cursor()..group_slice.end;
     let first = tail
         .chunk_at(range.start)
         .expect("the range lies in the tail");
@@ -223,17 +230,17 @@ fn push_entries(
     };
     let length_of =
         |range: &Range<u64>| usize::try_from(range.end - range.start).expect("bounded by memory");
-    let epoch = epoch_at(state.epochs(), share.base_offset);
+    let epoch = epoch_at(state.epochs(), group_slice.base_offset);
     let entry = |kind, range: &Range<u64>, data_crc| EntryHeader {
         kind,
         topic_partition: log.id(),
         leader_epoch: epoch,
-        segment_base: share.segment.base_offset(),
+        segment_base: group_slice.segment.base_offset(),
         position: position_of(range.start),
         length: u32::try_from(length_of(range)).expect("a group is bounded"),
-        has_gaps: share.has_gaps && !is_planted(Canary::GapsNotFlagged),
-        base_offset: share.base_offset,
-        next_offset: share.next_offset,
+        has_gaps: group_slice.has_gaps && !is_planted(Canary::GapsNotFlagged),
+        base_offset: group_slice.base_offset,
+        next_offset: group_slice.next_offset,
         log_start: mark.log_start(),
         data_crc,
     };
@@ -245,7 +252,7 @@ fn push_entries(
         }
     };
     let mut carried_to = range.start;
-    if share.bypasses {
+    if group_slice.bypasses {
         let whole = tail.chunks.range(first..);
         let whole = whole.take_while(|chunk| chunk.end() <= range.end);
         for chunk in whole.filter(|chunk| may_bypass(state, chunk, range.start)) {
@@ -258,7 +265,7 @@ fn push_entries(
             group.builder.push(header, None);
             group.bypassing.push(BypassingChunk {
                 log: Rc::clone(log),
-                segment: Rc::clone(&share.segment),
+                segment: Rc::clone(&group_slice.segment),
                 bytes,
                 position: chunk.position,
                 start: chunk.start,

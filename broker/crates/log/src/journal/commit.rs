@@ -19,8 +19,8 @@ use super::early_copies::EarlyCopies;
 use super::files::{JournalFiles, JournalSlot};
 use super::format::ENTRY_HEADER_BYTES;
 use super::forming::{BypassingChunk, FormingGroup, Member};
-use super::group::{GroupBuilder, GroupStamp};
-use super::unflushed::Unflushed;
+use super::group::{GroupBuilder, GroupMetadata};
+use super::unflushed::UnsyncedFiles;
 use crate::LogFailure;
 use crate::canary::{Canary, is_planted};
 use crate::partition::OpenLogs;
@@ -32,12 +32,12 @@ const GROUPS_IN_FLIGHT: usize = 4;
 /// be copied early. Otherwise it waits, to batch more.
 const EAGER_BYTES: usize = 256 << 10;
 /// With this many bytes unsynced, fsync as soon as the disk has been idle for `IDLE_DELAY`.
-const WORTH_A_PAUSE: u64 = 64 << 20;
-const PAUSE: Duration = Duration::from_millis(200);
+const IDLE_FSYNC_BYTES: u64 = 64 << 20;
+const IDLE_DELAY: Duration = Duration::from_millis(200);
 /// How often a blocked shard checks whether other shards' fsyncs have completed.
-const LOOK_AGAIN: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// The minimum interval between early-copied groups once `GROUPS_IN_FLIGHT` is reached.
-const BETWEEN_COPIES: Duration = Duration::from_micros(500);
+const EARLY_COPY_INTERVAL: Duration = Duration::from_micros(500);
 
 /// A group that was formed and is not yet fsynced.
 struct Group {
@@ -49,11 +49,11 @@ struct Group {
     is_written: bool,
     is_waited_for: bool,
     members: Vec<Member>,
-    files: Unflushed,
+    files: UnsyncedFiles,
 }
 
 /// When the next group begins.
-enum Next {
+enum NextGroup {
     Now,
     In(Duration),
     /// After the next notification.
@@ -61,7 +61,7 @@ enum Next {
 }
 
 /// Drains the [`CommitQueue`](crate::resources::CommitQueue) into the journal.
-pub(crate) struct Commit {
+pub(crate) struct GroupCommitter {
     resources: Rc<Resources>,
     logs: Rc<OpenLogs>,
     files: Rc<JournalFiles>,
@@ -79,16 +79,16 @@ pub(crate) struct Commit {
     safe: Cell<u64>,
     written: Cell<u64>,
     /// Whether an `fsync_when_idle` task is running.
-    awaits_pause: Cell<bool>,
+    awaits_idle: Cell<bool>,
 }
 
-impl Commit {
+impl GroupCommitter {
     pub(crate) async fn new(
         resources: &Rc<Resources>,
         logs: &Rc<OpenLogs>,
         files: &Rc<JournalFiles>,
-    ) -> Rc<Commit> {
-        Rc::new(Commit {
+    ) -> Rc<GroupCommitter> {
+        Rc::new(GroupCommitter {
             early_copies: EarlyCopies::open(&resources.storage, resources.shard).await,
             wanting_flush: RefCell::default(),
             safe: Cell::new(0),
@@ -100,14 +100,14 @@ impl Commit {
             last_began: Cell::new(None),
             flush_began: Cell::new(None),
             written: Cell::new(0),
-            awaits_pause: Cell::new(false),
+            awaits_idle: Cell::new(false),
         })
     }
 
     /// The age of the oldest write or fsync in flight, or zero.
     pub(crate) fn stalled_for(&self) -> Duration {
         let groups = self.groups.borrow();
-        let unwritten = behind(&groups, self.written.get()).next();
+        let unwritten = groups_after(&groups, self.written.get()).next();
         let began = unwritten.map(|group| group.began).into_iter();
         let oldest = began.chain(self.flush_began.get()).min();
         oldest.map_or(Duration::ZERO, |began| now() - began)
@@ -119,14 +119,14 @@ impl Commit {
         let (commits, end) = (&resources.commits, &resources.end);
         let journal_options = &resources.options.journal;
         let mut spare = Some(GroupBuilder::new());
-        while !end.has_come() {
+        while !end.is_stopped() {
             match self.next_group() {
-                Next::Now => {}
-                Next::In(time) => {
+                NextGroup::Now => {}
+                NextGroup::In(time) => {
                     let _news_or_not = timeout(time, commits.work()).await;
                     continue;
                 }
-                Next::Later => {
+                NextGroup::Later => {
                     commits.work().await;
                     continue;
                 }
@@ -134,7 +134,7 @@ impl Commit {
             // Wait for journal space before forming the group. Only a checkpoint frees space, and
             // it would wait for the group's bypassing chunks.
             if !self.files.has_room(resources.memory.journal.budget()) {
-                resources.checkpoints.ask();
+                resources.checkpoints.request();
                 self.files.room().await;
                 continue;
             }
@@ -147,7 +147,7 @@ impl Commit {
             let mut group = FormingGroup::form(commits, &self.logs, file_bytes, builder);
             if group.builder.is_empty() {
                 spare = Some(group.builder);
-                commits.looked_in_vain();
+                commits.drained_without_group();
                 continue;
             }
             commits.placing();
@@ -155,20 +155,20 @@ impl Commit {
             let slot = self.files.place(length, group.sequence);
             let slot = slot.expect("there was room for the largest group");
             let mut buffer = resources.memory.journal.aligned_wait(length).await;
-            let stamp = GroupStamp {
+            let stamp = GroupMetadata {
                 shard: resources.shard.get(),
                 generation: resources.generation,
                 sequence: group.sequence,
                 flushed_sequence: commits.flushed(),
                 written_sequence: self.written.get(),
             };
-            if end.has_come() {
+            if end.is_stopped() {
                 return;
             }
             commits.is_placed(group.sequence);
             group.builder.encode(&stamp, &mut buffer);
             if slot.file_changed && self.files.is_half_used() {
-                resources.checkpoints.ask();
+                resources.checkpoints.request();
             }
             let bypassed = group.bypassing.iter().map(|chunk| chunk.bytes.len());
             let bypassed = bypassed.sum::<usize>() as u64;
@@ -192,54 +192,54 @@ impl Commit {
             let age = resources.options.journal.flush_age;
             resources.commits.flush_by(now() + age);
         }
-        let is_much = resources.options.pace.unflushed() >= WORTH_A_PAUSE;
-        if is_much && !self.awaits_pause.replace(true) {
+        let is_much = resources.options.pace.unflushed() >= IDLE_FSYNC_BYTES;
+        if is_much && !self.awaits_idle.replace(true) {
             let commit = Rc::clone(self);
             resources
                 .tasks
-                .spawn(async move { commit.flush_in_pause().await });
+                .spawn(async move { commit.fsync_when_idle().await });
         }
     }
 
     /// Requests an fsync once the disk has been idle for `IDLE_DELAY`.
-    async fn flush_in_pause(&self) {
+    async fn fsync_when_idle(&self) {
         let resources = &self.resources;
         // A slow write in flight means that the disk is busy; an fsync would delay the next one.
-        while self.writing.get() > 0 || !resources.options.pace.pauses(PAUSE, now()) {
-            select(pin!(sleep(PAUSE)), pin!(resources.end.comes())).await;
-            if resources.end.has_come() {
+        while self.writing.get() > 0 || !resources.options.pace.pauses(IDLE_DELAY, now()) {
+            select(pin!(sleep(IDLE_DELAY)), pin!(resources.end.wait_stopped())).await;
+            if resources.end.is_stopped() {
                 return;
             }
         }
-        self.awaits_pause.set(false);
-        resources.commits.ask_for_flush();
+        self.awaits_idle.set(false);
+        resources.commits.request_fsync();
     }
 
-    fn next_group(&self) -> Next {
+    fn next_group(&self) -> NextGroup {
         let commits = &self.resources.commits;
         if !commits.has_work() {
-            return Next::Later;
+            return NextGroup::Later;
         }
-        let (writing, bytes) = (self.writing.get(), commits.bytes_in_line());
+        let (writing, bytes) = (self.writing.get(), commits.queued_bytes());
         let is_held_back = self.is_held_back();
         if writing == 0 && !is_held_back {
-            return Next::Now;
+            return NextGroup::Now;
         }
-        let headers = BLOCK + commits.length_of_line() * 2 * ENTRY_HEADER_BYTES;
-        if commits.wants_write() && self.early_copies.have_room(bytes + headers) {
+        let headers = BLOCK + commits.queue_len() * 2 * ENTRY_HEADER_BYTES;
+        if commits.wants_write() && self.early_copies.has_capacity_for(bytes + headers) {
             let since = self.last_began.get().map(|began| now() - began);
-            return match since.and_then(|since| BETWEEN_COPIES.checked_sub(since)) {
-                Some(left) if writing >= GROUPS_IN_FLIGHT => Next::In(left),
-                _ => Next::Now,
+            return match since.and_then(|since| EARLY_COPY_INTERVAL.checked_sub(since)) {
+                Some(left) if writing >= GROUPS_IN_FLIGHT => NextGroup::In(left),
+                _ => NextGroup::Now,
             };
         }
         if is_held_back {
             // Poll: another shard's fsync completes without notifying this one.
-            return Next::In(LOOK_AGAIN);
+            return NextGroup::In(POLL_INTERVAL);
         }
         match writing < GROUPS_IN_FLIGHT && bytes >= EAGER_BYTES {
-            true => Next::Now,
-            false => Next::Later,
+            true => NextGroup::Now,
+            false => NextGroup::Later,
         }
     }
 
@@ -251,7 +251,7 @@ impl Commit {
         buffer: AlignedBuffer,
     ) -> GroupBuilder<BufferSlice> {
         let segments = group.bypassing.iter().map(|chunk| &chunk.segment);
-        let files = Unflushed::new(&slot.journal, segments);
+        let files = UnsyncedFiles::new(&slot.journal, segments);
         let is_copied = group.wants_write
             && group.bypassing.is_empty()
             // The start of a recycled file may hold an older group whose length would make recovery
@@ -278,7 +278,7 @@ impl Commit {
             commit.write(sequence, slot, buffer, bypassing).await;
         });
         if is_copied {
-            self.tell_of_safe();
+            self.notify_written();
         }
         group.builder
     }
@@ -311,7 +311,7 @@ impl Commit {
         self.writing.set(self.writing.get() - 1);
         self.resources.options.pace.write_ended(now());
         if self.writing.get() == 0 {
-            self.early_copies.begin_anew();
+            self.early_copies.reset();
         }
         self.written(sequence);
         self.resources.commits.group_written();
@@ -341,16 +341,16 @@ impl Commit {
             if let Some(group) = group {
                 (group.is_safe, group.is_written) = (true, true);
             }
-            for group in behind(&groups, self.written.get()).take_while(|it| it.is_written) {
+            for group in groups_after(&groups, self.written.get()).take_while(|it| it.is_written) {
                 self.written.set(group.sequence);
             }
         }
-        self.tell_of_safe();
+        self.notify_written();
     }
 
-    fn tell_of_safe(&self) {
+    fn notify_written(&self) {
         let groups = self.groups.borrow();
-        for group in behind(&groups, self.safe.get()).take_while(|it| it.is_safe) {
+        for group in groups_after(&groups, self.safe.get()).take_while(|it| it.is_safe) {
             self.safe.set(group.sequence);
             for member in &group.members {
                 member.log.group_written(&member.mark);
@@ -363,7 +363,7 @@ impl Commit {
     pub(crate) async fn flush_groups(self: Rc<Self>) {
         let resources = &self.resources;
         let (commits, end) = (&resources.commits, &resources.end);
-        while !end.has_come() {
+        while !end.is_stopped() {
             let written = self.written.get();
             if written <= commits.flushed() || !self.wants_flush(written) {
                 commits.flush_work().await;
@@ -378,7 +378,7 @@ impl Commit {
                 self.resources.fail(failure);
                 return;
             }
-            if end.has_come() {
+            if end.is_stopped() {
                 return;
             }
             self.flush_began.set(None);
@@ -413,7 +413,7 @@ impl Commit {
 
     fn wants_flush(&self, written: u64) -> bool {
         let first = self.wanting_flush.borrow().front().copied();
-        self.resources.commits.flush_is_asked()
+        self.resources.commits.is_fsync_requested()
             || first.is_some_and(|group| group <= written)
             || self
                 .resources
@@ -441,7 +441,7 @@ impl Commit {
 
     /// Fsyncs all files written by the groups up to `written`.
     async fn sync_through(&self, written: u64) -> Result<(), LogFailure> {
-        let mut files = Unflushed::default();
+        let mut files = UnsyncedFiles::default();
         for group in self.groups.borrow().iter() {
             if group.sequence <= written {
                 files.add(&group.files);
@@ -457,7 +457,7 @@ fn index_of(groups: &VecDeque<Group>, sequence: u64) -> Option<usize> {
 }
 
 /// The groups after `sequence`.
-fn behind(groups: &VecDeque<Group>, sequence: u64) -> impl Iterator<Item = &Group> {
+fn groups_after(groups: &VecDeque<Group>, sequence: u64) -> impl Iterator<Item = &Group> {
     let next = index_of(groups, sequence + 1).unwrap_or(0);
     groups.range(next.min(groups.len())..)
 }

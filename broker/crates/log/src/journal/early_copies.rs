@@ -21,13 +21,13 @@ const FILE_BYTES: usize = 256 << 10;
 /// stalls the shard.
 const SLOW: Duration = Duration::from_millis(1);
 /// After a slow copy, copying is suspended for this multiple of its duration.
-const REST: u32 = 100;
+const BACKOFF_FACTOR: u32 = 100;
 
 pub(super) struct EarlyCopies {
     /// `None` if the file could not be created, for example on a full disk.
     file: Option<CachedFile>,
     end: Cell<usize>,
-    rests_until: Cell<Option<Instant>>,
+    backoff_until: Cell<Option<Instant>>,
     has_failed: Cell<bool>,
 }
 
@@ -43,28 +43,32 @@ impl EarlyCopies {
         EarlyCopies {
             file: opened.ok(),
             end: Cell::new(0),
-            rests_until: Cell::new(None),
+            backoff_until: Cell::new(None),
             has_failed: Cell::new(false),
         }
     }
 
     /// Whether a group of this size can be copied now.
-    pub(super) fn have_room(&self, bytes: usize) -> bool {
+    pub(super) fn has_capacity_for(&self, bytes: usize) -> bool {
         bytes <= LARGEST_GROUP
             && self.end.get() + bytes <= FILE_BYTES
             && self.file.is_some()
             && !self.has_failed.get()
-            && self.rests_until.get().is_none_or(|until| until <= now())
+            && self.backoff_until.get().is_none_or(|until| until <= now())
     }
 
     /// Reuses the file from its start. No journal write may be in flight.
-    pub(super) fn begin_anew(&self) {
+    pub(super) fn reset(&self) {
         self.end.set(0);
     }
 
     /// Copies an encoded group if possible. Returns whether it did.
     pub(super) fn take(&self, group: &[u8], shard: ShardId) -> bool {
-        let Some(file) = self.file.as_ref().filter(|_| self.have_room(group.len())) else {
+        let Some(file) = self
+            .file
+            .as_ref()
+            .filter(|_| self.has_capacity_for(group.len()))
+        else {
             return false;
         };
         let (began, at) = (now(), self.end.get());
@@ -76,8 +80,8 @@ impl EarlyCopies {
         self.end.set(at + group.len().next_multiple_of(BLOCK));
         let ended = now();
         let took = ended - began;
-        self.rests_until
-            .set((took >= SLOW).then(|| ended + took * REST));
+        self.backoff_until
+            .set((took >= SLOW).then(|| ended + took * BACKOFF_FACTOR));
         true
     }
 }

@@ -13,7 +13,7 @@ use crc32c::crc32c_append;
 use crate::partition::Tail;
 
 /// A batch with fewer bytes inside the extent is checksummed directly.
-const WORTH_IT: u64 = 64 << 10;
+const MIN_COMBINE_BYTES: u64 = 64 << 10;
 
 /// The CRC-32C of these bytes of a tail.
 pub(super) fn extent_checksum(tail: &Tail, extent: &Range<u64>) -> u32 {
@@ -32,7 +32,7 @@ pub(super) fn extent_checksum(tail: &Tail, extent: &Range<u64>) -> u32 {
         // The part of the batch's CRC range that is inside the extent.
         let (from, to) = (at.max(covered.start), covered.end.min(extent.end));
         let outside = from - covered.start + (covered.end - to);
-        if to.saturating_sub(from) >= WORTH_IT && outside < WORTH_IT / 2 {
+        if to.saturating_sub(from) >= MIN_COMBINE_BYTES && outside < MIN_COMBINE_BYTES / 2 {
             let whole = batch_checksum(tail, covered.start);
             let behind = read(0, to, covered.end);
             let up_to = first_piece(whole, behind, length(to..covered.end));
@@ -70,7 +70,7 @@ mod tests {
     use crc32c::crc32c;
 
     use super::*;
-    use crate::partition::BatchPlace;
+    use crate::partition::BatchLocation;
     use crate::segments::{OpenFiles, Segment};
 
     fn tail_of(batches: &[usize]) -> Tail {
@@ -88,7 +88,7 @@ mod tests {
             let buffers = plan.sizes.iter().map(|size| pool.append_buffer(*size));
             let buffers = buffers.collect::<Result<_, _>>().unwrap();
             tail.add_chunks(plan.replaces_last, buffers, &segment);
-            tail.begin_batch(BatchPlace {
+            tail.begin_batch(BatchLocation {
                 gap: 0,
                 base_offset: Offset::new(index as i64),
                 next_offset: Offset::new(index as i64 + 1),

@@ -15,16 +15,16 @@ use std::time::Duration;
 use corelog_protocol::ShardId;
 use corelog_runtime::{BLOCK, BufferPool, Device, File, Notify, OpenMode, Storage, sleep};
 
-use super::pace::Pace;
+use super::pace::AppendThrottle;
 use crate::{JournalOptions, LogError, LogFailure, ShardFile};
 
 /// One write while filling a new file with zeros.
 const FILL_BYTES: usize = 1 << 20;
 /// One file must be writable while another is recycled.
-const LEAST_FILES: usize = 2;
+const MIN_FILES: usize = 2;
 /// Allocation is retried on a full disk, because another shard may be about to shrink its files.
 const TRIES: usize = 100;
-const BETWEEN_TRIES: Duration = Duration::from_millis(100);
+const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
 /// The location assigned to a group.
 pub(crate) struct JournalSlot {
@@ -64,13 +64,13 @@ pub(crate) struct JournalFiles {
     active: Cell<usize>,
     position: Cell<u64>,
     room: Notify,
-    pace: Pace,
+    pace: AppendThrottle,
 }
 
 /// Held by a running checkpoint. Throttles appends to the checkpoint's progress.
-pub(crate) struct Pacing<'a>(&'a JournalFiles);
+pub(crate) struct ThrottleGuard<'a>(&'a JournalFiles);
 
-impl Pacing<'_> {
+impl ThrottleGuard<'_> {
     /// Reports checkpoint progress.
     pub(crate) fn step(&self, steps: usize) {
         self.0.pace.step(steps);
@@ -78,7 +78,7 @@ impl Pacing<'_> {
     }
 }
 
-impl Drop for Pacing<'_> {
+impl Drop for ThrottleGuard<'_> {
     fn drop(&mut self) {
         self.0.pace.end();
         self.0.room.notify_waiters();
@@ -102,15 +102,17 @@ impl JournalFiles {
             active: Cell::new(0),
             position: Cell::new(0),
             room: Notify::new(),
-            pace: Pace::default(),
+            pace: AppendThrottle::default(),
         };
-        files.take_room(storage, folder, shard, options).await?;
+        files
+            .allocate_files(storage, folder, shard, options)
+            .await?;
         files.prepare(pool, 0).await?;
         Ok(files)
     }
 
     /// Allocates as many of the configured files as fit on the disk.
-    async fn take_room(
+    async fn allocate_files(
         &self,
         storage: &Storage,
         folder: &Path,
@@ -121,7 +123,7 @@ impl JournalFiles {
         let mut index = 0;
         while index < options.files {
             let path = folder.join(ShardFile::Journal(index).name(shard));
-            match open_with_room(storage, &path, self.file_bytes).await {
+            match open_preallocated(storage, &path, self.file_bytes).await {
                 Ok(prepared) => {
                     self.prepared.borrow_mut().insert(index, prepared);
                     index += 1;
@@ -129,7 +131,7 @@ impl JournalFiles {
                 Err(error) if error.kind() != io::ErrorKind::StorageFull => {
                     return Err(LogError::io("allocate", &path)(error));
                 }
-                Err(_) if index >= LEAST_FILES => {
+                Err(_) if index >= MIN_FILES => {
                     tracing::warn!(
                         shard = shard.get(),
                         files = index,
@@ -141,12 +143,12 @@ impl JournalFiles {
                 }
                 Err(_) if tries < TRIES => {
                     tries += 1;
-                    sleep(BETWEEN_TRIES).await;
+                    sleep(RETRY_BACKOFF).await;
                 }
                 Err(_) => {
                     return Err(LogError::NoRoomForJournal {
                         file_bytes: self.file_bytes,
-                        files: LEAST_FILES,
+                        files: MIN_FILES,
                         free_bytes: storage.free_space().map_or(0, |free| free.bytes),
                     });
                 }
@@ -200,9 +202,9 @@ impl JournalFiles {
     }
 
     /// Starts throttling appends for a checkpoint of `steps` steps.
-    pub(crate) fn pace(&self, steps: usize) -> Pacing<'_> {
+    pub(crate) fn pace(&self, steps: usize) -> ThrottleGuard<'_> {
         self.pace.begin(self.free_bytes(), steps);
-        Pacing(self)
+        ThrottleGuard(self)
     }
 
     /// Whether appends must wait for the running checkpoint to make progress.
@@ -283,7 +285,7 @@ impl JournalFiles {
 
 /// Opens a file of `bytes` bytes, creating or resizing it as needed. A sparse file, as left by
 /// copying the directory, is allocated and zero-filled again.
-async fn open_with_room(storage: &Storage, path: &Path, bytes: u64) -> io::Result<Prepared> {
+async fn open_preallocated(storage: &Storage, path: &Path, bytes: u64) -> io::Result<Prepared> {
     let file = storage.open(path, OpenMode::CreateOrOpen).await?;
     let found = file.len().await?;
     let is_filled = found >= bytes && !file.has_holes().await?;

@@ -30,13 +30,13 @@ const ENTRY_CRC_TO: usize = 76;
 /// The initial CRC value of a group's entries. It invalidates stale entries that an older group
 /// left in the same block.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct EntrySeal(u32);
+pub(crate) struct EntryCrcSeed(u32);
 
-impl EntrySeal {
-    pub(crate) fn new(generation: u64, salt: u64, sequence: u64) -> EntrySeal {
+impl EntryCrcSeed {
+    pub(crate) fn new(generation: u64, salt: u64, sequence: u64) -> EntryCrcSeed {
         let crc = crc32c(&generation.to_le_bytes());
         let crc = crc32c_append(crc, &salt.to_le_bytes());
-        EntrySeal(crc32c_append(crc, &sequence.to_le_bytes()))
+        EntryCrcSeed(crc32c_append(crc, &sequence.to_le_bytes()))
     }
 
     fn checksum(self, entry: &EntryHeaderBytes) -> u32 {
@@ -173,8 +173,8 @@ pub(crate) struct GroupHeader {
 
 impl GroupHeader {
     /// The initial CRC value of the group's entries.
-    pub(crate) fn entry_seal(&self) -> EntrySeal {
-        EntrySeal::new(self.generation, self.salt, self.sequence)
+    pub(crate) fn entry_seal(&self) -> EntryCrcSeed {
+        EntryCrcSeed::new(self.generation, self.salt, self.sequence)
     }
 
     pub(crate) fn encode(&self, out: &mut [u8]) {
@@ -308,7 +308,7 @@ impl EntryHeader {
         }
     }
 
-    pub(crate) fn encode(&self, seal: EntrySeal, out: &mut [u8]) {
+    pub(crate) fn encode(&self, seal: EntryCrcSeed, out: &mut [u8]) {
         let mut bytes = EntryHeaderBytes {
             kind: self.kind as u8,
             flags: if self.has_gaps { HAS_GAPS } else { 0 },
@@ -338,7 +338,7 @@ impl EntryHeader {
         }
     }
 
-    fn decode(seal: EntrySeal, bytes: &[u8]) -> Option<EntryHeader> {
+    fn decode(seal: EntryCrcSeed, bytes: &[u8]) -> Option<EntryHeader> {
         let (header, _) = EntryHeaderBytes::ref_from_prefix(bytes).ok()?;
         if header.header_crc.get() != seal.checksum(header) {
             return None;
@@ -367,7 +367,7 @@ impl EntryHeader {
 pub(crate) struct Entries<'a> {
     rest: &'a [u8],
     left: u32,
-    seal: EntrySeal,
+    seal: EntryCrcSeed,
 }
 
 impl<'a> Entries<'a> {

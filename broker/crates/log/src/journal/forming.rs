@@ -7,8 +7,8 @@ use corelog_runtime::BufferSlice;
 use super::bypass::take_from;
 use super::format::{EntryHeader, EntryKind};
 use super::group::GroupBuilder;
-use crate::partition::{Mark, OpenLogs, PartitionLog};
-use crate::resources::{Commits, Note};
+use crate::partition::{JournalPosition, OpenLogs, PartitionLog};
+use crate::resources::{CommitQueue, ControlEntry};
 use crate::segments::Segment;
 
 /// A group is full at this size, including bypassing bytes.
@@ -19,7 +19,7 @@ const GROUP_INLINE_BYTES: usize = 768 << 10;
 /// A log with entries in a group, and its position after that group.
 pub(super) struct Member {
     pub(super) log: Rc<PartitionLog>,
-    pub(super) mark: Mark,
+    pub(super) mark: JournalPosition,
 }
 
 /// A whole chunk that goes directly to its segment.
@@ -44,14 +44,14 @@ pub(super) struct FormingGroup {
     pub(super) wants_write: bool,
     pub(super) bytes: usize,
     /// The queue length when the group was started.
-    pub(super) logs_in_line: usize,
+    pub(super) queued_logs: usize,
     inline_limit: usize,
 }
 
 impl FormingGroup {
     /// Drains control entries and queued logs until the group is full. `builder` must be empty.
     pub(super) fn form(
-        commits: &Commits,
+        commits: &CommitQueue,
         logs: &OpenLogs,
         journal_file_bytes: u64,
         builder: GroupBuilder<BufferSlice>,
@@ -67,33 +67,33 @@ impl FormingGroup {
             is_waited_for: false,
             wants_write: false,
             bytes: 0,
-            logs_in_line: commits.length_of_line(),
+            queued_logs: commits.queue_len(),
             inline_limit: GROUP_INLINE_BYTES.min(quarter),
         };
         while !group.is_full()
-            && let Some(note) = commits.next_note()
+            && let Some(note) = commits.next_control_entry()
         {
-            group.push_note(note);
+            group.push_control_entry(note);
         }
         while !group.is_full()
-            && let Some(id) = commits.first_in_line()
+            && let Some(id) = commits.pop_queued()
         {
             // The log may have been deleted while it was queued.
             if let Some(log) = logs.get(id)
                 && !take_from(&log, &mut group)
             {
                 // Requeue at the back, so that one busy log cannot fill every group.
-                commits.enter_again(id);
+                commits.requeue(id);
             }
         }
         commits.took(group.bytes);
         group
     }
 
-    fn push_note(&mut self, note: Note) {
+    fn push_control_entry(&mut self, note: ControlEntry) {
         let (header, bytes) = match note {
-            Note::Deleted(log) => (EntryHeader::of(EntryKind::Delete, log), None),
-            Note::Block {
+            ControlEntry::Deleted(log) => (EntryHeader::of(EntryKind::Delete, log), None),
+            ControlEntry::Block {
                 log,
                 segment_base,
                 position,
@@ -113,7 +113,7 @@ impl FormingGroup {
     }
 
     /// The remaining capacity for inline bytes.
-    pub(super) fn room_inline(&self) -> usize {
+    pub(super) fn inline_capacity(&self) -> usize {
         self.inline_limit.saturating_sub(self.builder.body_length())
     }
 

@@ -7,12 +7,14 @@ use corelog_runtime::BLOCK;
 
 use crc32c::crc32c;
 
-use super::format::{ENTRY_HEADER_BYTES, EntryHeader, EntrySeal, GROUP_HEADER_BYTES, GroupHeader};
+use super::format::{
+    ENTRY_HEADER_BYTES, EntryCrcSeed, EntryHeader, GROUP_HEADER_BYTES, GroupHeader,
+};
 use crate::Generation;
 
 /// The group header fields that do not depend on the body.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct GroupStamp {
+pub(crate) struct GroupMetadata {
     pub(crate) shard: u16,
     pub(crate) generation: Generation,
     pub(crate) sequence: u64,
@@ -66,12 +68,12 @@ impl<D: Deref<Target = [u8]>> GroupBuilder<D> {
     }
 
     /// Fills `out`, which is exactly [`GroupBuilder::encoded_bytes`] long, and empties the builder.
-    pub(crate) fn encode(&mut self, stamp: &GroupStamp, out: &mut [u8]) {
+    pub(crate) fn encode(&mut self, stamp: &GroupMetadata, out: &mut [u8]) {
         assert_eq!(out.len(), self.encoded_bytes());
         let (head, body) = out.split_at_mut(GROUP_HEADER_BYTES);
         let (body, padding) = body.split_at_mut(self.body_length);
         padding.fill(0);
-        let seal = EntrySeal::new(
+        let seal = EntryCrcSeed::new(
             stamp.generation.number,
             stamp.generation.salt,
             stamp.sequence,

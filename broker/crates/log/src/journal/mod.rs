@@ -1,7 +1,6 @@
 //! The commit journal, a write-ahead log shared by a shard's partitions: its format, group commit,
 //! and scanning for recovery.
 
-pub(crate) mod begun_blocks;
 mod bypass;
 mod commit;
 mod early_copies;
@@ -11,10 +10,11 @@ pub(crate) mod format;
 mod forming;
 mod group;
 mod pace;
+pub(crate) mod partial_blocks;
 mod scan;
 mod unflushed;
 
-pub(crate) use commit::Commit;
+pub(crate) use commit::GroupCommitter;
 pub(crate) use files::JournalFiles;
-pub(crate) use group::{GroupBuilder, GroupStamp};
+pub(crate) use group::{GroupBuilder, GroupMetadata};
 pub(crate) use scan::{ScannedBody, ScannedGroup, ScannedJournal, scan_shard_journals};

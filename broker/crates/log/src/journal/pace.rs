@@ -9,7 +9,7 @@ use std::cell::Cell;
 
 /// Tracks the progress of the running checkpoint, if any.
 #[derive(Default)]
-pub(super) struct Pace {
+pub(super) struct AppendThrottle {
     checkpoint: Cell<Option<Progress>>,
 }
 
@@ -21,7 +21,7 @@ struct Progress {
     done: u64,
 }
 
-impl Pace {
+impl AppendThrottle {
     /// Starts a checkpoint of `steps` steps.
     pub(super) fn begin(&self, room: u64, steps: usize) {
         self.checkpoint.set(Some(Progress {
@@ -59,7 +59,7 @@ mod tests {
 
     #[test]
     fn the_journal_may_be_filled_as_far_as_the_checkpoint_is() {
-        let pace = Pace::default();
+        let pace = AppendThrottle::default();
         assert_eq!(pace.reserve(), 0);
         pace.begin(4000, 10);
         assert_eq!(pace.reserve(), 3000);

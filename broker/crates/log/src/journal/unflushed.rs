@@ -15,13 +15,13 @@ use crate::segments::Segment;
 
 /// A set of files that need an fsync.
 #[derive(Default)]
-pub(super) struct Unflushed {
+pub(super) struct UnsyncedFiles {
     journals: Vec<Rc<OpenJournal>>,
     /// Segments that received bypassing chunks.
     segments: Vec<Rc<Segment>>,
 }
 
-impl Unflushed {
+impl UnsyncedFiles {
     pub(super) fn new<'a>(
         journal: &Rc<OpenJournal>,
         segments: impl Iterator<Item = &'a Rc<Segment>>,
@@ -42,7 +42,7 @@ impl Unflushed {
         let on_their_own = self.sync_journals(|device| device.is_none());
         let (synced, flushed) = join(on_their_own, self.sync_segments(storage)).await;
         let flushed = synced.and(flushed)?;
-        let cheats = is_planted(Canary::JournalRidesAlong) || is_planted(Canary::FlushedTooEarly);
+        let cheats = is_planted(Canary::JournalFsyncSkipped) || is_planted(Canary::FlushedTooEarly);
         if cheats && !flushed.is_empty() {
             return Ok(());
         }

@@ -9,17 +9,17 @@ use corelog_runtime::DirEntry;
 
 use crate::partition::{PartitionLog, PartitionStart, folder};
 use crate::segments::Segment;
-use crate::transactions::{AbortedList, EXTENSION, Summary, Transactions};
+use crate::transactions::{EXTENSION, Summary, TransactionIndex, Transactions};
 
 /// Indexes to verify before the log is served, in offset order, each with whether its file may be
 /// valid.
-pub(super) type Doubtful = Vec<(Rc<AbortedList>, bool)>;
+pub(super) type UnverifiedIndexes = Vec<(Rc<TransactionIndex>, bool)>;
 
 /// The length of each transaction index file, by segment base offset.
 pub(super) fn lengths(entries: &[DirEntry]) -> BTreeMap<Offset, u64> {
     let lists = entries.iter().filter(|it| it.name.ends_with(EXTENSION));
     lists
-        .filter_map(|it| Some((folder::accompanied_base(Path::new(&it.name))?, it.len)))
+        .filter_map(|it| Some((folder::sidecar_base(Path::new(&it.name))?, it.len)))
         .collect()
 }
 
@@ -30,8 +30,8 @@ pub(super) fn find(
     segments: &BTreeMap<Offset, Rc<Segment>>,
     lengths: &BTreeMap<Offset, u64>,
     is_taken_over: bool,
-) -> (Transactions, Doubtful) {
-    let (mut lists, mut doubtful) = (BTreeMap::new(), Doubtful::new());
+) -> (Transactions, UnverifiedIndexes) {
+    let (mut lists, mut unverified_indexes) = (BTreeMap::new(), UnverifiedIndexes::new());
     let mut transactions_end = start.transactions.end;
     let ends = segments.keys().skip(1).chain([&start.next_offset]);
     for ((&base, segment), &end) in segments.iter().zip(ends) {
@@ -45,17 +45,20 @@ pub(super) fn find(
             }
             None => continue,
         };
-        let list = AbortedList::new(segment.path(), summary);
+        let list = TransactionIndex::new(segment.path(), summary);
         if is_taken_over || !may_be_right {
-            doubtful.push((Rc::clone(&list), may_be_right));
+            unverified_indexes.push((Rc::clone(&list), may_be_right));
         }
         lists.insert(base, list);
     }
-    (Transactions::new(transactions_end, lists), doubtful)
+    (
+        Transactions::new(transactions_end, lists),
+        unverified_indexes,
+    )
 }
 
 /// Whether an index was rebuilt and no longer matches the last checkpoint.
-pub(super) fn are_misnamed(log: &PartitionLog) -> bool {
+pub(super) fn differ_from_checkpoint(log: &PartitionLog) -> bool {
     let state = log.state();
     let (now, named) = (state.transactions(), &state.checkpointed().transactions);
     let now = now.checkpointed_at(state.log_end());

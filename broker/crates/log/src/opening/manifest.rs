@@ -18,13 +18,13 @@ use std::rc::Rc;
 use corelog_protocol::Offset;
 use corelog_runtime::{DirEntry, File, OpenMode};
 
-use super::Opening;
+use super::LogLoader;
 use crate::LogError;
 use crate::canary::{Canary, is_planted};
 use crate::partition::{Gaps, ListedSegment, Manifest, PartitionStart, first_dirty};
-use crate::paths::ASIDE_FOLDER;
+use crate::paths::QUARANTINE_DIR;
 use crate::segments::{
-    OFFSET_ENTRY_BYTES, Segment, Source, WalkFrom, Walked, checksums, log_file_name, walk,
+    OFFSET_ENTRY_BYTES, ScanResult, ScanStart, Segment, Source, checksums, log_file_name, walk,
 };
 
 /// A shorter segment is read from its start, whatever its index says.
@@ -40,7 +40,7 @@ fn closed(segments: &Segments, log_start: Offset) -> impl Iterator<Item = (&Segm
     pairs.filter(move |(_, next)| *next > log_start)
 }
 
-impl Opening<'_> {
+impl LogLoader<'_> {
     /// Checks that no segment is missing or short, and returns the current manifest. Changes no
     /// file.
     pub(super) async fn check_segments(
@@ -188,13 +188,13 @@ impl Opening<'_> {
     async fn was_repaired(&self) -> bool {
         let name = self.folder.file_name().unwrap_or_default();
         let prefix = format!("{}-", name.display());
-        let kept = self.storage().list(Path::new(ASIDE_FOLDER)).await;
+        let kept = self.storage().list(Path::new(QUARANTINE_DIR)).await;
         kept.is_ok_and(|kept| kept.iter().any(|it| it.name.starts_with(&prefix)))
     }
 
     /// Scans a closed segment from its last index entry, or from its start if that entry is
     /// invalid.
-    async fn walk_to_end(&self, segment: &Segment) -> Result<Walked, LogError> {
+    async fn walk_to_end(&self, segment: &Segment) -> Result<ScanResult, LogError> {
         let walked = async {
             let position = self.last_indexed(segment).await.unwrap_or(0);
             let file = self.storage().open(segment.path(), OpenMode::Read).await?;
@@ -225,7 +225,7 @@ impl Opening<'_> {
     }
 }
 
-async fn walk_from(file: &File, segment: &Segment, position: u64) -> io::Result<Walked> {
+async fn walk_from(file: &File, segment: &Segment, position: u64) -> io::Result<ScanResult> {
     let (base, end) = (segment.base_offset(), segment.size());
     let source = Source {
         file: Some(file),
@@ -233,7 +233,7 @@ async fn walk_from(file: &File, segment: &Segment, position: u64) -> io::Result<
         rest_at: end,
         known: &[],
     };
-    let from = WalkFrom {
+    let from = ScanStart {
         position,
         next_offset: base,
         epoch: None,

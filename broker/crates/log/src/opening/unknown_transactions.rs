@@ -14,12 +14,12 @@ use std::pin::pin;
 
 use corelog_config::OFFSETS_TOPIC;
 use corelog_protocol::{LeaderEpoch, Offset};
-use corelog_runtime::{DirEntry, is_short_of_files};
+use corelog_runtime::{DirEntry, is_out_of_descriptors};
 use futures_util::future::{Either, select};
 
 use crate::partition::{PartitionLog, PartitionStart};
 use crate::recovery::adoption::markers_for_open;
-use crate::transactions::{Aborted, AbortedList, EXTENSION, Scan, Summary, Transactions};
+use crate::transactions::{Aborted, EXTENSION, Scan, Summary, TransactionIndex, Transactions};
 use crate::{AppendError, LogError, ReadError, ShardLog};
 
 /// The extension of Kafka's producer state snapshots, written at each roll and at shutdown.
@@ -45,7 +45,7 @@ pub(super) fn may_hold_foreign_transactions(
 }
 
 /// The transaction state found in the batches read so far.
-pub(super) struct Learning {
+pub(super) struct TransactionRecovery {
     scan: Scan,
     read_to: Offset,
     aborted: Vec<Aborted>,
@@ -53,32 +53,32 @@ pub(super) struct Learning {
     files: Vec<Offset>,
 }
 
-impl Learning {
+impl TransactionRecovery {
     /// Reads the whole log without changing it. Corruption, or a disk too full for
     /// [`TransactionRecovery::finish`], is an error only if the log shows signs of transactions.
     pub(super) async fn read(
         shard: &ShardLog,
         log: &PartitionLog,
         files: Vec<Offset>,
-    ) -> Result<Learning, LogError> {
+    ) -> Result<TransactionRecovery, LogError> {
         tracing::info!(
             folder = %log.folder().display(),
             bytes = log.size_bytes(),
             "reading a log once for transactions that Kafka may have left in it"
         );
-        let mut learning = Learning {
+        let mut txn_recovery = TransactionRecovery {
             scan: Scan::default(),
             read_to: Offset::ZERO,
             aborted: Vec::new(),
             files,
         };
-        let damage = learning.read_segments(log).await?;
-        if !learning.has_transactions() {
+        let damage = txn_recovery.read_segments(log).await?;
+        if !txn_recovery.has_transactions() {
             if let Some(error) = damage {
                 let folder = log.folder().display();
                 tracing::warn!(%folder, "{error}; the rest shows no transaction and is served; {REPAIR}");
             }
-            return Ok(learning);
+            return Ok(txn_recovery);
         }
         if let Some(error) = damage {
             // Not `Suspect`, whose remedy accepts data loss.
@@ -87,14 +87,14 @@ impl Learning {
                 source,
             ));
         }
-        let room = &shard.resources().disk_room;
-        if room.missing_for_checkpoint().is_some()
-            || !room.has_some().await
+        let room = &shard.resources().disk_space;
+        if room.blocked_checkpoint_path().is_some()
+            || !room.has_free_space().await
             || !room.may_grow().await
         {
             return Err(no_room(log));
         }
-        Ok(learning)
+        Ok(txn_recovery)
     }
 
     fn has_transactions(&self) -> bool {
@@ -127,9 +127,9 @@ impl Learning {
         }
         let has_transactions = self.has_transactions();
         let transactions = self.into_transactions(log);
-        log.state_mut().learn_transactions(transactions);
+        log.state_mut().set_recovered_transactions(transactions);
         if has_transactions {
-            checkpoint_or_refusal(shard).await?;
+            checkpoint_or_disk_full(shard).await?;
         }
         Ok(())
     }
@@ -142,7 +142,7 @@ impl Learning {
         for end in ends {
             match self.read_until(log, end).await {
                 Ok(()) => {}
-                Err(ReadError::Io { path, source }) if is_short_of_files(&source) => {
+                Err(ReadError::Io { path, source }) if is_out_of_descriptors(&source) => {
                     return Err(LogError::io("read", &path)(source));
                 }
                 Err(error) => damage = damage.or(Some(error)),
@@ -167,7 +167,7 @@ impl Learning {
         for (&base, segment) in state.segments().iter().rev() {
             let entries = aborted.split_off(aborted.partition_point(|it| it.last_offset < base));
             if !entries.is_empty() || self.files.binary_search(&base).is_ok() {
-                let list = AbortedList::new(segment.path(), Summary::default());
+                let list = TransactionIndex::new(segment.path(), Summary::default());
                 list.rebuilt(entries);
                 lists.insert(base, list);
             }
@@ -178,13 +178,13 @@ impl Learning {
 
 /// Waits until a checkpoint completes or finds the disk full. The latter is also safe, because
 /// appends are then rejected until a checkpoint succeeds.
-async fn checkpoint_or_refusal(shard: &ShardLog) -> Result<(), LogError> {
-    let room = &shard.resources().disk_room;
+async fn checkpoint_or_disk_full(shard: &ShardLog) -> Result<(), LogError> {
+    let room = &shard.resources().disk_space;
     let refusal = async {
         loop {
             let appends = room.refused();
-            room.hurried().await;
-            if room.refused() == appends && room.missing_for_checkpoint().is_some() {
+            room.expedited().await;
+            if room.refused() == appends && room.blocked_checkpoint_path().is_some() {
                 return;
             }
         }

@@ -7,9 +7,9 @@ use corelog_protocol::record::{BatchView, patch_log_append_time};
 use corelog_protocol::{Durability, LeaderEpoch, Offset, Timestamp};
 use corelog_runtime::{AppendBuffer, BLOCK, Charge, now, unix_millis};
 
-use super::state::{Appended, Placing};
+use super::state::{Appended, OffsetAssignment};
 use super::tail::Plan;
-use super::{Berth, PartitionLog};
+use super::{AppendReservation, PartitionLog};
 use crate::canary::{Canary, is_planted};
 use crate::segments::Segment;
 use crate::{AppendError, LogFailure};
@@ -45,7 +45,7 @@ impl PartitionLog {
         leader_epoch: LeaderEpoch,
         append_time: Option<Timestamp>,
     ) -> Result<AppendInfo, AppendError> {
-        self.check_room(batches.len())?;
+        self.check_writable(batches.len())?;
         let end = self.log_end_offset();
         if base_offset != end {
             return Err(AppendError::Malformed(format!(
@@ -78,16 +78,19 @@ impl PartitionLog {
     /// Like [`PartitionLog::append`], but without a copy if the reservation is aligned with the log
     /// end.
     #[doc(hidden)]
-    pub async fn append_berth(
+    pub async fn append_reservation(
         &self,
-        berth: Berth,
+        reservation: AppendReservation,
         leader_epoch: LeaderEpoch,
     ) -> Result<(), AppendError> {
-        self.check_room(berth.len())?;
-        self.check_sizes(&berth)?;
+        self.check_writable(reservation.len())?;
+        self.check_sizes(&reservation)?;
         self.state_mut().set_appending(true);
-        let appended = match self.adopt(berth, Placing::Next(leader_epoch)).await {
-            Ok(Some(berth)) => self.append_runs(&berth, leader_epoch).await.map(drop),
+        let appended = match self
+            .adopt(reservation, OffsetAssignment::Next(leader_epoch))
+            .await
+        {
+            Ok(Some(reservation)) => self.append_runs(&reservation, leader_epoch).await.map(drop),
             adopted => adopted.map(drop),
         };
         self.state_mut().set_appending(false);
@@ -98,41 +101,43 @@ impl PartitionLog {
     /// instead.
     pub(super) async fn adopt(
         &self,
-        berth: Berth,
-        placing: Placing,
-    ) -> Result<Option<Berth>, AppendError> {
-        let bytes = berth.len();
+        reservation: AppendReservation,
+        placing: OffsetAssignment,
+    ) -> Result<Option<AppendReservation>, AppendError> {
+        let bytes = reservation.len();
         let (run, roll) = self
             .state()
-            .run_for_one_segment(&berth, placing, unix_millis())?;
+            .run_for_one_segment(&reservation, placing, unix_millis())?;
         if run == bytes && !roll {
             let segment = self.active_segment();
-            self.remove_unbegun(&segment).await?;
+            self.remove_unused_segment(&segment).await?;
             self.reserve(&segment, bytes).await?;
             self.resources.check()?;
             if self.state().is_deleted() {
                 return Err(AppendError::Deleted);
             }
-            if self.state().tail().fits(&berth) {
+            if self.state().tail().fits(&reservation) {
                 // Do not wait for the trailing block while holding the reservation's memory.
                 let small = self.resources.memory.tails.append_buffer(BLOCK);
                 let small = small.unwrap_or_else(|_| AppendBuffer::unpooled(BLOCK));
-                let appended = self.state_mut().adopt(berth, small, placing, unix_millis);
+                let appended = self
+                    .state_mut()
+                    .adopt(reservation, small, placing, unix_millis);
                 self.resources.count(|stats| stats.berths_adopted += 1);
-                self.hand_to_journal(&appended, bytes);
+                self.submit_to_journal(&appended, bytes);
                 return Ok(None);
             }
         }
         self.resources.count(|stats| stats.berths_copied += 1);
-        Ok(Some(berth))
+        Ok(Some(reservation))
     }
 
     /// Rejects an append after a failure, and while a checkpoint is blocked on a full disk.
-    pub(super) fn check_room(&self, bytes: usize) -> Result<(), AppendError> {
+    pub(super) fn check_writable(&self, bytes: usize) -> Result<(), AppendError> {
         self.resources.check()?;
-        let disk_room = &self.resources.disk_room;
-        if let Some(path) = disk_room.missing_for_checkpoint() {
-            disk_room.append_refused(&path);
+        let disk_space = &self.resources.disk_space;
+        if let Some(path) = disk_space.blocked_checkpoint_path() {
+            disk_space.on_append_rejected(&path);
             let bytes = bytes as u64;
             return Err(AppendError::DiskFull { path, bytes });
         }
@@ -165,7 +170,9 @@ impl PartitionLog {
         let mut rest = batches;
         let mut max_timestamp = None;
         while !rest.is_empty() {
-            let (run, timestamp) = self.append_run(rest, Placing::Next(leader_epoch)).await?;
+            let (run, timestamp) = self
+                .append_run(rest, OffsetAssignment::Next(leader_epoch))
+                .await?;
             max_timestamp = max_timestamp.max(Some(timestamp));
             rest = &rest[run..];
         }
@@ -177,7 +184,7 @@ impl PartitionLog {
     pub(super) async fn append_run(
         &self,
         batches: &[u8],
-        placing: Placing,
+        placing: OffsetAssignment,
     ) -> Result<(usize, Timestamp), AppendError> {
         let (run, roll) = self
             .state()
@@ -193,12 +200,12 @@ impl PartitionLog {
             true => self.state().successor(),
             false => self.active_segment(),
         };
-        self.remove_unbegun(&segment).await?;
+        self.remove_unused_segment(&segment).await?;
         let reserved = self.reserve(&segment, run).await;
         if roll {
             match reserved {
                 Ok(()) => self.state_mut().roll(&segment),
-                Err(_) => self.state_mut().not_begun(&segment),
+                Err(_) => self.state_mut().set_unused_segment(&segment),
             }
         }
         reserved?;
@@ -206,27 +213,27 @@ impl PartitionLog {
         let appended = self
             .state_mut()
             .append(&batches[..run], placing, unix_millis)?;
-        self.hand_to_journal(&appended, run);
+        self.submit_to_journal(&appended, run);
         Ok((run, appended.max_timestamp))
     }
 
     /// Durably removes the file of a segment that was created but never used, unless `next` reuses
     /// it.
-    pub(super) async fn remove_unbegun(&self, next: &Segment) -> Result<(), LogFailure> {
-        let Some(unbegun) = self.state_mut().take_unbegun(next) else {
+    pub(super) async fn remove_unused_segment(&self, next: &Segment) -> Result<(), LogFailure> {
+        let Some(unused_segment) = self.state_mut().take_unused_segment(next) else {
             return Ok(());
         };
-        unbegun.retire();
+        unused_segment.retire();
         let storage = &self.resources.storage;
         let removed = async {
-            unbegun.close().await?;
-            match storage.remove_file(unbegun.path()).await {
+            unused_segment.close().await?;
+            match storage.remove_file(unused_segment.path()).await {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
                 _ => storage.sync_dir(self.folder()).await,
             }
         };
         removed.await.map_err(|error| {
-            let failure = LogFailure::new("removal", unbegun.path(), &error);
+            let failure = LogFailure::new("removal", unused_segment.path(), &error);
             self.resources.fail(failure.clone());
             failure
         })
@@ -234,12 +241,12 @@ impl PartitionLog {
 
     /// Allocates disk space for `bytes` more in `segment`.
     async fn reserve(&self, segment: &Rc<Segment>, bytes: usize) -> Result<(), AppendError> {
-        let disk_room = &self.resources.disk_room;
+        let disk_space = &self.resources.disk_space;
         let end = segment.size() + bytes as u64;
         let limit = self.state().config().segment_bytes;
         let limit = limit.next_multiple_of(BLOCK as u64);
         let _pending = self.resources.progress.pending();
-        let reserved = match segment.has_reserved(end) || disk_room.may_grow().await {
+        let reserved = match segment.has_reserved(end) || disk_space.may_grow().await {
             true => segment.reserve(&self.resources.storage, end, limit).await,
             false => Err(io::ErrorKind::StorageFull.into()),
         };
@@ -247,7 +254,7 @@ impl PartitionLog {
             return Ok(());
         };
         if error.kind() == io::ErrorKind::StorageFull {
-            disk_room.append_refused(segment.path());
+            disk_space.on_append_rejected(segment.path());
             return Err(AppendError::DiskFull {
                 path: segment.path().to_owned(),
                 bytes: bytes as u64,
@@ -305,7 +312,7 @@ impl PartitionLog {
     }
 
     /// Queues the log for the next journal group after batches were added to its tail.
-    fn hand_to_journal(&self, appended: &Appended, bytes: usize) {
+    fn submit_to_journal(&self, appended: &Appended, bytes: usize) {
         let mut state = self.state_mut();
         let commits = &self.resources.commits;
         let durability = state.config().durability;
@@ -314,13 +321,13 @@ impl PartitionLog {
         {
             commits.flush_by(now() + interval);
         }
-        self.enter_line(&mut state, bytes);
+        self.enqueue_commit(&mut state, bytes);
         drop(state);
         if appended.flush_due {
-            commits.ask_for_flush();
+            commits.request_fsync();
         }
         if durability == Durability::Memory {
-            self.announce_change();
+            self.notify_changed();
         }
         if appended.new_transactions > 0 {
             let count = &self.resources.producers;

@@ -6,11 +6,11 @@
 use corelog_protocol::record::{BatchView, split_batches};
 use corelog_protocol::{LeaderEpoch, Offset, Timestamp};
 
-use super::state::Placing;
-use super::{AppendInfo, Berth, PartitionLog};
+use super::state::OffsetAssignment;
+use super::{AppendInfo, AppendReservation, PartitionLog};
 use crate::AppendError;
 use crate::canary::{Canary, is_planted};
-use crate::segments::LARGEST_SEGMENT;
+use crate::segments::MAX_SEGMENT_BYTES;
 
 impl PartitionLog {
     /// Appends whole batches unchanged. Offsets must increase, starting at or after the log end
@@ -22,12 +22,12 @@ impl PartitionLog {
     /// [`AppendError::Malformed`] for a wrong CRC, offset or epoch, in which case nothing was
     /// appended. After any other error, check [`PartitionLog::log_end_offset`].
     pub async fn append_as_is(&self, batches: &[u8]) -> Result<AppendInfo, AppendError> {
-        self.check_room(batches.len())?;
+        self.check_writable(batches.len())?;
         let base_offset = self.check_as_is(batches)?;
         // Turn on high watermark tracking: replicated records are not yet committed.
         self.set_high_watermark(Offset::ZERO);
         self.state_mut().set_appending(true);
-        let appended = self.append_stretches(batches).await;
+        let appended = self.append_runs_as_is(batches).await;
         self.state_mut().set_appending(false);
         Ok(AppendInfo {
             base_offset,
@@ -40,38 +40,41 @@ impl PartitionLog {
     /// Like [`PartitionLog::append_as_is`], but without a copy if the reservation is aligned with
     /// the log end.
     #[doc(hidden)]
-    pub async fn append_berth_as_is(&self, berth: Berth) -> Result<(), AppendError> {
-        let is_plain = BatchView::parse(&berth).is_ok_and(|(first, _)| {
+    pub async fn append_reservation_as_is(
+        &self,
+        reservation: AppendReservation,
+    ) -> Result<(), AppendError> {
+        let is_plain = BatchView::parse(&reservation).is_ok_and(|(first, _)| {
             let state = self.state();
             !state.would_hide_dropped_tombstones() && !state.is_out_of_reach(&first)
         });
         if !is_plain {
-            return self.append_as_is(&berth).await.map(drop);
+            return self.append_as_is(&reservation).await.map(drop);
         }
-        self.check_room(berth.len())?;
-        self.check_as_is(&berth)?;
+        self.check_writable(reservation.len())?;
+        self.check_as_is(&reservation)?;
         self.set_high_watermark(Offset::ZERO);
         self.state_mut().set_appending(true);
-        let appended = match self.adopt(berth, Placing::AsIs).await {
-            Ok(Some(berth)) => self.append_stretches(&berth).await.map(drop),
+        let appended = match self.adopt(reservation, OffsetAssignment::AsIs).await {
+            Ok(Some(reservation)) => self.append_runs_as_is(&reservation).await.map(drop),
             adopted => adopted.map(drop),
         };
         self.state_mut().set_appending(false);
         appended
     }
 
-    async fn append_stretches(&self, batches: &[u8]) -> Result<Timestamp, AppendError> {
+    async fn append_runs_as_is(&self, batches: &[u8]) -> Result<Timestamp, AppendError> {
         if self.state().would_hide_dropped_tombstones() {
             self.resources.checkpoints.anew().await?;
         }
         let (mut rest, mut max_timestamp) = (batches, Timestamp::NONE);
         while let Ok((first, _)) = BatchView::parse(rest) {
             if self.state().is_out_of_reach(&first) {
-                let _permit = self.rearranging.acquire(1).await;
+                let _permit = self.segments_lock.acquire(1).await;
                 // Boxed, so that this rare path does not enlarge every append's future.
-                Box::pin(self.go_on_at(first.base_offset(), |_| ())).await?;
+                Box::pin(self.skip_to_offset(first.base_offset(), |_| ())).await?;
             }
-            let (run, timestamp) = self.append_run(rest, Placing::AsIs).await?;
+            let (run, timestamp) = self.append_run(rest, OffsetAssignment::AsIs).await?;
             max_timestamp = max_timestamp.max(timestamp);
             rest = &rest[run..];
         }
@@ -95,8 +98,8 @@ impl PartitionLog {
             })?;
             before = follow(before, &batch).map_err(AppendError::Malformed)?;
             let bytes = batch.size_in_bytes();
-            if bytes as u64 > LARGEST_SEGMENT {
-                let limit = LARGEST_SEGMENT;
+            if bytes as u64 > MAX_SEGMENT_BYTES {
+                let limit = MAX_SEGMENT_BYTES;
                 return Err(AppendError::TooLarge { bytes, limit });
             }
             self.read_aheads.note_batch(bytes);

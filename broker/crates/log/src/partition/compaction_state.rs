@@ -12,7 +12,7 @@ pub(crate) struct CompactionState {
     first_dirty: Cell<Offset>,
     /// A swap is in progress and the files differ from the segment list. No other task may add or
     /// remove closed segments.
-    pub(crate) exchanging: Cell<bool>,
+    pub(crate) swapping: Cell<bool>,
     /// A batch could not be read.
     pub(crate) uncleanable: Cell<bool>,
 }
@@ -22,7 +22,7 @@ impl CompactionState {
         CompactionState {
             running: Semaphore::new(1),
             first_dirty: Cell::new(first_dirty),
-            exchanging: Cell::new(false),
+            swapping: Cell::new(false),
             uncleanable: Cell::new(false),
         }
     }

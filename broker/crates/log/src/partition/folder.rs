@@ -16,16 +16,16 @@ use futures_util::future::LocalBoxFuture;
 use super::PartitionLog;
 use crate::LogError;
 use crate::paths::DATA_FOLDER;
-use crate::segments::{COMPANIONS, base_offset_of};
+use crate::segments::{SIDECAR_EXTENSIONS, base_offset_of};
 
 pub const PARTITION_METADATA: &str = "partition.metadata";
 pub(crate) const EPOCH_CHECKPOINT: &str = "leader-epoch-checkpoint";
-pub(crate) const LARGEST_SMALL_FILE: usize = 1 << 20;
+pub(crate) const MAX_SMALL_FILE_BYTES: usize = 1 << 20;
 
 /// The topic id in a directory's `partition.metadata`: `None` without that file, empty if it has no
 /// id.
 pub(crate) async fn owner_of(storage: &Storage, folder: &Path) -> Result<Option<String>, LogError> {
-    let part = (folder.join(PARTITION_METADATA), 0, LARGEST_SMALL_FILE);
+    let part = (folder.join(PARTITION_METADATA), 0, MAX_SMALL_FILE_BYTES);
     let read = storage.read_parts(vec![part]).await.pop();
     owner_in(folder, read.expect("one for each part"))
 }
@@ -131,13 +131,13 @@ pub fn remove_deleted_topics<'a>(
         let folders = entries.into_iter().filter(|entry| entry.is_dir);
         let folders: Vec<PathBuf> = folders.map(|entry| data.join(entry.name)).collect();
         let metadata = folders.iter();
-        let metadata = metadata.map(|it| (it.join(PARTITION_METADATA), 0, LARGEST_SMALL_FILE));
+        let metadata = metadata.map(|it| (it.join(PARTITION_METADATA), 0, MAX_SMALL_FILE_BYTES));
         let read = storage.read_parts(metadata.collect()).await;
         for (folder, read) in folders.into_iter().zip(read) {
             let owner = owner_in(&folder, read)?;
             if owner.is_some_and(|id| deleted.contains(&id)) {
                 tracing::info!(path = %folder.display(), "removing what is left of a deleted topic");
-                remove_folder(storage, &folder, None).await?;
+                remove_partition_dir(storage, &folder, None).await?;
             }
         }
         Ok(())
@@ -147,7 +147,7 @@ pub fn remove_deleted_topics<'a>(
 /// Removes a deleted partition's directory. The deletion was recorded before.
 pub(crate) async fn remove(log: &PartitionLog) -> Result<(), LogError> {
     let _released = release(log).await;
-    remove_folder(&log.resources.storage, log.folder(), Some(log)).await
+    remove_partition_dir(&log.resources.storage, log.folder(), Some(log)).await
 }
 
 /// Closes the files of a deleted log. Nothing else touches its directory until the result is
@@ -157,7 +157,7 @@ pub(crate) async fn release(log: &PartitionLog) -> impl Sized {
     let permit = log.writing.acquire(1).await;
     log.compaction.ended().await;
     // Later holders of this lock see the deletion and write no transaction index.
-    drop(log.hold_lists().await);
+    drop(log.lock_txn_indexes().await);
     let nothing_else = log.shard_segments.removal.leave(log.folder()).await;
     log.retire();
     log.close_files().await;
@@ -174,11 +174,13 @@ pub(crate) async fn remove_unopened(
 ) -> Result<(), LogError> {
     match owner_of(storage, folder).await? {
         Some(owner) if owner == id.topic_id.to_string() => {
-            remove_folder(storage, folder, None).await?;
+            remove_partition_dir(storage, folder, None).await?;
         }
         Some(_) => {}
         None => match storage.list(folder).await {
-            Ok(entries) if entries.is_empty() => remove_folder(storage, folder, None).await?,
+            Ok(entries) if entries.is_empty() => {
+                remove_partition_dir(storage, folder, None).await?
+            }
             // The directory is missing, or holds files that are not ours.
             _ => {}
         },
@@ -187,16 +189,16 @@ pub(crate) async fn remove_unopened(
 }
 
 /// The base offset of the segment that a sidecar file belongs to.
-pub(crate) fn accompanied_base(path: &Path) -> Option<Offset> {
+pub(crate) fn sidecar_base(path: &Path) -> Option<Offset> {
     let extension = path.extension()?.to_str()?;
-    let accompanies = COMPANIONS.contains(&extension);
+    let accompanies = SIDECAR_EXTENSIONS.contains(&extension);
     let log = accompanies.then(|| path.with_extension("log"))?;
     base_offset_of(log.file_name()?.to_str()?)
 }
 
 /// Removes a directory's files in name order, so that `partition.metadata` goes last, and then the
 /// directory. If the log was open, the space of large files is freed gradually afterwards.
-pub(crate) async fn remove_folder(
+pub(crate) async fn remove_partition_dir(
     storage: &Storage,
     folder: &Path,
     was_open: Option<&PartitionLog>,

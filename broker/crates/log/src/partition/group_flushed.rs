@@ -3,27 +3,27 @@
 use corelog_protocol::Durability;
 
 use super::PartitionLog;
-use super::state::Mark;
+use super::state::JournalPosition;
 
 impl PartitionLog {
     /// Called when the journal has been written up to `to`.
-    pub(crate) fn group_written(&self, to: &Mark) {
+    pub(crate) fn group_written(&self, to: &JournalPosition) {
         let mut state = self.state_mut();
         state.group_written(to);
         let is_announced = state.config().durability == Durability::Written;
-        let holds_much = state.holds_much(&self.resources.options);
+        let needs_write_out = state.needs_write_out(&self.resources.options);
         drop(state);
         if is_announced {
-            self.announce_change();
+            self.notify_changed();
         }
         let write_outs = &self.resources.write_outs;
-        if holds_much || write_outs.memory_is_wanted() {
-            write_outs.ask(self.id());
+        if needs_write_out || write_outs.has_memory_pressure() {
+            write_outs.request(self.id());
         }
     }
 
     /// Called when the journal has been fsynced up to `to`.
-    pub(crate) fn group_flushed(&self, to: &Mark) {
+    pub(crate) fn group_flushed(&self, to: &JournalPosition) {
         let mut state = self.state_mut();
         let flushed_end = state.end_at(Durability::Sync);
         let is_awaited = self.awaits_flush_from(&state, flushed_end);
@@ -34,7 +34,7 @@ impl PartitionLog {
             self.retire_below_log_start();
         }
         if is_announced {
-            self.announce_change();
+            self.notify_changed();
         }
     }
 }

@@ -10,7 +10,7 @@ use corelog_types::TopicPartition;
 
 use super::OpenLogs;
 use super::compaction_state::CompactionState;
-use super::state::{LogState, Opened, Standing};
+use super::state::{LoadedLog, LogSnapshot, LogState};
 use crate::producers::Producers;
 use crate::resources::Resources;
 use crate::segments::{ReadAheads, Segment, Segments};
@@ -27,20 +27,20 @@ pub struct PartitionLog {
     state: RefCell<LogState>,
     changed: Notify,
     /// Whether anything changed since `changed()` last resolved.
-    news: Cell<bool>,
-    /// See [`PartitionLog::ask_for_flush`].
-    flush_asked_until: Cell<Offset>,
+    has_changed: Cell<bool>,
+    /// See [`PartitionLog::request_fsync`].
+    fsync_requested_until: Cell<Offset>,
     /// Held while this partition's bytes are written out.
     pub(crate) writing: Semaphore,
     /// Wakes a write-out that waits for a bypass write in flight.
     pub(super) bypasses: Notify,
     pub(crate) read_aheads: ReadAheads,
     /// Held while the segment list is changed, except by appends.
-    pub(crate) rearranging: Semaphore,
-    /// See [`PartitionLog::hold_lists`].
-    pub(super) list_files: Semaphore,
+    pub(crate) segments_lock: Semaphore,
+    /// See [`PartitionLog::lock_txn_indexes`].
+    pub(super) txn_index_lock: Semaphore,
     pub(crate) compaction: CompactionState,
-    /// See [`PartitionLog::note_damage`].
+    /// See [`PartitionLog::report_corruption`].
     pub(crate) damage: Cell<Option<String>>,
 }
 
@@ -52,7 +52,7 @@ impl PartitionLog {
         open_logs: &Rc<OpenLogs>,
         id: TopicPartition,
         folder: PathBuf,
-        opened: Opened,
+        opened: LoadedLog,
         first_dirty: Offset,
     ) -> PartitionLog {
         PartitionLog {
@@ -63,13 +63,13 @@ impl PartitionLog {
             open_logs: Rc::downgrade(open_logs),
             state: RefCell::new(LogState::new(opened)),
             changed: Notify::new(),
-            news: Cell::new(false),
-            flush_asked_until: Cell::new(Offset::ZERO),
+            has_changed: Cell::new(false),
+            fsync_requested_until: Cell::new(Offset::ZERO),
             writing: Semaphore::new(1),
             bypasses: Notify::new(),
             read_aheads: ReadAheads::default(),
-            rearranging: Semaphore::new(1),
-            list_files: Semaphore::new(1),
+            segments_lock: Semaphore::new(1),
+            txn_index_lock: Semaphore::new(1),
             compaction: CompactionState::new(first_dirty),
             damage: Cell::new(None),
         }
@@ -119,19 +119,19 @@ impl PartitionLog {
     /// Resolves once an offset has advanced or the log directory has stopped since the previous
     /// call resolved.
     pub async fn changed(&self) {
-        while !self.news.replace(false) {
+        while !self.has_changed.replace(false) {
             self.changed.notified().await;
         }
     }
 
-    pub(crate) fn announce_change(&self) {
-        self.news.set(true);
+    pub(crate) fn notify_changed(&self) {
+        self.has_changed.set(true);
         self.changed.notify_waiters();
     }
 
     /// Wakes all waiters after the shard's logs have stopped.
     pub(crate) fn wake_all(&self) {
-        self.announce_change();
+        self.notify_changed();
         self.bypasses.notify_waiters();
     }
 
@@ -146,8 +146,8 @@ impl PartitionLog {
     /// for one.
     #[doc(hidden)]
     pub async fn is_disk_full(&self) -> bool {
-        let room = &self.resources.disk_room;
-        room.missing_for().is_some() || !room.has_some().await
+        let room = &self.resources.disk_space;
+        room.blocked_path().is_some() || !room.has_free_space().await
     }
 
     /// The latest leader epoch.
@@ -167,38 +167,39 @@ impl PartitionLog {
         let raised = config.durability == Durability::Sync;
         self.state_mut().set_config(config);
         if raised {
-            self.resources.commits.ask_for_flush();
+            self.resources.commits.request_fsync();
         }
-        self.announce_change();
+        self.notify_changed();
     }
 
     /// Requests an fsync of everything appended so far, regardless of the topic's durability.
     /// `changed()` resolves when it completes.
     #[doc(hidden)]
-    pub fn ask_for_flush(&self) {
-        self.flush_asked_until.set(self.log_end_offset());
-        self.resources.commits.ask_for_flush();
+    pub fn request_fsync(&self) {
+        self.fsync_requested_until.set(self.log_end_offset());
+        self.resources.commits.request_fsync();
     }
 
     /// Whether data at or after `offset` requires an fsync. A requested fsync may span several
     /// groups.
     pub(crate) fn awaits_flush_from(&self, state: &LogState, offset: Offset) -> bool {
-        state.awaits_flush_from(offset) || offset < self.flush_asked_until.get()
+        state.awaits_flush_from(offset) || offset < self.fsync_requested_until.get()
     }
 
     /// Clamps the requested fsync offset after a truncation.
-    pub(crate) fn limit_asked_flush(&self) {
+    pub(crate) fn clamp_requested_fsync(&self) {
         let log_end = self.log_end_offset();
-        self.flush_asked_until.update(|asked| asked.min(log_end));
+        self.fsync_requested_until
+            .update(|asked| asked.min(log_end));
     }
 
     /// Queues the log for the next journal group, with `bytes` of new data or only a metadata
     /// change.
-    pub(super) fn enter_line(&self, state: &mut LogState, bytes: usize) {
-        let is_in_line = state.enter_line();
+    pub(super) fn enqueue_commit(&self, state: &mut LogState, bytes: usize) {
+        let is_queued = state.enqueue_commit();
         let durability = state.config().durability;
         let commits = &self.resources.commits;
-        commits.enter(self.id, bytes, durability, is_in_line);
+        commits.enter(self.id, bytes, durability, is_queued);
     }
 
     /// Waits until all of the log's pending journal entries are fsynced.
@@ -207,8 +208,8 @@ impl PartitionLog {
     /// The logs have stopped.
     pub(crate) async fn flush(&self) -> Result<(), LogFailure> {
         let commits = &self.resources.commits;
-        while self.state().is_in_line() {
-            commits.next_look().await?;
+        while self.state().is_queued() {
+            commits.next_drain().await?;
         }
         let last_group = self.state().grouped().group();
         commits.flush_through(last_group).await
@@ -216,7 +217,7 @@ impl PartitionLog {
 
     pub(crate) fn mark_deleted(&self) {
         self.state_mut().delete();
-        self.announce_change();
+        self.notify_changed();
     }
 
     /// Called when the bypass write of the chunk at cursor `start` has completed or failed.
@@ -226,8 +227,8 @@ impl PartitionLog {
     }
 
     /// Called when the checkpoint that contains this snapshot is durable.
-    pub(crate) fn checkpoint_written(&self, standing: Standing) {
-        self.state_mut().checkpoint_written(standing);
+    pub(crate) fn checkpoint_written(&self, log_snapshot: LogSnapshot) {
+        self.state_mut().checkpoint_written(log_snapshot);
     }
 
     /// Shrinks the cache to `keep` bytes. If `keep` is 0 and nothing is dirty, only the partial

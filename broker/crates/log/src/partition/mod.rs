@@ -5,7 +5,6 @@
 
 mod append;
 mod as_is;
-mod berth;
 mod compaction_state;
 pub(crate) mod first_dirty;
 pub(crate) mod folder;
@@ -16,6 +15,7 @@ mod open_logs;
 mod producer_bound;
 mod rearrange;
 mod replicated;
+mod reservation;
 mod retention;
 mod skip;
 mod start;
@@ -25,17 +25,19 @@ mod transactions;
 mod write_out;
 
 pub use append::AppendInfo;
-pub use berth::Berth;
 pub use log::PartitionLog;
 pub(crate) use manifest::{Gaps, ListedSegment, Manifest};
 pub(crate) use open_logs::OpenLogs;
 pub(crate) use producer_bound::active_since;
 pub use rearrange::SegmentOverview;
+pub use reservation::AppendReservation;
 pub use retention::{LogExtent, Retained, RetentionRules};
 pub use start::PartitionStart;
-pub(crate) use state::{Cut, CutPlace, LogState, Mark, Opened, Reach, Standing};
+pub(crate) use state::{
+    JournalPosition, LoadedLog, LogSnapshot, LogState, Truncated, TruncationLocation, WriteOutMode,
+};
 #[cfg(test)]
-pub(crate) use tail::BatchPlace;
-pub(crate) use tail::{Chunk, LARGE_APPEND, LARGEST_CHUNK, Tail};
-pub(crate) use transactions::file_lists;
+pub(crate) use tail::BatchLocation;
+pub(crate) use tail::{Chunk, LARGE_APPEND, MAX_CHUNK_BYTES, Tail};
+pub(crate) use transactions::write_txn_indexes;
 pub(crate) use write_out::write_out_large_tails;

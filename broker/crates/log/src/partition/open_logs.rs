@@ -12,7 +12,7 @@ use super::{PartitionLog, PartitionStart};
 pub(crate) struct OpenLogs {
     open: RefCell<BTreeMap<TopicPartition, Rc<PartitionLog>>>,
     /// Partitions removed during this run, with the state that checkpoints record for them.
-    given_up: RefCell<BTreeMap<TopicPartition, PartitionStart>>,
+    removed_logs: RefCell<BTreeMap<TopicPartition, PartitionStart>>,
 }
 
 impl OpenLogs {
@@ -30,7 +30,7 @@ impl OpenLogs {
     }
 
     pub(crate) fn insert(&self, log: &Rc<PartitionLog>) {
-        self.given_up.borrow_mut().remove(&log.id());
+        self.removed_logs.borrow_mut().remove(&log.id());
         self.open.borrow_mut().insert(log.id(), Rc::clone(log));
     }
 
@@ -45,24 +45,24 @@ impl OpenLogs {
             applied_sequence: last_group,
             ..PartitionStart::empty()
         };
-        self.given_up.borrow_mut().insert(id, empty);
+        self.removed_logs.borrow_mut().insert(id, empty);
         self.remove(id)
     }
 
     /// Removes a log whose files must be kept. Checkpoints repeat its last state until
     /// [`Self::give_up`] is called.
-    pub(crate) fn put_to_rest(&self, id: TopicPartition) -> Option<Rc<PartitionLog>> {
+    pub(crate) fn detach(&self, id: TopicPartition) -> Option<Rc<PartitionLog>> {
         let log = self.remove(id)?;
         let mut start = log.state().checkpointed().clone();
         start.high_watermark = log.high_watermark().min(start.next_offset);
-        self.given_up.borrow_mut().insert(id, start);
+        self.removed_logs.borrow_mut().insert(id, start);
         Some(log)
     }
 
     /// The checkpoint entries of removed logs. They override the stale entries in
     /// `start.checkpoint`.
-    pub(crate) fn given_up(&self) -> Vec<(TopicPartition, PartitionStart)> {
-        self.given_up.borrow().clone().into_iter().collect()
+    pub(crate) fn removed_logs(&self) -> Vec<(TopicPartition, PartitionStart)> {
+        self.removed_logs.borrow().clone().into_iter().collect()
     }
 
     /// Removes and returns all open logs.

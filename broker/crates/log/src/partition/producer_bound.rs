@@ -10,7 +10,7 @@ use crate::resources::Resources;
 
 impl OpenLogs {
     /// Evicts the longest idle producers across all partitions, to get below the limit.
-    fn forget_idle_producers(&self, resources: &Resources) {
+    fn evict_idle_producers(&self, resources: &Resources) {
         let count = &resources.producers;
         let logs = self.all();
         let mut last_active: Vec<i64> = Vec::new();
@@ -30,7 +30,7 @@ impl OpenLogs {
         let mut at_that_time = surplus - before;
         let mut gone = 0;
         for log in &logs {
-            let (went, then) = log.forget_idle_producers(newest, at_that_time);
+            let (went, then) = log.evict_idle_producers(newest, at_that_time);
             at_that_time -= then;
             gone += went;
         }
@@ -53,7 +53,7 @@ impl PartitionLog {
         if count.may_exceed_bound()
             && let Some(logs) = self.open_logs.upgrade()
         {
-            logs.forget_idle_producers(&self.resources);
+            logs.evict_idle_producers(&self.resources);
         }
     }
 
@@ -66,16 +66,16 @@ impl PartitionLog {
     #[doc(hidden)]
     pub fn expire_producers(&self) {
         let since = active_since(self.resources.options.producer_expiration);
-        self.forget_idle_producers(since, 0);
+        self.evict_idle_producers(since, 0);
     }
 
     /// Evicts producers last active before `before_ms`, and up to `at_that_time` of those last
     /// active exactly then. Returns the total and the number of the latter.
-    fn forget_idle_producers(&self, before_ms: i64, at_that_time: usize) -> (usize, usize) {
+    fn evict_idle_producers(&self, before_ms: i64, at_that_time: usize) -> (usize, usize) {
         let mut state = self.state_mut();
         let last_active = state.producers().last_active();
         let then = last_active.filter(|time| *time == before_ms).count();
-        let went = state.forget_idle_producers(before_ms, at_that_time);
+        let went = state.evict_idle_producers(before_ms, at_that_time);
         (went, then.min(at_that_time))
     }
 }

@@ -65,7 +65,7 @@ impl PartitionLog {
         to: Offset,
     ) -> LocalBoxFuture<'_, Result<Offset, RearrangeError>> {
         Box::pin(async move {
-            let _permit = self.rearranging.acquire(1).await;
+            let _permit = self.segments_lock.acquire(1).await;
             self.resources.check()?;
             let (log_start, log_end) = (self.log_start_offset(), self.log_end_offset());
             if to > log_end {
@@ -87,7 +87,7 @@ impl PartitionLog {
     /// `segments_lock`.
     pub(crate) async fn move_log_start(&self, to: Offset) -> Result<Offset, RearrangeError> {
         assert!(
-            self.rearranging.available() == 0,
+            self.segments_lock.available() == 0,
             "the segment list is locked"
         );
         {
@@ -99,17 +99,17 @@ impl PartitionLog {
             if state.is_deleted() {
                 return Err(RearrangeError::Deleted);
             }
-            state.ask_for_log_start(to);
-            self.enter_line(&mut state, 0);
+            state.request_log_start(to);
+            self.enqueue_commit(&mut state, 0);
         }
         if is_planted(Canary::LogStartNotAwaited) {
             return Ok(to);
         }
         self.flush().await?;
         let has_segments_below_start = self.state().has_segments_below_start();
-        if has_segments_below_start && self.resources.disk_room.is_scarce() {
+        if has_segments_below_start && self.resources.disk_space.is_scarce() {
             // Deleting the segments needs a checkpoint, and appends need their space now.
-            self.resources.checkpoints.ask();
+            self.resources.checkpoints.request();
         }
         let state = self.state();
         if state.is_deleted() {
@@ -147,11 +147,11 @@ impl PartitionLog {
     /// Schedules the deletion of closed segments that are below the log start offset and not needed
     /// for recovery.
     pub(crate) fn retire_below_log_start(&self) {
-        if self.compaction.exchanging.get() {
+        if self.compaction.swapping.get() {
             return; // the next checkpoint does it
         }
         let mut state = self.state_mut();
-        if self.list_files.available() == 0 {
+        if self.txn_index_lock.available() == 0 {
             // The transaction index files are in use. Leave the deletion to the next checkpoint.
             if state.has_segments_below_start() {
                 state.include_in_checkpoint();

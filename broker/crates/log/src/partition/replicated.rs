@@ -27,7 +27,7 @@ impl PartitionLog {
     /// next epoch, a follower append or a truncation to its start offset.
     pub fn note_epoch(&self, epoch: LeaderEpoch) {
         if !is_planted(Canary::EpochNotNoted) {
-            self.state_mut().lead_in(epoch);
+            self.state_mut().assign_leader_epoch(epoch);
         }
     }
 

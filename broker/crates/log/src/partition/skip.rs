@@ -14,13 +14,13 @@ impl PartitionLog {
     /// Durably moves the log end offset to `offset`, atomically with `change`. It may move
     /// backwards only if the log has no closed segment. The caller holds `segments_lock`, and no
     /// append is running.
-    pub(crate) async fn go_on_at(
+    pub(crate) async fn skip_to_offset(
         &self,
         offset: Offset,
         change: impl FnOnce(&mut LogState),
     ) -> Result<(), LogFailure> {
         assert!(
-            self.rearranging.available() == 0,
+            self.segments_lock.available() == 0,
             "the segment list is locked"
         );
         self.close_active();
@@ -36,17 +36,17 @@ impl PartitionLog {
             false => self.state().successor_at(offset),
         };
         // Leave no file without batches, which would be mistaken for a closed segment.
-        self.remove_unbegun(&next).await?;
+        self.remove_unused_segment(&next).await?;
         {
             let mut state = self.state_mut();
             state.skip_to(&next);
-            state.not_begun(&empty);
+            state.set_unused_segment(&empty);
             change(&mut state);
         }
-        self.remove_unbegun(&next).await?;
+        self.remove_unused_segment(&next).await?;
         self.state_mut().begun(&next);
         drop(no_checkpoint);
-        self.announce_change();
+        self.notify_changed();
         checkpoints.anew().await
     }
 
@@ -56,7 +56,7 @@ impl PartitionLog {
         if state.active().size() > 0 && !state.is_deleted() {
             let next = state.successor();
             state.roll(&next);
-            self.enter_line(&mut state, 0);
+            self.enqueue_commit(&mut state, 0);
         }
     }
 }

@@ -23,7 +23,7 @@ use std::rc::Rc;
 use corelog_protocol::Offset;
 use corelog_runtime::{AppendBuffer, BLOCK, BufferSlice};
 
-use super::berth::Berth;
+use super::reservation::AppendReservation;
 use crate::canary::{Canary, is_planted};
 use crate::segments::Segment;
 
@@ -32,8 +32,8 @@ const SMALL_CHUNK: usize = 16 << 10;
 const _: () = assert!(SMALL_CHUNK.is_multiple_of(BLOCK));
 /// Appends of at least this size get exactly sized chunks, which may bypass the journal.
 pub(crate) const LARGE_APPEND: usize = 32 << 10;
-pub(crate) const LARGEST_CHUNK: usize = 1 << 20;
-const _: () = assert!(LARGEST_CHUNK.is_multiple_of(BLOCK));
+pub(crate) const MAX_CHUNK_BYTES: usize = 1 << 20;
+const _: () = assert!(MAX_CHUNK_BYTES.is_multiple_of(BLOCK));
 
 /// A buffer that maps to a contiguous range of one segment file.
 pub(crate) struct Chunk {
@@ -50,7 +50,7 @@ pub(crate) struct Chunk {
     /// Bytes from the start that the segment file holds.
     pub(crate) written_out: usize,
     /// A bypass write of the whole chunk is in flight.
-    pub(crate) on_its_way: bool,
+    pub(crate) write_in_flight: bool,
 }
 
 /// The memory that an append needs.
@@ -89,7 +89,7 @@ impl Chunk {
             size: limit,
             limit,
             written_out: 0,
-            on_its_way: false,
+            write_in_flight: false,
         }
     }
 
@@ -171,7 +171,7 @@ impl Chunk {
 
 /// A batch whose bytes are in the tail.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct BatchPlace {
+pub(crate) struct BatchLocation {
     pub(crate) base_offset: Offset,
     pub(crate) next_offset: Offset,
     /// The cursor of its first byte.
@@ -181,7 +181,7 @@ pub(crate) struct BatchPlace {
     pub(crate) gap: u32,
 }
 
-impl BatchPlace {
+impl BatchLocation {
     /// The log end offset before this batch. A fetch from within the gap returns this batch.
     pub(crate) fn follows(&self) -> Offset {
         Offset::new(self.base_offset.get() - i64::from(self.gap))
@@ -196,7 +196,7 @@ impl BatchPlace {
 #[derive(Default)]
 pub(crate) struct Tail {
     pub(crate) chunks: VecDeque<Chunk>,
-    pub(crate) batches: VecDeque<BatchPlace>,
+    pub(crate) batches: VecDeque<BatchLocation>,
     /// The cursor after the last byte.
     end: u64,
 }
@@ -281,38 +281,39 @@ impl Tail {
 
     /// Whether the reservation's padding matches the partial last block, and that block is a chunk
     /// of its own.
-    pub(crate) fn fits(&self, berth: &Berth) -> bool {
+    pub(crate) fn fits(&self, reservation: &AppendReservation) -> bool {
         let open = self.chunks.back().filter(|last| !last.is_full());
         let begun = open.map_or(0, Chunk::len);
-        begun == berth.lead() || (is_planted(Canary::GuessNotChecked) && begun < berth.lead())
+        begun == reservation.lead()
+            || (is_planted(Canary::AlignmentNotChecked) && begun < reservation.lead())
     }
 
     /// Adds an aligned reservation as the next chunk, at `position` of `segment`. Its trailing
     /// partial block is copied to `small`.
     pub(crate) fn adopt(
         &mut self,
-        mut berth: Berth,
+        mut reservation: AppendReservation,
         small: AppendBuffer,
         segment: &Rc<Segment>,
         position: u64,
     ) {
-        assert!(self.fits(&berth), "the reservation is aligned");
+        assert!(self.fits(&reservation), "the reservation is aligned");
         let is_open = self.chunks.back().is_some_and(|last| !last.is_full());
         let (mut begun, mut written_out) = (0, 0);
         if is_open && let Some(replaced) = self.chunks.pop_back() {
             (begun, written_out) = (replaced.len(), replaced.written_out);
-            if !is_planted(Canary::BegunBlockLeftBehind) {
-                berth.parts_mut().0[..begun].copy_from_slice(&replaced.slice(0, begun));
+            if !is_planted(Canary::PartialBlockNotCopied) {
+                reservation.parts_mut().0[..begun].copy_from_slice(&replaced.slice(0, begun));
             }
         }
         let (position, start) = (position - begun as u64, self.end - begun as u64);
-        let length = begun + berth.len();
+        let length = begun + reservation.len();
         let size = length - length % BLOCK;
         let whole = Chunk {
             size,
             limit: size,
             written_out,
-            ..Chunk::new(berth.into_buffer(), segment.clone(), position, start)
+            ..Chunk::new(reservation.into_buffer(), segment.clone(), position, start)
         };
         let mut rest = Chunk::new(small, segment.clone(), position + size as u64, whole.end());
         rest.append(&whole.slice(size, length));
@@ -340,7 +341,7 @@ impl Tail {
 
     /// Truncates the tail at `cursor`, a batch boundary. The new partial last block is copied to
     /// `small`.
-    pub(crate) fn cut_back(&mut self, cursor: u64, small: AppendBuffer) {
+    pub(crate) fn truncate_to(&mut self, cursor: u64, small: AppendBuffer) {
         let index = self.chunk_at(cursor).expect("a batch in the tail");
         let chunk = &self.chunks[index];
         let length = usize::try_from(cursor - chunk.start).expect("inside a chunk");
@@ -370,7 +371,7 @@ impl Tail {
     }
 
     /// Discards the tail after a truncation below it. `bytes` is the new partial last block.
-    pub(crate) fn begin_anew(&mut self, mut chunk: Chunk, bytes: &[u8]) {
+    pub(crate) fn reset(&mut self, mut chunk: Chunk, bytes: &[u8]) {
         self.chunks.clear();
         self.batches.clear();
         if !bytes.is_empty() {
@@ -381,24 +382,27 @@ impl Tail {
     }
 
     /// The first batch that ends after `offset`.
-    pub(crate) fn batch_from(&self, offset: Offset) -> Option<&BatchPlace> {
+    pub(crate) fn batch_from(&self, offset: Offset) -> Option<&BatchLocation> {
         let batches = &self.batches;
         batches.get(batches.partition_point(|batch| batch.next_offset <= offset))
     }
 
     /// The segment of one of its batches, and the position there.
-    pub(crate) fn place_of(&self, batch: &BatchPlace) -> Option<(&Rc<Segment>, u64)> {
+    pub(crate) fn place_of(&self, batch: &BatchLocation) -> Option<(&Rc<Segment>, u64)> {
         let chunk = &self.chunks[self.chunk_at(batch.start)?];
         Some((&chunk.segment, chunk.position + (batch.start - chunk.start)))
     }
 
     /// The cursor of the next batch, after any batches whose bytes are not yet copied.
     pub(crate) fn next_batch_start(&self) -> u64 {
-        self.batches.back().map_or(0, BatchPlace::end).max(self.end)
+        self.batches
+            .back()
+            .map_or(0, BatchLocation::end)
+            .max(self.end)
     }
 
     /// Registers the next batch, before its bytes are copied.
-    pub(crate) fn begin_batch(&mut self, batch: BatchPlace) {
+    pub(crate) fn begin_batch(&mut self, batch: BatchLocation) {
         assert_eq!(
             batch.start,
             self.next_batch_start(),
@@ -423,15 +427,15 @@ impl Tail {
     }
 
     /// Marks the chunk at cursor `start` as having a bypass write in flight.
-    pub(crate) fn set_on_its_way(&mut self, start: u64) {
+    pub(crate) fn set_write_in_flight(&mut self, start: u64) {
         let index = self.chunk_at(start).expect("a chunk of the tail");
-        self.chunks[index].on_its_way = true;
+        self.chunks[index].write_in_flight = true;
     }
 
     /// Records the result of a bypass write. A truncation may have removed the chunk.
-    pub(crate) fn way_ended(&mut self, start: u64, is_written: bool) {
+    pub(crate) fn finish_bypass_write(&mut self, start: u64, is_written: bool) {
         if let Some(chunk) = self.chunks.iter_mut().find(|chunk| chunk.start == start) {
-            chunk.on_its_way = false;
+            chunk.write_in_flight = false;
             if is_written {
                 chunk.written_out = chunk.len();
             }

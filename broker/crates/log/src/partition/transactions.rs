@@ -25,7 +25,7 @@ impl PartitionLog {
     /// Open transactions are limited because their producers cannot be evicted.
     pub fn may_open_transaction(&self, id: ProducerId) -> bool {
         let count = &self.resources.producers;
-        if count.has_room_for_transaction() {
+        if count.has_transaction_capacity() {
             return true;
         }
         let has_one = self.with_producers(|producers| {
@@ -39,7 +39,7 @@ impl PartitionLog {
             let logs = logs.all();
             count.counted_transactions(logs.iter().map(|log| log.open_transactions()).sum());
         }
-        count.has_room_for_transaction()
+        count.has_transaction_capacity()
     }
 
     /// Transactions that are open in this log.
@@ -49,8 +49,8 @@ impl PartitionLog {
 
     /// Locks the log's transaction index files. The holder must wait for nothing but disk I/O,
     /// because a checkpoint may be waiting for the lock.
-    pub(crate) async fn hold_lists(&self) -> Permit {
-        self.list_files.acquire(1).await
+    pub(crate) async fn lock_txn_indexes(&self) -> Permit {
+        self.txn_index_lock.acquire(1).await
     }
 }
 
@@ -59,20 +59,20 @@ impl PartitionLog {
 ///
 /// A full disk is not an error, because the checkpoint is needed to free space. The entries stay in
 /// memory, and startup rebuilds any index that does not match the checkpoint.
-pub(crate) async fn file_lists(logs: &[(&PartitionLog, Offset)]) -> Result<(), LogFailure> {
+pub(crate) async fn write_txn_indexes(logs: &[(&PartitionLog, Offset)]) -> Result<(), LogFailure> {
     let (mut held, mut ends, mut lists) = (Vec::new(), Vec::new(), Vec::new());
     for &(log, end) in logs {
         if log.state().transactions().lists().is_empty() {
             continue;
         }
-        let hold = log.hold_lists().await;
+        let hold = log.lock_txn_indexes().await;
         let state = log.state();
-        let unfiled = state.transactions().unfiled(end);
-        if unfiled.is_empty() || state.is_deleted() {
+        let unpersisted = state.transactions().unpersisted(end);
+        if unpersisted.is_empty() || state.is_deleted() {
             continue;
         }
         held.push(hold);
-        for it in unfiled {
+        for it in unpersisted {
             ends.push((it.list.path().to_owned(), it.position, it.bytes));
             lists.push((it.list, it.summary));
         }
@@ -89,8 +89,8 @@ pub(crate) async fn file_lists(logs: &[(&PartitionLog, Offset)]) -> Result<(), L
     let synced = storage.sync_files(&paths).await;
     synced.map_err(|error| LogFailure::new("sync", data, &error))?;
     for (list, summary) in lists {
-        list.is_filed(summary);
-        log.shard_segments.indexes.note_list(&list);
+        list.mark_persisted(summary);
+        log.shard_segments.indexes.touch_txn_index(&list);
     }
     Ok(())
 }

@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use corelog_runtime::{BLOCK, now, timeout};
 
-use super::state::{NextWrite, Reach, Standing, WHOLE_CHUNK_BYTES, Write};
+use super::state::{LogSnapshot, NextWrite, WHOLE_CHUNK_BYTES, Write, WriteOutMode};
 use super::{OpenLogs, PartitionLog};
 use crate::LogFailure;
-use crate::resources::{Note, Resources};
+use crate::resources::{ControlEntry, Resources};
 
 /// Partitions written out at a time.
 const WRITERS: usize = 4;
@@ -23,15 +23,15 @@ pub(crate) async fn write_out_large_tails(resources: Rc<Resources>, logs: Rc<Ope
     let write_outs = &resources.write_outs;
     let running = Rc::new(Cell::new(0));
     let mut released = now();
-    while !resources.end.has_come() {
-        let is_due = write_outs.memory_is_wanted() && released.elapsed() >= RELEASE_INTERVAL;
-        if write_outs.take_memory_wish() || is_due {
+    while !resources.end.is_stopped() {
+        let is_due = write_outs.has_memory_pressure() && released.elapsed() >= RELEASE_INTERVAL;
+        if write_outs.take_new_memory_pressure() || is_due {
             let mut is_dirty = false;
             for log in logs.all() {
                 log.release_memory(0);
                 is_dirty = is_dirty || log.dirty_bytes() > 0;
                 if log.state().has_unwritten_blocks() {
-                    write_outs.ask(log.id());
+                    write_outs.request(log.id());
                 }
             }
             released = now();
@@ -41,7 +41,7 @@ pub(crate) async fn write_out_large_tails(resources: Rc<Resources>, logs: Rc<Ope
         }
         let may_begin = running.get() < WRITERS;
         let Some(id) = may_begin.then(|| write_outs.next()).flatten() else {
-            if write_outs.memory_is_wanted() {
+            if write_outs.has_memory_pressure() {
                 let _ = timeout(RELEASE_INTERVAL, write_outs.work()).await;
             } else {
                 write_outs.work().await;
@@ -54,11 +54,11 @@ pub(crate) async fn write_out_large_tails(resources: Rc<Resources>, logs: Rc<Ope
         running.set(running.get() + 1);
         let (resources, running) = (Rc::clone(&resources), Rc::clone(&running));
         resources.clone().tasks.spawn(async move {
-            let written = log.write_out(Reach::WholeBlocks).await;
+            let written = log.write_out(WriteOutMode::WholeBlocks).await;
             running.set(running.get() - 1);
             match written {
                 Ok(_) => {
-                    let cache = match resources.write_outs.memory_is_wanted() {
+                    let cache = match resources.write_outs.has_memory_pressure() {
                         true => 0,
                         false => resources.options.cache_bytes_per_partition,
                     };
@@ -77,29 +77,36 @@ pub(crate) async fn write_out_large_tails(resources: Rc<Resources>, logs: Rc<Ope
 fn checkpoint_for_memory(resources: &Resources, running: usize) {
     let write_outs = &resources.write_outs;
     if running == 0 && write_outs.is_empty() && resources.memory.tails.is_awaited() {
-        resources.checkpoints.ask();
+        resources.checkpoints.request();
     }
 }
 
 impl PartitionLog {
     /// Writes journaled data to the segments, without fsync. Returns the snapshot for a checkpoint.
-    pub(crate) async fn write_out(self: &Rc<Self>, reach: Reach) -> Result<Standing, LogFailure> {
+    pub(crate) async fn write_out(
+        self: &Rc<Self>,
+        reach: WriteOutMode,
+    ) -> Result<LogSnapshot, LogFailure> {
         let _only_one = self.writing.acquire(1).await;
-        let (standing, until) = self.state_mut().begin_write_out(reach);
+        let (log_snapshot, until) = self.state_mut().begin_write_out(reach);
         let written = self.write_until(reach, until).await;
         let is_complete = written.is_ok();
         self.state_mut().end_write_out(reach, until, is_complete);
-        written.map(|()| standing)
+        written.map(|()| log_snapshot)
     }
 
-    async fn write_until(self: &Rc<Self>, reach: Reach, until: u64) -> Result<(), LogFailure> {
+    async fn write_until(
+        self: &Rc<Self>,
+        reach: WriteOutMode,
+        until: u64,
+    ) -> Result<(), LogFailure> {
         debug_assert!(self.writing.available() == 0, "the write lock is held");
         loop {
             self.resources.check()?;
             let next = self.state().next_write(reach, until);
             let write = match next {
                 NextWrite::Write(write) => write,
-                NextWrite::OnItsWay => {
+                NextWrite::InFlight => {
                     self.bypasses.notified().await;
                     continue;
                 }
@@ -108,7 +115,7 @@ impl PartitionLog {
             if write.uncovered > 0 {
                 assert_eq!(
                     reach,
-                    Reach::WholeBlocks,
+                    WriteOutMode::WholeBlocks,
                     "a checkpoint saves partial blocks first"
                 );
                 self.cover_soon(&write);
@@ -125,13 +132,13 @@ impl PartitionLog {
         let Some(bytes) = self.state_mut().begin_covering(write) else {
             return;
         };
-        let block = Note::Block {
+        let block = ControlEntry::Block {
             log: self.id(),
             segment_base: write.segment.base_offset(),
             position: write.position,
             bytes,
         };
-        let cuts = self.state().cuts();
+        let truncations = self.state().truncations();
         // Capture only the range, because `write` pins memory.
         let uncovered = write.start..write.start + write.uncovered as u64;
         let log = Rc::clone(self);
@@ -140,8 +147,8 @@ impl PartitionLog {
             if resources.commits.record_block(block).await.is_err() {
                 return; // the logs have stopped
             }
-            if log.state_mut().covered(&uncovered, cuts) {
-                resources.write_outs.ask(log.id());
+            if log.state_mut().covered(&uncovered, truncations) {
+                resources.write_outs.request(log.id());
             }
         });
     }

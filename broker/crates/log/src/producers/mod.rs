@@ -44,18 +44,18 @@ pub(crate) const REMEMBERED_RUNS: usize = 5;
 const LAST_EPOCH: i16 = i16::MAX;
 
 /// An empty undo log with a larger capacity is freed.
-const KEPT_NOTES: usize = 256;
+const RETAINED_UNDO_CAPACITY: usize = 256;
 
 /// Undoes the update made by a batch that is not yet written to the journal.
 #[derive(Debug)]
-struct Note {
+struct UndoEntry {
     id: ProducerId,
     base_offset: Offset,
-    before: Before,
+    before: PreviousState,
 }
 
 #[derive(Debug)]
-enum Before {
+enum PreviousState {
     /// The producer was not known.
     Unknown,
     /// Only its runs changed.
@@ -66,7 +66,7 @@ enum Before {
 /// Producer state rebuilt from the log, for producers whose retained runs do not reach back to a
 /// truncation point.
 #[derive(Debug, Default)]
-pub(crate) struct BeforeCut {
+pub(crate) struct RebuiltProducers {
     /// Their state at the truncation point.
     pub(crate) found: Producers,
     /// The producers whose transactions were searched for, whether or not any were found.
@@ -82,7 +82,7 @@ pub struct Producers {
     /// The index of the last lookup. Consecutive batches usually come from the same producer.
     last_found: usize,
     /// The undo log, in offset order.
-    unwritten: VecDeque<Note>,
+    unwritten: VecDeque<UndoEntry>,
     open: OpenTransactions,
 }
 
@@ -125,8 +125,8 @@ impl Producers {
             && (!is_transactional || producer.open_since().is_some())
         {
             producer.last_active_ms = now_ms;
-            let before = Before::Run(producer.push(run));
-            self.unwritten.push_back(Note {
+            let before = PreviousState::Run(producer.push(run));
+            self.unwritten.push_back(UndoEntry {
                 id,
                 base_offset,
                 before,
@@ -178,14 +178,14 @@ impl Producers {
             Some(place) => {
                 let before = Box::new(self.producers[place].clone());
                 self.producers[place].is_active(epoch, now_ms);
-                (place, Before::Producer(before))
+                (place, PreviousState::Producer(before))
             }
             None => {
                 self.insert(Producer::new(id, epoch, now_ms));
-                (self.len() - 1, Before::Unknown)
+                (self.len() - 1, PreviousState::Unknown)
             }
         };
-        self.unwritten.push_back(Note {
+        self.unwritten.push_back(UndoEntry {
             id,
             base_offset,
             before,
@@ -225,7 +225,7 @@ impl Producers {
         {
             self.unwritten.pop_front();
         }
-        if self.unwritten.is_empty() && self.unwritten.capacity() > KEPT_NOTES {
+        if self.unwritten.is_empty() && self.unwritten.capacity() > RETAINED_UNDO_CAPACITY {
             self.unwritten = VecDeque::new();
         }
     }
@@ -233,7 +233,7 @@ impl Producers {
     /// Encodes the state as of log end offset `end`, which must not be below the journal's written
     /// offset.
     pub(crate) fn encode_at(&self, end: Offset) -> Bytes {
-        let mut earlier = self.before_the_notes_from(end);
+        let mut earlier = self.undo_from(end);
         let mut bytes = Vec::new();
         for producer in &self.producers {
             match earlier.remove(&producer.id) {
@@ -249,7 +249,7 @@ impl Producers {
     }
 
     /// The state as of `end` of each producer that has changed since.
-    fn before_the_notes_from(&self, end: Offset) -> BTreeMap<ProducerId, Option<Producer>> {
+    fn undo_from(&self, end: Offset) -> BTreeMap<ProducerId, Option<Producer>> {
         let mut earlier = BTreeMap::new();
         if is_planted(Canary::ProducersAheadOfCheckpoint) {
             return earlier;
@@ -261,12 +261,12 @@ impl Producers {
                 place.map(|place| self.producers[*place].clone())
             });
             match (&note.before, &mut *producer) {
-                (Before::Unknown, _) => *producer = None,
+                (PreviousState::Unknown, _) => *producer = None,
                 // Restore it even if it was evicted since: its transaction may have been open then.
-                (Before::Producer(before), _) => *producer = Some((**before).clone()),
-                (Before::Run(pushed), Some(producer)) => producer.pop(*pushed),
+                (PreviousState::Producer(before), _) => *producer = Some((**before).clone()),
+                (PreviousState::Run(pushed), Some(producer)) => producer.pop(*pushed),
                 // The producer was evicted since.
-                (Before::Run(_), None) => {}
+                (PreviousState::Run(_), None) => {}
             }
         }
         earlier
@@ -302,7 +302,7 @@ impl Producers {
 
     /// The producers that lose all retained runs in a truncation to the batch boundary `end`. The
     /// log may still hold earlier batches of theirs.
-    pub(crate) fn emptied_by_cut(&self, end: Offset) -> Vec<ProducerId> {
+    pub(crate) fn emptied_by_truncation(&self, end: Offset) -> Vec<ProducerId> {
         let is_emptied = |producer: &&Producer| {
             let oldest = producer.runs().first();
             oldest.is_some_and(|run| run.base_offset >= end)
@@ -311,11 +311,11 @@ impl Producers {
     }
 
     /// Truncates the state to the batch boundary `end`.
-    pub(crate) fn cut_back(&mut self, end: Offset, before: BeforeCut) {
+    pub(crate) fn truncate_to(&mut self, end: Offset, before: RebuiltProducers) {
         self.unwritten = VecDeque::new();
-        let emptied = self.emptied_by_cut(end);
+        let emptied = self.emptied_by_truncation(end);
         for producer in &mut self.producers {
-            producer.cut_back(end);
+            producer.truncate_to(end);
             if let Some(first_offset) = producer.open_since().filter(|first| *first >= end) {
                 producer.close();
                 self.open.forget(first_offset);
@@ -335,10 +335,10 @@ impl Producers {
 
     /// Evicts producers last active before `before_ms`, and up to `at_that_time` of those last
     /// active exactly then. Returns how many.
-    pub(crate) fn forget_idle(&mut self, before_ms: i64, at_that_time: usize) -> usize {
+    pub(crate) fn evict_idle(&mut self, before_ms: i64, at_that_time: usize) -> usize {
         let mut spare = at_that_time;
         let mut idle = Vec::new();
-        for producer in self.forgettable() {
+        for producer in self.evictable() {
             let is_idle = producer.last_active_ms < before_ms
                 || (producer.last_active_ms == before_ms && spare > 0);
             if is_idle {
@@ -362,10 +362,10 @@ impl Producers {
 
     /// The last activity time of each evictable producer.
     pub(crate) fn last_active(&self) -> impl Iterator<Item = i64> + '_ {
-        self.forgettable().map(|producer| producer.last_active_ms)
+        self.evictable().map(|producer| producer.last_active_ms)
     }
 
-    fn forgettable(&self) -> impl Iterator<Item = &Producer> {
+    fn evictable(&self) -> impl Iterator<Item = &Producer> {
         self.iter().filter(|it| it.open_since().is_none())
     }
 }

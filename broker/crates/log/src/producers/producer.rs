@@ -97,7 +97,7 @@ impl Producer {
     }
 
     /// Removes the records at or after `end` from the runs.
-    pub(super) fn cut_back(&mut self, end: Offset) {
+    pub(super) fn truncate_to(&mut self, end: Offset) {
         let left = self.runs().partition_point(|run| run.base_offset < end);
         self.count = u8::try_from(left).expect("at most five are remembered");
         if let Some(last) = self.runs[..left].last_mut()

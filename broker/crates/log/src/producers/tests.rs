@@ -9,7 +9,7 @@ use corelog_protocol::{
 };
 use proptest::prelude::*;
 
-use super::{BeforeCut, Producers, is_coherent};
+use super::{Producers, RebuiltProducers, is_coherent};
 
 /// The bytes of two producers, one of whose batches the leader stamped.
 pub(crate) fn example_producers() -> Bytes {
@@ -80,10 +80,10 @@ fn note(
 }
 
 /// Id, epoch, and sequence, offset and last offset of each run, in the order of ids.
-type Told = Vec<(i64, i16, Vec<(i32, i64, i64)>)>;
+type Snapshot = Vec<(i64, i16, Vec<(i32, i64, i64)>)>;
 
-fn told(producers: &Producers) -> Told {
-    let mut told: Told = producers
+fn snapshot_of(producers: &Producers) -> Snapshot {
+    let mut snapshot_of: Snapshot = producers
         .iter()
         .map(|producer| {
             let runs = producer.runs().iter().map(|run| {
@@ -93,8 +93,8 @@ fn told(producers: &Producers) -> Told {
             (producer.id().get(), producer.epoch().get(), runs.collect())
         })
         .collect();
-    told.sort_unstable();
-    told
+    snapshot_of.sort_unstable();
+    snapshot_of
 }
 
 #[test]
@@ -107,12 +107,12 @@ fn the_last_five_runs_of_an_epoch_are_remembered() {
         assert!(!note(&mut producers, (1, 0, number * 2, 2), offset, 6));
     }
     let last_five = (2..7).map(|n| (n * 2, 10 + 3 * i64::from(n), 11 + 3 * i64::from(n)));
-    assert_eq!(told(&producers), [(1, 0, last_five.collect())]);
+    assert_eq!(snapshot_of(&producers), [(1, 0, last_five.collect())]);
     let next = producers.get(ProducerId::new(1)).unwrap().next_sequence();
     assert_eq!(next, Sequence::new(14));
 
     assert!(!note(&mut producers, (1, 1, 0, 1), 30, 7));
-    assert_eq!(told(&producers), [(1, 1, vec![(0, 30, 30)])]);
+    assert_eq!(snapshot_of(&producers), [(1, 1, vec![(0, 30, 30)])]);
 }
 
 #[test]
@@ -122,7 +122,7 @@ fn batches_that_follow_each_other_are_one_run_and_its_parts_are_found() {
     for (sequence, records, offset) in [(first, 2, 10), (first + 2, 3, 12), (2, 1, 15)] {
         note(&mut producers, (1, 0, sequence, records), offset, 0);
     }
-    assert_eq!(told(&producers), [(1, 0, vec![(first, 10, 15)])]);
+    assert_eq!(snapshot_of(&producers), [(1, 0, vec![(first, 10, 15)])]);
     let run = producers.get(ProducerId::new(1)).unwrap().runs()[0];
     let part = |sequence, records| {
         let part = run.part(Sequence::new(sequence), records - 1)?;
@@ -160,7 +160,7 @@ fn what_comes_next_never_lies_within_what_is_remembered() {
 }
 
 #[test]
-fn a_cut_within_a_run_leaves_what_is_before_it() {
+fn a_truncation_within_a_run_leaves_what_is_before_it() {
     let mut producers = Producers::default();
     for number in 0..3 {
         note(
@@ -172,11 +172,11 @@ fn a_cut_within_a_run_leaves_what_is_before_it() {
     }
     note(&mut producers, (2, 0, 0, 1), 6, 0);
     assert_eq!(
-        producers.emptied_by_cut(Offset::new(4)),
+        producers.emptied_by_truncation(Offset::new(4)),
         [ProducerId::new(2)]
     );
-    producers.cut_back(Offset::new(4), BeforeCut::default());
-    assert_eq!(told(&producers), [(1, 0, vec![(0, 0, 3)])]);
+    producers.truncate_to(Offset::new(4), RebuiltProducers::default());
+    assert_eq!(snapshot_of(&producers), [(1, 0, vec![(0, 0, 3)])]);
 }
 
 #[test]
@@ -204,7 +204,7 @@ fn encoded_producers_come_back_and_damage_is_noticed() {
 
     let since = Producers::decode(&bytes, 1_700_000_000_501);
     assert_eq!(
-        told(&since).len(),
+        snapshot_of(&since).len(),
         1,
         "the one idle for too long is left out"
     );
@@ -219,7 +219,7 @@ fn who_is_idle_is_forgotten_and_the_others_are_still_found() {
     for id in 0..6 {
         note(&mut producers, (id, 0, 0, 1), id, 100 + id % 3);
     }
-    assert_eq!(producers.forget_idle(101, 1), 3, "0, 3 and one of 1 and 4");
+    assert_eq!(producers.evict_idle(101, 1), 3, "0, 3 and one of 1 and 4");
     assert_eq!(producers.len(), 3);
     for (id, is_known) in [
         (0, false),
@@ -243,7 +243,7 @@ fn who_was_forgotten_behind_an_unwritten_marker_is_told_with_its_transaction_ope
     producers.written(Offset::new(2));
     end(&mut producers, 1, i16::MAX, 2);
     end(&mut producers, 2, 1, 3);
-    assert_eq!(producers.forget_idle(i64::MAX, 0), 1);
+    assert_eq!(producers.evict_idle(i64::MAX, 0), 1);
     let open_at = |end| {
         let earlier = Producers::decode(&producers.encode_at(Offset::new(end)), i64::MAX);
         let open = earlier.iter().filter_map(|it| it.open_since());
@@ -277,7 +277,7 @@ proptest! {
         let mut producers = Producers::default();
         let mut next = [(0_i16, 0_i32); 4];
         let mut end = 0;
-        let mut history = vec![(0, Told::new())];
+        let mut history = vec![(0, Snapshot::new())];
         for step in &steps {
             let (epoch, sequence) = &mut next[usize::try_from(step.id).unwrap()];
             if step.raises_epoch {
@@ -287,14 +287,14 @@ proptest! {
             let records = i32::try_from(step.records).unwrap();
             *sequence += records;
             end += i64::from(records);
-            history.push((end, told(&producers)));
+            history.push((end, snapshot_of(&producers)));
         }
         let written = history[written.min(steps.len())].0;
         producers.written(Offset::new(written));
         for (end, expected) in history.iter().filter(|(end, _)| *end >= written) {
             let bytes = producers.encode_at(Offset::new(*end));
             let earlier = Producers::decode(&bytes, i64::MIN);
-            prop_assert_eq!(&told(&earlier), expected, "the log ending at {}", end);
+            prop_assert_eq!(&snapshot_of(&earlier), expected, "the log ending at {}", end);
         }
     }
 }

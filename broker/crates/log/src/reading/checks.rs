@@ -14,13 +14,13 @@ use corelog_protocol::{LeaderEpoch, Offset};
 
 use crate::canary::{Canary, is_planted};
 use crate::partition::{LogState, PartitionLog};
-use crate::segments::Pieces;
+use crate::segments::BufferChain;
 
 /// The header bytes up to and including the last offset delta.
-pub(super) const HOP_BYTES: usize = 27;
+pub(super) const PEEK_BYTES: usize = 27;
 
 /// The leading header fields, which are enough to find the next batch.
-pub(super) struct Hop {
+pub(super) struct BatchPrefix {
     pub(super) size: usize,
     pub(super) base_offset: i64,
     pub(super) last_offset: i64,
@@ -28,9 +28,9 @@ pub(super) struct Hop {
     pub(super) crc: u32,
 }
 
-impl Hop {
+impl BatchPrefix {
     /// `None` when these are not the first bytes of a batch.
-    pub(super) fn read(header: &[u8]) -> Option<Hop> {
+    pub(super) fn read(header: &[u8]) -> Option<BatchPrefix> {
         let i32_at = |at: usize| Some(i32::from_be_bytes(header.get(at..at + 4)?.try_into().ok()?));
         let base_offset = i64::from_be_bytes(header.get(..8)?.try_into().ok()?);
         let length = usize::try_from(i32_at(8)?).ok()?;
@@ -41,7 +41,7 @@ impl Hop {
             && base_offset >= 0
             && delta >= 0
             && length + BATCH_PREFIX_BYTES >= BATCH_HEADER_BYTES;
-        sane.then_some(Hop {
+        sane.then_some(BatchPrefix {
             size: BATCH_PREFIX_BYTES + length,
             base_offset,
             last_offset: next_offset - 1,
@@ -50,12 +50,17 @@ impl Hop {
         })
     }
 
-    pub(super) fn at(found: &Pieces, at: usize) -> Option<Hop> {
-        Hop::read(&found.array_at::<HOP_BYTES>(at)?)
+    pub(super) fn at(found: &BufferChain, at: usize) -> Option<BatchPrefix> {
+        BatchPrefix::read(&found.array_at::<PEEK_BYTES>(at)?)
     }
 
     /// Verifies the CRC and the leader epoch. The whole batch must be in `found`, starting at `at`.
-    pub(super) fn verify(&self, found: &Pieces, at: usize, log: &LogState) -> Result<(), String> {
+    pub(super) fn verify(
+        &self,
+        found: &BufferChain,
+        at: usize,
+        log: &LogState,
+    ) -> Result<(), String> {
         if is_planted(Canary::ReadsNotChecked) || is_planted(Canary::ChecksumNotChecked) {
             return Ok(());
         }
@@ -139,14 +144,14 @@ impl PartitionLog {
 
     /// Records corruption and wakes the replica to handle it.
     #[doc(hidden)]
-    pub fn note_damage(&self, reason: String) {
+    pub fn report_corruption(&self, reason: String) {
         self.damage.set(Some(reason));
-        self.announce_change();
+        self.notify_changed();
     }
 
     /// Takes the corruption reported since the last call.
     #[doc(hidden)]
-    pub fn take_damage(&self) -> Option<String> {
+    pub fn take_corruption(&self) -> Option<String> {
         self.damage.take()
     }
 }

@@ -5,10 +5,10 @@ use std::rc::Rc;
 use corelog_protocol::Offset;
 use corelog_protocol::native::AbortedTransaction;
 
-use super::{Portion, ReadBatches};
+use super::{ReadBatches, ReadLimits};
 use crate::ReadError;
 use crate::partition::PartitionLog;
-use crate::transactions::{Aborted, AbortedList};
+use crate::transactions::{Aborted, TransactionIndex};
 
 impl PartitionLog {
     /// Like [`PartitionLog::read_portion`], and also returns the overlapping aborted transactions
@@ -18,18 +18,18 @@ impl PartitionLog {
     /// compaction replaced are never returned without their aborted transactions.
     pub async fn read_committed(
         &self,
-        portion: Portion,
+        portion: ReadLimits,
         from: Offset,
         until: Offset,
     ) -> Result<(ReadBatches, Vec<AbortedTransaction>), ReadError> {
         loop {
-            let losses = self.state().transactions().losses();
+            let invalidations = self.state().transactions().invalidations();
             let read = self.read_portion(portion, from, until).await?;
             let aborted = match read.is_empty() {
                 true => Vec::new(),
                 false => self.aborted_within(from, read.next_offset).await?,
             };
-            if self.state().transactions().losses() == losses {
+            if self.state().transactions().invalidations() == invalidations {
                 let told = |it: &Aborted| AbortedTransaction {
                     producer_id: it.producer_id,
                     first_offset: it.first_offset,
@@ -50,16 +50,19 @@ impl PartitionLog {
         until: Offset,
     ) -> Result<Vec<Aborted>, ReadError> {
         loop {
-            let (losses, lists) = {
+            let (invalidations, lists) = {
                 let state = self.state();
                 let transactions = state.transactions();
-                (transactions.losses(), transactions.lists_for(from, until))
+                (
+                    transactions.invalidations(),
+                    transactions.txn_indexes_for(from, until),
+                )
             };
             let mut aborted = Vec::new();
             for list in &lists {
                 self.collect(list, from, until, &mut aborted).await?;
             }
-            if self.state().transactions().losses() == losses {
+            if self.state().transactions().invalidations() == invalidations {
                 return Ok(aborted);
             }
         }
@@ -67,17 +70,17 @@ impl PartitionLog {
 
     async fn collect(
         &self,
-        list: &Rc<AbortedList>,
+        list: &Rc<TransactionIndex>,
         from: Offset,
         until: Offset,
         into: &mut Vec<Aborted>,
     ) -> Result<(), ReadError> {
-        if list.forgotten_from(from).is_some() {
+        if list.evicted_from(from).is_some() {
             // Boxed, so that this rare path does not enlarge every read's future.
-            Box::pin(self.load_list(list)).await?;
+            Box::pin(self.load_txn_index(list)).await?;
         }
         list.collect(from, until, into);
-        self.shard_segments.indexes.note_list(list);
+        self.shard_segments.indexes.touch_txn_index(list);
         Ok(())
     }
 }

@@ -3,13 +3,13 @@
 use corelog_protocol::Offset;
 use corelog_protocol::record::{BatchView, EndMarker, split_batches};
 
-use super::{Portion, Room};
+use super::{MemoryWait, ReadLimits};
 use crate::ReadError;
 use crate::partition::PartitionLog;
 
 /// The limits of one read.
-const PORTION: Portion = Portion {
-    room: Room::Awaited,
+const PORTION: ReadLimits = ReadLimits {
+    room: MemoryWait::Awaited,
     min_bytes: 0,
     max_bytes: 1 << 20,
     may_exceed: true,

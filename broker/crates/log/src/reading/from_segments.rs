@@ -6,16 +6,16 @@ use corelog_protocol::Offset;
 use corelog_protocol::record::BATCH_HEADER_BYTES;
 use corelog_runtime::ReadBuffer;
 
-use super::checks::{HOP_BYTES, Hop};
-use super::search::{Place, SEARCH_BYTES};
-use super::span::Span;
+use super::checks::{BatchPrefix, PEEK_BYTES};
+use super::search::{BatchPosition, SEARCH_BYTES};
+use super::span::SegmentSpan;
 use super::{Bounds, check_in_range, tail_position};
 use crate::ReadError;
 use crate::partition::{LogState, PartitionLog};
-use crate::segments::{Pieces, ReadAhead, Segment};
+use crate::segments::{BufferChain, ReadAhead, Segment};
 
 /// The result of reading one segment.
-pub(super) enum Found {
+pub(super) enum SegmentRead {
     /// Whole batches, and the offset after them.
     Batches(Vec<ReadBuffer>, Offset),
     /// The offset is in a gap. Continue at the given offset.
@@ -30,7 +30,7 @@ impl PartitionLog {
         &self,
         bounds: &Bounds,
         window: usize,
-    ) -> Result<Found, ReadError> {
+    ) -> Result<SegmentRead, ReadError> {
         let mut span = self.span_of(bounds.from);
         while let Some(at) = span {
             match self.read_span(&at, bounds, window).await {
@@ -45,26 +45,26 @@ impl PartitionLog {
                     }
                 }
                 // A concurrent truncation, not corruption. Retry.
-                Err(ReadError::Corrupt { .. }) if self.state().cuts() != at.cuts => {
+                Err(ReadError::Corrupt { .. }) if self.state().truncations() != at.truncations => {
                     span = self.span_of(bounds.from);
                 }
                 // The reader may retry, and gets these records from the next leader.
-                Err(error @ ReadError::Io { .. }) if error.is_damage() => {
-                    self.note_damage(error.to_string());
+                Err(error @ ReadError::Io { .. }) if error.is_corruption() => {
+                    self.report_corruption(error.to_string());
                     return Err(error);
                 }
                 found => return found,
             }
         }
-        Ok(Found::Nothing)
+        Ok(SegmentRead::Nothing)
     }
 
     async fn read_span(
         &self,
-        span: &Span,
+        span: &SegmentSpan,
         bounds: &Bounds,
         window: usize,
-    ) -> Result<Found, ReadError> {
+    ) -> Result<SegmentRead, ReadError> {
         // A reader that holds memory must not wait for more, or readers could deadlock.
         let has_room =
             |length: usize| bounds.may_wait || self.resources.memory.reads.charge(length).is_ok();
@@ -77,7 +77,7 @@ impl PartitionLog {
         checked.map_err(|reason| span.corrupt(0, &reason))?;
         let mut ahead = match self.read_aheads.take(bounds.from, &span.segment) {
             Some(ahead) => ahead,
-            None if !has_room(SEARCH_BYTES) => return Ok(Found::Nothing),
+            None if !has_room(SEARCH_BYTES) => return Ok(SegmentRead::Nothing),
             None => match self.find_batch(span, bounds.from).await? {
                 Some(at) => ReadAhead::begin(bounds.from, &span.segment, at.position, at.follows),
                 None => return self.behind(span, bounds.from),
@@ -87,10 +87,10 @@ impl PartitionLog {
         if let Some(offset) = self.in_tail_at(span, position, bounds.from) {
             let checked = self.state().check_gap(bounds.from, offset);
             checked.map_err(|reason| span.corrupt(position, &reason))?;
-            return Ok(Found::Gap(offset));
+            return Ok(SegmentRead::Gap(offset));
         }
         ahead.gather(window).await;
-        if ahead.here.len() < HOP_BYTES {
+        if ahead.here.len() < PEEK_BYTES {
             ahead.forget();
             let length = match bounds.is_first {
                 true => self
@@ -100,7 +100,7 @@ impl PartitionLog {
                 false => window,
             };
             if !has_room(length) {
-                return Ok(Found::Nothing);
+                return Ok(SegmentRead::Nothing);
             }
             let read = span.read(&self.resources, position, length).await?;
             ahead.here.push(read);
@@ -114,57 +114,57 @@ impl PartitionLog {
                 // partial read first, so as not to wait while holding memory.
                 ahead.forget();
                 if !has_room(size) {
-                    return Ok(Found::Nothing);
+                    return Ok(SegmentRead::Nothing);
                 }
                 let read = span.read(&self.resources, position, size).await?;
                 ahead.here.push(read);
             }
             if first.base_offset != ahead.follows.get() {
                 // Boxed: only compacted logs get here, and it would enlarge every read's future.
-                Box::pin(self.check_behind_gap(span, &ahead, &first, bounds.from)).await?;
+                Box::pin(self.check_after_gap(span, &ahead, &first, bounds.from)).await?;
             }
         }
-        let (bytes, next_offset) = sound_batches(&self.state(), span, &ahead, bounds)?;
+        let (bytes, next_offset) = valid_batches(&self.state(), span, &ahead, bounds)?;
         if bytes == 0 {
             // The next read begins here.
             self.read_ahead(span, ahead, (bounds.from, 0), window);
-            return Ok(Found::Nothing);
+            return Ok(SegmentRead::Nothing);
         }
         let pieces = ahead.here.split_to(bytes);
         self.read_aheads.note_batch(size);
         self.read_ahead(span, ahead, (next_offset, bytes), window);
-        Ok(Found::Batches(pieces, next_offset))
+        Ok(SegmentRead::Batches(pieces, next_offset))
     }
 
     /// Validates a batch that does not start where its predecessor ends. This may be a real gap or
     /// corruption of either batch. A base offset that was corrupted upwards is detected only by its
     /// overlap with the next batch.
-    async fn check_behind_gap(
+    async fn check_after_gap(
         &self,
-        span: &Span,
+        span: &SegmentSpan,
         ahead: &ReadAhead,
-        hop: &Hop,
+        prefix: &BatchPrefix,
         from: Offset,
     ) -> Result<(), ReadError> {
-        let (position, base_offset) = (ahead.position, Offset::new(hop.base_offset));
-        let end = position + hop.size as u64;
-        let next = match Hop::at(&ahead.here, hop.size) {
+        let (position, base_offset) = (ahead.position, Offset::new(prefix.base_offset));
+        let end = position + prefix.size as u64;
+        let next = match BatchPrefix::at(&ahead.here, prefix.size) {
             Some(next) => Some(next.base_offset),
-            None if end + HOP_BYTES as u64 <= span.end => {
+            None if end + PEEK_BYTES as u64 <= span.end => {
                 // Not charged, so as not to wait while holding memory.
                 let file = span.file(&self.resources).await?;
-                let header = file.read_at(end, HOP_BYTES).await;
+                let header = file.read_at(end, PEEK_BYTES).await;
                 let header = header.map_err(|error| span.failed(error))?;
-                Hop::read(&header).map(|next| next.base_offset)
+                BatchPrefix::read(&header).map(|next| next.base_offset)
             }
             None if span.is_whole && end == span.end => Some(span.next_segment.get()),
             None => self.later_in_tail(span, end, base_offset),
         };
-        if next.is_some_and(|next| next <= hop.last_offset) {
+        if next.is_some_and(|next| next <= prefix.last_offset) {
             return Err(span.out_of_order(position));
         }
         // Allow a consumer that has seeked past a corrupt batch to continue.
-        if base_offset <= from && next == Some(hop.last_offset + 1) {
+        if base_offset <= from && next == Some(prefix.last_offset + 1) {
             return Ok(());
         }
         if base_offset < ahead.follows {
@@ -176,7 +176,7 @@ impl PartitionLog {
 
     /// The base offset of the tail's first batch from `from` on, if that lies at `position` or
     /// after it.
-    fn later_in_tail(&self, span: &Span, position: u64, from: Offset) -> Option<i64> {
+    fn later_in_tail(&self, span: &SegmentSpan, position: u64, from: Offset) -> Option<i64> {
         let state = self.state();
         let batch = state.tail().batch_from(from)?;
         let (segment, in_segment) = state.tail().place_of(batch)?;
@@ -185,31 +185,32 @@ impl PartitionLog {
     }
 
     /// Decides where to continue when a segment's file has no batch at or after `from`.
-    fn behind(&self, span: &Span, from: Offset) -> Result<Found, ReadError> {
+    fn behind(&self, span: &SegmentSpan, from: Offset) -> Result<SegmentRead, ReadError> {
         let is_as_it_was = self.span_of(from).is_some_and(|now| {
-            Rc::ptr_eq(&now.segment, &span.segment) && (now.end, now.cuts) == (span.end, span.cuts)
+            Rc::ptr_eq(&now.segment, &span.segment)
+                && (now.end, now.truncations) == (span.end, span.truncations)
         });
         if !is_as_it_was {
-            return Ok(Found::Gap(from));
+            return Ok(SegmentRead::Gap(from));
         }
         let state = self.state();
         let corrupt = |reason: String| span.corrupt(span.end, &reason);
         if span.end < span.segment.size() {
             // The log once ended in a gap, and the next batch is still in the tail.
             let Some(batch) = state.tail().batch_from(from) else {
-                return Ok(Found::Nothing);
+                return Ok(SegmentRead::Nothing);
             };
             state.check_gap(from, batch.follows()).map_err(corrupt)?;
-            return Ok(Found::Gap(batch.follows().max(from)));
+            return Ok(SegmentRead::Gap(batch.follows().max(from)));
         }
-        match state.segment_behind(span.segment.base_offset()) {
+        match state.next_segment_base(span.segment.base_offset()) {
             Some(next) => {
                 let checked = state.check_gap_before_segment(from, next);
-                checked.map(|()| Found::Gap(next)).map_err(corrupt)
+                checked.map(|()| SegmentRead::Gap(next)).map_err(corrupt)
             }
             None => {
                 let checked = state.check_gap(from, span.next_segment);
-                checked.map(|()| Found::Nothing).map_err(corrupt)
+                checked.map(|()| SegmentRead::Nothing).map_err(corrupt)
             }
         }
     }
@@ -217,7 +218,7 @@ impl PartitionLog {
     /// If the batch at `position` is also in the tail, returns the offset at which to read it
     /// there. This happens when the log once ended in the gap before it; the file may hold only
     /// part of the batch.
-    fn in_tail_at(&self, span: &Span, position: u64, from: Offset) -> Option<Offset> {
+    fn in_tail_at(&self, span: &SegmentSpan, position: u64, from: Offset) -> Option<Offset> {
         let state = self.state();
         let batch = state.tail().batch_from(from)?;
         let (segment, in_segment) = state.tail().place_of(batch)?;
@@ -227,7 +228,7 @@ impl PartitionLog {
 
     /// The segment that holds `from`, or the first one after it, and how much of it lies in its
     /// file.
-    fn span_of(&self, from: Offset) -> Option<Span> {
+    fn span_of(&self, from: Offset) -> Option<SegmentSpan> {
         let state = self.state();
         let mut segments = state.segments().range(..=from);
         // The log start offset may be below the first segment, if earlier segments were empty.
@@ -242,13 +243,13 @@ impl PartitionLog {
         let end = in_memory.map_or(segment.size(), |chunk| {
             chunk.position + chunk.written_out as u64
         });
-        let next_segment = state.segment_behind(segment.base_offset());
-        Some(Span {
+        let next_segment = state.next_segment_base(segment.base_offset());
+        Some(SegmentSpan {
             is_whole: end == segment.size(),
             segment,
             end,
             next_segment: next_segment.unwrap_or(state.log_end()),
-            cuts: state.cuts(),
+            truncations: state.truncations(),
         })
     }
 
@@ -259,7 +260,7 @@ impl PartitionLog {
         offset: Offset,
     ) -> Result<(Rc<Segment>, u64, Offset), ReadError> {
         let span = self.span_of(offset).expect("the offset is in the log");
-        let Some(Place { position, .. }) = self.find_batch(&span, offset).await? else {
+        let Some(BatchPosition { position, .. }) = self.find_batch(&span, offset).await? else {
             return Ok((span.segment.clone(), span.end, offset));
         };
         let header = span
@@ -274,7 +275,7 @@ impl PartitionLog {
     /// Saves the reader's position, and starts read-ahead if data and memory are available.
     fn read_ahead(
         &self,
-        span: &Span,
+        span: &SegmentSpan,
         mut ahead: ReadAhead,
         (offset, taken): (Offset, usize),
         window: usize,
@@ -282,9 +283,9 @@ impl PartitionLog {
         {
             let state = self.state();
             // Data read before a truncation may no longer be in the log.
-            let was_cut = state.cuts() != span.cuts;
+            let was_truncated = state.truncations() != span.truncations;
             let is_at_end = ahead.position + taken as u64 >= span.end;
-            if is_at_end || was_cut || tail_position(&state, offset).is_some() {
+            if is_at_end || was_truncated || tail_position(&state, offset).is_some() {
                 return;
             }
         }
@@ -301,33 +302,39 @@ impl PartitionLog {
 }
 
 /// The batch at `position`, which holds `from` or is the first after it.
-fn first_batch(found: &Pieces, span: &Span, position: u64, from: Offset) -> Result<Hop, ReadError> {
-    let hop = Hop::at(found, 0).ok_or_else(|| span.corrupt(position, "not a record batch"))?;
-    if position + hop.size as u64 > span.end {
+fn first_batch(
+    found: &BufferChain,
+    span: &SegmentSpan,
+    position: u64,
+    from: Offset,
+) -> Result<BatchPrefix, ReadError> {
+    let prefix =
+        BatchPrefix::at(found, 0).ok_or_else(|| span.corrupt(position, "not a record batch"))?;
+    if position + prefix.size as u64 > span.end {
         return Err(span.corrupt(position, "a batch runs beyond the end of the segment"));
     }
     // The batch's checksum does not cover its offset.
     let belongs = span.segment.base_offset().get()..span.next_segment.get();
-    if !belongs.contains(&hop.base_offset) {
+    if !belongs.contains(&prefix.base_offset) {
         return Err(span.corrupt(
             position,
             &format!(
                 "a batch of offset {} in the segment of {} up to, but not including, {}",
-                hop.base_offset, belongs.start, belongs.end
+                prefix.base_offset, belongs.start, belongs.end
             ),
         ));
     }
-    if hop.last_offset < from.get() {
+    if prefix.last_offset < from.get() {
         let reason = format!(
             "a batch that ends at offset {} where {from} was expected",
-            hop.last_offset
+            prefix.last_offset
         );
         return Err(span.corrupt(position, &reason));
     }
-    if hop.last_offset >= belongs.end {
+    if prefix.last_offset >= belongs.end {
         return Err(span.out_of_order(position));
     }
-    Ok(hop)
+    Ok(prefix)
 }
 
 /// Returns the size and end offset of the leading complete, valid batches within `bounds`. Stops
@@ -335,46 +342,46 @@ fn first_batch(found: &Pieces, span: &Span, position: u64, from: Offset) -> Resu
 ///
 /// # Errors
 /// The first batch is corrupt.
-fn sound_batches(
+fn valid_batches(
     log: &LogState,
-    span: &Span,
+    span: &SegmentSpan,
     ahead: &ReadAhead,
     bounds: &Bounds,
 ) -> Result<(usize, Offset), ReadError> {
     let (found, position) = (&ahead.here, ahead.position);
     let (mut taken, mut next_offset) = (0, Offset::ZERO);
-    while let Some(hop) = Hop::at(found, taken)
-        && (next_offset.get()..span.next_segment.get()).contains(&hop.base_offset)
+    while let Some(prefix) = BatchPrefix::at(found, taken)
+        && (next_offset.get()..span.next_segment.get()).contains(&prefix.base_offset)
     {
-        let end = taken + hop.size;
+        let end = taken + prefix.size;
         let fits =
             end <= found.len() && (end <= bounds.max_bytes || (taken == 0 && bounds.is_first));
-        let follows_a_gap = taken > 0 && hop.base_offset > next_offset.get();
-        let ends_before_the_next = || match Hop::at(found, end) {
-            Some(next) => hop.last_offset < next.base_offset,
+        let follows_a_gap = taken > 0 && prefix.base_offset > next_offset.get();
+        let ends_before_the_next = || match BatchPrefix::at(found, end) {
+            Some(next) => prefix.last_offset < next.base_offset,
             None => position + end as u64 == span.segment.size(),
         };
         let is_in_doubt =
-            follows_a_gap && (hop.base_offset > log.gaps().end.get() || !ends_before_the_next());
+            follows_a_gap && (prefix.base_offset > log.gaps().end.get() || !ends_before_the_next());
         if !fits || is_in_doubt {
             break;
         }
         // Verify before checking `until`: a corrupt last offset would otherwise stall the reader
         // forever.
-        match hop.verify(found, taken, log) {
+        match prefix.verify(found, taken, log) {
             Ok(()) => {}
             Err(reason) if taken == 0 => return Err(span.corrupt(position, &reason)),
             Err(_) => break,
         }
         if position == 0 && taken == 0 {
-            let checked = span.segment.check_first_crc(hop.crc);
+            let checked = span.segment.check_first_crc(prefix.crc);
             checked.map_err(|reason| span.corrupt(0, &reason))?;
         }
-        if hop.last_offset >= bounds.until.min(span.next_segment).get() {
+        if prefix.last_offset >= bounds.until.min(span.next_segment).get() {
             break;
         }
         taken = end;
-        next_offset = Offset::new(hop.last_offset + 1);
+        next_offset = Offset::new(prefix.last_offset + 1);
     }
     Ok((taken, next_offset))
 }

@@ -6,12 +6,12 @@ use std::rc::Rc;
 use corelog_protocol::{Durability, Offset};
 
 use crate::ReadError;
-use crate::partition::{PartitionLog, file_lists};
-use crate::transactions::{Aborted, AbortedList, Scan, Summary};
+use crate::partition::{PartitionLog, write_txn_indexes};
+use crate::transactions::{Aborted, Scan, Summary, TransactionIndex};
 
 /// The scan position of a rebuild, from which the next index can continue.
 #[derive(Default)]
-struct Rebuilding {
+struct RebuildCursor {
     began: Offset,
     at: Offset,
     scan: Scan,
@@ -19,15 +19,18 @@ struct Rebuilding {
 
 impl PartitionLog {
     /// Loads all entries of an index, unless it has been retired.
-    pub(super) async fn load_list(&self, list: &Rc<AbortedList>) -> Result<(), ReadError> {
-        self.load_or_rebuild(list, true, &mut Rebuilding::default())
+    pub(super) async fn load_txn_index(
+        &self,
+        list: &Rc<TransactionIndex>,
+    ) -> Result<(), ReadError> {
+        self.load_or_rebuild(list, true, &mut RebuildCursor::default())
             .await
     }
 
     /// Verifies or rebuilds indexes while the log is opened, oldest first. The flag says whether
     /// the file may be valid. An index that cannot be rebuilt fails only the reads that need it.
-    pub(crate) async fn mend_lists(&self, lists: Vec<(Rc<AbortedList>, bool)>) {
-        let mut rebuilding = Rebuilding::default();
+    pub(crate) async fn repair_txn_indexes(&self, lists: Vec<(Rc<TransactionIndex>, bool)>) {
+        let mut rebuilding = RebuildCursor::default();
         for (list, may_be_right) in lists {
             let loaded = self.load_or_rebuild(&list, may_be_right, &mut rebuilding);
             if let Err(error) = loaded.await {
@@ -36,24 +39,24 @@ impl PartitionLog {
                     "a transaction index cannot be rebuilt, so its records cannot be read at \
                      read_committed: {error}; stop the broker and run `corelog log verify`"
                 );
-                rebuilding = Rebuilding::default();
+                rebuilding = RebuildCursor::default();
             }
-            self.shard_segments.indexes.note_list(&list);
+            self.shard_segments.indexes.touch_txn_index(&list);
         }
     }
 
     async fn load_or_rebuild(
         &self,
-        list: &Rc<AbortedList>,
+        list: &Rc<TransactionIndex>,
         may_be_right: bool,
-        rebuilding: &mut Rebuilding,
+        rebuilding: &mut RebuildCursor,
     ) -> Result<(), ReadError> {
         // Concurrent callers wait here and then find the index loaded.
         let _loading = list.begin_loading().await;
-        let Some(forgotten) = list.forgotten_from(Offset::ZERO) else {
+        let Some(evicted) = list.evicted_from(Offset::ZERO) else {
             return Ok(());
         };
-        if may_be_right && let Some(entries) = self.read_list(list, forgotten).await {
+        if may_be_right && let Some(entries) = self.read_txn_index(list, evicted).await {
             list.loaded(entries);
             return Ok(());
         }
@@ -64,15 +67,16 @@ impl PartitionLog {
             path = %list.path().display(),
             "the transaction index is missing or invalid: rebuilding it from the batches"
         );
-        let entries = self.aborted_in_batches(list, forgotten, rebuilding).await?;
+        let entries = self.aborted_in_batches(list, evicted, rebuilding).await?;
         {
             // A checkpoint may be appending to the invalid file.
-            let _held = self.hold_lists().await;
+            let _held = self.lock_txn_indexes().await;
             list.rebuilt(entries);
         }
         self.state_mut().include_in_checkpoint();
         if self.resources.check().is_ok()
-            && let Err(failure) = file_lists(&[(self, self.end_offset_at(Durability::Sync))]).await
+            && let Err(failure) =
+                write_txn_indexes(&[(self, self.end_offset_at(Durability::Sync))]).await
         {
             self.resources.fail(failure);
         }
@@ -80,8 +84,12 @@ impl PartitionLog {
     }
 
     /// Reads the leading entries of the index file, if they match `summary`.
-    async fn read_list(&self, list: &AbortedList, summary: Summary) -> Option<Vec<Aborted>> {
-        let _held = self.hold_lists().await;
+    async fn read_txn_index(
+        &self,
+        list: &TransactionIndex,
+        summary: Summary,
+    ) -> Option<Vec<Aborted>> {
+        let _held = self.lock_txn_indexes().await;
         if list.is_retired() {
             return None;
         }
@@ -94,9 +102,9 @@ impl PartitionLog {
     /// Rebuilds the entries that `summary` describes from the batches still in the log.
     async fn aborted_in_batches(
         &self,
-        list: &Rc<AbortedList>,
+        list: &Rc<TransactionIndex>,
         summary: Summary,
-        rebuilding: &mut Rebuilding,
+        rebuilding: &mut RebuildCursor,
     ) -> Result<Vec<Aborted>, ReadError> {
         let base = {
             let state = self.state();
@@ -106,7 +114,7 @@ impl PartitionLog {
         };
         let goes_on = (rebuilding.began..=rebuilding.at).contains(&summary.since);
         if !goes_on || rebuilding.at > base {
-            *rebuilding = Rebuilding {
+            *rebuilding = RebuildCursor {
                 began: summary.since,
                 at: summary.since,
                 scan: Scan::default(),

@@ -7,12 +7,12 @@
 //! after the requested offset, in a later segment if necessary. Any other gap is corruption; see
 //! `checks`.
 
-mod at_hand;
 mod checks;
 mod committed;
 mod each_batch;
 mod from_segments;
 mod lists;
+mod nonblocking;
 mod search;
 mod span;
 mod timestamps;
@@ -25,8 +25,8 @@ use corelog_runtime::{BLOCK, BufferSlice, ReadBuffer, now};
 
 use super::ReadError;
 use super::partition::{LogState, PartitionLog};
-use super::resources::Loan;
-use from_segments::Found;
+use super::resources::FetchPermit;
+use from_segments::SegmentRead;
 
 /// A piece of the log: memory of the tail, or bytes read from a segment.
 #[derive(Debug, Clone)]
@@ -74,12 +74,12 @@ pub struct ReadBatches {
     /// The offset of the next read.
     pub next_offset: Offset,
     /// Accounts for the memory that the slices pin.
-    loan: Loan,
+    fetch_permit: FetchPermit,
 }
 
 /// What a read does when fetch memory is exhausted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Room {
+pub enum MemoryWait {
     /// Wait in FIFO order. The caller must hold no earlier read, or readers could deadlock.
     Awaited,
     /// Return an empty result.
@@ -88,8 +88,8 @@ pub enum Room {
 
 /// The size limits of a read.
 #[derive(Debug, Clone, Copy)]
-pub struct Portion {
-    pub room: Room,
+pub struct ReadLimits {
+    pub room: MemoryWait,
     /// Keep reading until this many bytes, if available.
     pub min_bytes: usize,
     pub max_bytes: usize,
@@ -153,8 +153,8 @@ impl PartitionLog {
         until: Offset,
         max_bytes: usize,
     ) -> Result<ReadBatches, ReadError> {
-        let portion = Portion {
-            room: Room::Awaited,
+        let portion = ReadLimits {
+            room: MemoryWait::Awaited,
             min_bytes: 0,
             max_bytes,
             may_exceed: true,
@@ -165,7 +165,7 @@ impl PartitionLog {
     /// Like [`PartitionLog::read`], with explicit limits.
     pub async fn read_portion(
         &self,
-        portion: Portion,
+        portion: ReadLimits,
         from: Offset,
         until: Offset,
     ) -> Result<ReadBatches, ReadError> {
@@ -180,18 +180,18 @@ impl PartitionLog {
             }
         };
         loop {
-            let loan = match portion.room {
-                _ if wanted == 0 || from >= until => Loan::default(),
-                Room::Awaited => resources.lending.lend(wanted).await,
-                Room::IfFree => match resources.lending.try_lend(wanted) {
-                    Some(loan) => loan,
+            let fetch_permit = match portion.room {
+                _ if wanted == 0 || from >= until => FetchPermit::default(),
+                MemoryWait::Awaited => resources.lending.acquire_bytes(wanted).await,
+                MemoryWait::IfFree => match resources.lending.try_acquire_bytes(wanted) {
+                    Some(fetch_permit) => fetch_permit,
                     None => return Ok(ReadBatches::default()),
                 },
             };
             let mut read = self.read_pieces(from, until, &portion).await?;
             wanted = read.held_bytes();
-            if let Some(loan) = resources.lending.fit(loan, wanted) {
-                read.loan = loan;
+            if let Some(fetch_permit) = resources.lending.fit(fetch_permit, wanted) {
+                read.fetch_permit = fetch_permit;
                 return Ok(read);
             }
         }
@@ -201,7 +201,7 @@ impl PartitionLog {
         &self,
         from: Offset,
         until: Offset,
-        portion: &Portion,
+        portion: &ReadLimits,
     ) -> Result<ReadBatches, ReadError> {
         check_in_range(&self.state(), from)?;
         let mut read = ReadBatches::default();
@@ -210,7 +210,7 @@ impl PartitionLog {
             until: until.min(self.log_end_offset()),
             max_bytes: portion.max_bytes,
             is_first: portion.may_exceed,
-            may_wait: portion.may_exceed && portion.room == Room::Awaited,
+            may_wait: portion.may_exceed && portion.room == MemoryWait::Awaited,
         };
         let window = portion
             .max_bytes
@@ -233,12 +233,12 @@ impl PartitionLog {
                 false => (window - read.bytes).max(BLOCK),
             };
             let (pieces, next_offset) = match self.read_segment(&bounds, step).await {
-                Ok(Found::Batches(pieces, next_offset)) => (pieces, next_offset),
-                Ok(Found::Gap(next_offset)) => {
+                Ok(SegmentRead::Batches(pieces, next_offset)) => (pieces, next_offset),
+                Ok(SegmentRead::Gap(next_offset)) => {
                     bounds.from = next_offset;
                     continue;
                 }
-                Ok(Found::Nothing) => break,
+                Ok(SegmentRead::Nothing) => break,
                 // Return the valid batches. The next read reports the error.
                 Err(_) if !read.is_empty() => break,
                 Err(error) => return Err(error),

@@ -8,8 +8,8 @@ use corelog_protocol::Offset;
 use corelog_protocol::record::BATCH_HEADER_BYTES;
 use futures_util::future::join;
 
-use super::checks::Hop;
-use super::span::Span;
+use super::checks::BatchPrefix;
+use super::span::SegmentSpan;
 use crate::ReadError;
 use crate::partition::PartitionLog;
 
@@ -17,14 +17,14 @@ use crate::partition::PartitionLog;
 pub(super) const SEARCH_BYTES: usize = 16 << 10;
 
 /// Where a batch begins in its segment.
-pub(super) struct Place {
+pub(super) struct BatchPosition {
     pub(super) position: u64,
     /// The offset after the batch before it, or the base offset of the segment.
     pub(super) follows: Offset,
 }
 
-enum Hopped {
-    To(Option<Place>),
+enum SearchOutcome {
+    To(Option<BatchPosition>),
     /// The index entry does not match the batch at its position.
     WrongEntry,
 }
@@ -33,13 +33,13 @@ impl PartitionLog {
     /// The batch that holds `offset`, or the first one after it.
     pub(super) async fn find_batch(
         &self,
-        span: &Span,
+        span: &SegmentSpan,
         offset: Offset,
-    ) -> Result<Option<Place>, ReadError> {
+    ) -> Result<Option<BatchPosition>, ReadError> {
         let follows = span.segment.base_offset();
         if offset <= follows {
             let position = 0;
-            return Ok((span.end > 0).then_some(Place { position, follows }));
+            return Ok((span.end > 0).then_some(BatchPosition { position, follows }));
         }
         self.shard_segments.indexes.load(&span.segment).await;
         // Boxed, so that it does not enlarge every read's future.
@@ -48,11 +48,15 @@ impl PartitionLog {
         checked.and(place)
     }
 
-    async fn search(&self, span: &Span, offset: Offset) -> Result<Option<Place>, ReadError> {
+    async fn search(
+        &self,
+        span: &SegmentSpan,
+        offset: Offset,
+    ) -> Result<Option<BatchPosition>, ReadError> {
         let mut below = offset;
         loop {
             let entry = span.segment.index.borrow().entry_below(below);
-            if let Hopped::To(place) = self.hop_to(span, entry, offset).await? {
+            if let SearchOutcome::To(place) = self.scan_to(span, entry, offset).await? {
                 return Ok(place);
             }
             (below, _) = entry.expect("a search from the segment's start has no entry");
@@ -61,12 +65,12 @@ impl PartitionLog {
 
     /// Scans headers from `entry` to `offset`. A batch whose base offset was corrupted downwards is
     /// skipped and looks like a gap, so a gap after overlapping batches is reported as corruption.
-    async fn hop_to(
+    async fn scan_to(
         &self,
-        span: &Span,
+        span: &SegmentSpan,
         mut entry: Option<(Offset, u64)>,
         offset: Offset,
-    ) -> Result<Hopped, ReadError> {
+    ) -> Result<SearchOutcome, ReadError> {
         let mut position = entry.map_or(0, |(_, position)| position);
         let (mut end, mut misplaced) = (span.segment.base_offset().get(), None);
         let (mut previous, mut found) = (None, None);
@@ -74,28 +78,30 @@ impl PartitionLog {
             let buffer = span.read(&self.resources, position, SEARCH_BYTES).await?;
             let mut at = 0;
             while let Some(header) = buffer.get(at..at + BATCH_HEADER_BYTES) {
-                let (here, hop) = (position + at as u64, Hop::read(header));
+                let (here, prefix) = (position + at as u64, BatchPrefix::read(header));
                 if let Some((named, _)) = entry.take() {
-                    let fits = |hop: &Hop| hop.base_offset >= end && hop.last_offset <= named.get();
-                    if !hop.as_ref().is_some_and(fits) {
-                        return Ok(Hopped::WrongEntry);
+                    let fits = |prefix: &BatchPrefix| {
+                        prefix.base_offset >= end && prefix.last_offset <= named.get()
+                    };
+                    if !prefix.as_ref().is_some_and(fits) {
+                        return Ok(SearchOutcome::WrongEntry);
                     }
                 }
-                let hop = hop.ok_or_else(|| span.corrupt(here, "not a record batch"))?;
-                if hop.base_offset < end {
+                let prefix = prefix.ok_or_else(|| span.corrupt(here, "not a record batch"))?;
+                if prefix.base_offset < end {
                     misplaced = Some(here);
                 }
-                if hop.last_offset >= offset.get() {
-                    found = Some((here, hop.base_offset));
+                if prefix.last_offset >= offset.get() {
+                    found = Some((here, prefix.base_offset));
                     break;
                 }
-                (end, previous) = (hop.last_offset + 1, Some((here, hop.size)));
-                at += hop.size;
+                (end, previous) = (prefix.last_offset + 1, Some((here, prefix.size)));
+                at += prefix.size;
             }
             position += at as u64;
         }
         if entry.is_some() {
-            return Ok(Hopped::WrongEntry);
+            return Ok(SearchOutcome::WrongEntry);
         }
         if !found.is_some_and(|(_, base)| (end..=offset.get()).contains(&base)) {
             if let Some(at) = misplaced {
@@ -111,7 +117,7 @@ impl PartitionLog {
             }
         }
         let follows = Offset::new(end);
-        let place = found.map(|(position, _)| Place { position, follows });
-        Ok(Hopped::To(place))
+        let place = found.map(|(position, _)| BatchPosition { position, follows });
+        Ok(SearchOutcome::To(place))
     }
 }

@@ -6,13 +6,13 @@ use std::rc::Rc;
 use corelog_protocol::Offset;
 use corelog_runtime::ReadBuffer;
 
-use super::checks::{HOP_BYTES, Hop};
+use super::checks::{BatchPrefix, PEEK_BYTES};
 use crate::ReadError;
 use crate::resources::Resources;
-use crate::segments::{FileInUse, Segment, Source, WalkFrom, walk};
+use crate::segments::{FileGuard, ScanStart, Segment, Source, walk};
 
 /// A snapshot of a segment's readable range.
-pub(super) struct Span {
+pub(super) struct SegmentSpan {
     pub(super) segment: Rc<Segment>,
     /// Bytes of the segment that are in its file.
     pub(super) end: u64,
@@ -21,10 +21,10 @@ pub(super) struct Span {
     /// The end of the segment's offset range.
     pub(super) next_segment: Offset,
     /// The log's truncation count at the time of the snapshot.
-    pub(super) cuts: u64,
+    pub(super) truncations: u64,
 }
 
-impl Span {
+impl SegmentSpan {
     /// Reads `length` bytes, or fewer at the end of the span. `length` exceeds the memory budget
     /// only if it is the size of one batch.
     pub(super) async fn read(
@@ -56,7 +56,7 @@ impl Span {
         Ok(buffer.with_charge(charge))
     }
 
-    pub(super) async fn file(&self, resources: &Resources) -> Result<FileInUse, ReadError> {
+    pub(super) async fn file(&self, resources: &Resources) -> Result<FileGuard, ReadError> {
         let file = self.segment.file(&resources.storage).await;
         file.map_err(|error| match error.kind() {
             io::ErrorKind::NotFound if !self.segment.is_retired() => {
@@ -69,11 +69,11 @@ impl Span {
     /// For reads that start mid-segment: fails if the first batch is valid but is not the one that
     /// was written. A corrupt or unreadable first batch says nothing about the others.
     pub(super) async fn check_first_batch(&self, resources: &Resources) -> Result<(), ReadError> {
-        if self.segment.first_crc.get().is_none() || self.end < HOP_BYTES as u64 {
+        if self.segment.first_crc.get().is_none() || self.end < PEEK_BYTES as u64 {
             return Ok(());
         }
-        let header = self.file(resources).await?.read_at(0, HOP_BYTES).await;
-        if let Some(first) = header.ok().and_then(|header| Hop::read(&header))
+        let header = self.file(resources).await?.read_at(0, PEEK_BYTES).await;
+        if let Some(first) = header.ok().and_then(|header| BatchPrefix::read(&header))
             && let Err(reason) = self.segment.check_first_crc(first.crc)
             && self.verify_batch(resources, 0, first.size).await.is_ok()
         {
@@ -97,7 +97,7 @@ impl Span {
             known: &[],
         };
         let base = self.segment.base_offset();
-        let from = WalkFrom {
+        let from = ScanStart {
             position,
             next_offset: base,
             epoch: None,

@@ -25,8 +25,8 @@ use crate::partition::{Gaps, ListedSegment, Manifest};
 use crate::producers::Producers;
 use crate::resources::Resources;
 use crate::segments::{
-    FirstCrc, LARGEST_SEGMENT, SegmentIndex, Source, WalkFrom, Walked, base_offset_of, checksums,
-    find_batch, log_file_name, walk_with,
+    FirstCrc, MAX_SEGMENT_BYTES, ScanResult, ScanStart, SegmentIndex, Source, base_offset_of,
+    checksums, find_batch, log_file_name, walk_with,
 };
 use crate::transactions::{Checkpointed, EXTENSION as LIST_EXTENSION, Scan, Summary};
 use crate::{LogConfig, LogError, PartitionStart};
@@ -39,7 +39,7 @@ const MEMORY_BYTES: usize = 4 << 20;
 /// One line for each election.
 const LARGEST_EPOCH_FILE: u64 = 16 << 20;
 /// Offsets in Kafka's indexes are relative to the segment's, and 32-bit.
-const WIDEST_SEGMENT: i64 = i32::MAX as i64;
+const MAX_RELATIVE_OFFSET: i64 = i32::MAX as i64;
 
 /// Who wrote the segments.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -91,7 +91,7 @@ pub(crate) async fn adopt(
     }
     let mut found = adoption.read(&files).await?;
     if origin == Origin::Foreign {
-        adoption.refuse_coordinators_state(&found)?;
+        adoption.reject_transaction_state_log(&found)?;
         adoption.add_last_epoch(&mut found).await?;
     }
     let log_start = match origin {
@@ -103,7 +103,7 @@ pub(crate) async fn adopt(
             .abort_open_transactions(&mut files, &mut found)
             .await?;
     }
-    let start = adoption.settle(&files, found, log_start).await?;
+    let start = adoption.persist(&files, found, log_start).await?;
     tracing::info!(
         folder = %folder.display(),
         segments = files.len(),
@@ -141,8 +141,8 @@ struct Adoption<'a> {
 }
 
 /// The valid part of a scanned log.
-struct Found {
-    segments: BTreeMap<Offset, Whole>,
+struct ScannedLog {
+    segments: BTreeMap<Offset, ScannedSegment>,
     next_offset: Offset,
     epochs: Vec<(LeaderEpoch, Offset)>,
     /// Empty for another cluster's log.
@@ -152,7 +152,7 @@ struct Found {
     lists: BTreeMap<Offset, Summary>,
 }
 
-struct Whole {
+struct ScannedSegment {
     bytes: u64,
     first_crc: Option<FirstCrc>,
     index: SegmentIndex,
@@ -171,8 +171,8 @@ impl Adoption<'_> {
     }
 
     /// Scans the segments in order, up to the first invalid batch.
-    async fn read(&self, files: &BTreeMap<Offset, u64>) -> Result<Found, LogError> {
-        let mut found = Found {
+    async fn read(&self, files: &BTreeMap<Offset, u64>) -> Result<ScannedLog, LogError> {
+        let mut found = ScannedLog {
             segments: BTreeMap::new(),
             next_offset: Offset::ZERO,
             epochs: Vec::new(),
@@ -190,7 +190,7 @@ impl Adoption<'_> {
                     "it begins before offset {}, where the segment before it ends",
                     found.next_offset
                 );
-                self.refuse_damage(base, problem)?;
+                self.reject_corruption(base, problem)?;
                 break;
             }
             found.next_offset = base;
@@ -198,7 +198,7 @@ impl Adoption<'_> {
             let damage = walked.stopped.clone().or_else(|| too_wide(base, &walked));
             found.next_offset = walked.next_offset;
             found.epochs.extend(walked.epochs);
-            let whole = Whole {
+            let whole = ScannedSegment {
                 bytes: walked.position,
                 first_crc: walked.first_crc,
                 index: walked.index,
@@ -206,9 +206,9 @@ impl Adoption<'_> {
             found.segments.insert(base, whole);
             let Some(problem) = damage else { continue };
             if base != last {
-                self.refuse_damage(base, problem)?;
+                self.reject_corruption(base, problem)?;
             } else if self.origin == Origin::Foreign {
-                self.refuse_hidden_batches(base, walked.position, length, &problem)
+                self.reject_hidden_batches(base, walked.position, length, &problem)
                     .await?;
             }
             break;
@@ -218,7 +218,7 @@ impl Adoption<'_> {
 
     /// Adds the last epoch of `leader-epoch-checkpoint` if it has no batches, because clients may
     /// have seen it.
-    async fn add_last_epoch(&self, found: &mut Found) -> Result<(), LogError> {
+    async fn add_last_epoch(&self, found: &mut ScannedLog) -> Result<(), LogError> {
         let path = self.folder.join(EPOCH_CHECKPOINT);
         let text = match self.storage.read_file(&path, LARGEST_EPOCH_FILE).await {
             Ok(bytes) => bytes,
@@ -234,7 +234,11 @@ impl Adoption<'_> {
     }
 
     /// The log start offset. The first segment may hold records that Kafka had deleted.
-    async fn start_of_foreign(&self, first: Offset, found: &Found) -> Result<Offset, LogError> {
+    async fn start_of_foreign(
+        &self,
+        first: Offset,
+        found: &ScannedLog,
+    ) -> Result<Offset, LogError> {
         let path = self.folder.join(LOG_START_CHECKPOINT);
         let deleted_below = match read_log_starts(self.storage, &path).await {
             Ok(starts) => starts.into_values().max(),
@@ -245,15 +249,20 @@ impl Adoption<'_> {
         Ok(log_start.min(found.next_offset))
     }
 
-    async fn walk(&self, base: Offset, length: u64, found: &mut Found) -> Result<Walked, LogError> {
+    async fn walk(
+        &self,
+        base: Offset,
+        length: u64,
+        found: &mut ScannedLog,
+    ) -> Result<ScanResult, LogError> {
         let path = self.path(base);
-        if length > LARGEST_SEGMENT {
+        if length > MAX_SEGMENT_BYTES {
             return Err(self.suspect(format!(
-                "{} has {length} bytes, more than the {LARGEST_SEGMENT} of the largest segment",
+                "{} has {length} bytes, more than the {MAX_SEGMENT_BYTES} of the largest segment",
                 path.display()
             )));
         }
-        let from = WalkFrom {
+        let from = ScanStart {
             position: 0,
             next_offset: base,
             epoch: found.epochs.last().map(|(epoch, _)| *epoch),
@@ -292,7 +301,7 @@ impl Adoption<'_> {
     }
 
     /// Rejects corruption before the end of the log, unless nothing was acknowledged.
-    fn refuse_damage(&self, base: Offset, problem: String) -> Result<(), LogError> {
+    fn reject_corruption(&self, base: Offset, problem: String) -> Result<(), LogError> {
         if self.origin == Origin::Unacknowledged {
             return Ok(());
         }
@@ -302,7 +311,7 @@ impl Adoption<'_> {
 
     /// Rejects a log with a valid batch after the invalid bytes. That is not a torn end, but
     /// corruption or decreasing offsets.
-    async fn refuse_hidden_batches(
+    async fn reject_hidden_batches(
         &self,
         base: Offset,
         position: u64,
@@ -333,10 +342,10 @@ impl Adoption<'_> {
     }
 
     /// Truncates invalid data, writes the indexes and fsyncs everything.
-    async fn settle(
+    async fn persist(
         &self,
         files: &BTreeMap<Offset, u64>,
-        found: Found,
+        found: ScannedLog,
         log_start: Offset,
     ) -> Result<PartitionStart, LogError> {
         let is_left = |base: &&Offset| !found.segments.contains_key(base);
@@ -347,7 +356,8 @@ impl Adoption<'_> {
             .map(|(base, whole)| (*base, whole.bytes))
             .expect("there is a segment");
         for (&base, whole) in &found.segments {
-            self.cut_and_sync(base, files[&base], whole.bytes).await?;
+            self.truncate_and_sync(base, files[&base], whole.bytes)
+                .await?;
             let mut index = whole.index.clone();
             if base != active {
                 index.close();
@@ -383,7 +393,7 @@ impl Adoption<'_> {
                 Origin::Foreign => found.next_offset,
             },
             dropped_tombstones_end: Offset::ZERO,
-            block_crc: self.begun_block_crc(active, position).await?,
+            block_crc: self.partial_block_crc(active, position).await?,
             epochs: found.epochs,
             producers: found.producers.encode_at(found.next_offset),
             transactions: Checkpointed {
@@ -437,7 +447,12 @@ impl Adoption<'_> {
         Ok(aside)
     }
 
-    async fn cut_and_sync(&self, base: Offset, length: u64, whole: u64) -> Result<(), LogError> {
+    async fn truncate_and_sync(
+        &self,
+        base: Offset,
+        length: u64,
+        whole: u64,
+    ) -> Result<(), LogError> {
         let path = self.path(base);
         let file = self.open(&path, OpenMode::ReadWrite).await?;
         if whole < length {
@@ -468,7 +483,7 @@ impl Adoption<'_> {
         Ok(())
     }
 
-    async fn begun_block_crc(&self, base: Offset, position: u64) -> Result<u32, LogError> {
+    async fn partial_block_crc(&self, base: Offset, position: u64) -> Result<u32, LogError> {
         let begun = usize::try_from(position % BLOCK as u64).expect("less than a block");
         if begun == 0 {
             return Ok(crc32c(&[]));
@@ -486,8 +501,8 @@ async fn close(file: File, path: &Path) -> Result<(), LogError> {
     file.close().await.map_err(LogError::io("close", path))
 }
 
-fn too_wide(base: Offset, walked: &Walked) -> Option<String> {
+fn too_wide(base: Offset, walked: &ScanResult) -> Option<String> {
     let last = walked.next_offset.get() - 1;
-    (last - base.get() > WIDEST_SEGMENT)
+    (last - base.get() > MAX_RELATIVE_OFFSET)
         .then(|| format!("it holds offset {last}, which exceeds the segment's index range"))
 }

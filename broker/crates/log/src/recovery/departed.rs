@@ -14,12 +14,12 @@ use futures_util::future::LocalBoxFuture;
 
 use super::{KnownTopics, Recovered};
 use crate::partition::folder;
-use crate::paths::{ASIDE_FOLDER, DATA_FOLDER};
+use crate::paths::{DATA_FOLDER, QUARANTINE_DIR};
 use crate::{LogError, RecoveryError};
 
 /// Why the metadata does not assign a partition to this broker.
 #[derive(Debug)]
-pub enum Absence {
+pub enum AbsenceReason {
     /// It is assigned to other brokers, with no proof that they have its records.
     Elsewhere { folder: String },
     /// The topic has fewer partitions: either cluster recovery dropped it, or the metadata was
@@ -35,18 +35,18 @@ pub enum Absence {
 /// here again.
 pub(super) async fn finish_departures(
     storage: &Storage,
-    strangers: BTreeSet<TopicPartition>,
-    absence: &dyn Fn(TopicPartition) -> Option<Absence>,
+    unknown_partitions: BTreeSet<TopicPartition>,
+    absence: &dyn Fn(TopicPartition) -> Option<AbsenceReason>,
 ) -> Result<BTreeSet<TopicPartition>, RecoveryError> {
     let data = Path::new(DATA_FOLDER);
     let mut departed = BTreeSet::new();
-    for id in strangers {
+    for id in unknown_partitions {
         let is_gone = match absence(id) {
-            Some(Absence::Elsewhere { folder }) => {
+            Some(AbsenceReason::Elsewhere { folder }) => {
                 has_gone(id, set_aside(storage, id, &folder).await)
             }
-            Some(Absence::TopicGone) => true,
-            Some(Absence::NotInTopic { folder }) => {
+            Some(AbsenceReason::TopicGone) => true,
+            Some(AbsenceReason::NotInTopic { folder }) => {
                 let path = data.join(folder);
                 let exists = storage.exists(&path).await;
                 !exists.map_err(RecoveryError::io("stat", &path))?
@@ -80,7 +80,7 @@ impl Recovered {
     /// Quarantines directories that belong to none of `topics`, since they would block their names
     /// for later topics. The metadata must be known to be current.
     #[doc(hidden)]
-    pub fn set_aside_unplaced<'a>(
+    pub fn quarantine_unassigned<'a>(
         &'a self,
         storage: &'a Storage,
         topics: &'a KnownTopics,
@@ -115,7 +115,7 @@ impl Recovered {
                 !it.is_dir && (it.len == 0 || it.name == folder::PARTITION_METADATA)
             };
             match files.iter().all(is_empty) {
-                true => folder::remove_folder(storage, &path, None).await?,
+                true => folder::remove_partition_dir(storage, &path, None).await?,
                 false => quarantine(storage, &entry.name).await?,
             }
             let synced = storage.sync_dir(data).await;
@@ -135,7 +135,7 @@ async fn set_aside(storage: &Storage, id: TopicPartition, name: &str) -> Result<
 }
 
 async fn quarantine(storage: &Storage, name: &str) -> Result<(), LogError> {
-    let (from, aside) = (Path::new(DATA_FOLDER).join(name), Path::new(ASIDE_FOLDER));
+    let (from, aside) = (Path::new(DATA_FOLDER).join(name), Path::new(QUARANTINE_DIR));
     let to = aside.join(format!("{name}.{}.elsewhere", unix_millis()));
     let created = storage.create_dir_all(aside).await;
     created.map_err(LogError::io("create", aside))?;

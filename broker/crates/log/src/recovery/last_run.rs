@@ -15,15 +15,15 @@ use super::RecoveryRules;
 use super::lost_checkpoints::{is_outdated, later_generation, unused_generation};
 use crate::canary::{Canary, is_planted};
 use crate::checkpoint::format::{
-    Checkpoint, LARGEST_CHECKPOINT, has_high_watermarks, has_wrong_format_number, other_format,
+    Checkpoint, MAX_CHECKPOINT_BYTES, has_high_watermarks, has_wrong_format_number, other_format,
     start_checkpoint_path,
 };
-use crate::journal::begun_blocks;
+use crate::journal::partial_blocks;
 use crate::paths::{DATA_FOLDER, JOURNAL_FOLDER};
 use crate::{Generation, PartitionStart, RecoveryError, ShardFile};
 
 /// A file of saved blocks, or a checkpoint, is copied up to this size.
-const LARGEST_COPY: u64 = LARGEST_CHECKPOINT;
+const LARGEST_COPY: u64 = MAX_CHECKPOINT_BYTES;
 /// The name prefix, before the generation, of a directory of preserved journals.
 pub(super) const SET_ASIDE_PREFIX: &str = "set-aside-";
 
@@ -64,7 +64,7 @@ impl LastShard {
 }
 
 /// The directory that protects a generation's journals from reuse.
-pub(super) fn set_aside_folder(generation: Generation) -> PathBuf {
+pub(super) fn set_aside_dir(generation: Generation) -> PathBuf {
     Path::new(JOURNAL_FOLDER).join(format!("{SET_ASIDE_PREFIX}{}", generation.number))
 }
 
@@ -83,7 +83,7 @@ impl LastRun {
             },
             Err(error) => return Err(error),
         };
-        let aside = set_aside_folder(run.generation);
+        let aside = set_aside_dir(run.generation);
         let exists = storage.exists(&aside).await;
         if exists.map_err(RecoveryError::io("stat", &aside))? {
             files.extend(list_files(storage, &aside).await?);
@@ -95,8 +95,8 @@ impl LastRun {
             }
         }
         // Saved blocks are useless without a journal.
-        let speaks = |(file, _): &(ShardFile, PathBuf)| *file != ShardFile::SavedBlocks;
-        shards.retain(|_, files| files.iter().any(speaks));
+        let is_relevant = |(file, _): &(ShardFile, PathBuf)| *file != ShardFile::SavedBlocks;
+        shards.retain(|_, files| files.iter().any(is_relevant));
         for (shard, files) in shards {
             run.load_shard(storage, shard, files, rules).await?;
         }
@@ -222,14 +222,14 @@ impl LastRun {
         storage: &Storage,
         shards: &[LastShard],
     ) -> Result<(), RecoveryError> {
-        let folder = set_aside_folder(self.generation);
+        let folder = set_aside_dir(self.generation);
         let created = storage.create_dir_all(&folder).await;
         created.map_err(RecoveryError::io("create", &folder))?;
         // The directory must be durable before files move into it.
         let journal_folder = Path::new(JOURNAL_FOLDER);
         let synced = storage.sync_dir(journal_folder).await;
         synced.map_err(RecoveryError::io("sync", journal_folder))?;
-        for path in [start_checkpoint_path(), begun_blocks::path()] {
+        for path in [start_checkpoint_path(), partial_blocks::path()] {
             let Some(name) = path.file_name() else {
                 continue;
             };
@@ -294,7 +294,7 @@ async fn load_checkpoint(
     if !exists.map_err(RecoveryError::io("stat", path))? {
         return Ok(None);
     }
-    let read = storage.read_file(path, LARGEST_CHECKPOINT).await;
+    let read = storage.read_file(path, MAX_CHECKPOINT_BYTES).await;
     let bytes = read.map_err(RecoveryError::io("read", path))?;
     if let Some((found, generation)) = other_format(&bytes) {
         if of.is_some_and(|of| of != generation) {

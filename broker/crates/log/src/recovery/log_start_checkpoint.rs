@@ -23,10 +23,7 @@ pub async fn read_log_starts(storage: &Storage, path: &Path) -> io::Result<LogSt
     let bytes = storage.read_file(path, LARGEST_FILE).await?;
     let starts = std::str::from_utf8(&bytes).ok().and_then(decode);
     starts.ok_or_else(|| {
-        let message = format!(
-            "{} is not a valid Kafka offset checkpoint",
-            path.display()
-        );
+        let message = format!("{} is not a valid Kafka offset checkpoint", path.display());
         io::Error::new(io::ErrorKind::InvalidData, message)
     })
 }

@@ -12,7 +12,7 @@ use corelog_types::TopicPartition;
 use super::last_run::{LastRun, SET_ASIDE_PREFIX};
 use super::replay::ShardJournal;
 use super::{KnownTopics, RecoveryRules};
-use crate::checkpoint::format::{Checkpoint, HEADER_BYTES, LARGEST_CHECKPOINT, header};
+use crate::checkpoint::format::{Checkpoint, HEADER_BYTES, MAX_CHECKPOINT_BYTES, header};
 use crate::journal::format::{GROUP_HEADER_BYTES, GroupHeader};
 use crate::paths::JOURNAL_FOLDER;
 use crate::{Generation, RecoveryError, ShardFile};
@@ -69,7 +69,7 @@ pub(super) async fn later_generation(
             Some((_, ShardFile::Checkpoint))
                 if header(&head).is_some_and(|(_, it)| it.number > newest) =>
             {
-                let bytes = storage.read_file(path, LARGEST_CHECKPOINT).await;
+                let bytes = storage.read_file(path, MAX_CHECKPOINT_BYTES).await;
                 let whole = bytes.ok().and_then(|it| Checkpoint::decode(&it).ok());
                 whole.map(|it| it.generation.number)
             }
@@ -118,7 +118,12 @@ pub(super) fn without_checkpoint(
     let mut suspects = BTreeMap::new();
     for journal in journals {
         if let Some(reason) = &journal.shard.lost_checkpoint {
-            suspects.extend(journal.may_name.keys().map(|id| (*id, reason.clone())));
+            suspects.extend(
+                journal
+                    .possible_partitions
+                    .keys()
+                    .map(|id| (*id, reason.clone())),
+            );
         }
     }
     if let Some(reason) = &last_run.lost_start {

@@ -11,11 +11,11 @@
 pub(crate) mod adoption;
 mod checkpoint_digest;
 mod departed;
-mod doubt;
+mod journal_holes;
 mod last_run;
-mod left_out;
 mod log_start_checkpoint;
 mod lost_checkpoints;
+mod omitted;
 mod partition_replay;
 mod replay;
 mod rules;
@@ -34,18 +34,18 @@ use super::canary::{Canary, is_planted};
 use super::checkpoint::format::{Checkpoint, start_checkpoint_path};
 use super::journal::scan_shard_journals;
 use super::paths::{DATA_FOLDER, JOURNAL_FOLDER};
-use super::resources::failure_mark;
+use super::resources::failure_marker;
 use super::{Generation, PartitionStart, RecoveryError};
 pub use checkpoint_digest::CheckpointDigest;
-pub use departed::Absence;
+pub use departed::AbsenceReason;
 use departed::finish_departures;
-use doubt::may_name;
-use last_run::{LastRun, LastShard, set_aside_folder};
-use left_out::find_left_out;
+use journal_holes::possible_partitions;
+use last_run::{LastRun, LastShard, set_aside_dir};
 pub use log_start_checkpoint::{
     LOG_START_CHECKPOINT, LogStarts, encode_log_start, read_log_starts,
 };
 use lost_checkpoints::{note_generation, without_checkpoint};
+use omitted::find_omitted;
 use replay::{Replay, ShardJournal};
 pub use rules::RecoveryRules;
 use segment_rewrite::Disk;
@@ -114,14 +114,14 @@ pub async fn recover_telling(
 pub fn recover_with_rules<'a>(
     storage: &'a Storage,
     topics: &'a KnownTopics,
-    absence: &'a dyn Fn(TopicPartition) -> Option<Absence>,
+    absence: &'a dyn Fn(TopicPartition) -> Option<AbsenceReason>,
     progress: &'a Progress,
     rules: RecoveryRules,
 ) -> LocalBoxFuture<'a, Result<Recovered, RecoveryError>> {
     Box::pin(async move {
         let recovered = replay_journals(storage, topics, absence, progress, rules).await;
         if let Err(RecoveryError::Io { .. }) = &recovered {
-            failure_mark::leave(storage).await;
+            failure_marker::leave(storage).await;
         }
         recovered
     })
@@ -130,7 +130,7 @@ pub fn recover_with_rules<'a>(
 async fn replay_journals(
     storage: &Storage,
     topics: &KnownTopics,
-    absence: &dyn Fn(TopicPartition) -> Option<Absence>,
+    absence: &dyn Fn(TopicPartition) -> Option<AbsenceReason>,
     progress: &Progress,
     rules: RecoveryRules,
 ) -> Result<Recovered, RecoveryError> {
@@ -147,31 +147,31 @@ async fn replay_journals(
         .suspects
         .retain(|id, _| !topics.deleted.contains(&id.topic_id));
     let mark = Path::new(JOURNAL_FOLDER);
-    let disk_failed = failure_mark::exists(storage).await;
+    let disk_failed = failure_marker::exists(storage).await;
     let disk_failed = disk_failed.map_err(RecoveryError::io("stat", mark))?;
     let journals = scan(storage, topics, &last_run, disk_failed).await?;
-    let mut left_out = find_left_out(storage, topics, &last_run, &journals).await?;
-    left_out.extend(without_checkpoint(topics, &last_run, &journals));
-    let mut unknown = strangers(topics, &last_run, &journals);
+    let mut omitted = find_omitted(storage, topics, &last_run, &journals).await?;
+    omitted.extend(without_checkpoint(topics, &last_run, &journals));
+    let mut unknown = unknown_partitions(topics, &last_run, &journals);
     let departed = finish_departures(storage, unknown.clone(), absence).await?;
     unknown.retain(|id| !departed.contains(id) && !last_run.suspects.contains_key(id));
     last_run.suspects.retain(|id, _| !departed.contains(id));
     // Keep the journals of a dropped topic: they hold records that its directory lacks.
     let touched = journals.iter().flat_map(|it| &it.journal.touched);
     let is_dropped = |id: &TopicPartition| {
-        departed.contains(id) && matches!(absence(*id), Some(Absence::TopicGone))
+        departed.contains(id) && matches!(absence(*id), Some(AbsenceReason::TopicGone))
     };
     let dropped: BTreeSet<_> = touched.copied().filter(is_dropped).collect();
-    let evidence: Vec<Evidence> = journals.iter().map(Evidence::of).collect();
+    let evidence: Vec<ShardCoverage> = journals.iter().map(ShardCoverage::of).collect();
 
     let partitions = std::mem::take(&mut last_run.partitions);
     let old_suspects = std::mem::take(&mut last_run.suspects);
     let mut suspects = old_suspects.clone();
-    suspects.extend(left_out.clone());
+    suspects.extend(omitted.clone());
     let disk = Disk::new(storage, disk_failed);
     let mut replay = Replay::new(disk, topics, partitions, suspects, progress);
     replay
-        .secure_begun_blocks(&journals, last_run.generation)
+        .back_up_partial_blocks(&journals, last_run.generation)
         .await?;
     for journal in journals {
         replay.apply_journal(journal).await?;
@@ -185,20 +185,24 @@ async fn replay_journals(
 
     // Preserve journals before the new generation invalidates them.
     let is_new = |id: &TopicPartition| !old_suspects.contains_key(id);
-    let told_of: BTreeSet<_> = outcome.suspects.keys().copied().filter(is_new).collect();
-    if !told_of.is_empty() || !unknown.is_empty() || !dropped.is_empty() {
-        let folder = set_aside_folder(last_run.generation);
-        for id in &told_of {
+    let new_suspects: BTreeSet<_> = outcome.suspects.keys().copied().filter(is_new).collect();
+    if !new_suspects.is_empty() || !unknown.is_empty() || !dropped.is_empty() {
+        let folder = set_aside_dir(last_run.generation);
+        for id in &new_suspects {
             let reason = outcome.suspects.entry(*id).or_default();
             *reason = format!("{reason}; its journals are kept in {}", folder.display());
         }
-        let about = told_of.union(&unknown).chain(&dropped).copied().collect();
+        let about = new_suspects
+            .union(&unknown)
+            .chain(&dropped)
+            .copied()
+            .collect();
         let shards: Vec<LastShard> = evidence
             .into_iter()
             .filter(|evidence| {
                 // Any checkpoint may be the one that omitted a partition.
-                let may_leave_out = !left_out.is_empty() && evidence.shard.has_checkpoint();
-                may_leave_out || last_run.lost_start.is_some() || evidence.is_about(&about)
+                let may_omit = !omitted.is_empty() && evidence.shard.has_checkpoint();
+                may_omit || last_run.lost_start.is_some() || evidence.is_about(&about)
             })
             .map(|evidence| evidence.shard)
             .collect();
@@ -218,7 +222,7 @@ async fn replay_journals(
     begin_generation(storage, generation, &outcome, rules).await?;
     note_generation(storage, generation.number, rules).await;
     if disk_failed {
-        let removed = failure_mark::remove(storage).await;
+        let removed = failure_marker::remove(storage).await;
         removed.map_err(RecoveryError::io("remove a mark in", mark))?;
     }
     Ok(Recovered {
@@ -265,7 +269,7 @@ async fn scan(
                 shard: shard.clone(),
                 journal,
                 kept,
-                may_name: BTreeMap::new(),
+                possible_partitions: BTreeMap::new(),
             })
         })
         .buffered(SCANNED_AT_ONCE);
@@ -286,7 +290,7 @@ async fn scan(
     for (index, journal) in journals.iter_mut().enumerate() {
         let ids = topics.partitions.keys();
         let ids = ids.filter(|id| !last_run.suspects.contains_key(id));
-        journal.may_name = may_name(ids, &owned, index)
+        journal.possible_partitions = possible_partitions(ids, &owned, index)
             .map(|id| {
                 let start = last_run.partitions.get(&id);
                 (id, start.map_or(0, |start| start.applied_sequence))
@@ -298,14 +302,14 @@ async fn scan(
 
 /// Partitions in checkpoints or journals that the metadata neither assigns here nor marks as
 /// deleted. They were moved, or the metadata was lost or rolled back.
-fn strangers(
+fn unknown_partitions(
     topics: &KnownTopics,
     last_run: &LastRun,
     journals: &[ShardJournal],
 ) -> BTreeSet<TopicPartition> {
     let touched = journals.iter().flat_map(|it| &it.journal.touched);
-    let spoken_of = last_run.partitions.keys().chain(touched);
-    spoken_of
+    let mentioned = last_run.partitions.keys().chain(touched);
+    mentioned
         .chain(last_run.suspects.keys())
         .filter(|id| !topics.partitions.contains_key(id) && !topics.deleted.contains(&id.topic_id))
         .copied()
@@ -326,16 +330,16 @@ fn report_unknown_topics(unknown: &BTreeSet<TopicPartition>, folder: &Path) {
 }
 
 /// A shard's files and the partitions that they cover.
-struct Evidence {
+struct ShardCoverage {
     shard: LastShard,
     touched: BTreeSet<TopicPartition>,
     /// Groups are corrupt or missing, so any partition may be affected.
     has_holes: bool,
 }
 
-impl Evidence {
-    fn of(journal: &ShardJournal) -> Evidence {
-        Evidence {
+impl ShardCoverage {
+    fn of(journal: &ShardJournal) -> ShardCoverage {
+        ShardCoverage {
             shard: journal.shard.clone(),
             touched: journal.journal.touched.clone(),
             has_holes: !journal.holes().is_empty(),

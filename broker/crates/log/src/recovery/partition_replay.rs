@@ -10,34 +10,34 @@ use std::path::{Path, PathBuf};
 
 use corelog_protocol::Offset;
 use corelog_protocol::record::{Attributes, BatchHeader, EndMarker};
-use corelog_runtime::{BLOCK, Behind, DirEntry, File, unix_millis};
+use corelog_runtime::{BLOCK, DirEntry, File, TrailingBytes, unix_millis};
 use crc32c::crc32c;
 
 use super::segment_rewrite::{
-    Disk, Rest, Unsynced, open_for_writing, read_back, remove_leftovers, settle_indexes, write_end,
-    write_padded,
+    Disk, SegmentTail, Unsynced, open_for_writing, read_back, reconcile_indexes, remove_leftovers,
+    write_end, write_padded,
 };
 use crate::canary::{Canary, is_planted};
 use crate::journal::format::{EntryHeader, EntryKind};
 use crate::partition::ListedSegment;
 use crate::producers::Producers;
-use crate::segments::WalkFrom;
+use crate::segments::ScanStart;
 use crate::segments::log_file_name;
 use crate::transactions::{self, Checkpointed};
 use crate::{PartitionStart, RecoveryError};
 
 /// Why a partition's replay was aborted.
 #[derive(Debug)]
-pub(super) enum Stopped {
+pub(super) enum ReplayError {
     /// The partition lacks acknowledged data. Its files are not modified further.
     Suspect(String),
     /// Recovery as a whole fails.
     Failed(RecoveryError),
 }
 
-impl From<RecoveryError> for Stopped {
-    fn from(error: RecoveryError) -> Stopped {
-        Stopped::Failed(error)
+impl From<RecoveryError> for ReplayError {
+    fn from(error: RecoveryError) -> ReplayError {
+        ReplayError::Failed(error)
     }
 }
 
@@ -47,11 +47,11 @@ pub(super) struct PartitionReplay {
     /// The checkpointed segment, position and offset, where verification starts.
     trusted: (Offset, u64, Offset),
     /// Segments that the journal closed.
-    closed: BTreeMap<Offset, Rest>,
+    closed: BTreeMap<Offset, SegmentTail>,
     /// Segments whose journal entries flag offset gaps.
     with_gaps: BTreeSet<Offset>,
     segment_base: Offset,
-    rest: Rest,
+    rest: SegmentTail,
     next_offset: Offset,
     log_start: Offset,
     file: Option<File>,
@@ -63,12 +63,12 @@ impl PartitionReplay {
         folder: PathBuf,
         start: PartitionStart,
         block: Option<Vec<u8>>,
-    ) -> Result<PartitionReplay, Stopped> {
+    ) -> Result<PartitionReplay, ReplayError> {
         let begun = usize::try_from(start.position % BLOCK as u64).expect("less than a block");
         let bytes = block.unwrap_or_default();
         if bytes.len() != begun {
             let segment = folder.join(log_file_name(start.segment_base));
-            return Err(Stopped::Suspect(format!(
+            return Err(ReplayError::Suspect(format!(
                 "the last block of {} is not what the checkpoint says",
                 segment.display()
             )));
@@ -79,7 +79,7 @@ impl PartitionReplay {
             closed: BTreeMap::new(),
             with_gaps: BTreeSet::new(),
             segment_base: start.segment_base,
-            rest: Rest {
+            rest: SegmentTail {
                 at: start.position - begun as u64,
                 bytes,
                 extents: Vec::new(),
@@ -96,7 +96,7 @@ impl PartitionReplay {
     }
 
     /// Bytes buffered and not yet written.
-    pub(super) fn gathered(&self) -> usize {
+    pub(super) fn buffered_bytes(&self) -> usize {
         self.rest.bytes.len()
     }
 
@@ -120,7 +120,7 @@ impl PartitionReplay {
         disk: &Disk<'_>,
         entry: &EntryHeader,
         data: &[u8],
-    ) -> Result<(), Stopped> {
+    ) -> Result<(), ReplayError> {
         self.log_start = self.log_start.max(entry.log_start);
         if entry.has_gaps {
             self.with_gaps.insert(entry.segment_base);
@@ -130,7 +130,7 @@ impl PartitionReplay {
                 Ok(())
             }
             EntryKind::Append | EntryKind::Extent if entry.segment_base > self.segment_base => {
-                Err(Stopped::Suspect(format!(
+                Err(ReplayError::Suspect(format!(
                     "the journal continues in segment {} and never closed {}",
                     entry.segment_base, self.segment_base
                 )))
@@ -140,14 +140,14 @@ impl PartitionReplay {
             EntryKind::Block | EntryKind::LogStart => Ok(()),
             EntryKind::Roll => self.roll(disk, entry).await,
             // Entries of deleted topics are skipped, so the metadata must have been rolled back.
-            EntryKind::Delete => Err(Stopped::Suspect(
+            EntryKind::Delete => Err(ReplayError::Suspect(
                 "the journal says it was deleted and the metadata knows it".to_owned(),
             )),
         }
     }
 
     /// Adds the bytes of an append, skipping those that are there already.
-    fn append(&mut self, entry: &EntryHeader, data: &[u8]) -> Result<(), Stopped> {
+    fn append(&mut self, entry: &EntryHeader, data: &[u8]) -> Result<(), ReplayError> {
         let end = self.rest.end();
         if entry.position > end {
             return Err(gap(entry, end));
@@ -163,7 +163,7 @@ impl PartitionReplay {
     }
 
     /// Steps over bytes that were written directly to the segment.
-    async fn extend(&mut self, disk: &Disk<'_>, entry: &EntryHeader) -> Result<(), Stopped> {
+    async fn extend(&mut self, disk: &Disk<'_>, entry: &EntryHeader) -> Result<(), ReplayError> {
         let end = entry.position + u64::from(entry.length);
         if end <= self.rest.end() {
             return Ok(());
@@ -172,7 +172,7 @@ impl PartitionReplay {
             return Err(gap(entry, self.rest.end()));
         }
         if !entry.position.is_multiple_of(BLOCK as u64) || !end.is_multiple_of(BLOCK as u64) {
-            return Err(Stopped::Suspect(format!(
+            return Err(ReplayError::Suspect(format!(
                 "an extent at byte {} of segment {} is not made of whole blocks",
                 entry.position, entry.segment_base
             )));
@@ -184,7 +184,7 @@ impl PartitionReplay {
         Ok(())
     }
 
-    async fn roll(&mut self, disk: &Disk<'_>, entry: &EntryHeader) -> Result<(), Stopped> {
+    async fn roll(&mut self, disk: &Disk<'_>, entry: &EntryHeader) -> Result<(), ReplayError> {
         if entry.segment_base < self.segment_base {
             return Ok(());
         }
@@ -193,7 +193,7 @@ impl PartitionReplay {
         }
         self.write_whole_blocks(disk).await?;
         self.close_file().await?;
-        let next = Rest {
+        let next = SegmentTail {
             at: 0,
             bytes: Vec::new(),
             extents: Vec::new(),
@@ -253,7 +253,7 @@ impl PartitionReplay {
         mut self,
         disk: &Disk<'_>,
         entries: io::Result<Vec<DirEntry>>,
-    ) -> Result<(PartitionStart, Unsynced), Stopped> {
+    ) -> Result<(PartitionStart, Unsynced), ReplayError> {
         self.close_file().await?;
         let active = self.segment_base;
         let position = self.rest.end();
@@ -276,7 +276,7 @@ impl PartitionReplay {
             epochs.retain(|(_, first)| *first < next_offset);
         }
         // Start from the checkpoint and apply every later batch.
-        let mut told = Told {
+        let mut replayed_state = ReplayedState {
             producers: Producers::decode(&self.start.producers, i64::MIN),
             transactions: self.start.transactions,
             entries: BTreeMap::new(),
@@ -284,18 +284,19 @@ impl PartitionReplay {
         };
         let mut indexes = Vec::new();
         for (&base, rest) in &segments {
-            let from = WalkFrom {
+            let from = ScanStart {
                 position: walked_to,
                 next_offset,
                 epoch: epochs.last().map(|(epoch, _)| *epoch),
                 dense: !self.with_gaps.contains(&base),
             };
-            let note =
-                |header: &BatchHeader, marker: Option<&EndMarker>| told.note(base, header, marker);
+            let note = |header: &BatchHeader, marker: Option<&EndMarker>| {
+                replayed_state.note(base, header, marker)
+            };
             let walked = read_back(disk, &folder, base, from, rest, note).await?;
             if let Some(reason) = walked.stopped {
                 let name = log_file_name(base);
-                return Err(Stopped::Suspect(format!(
+                return Err(ReplayError::Suspect(format!(
                     "{name} does not hold what was journaled: {reason}"
                 )));
             }
@@ -315,7 +316,7 @@ impl PartitionReplay {
             (walked_to, next_offset) = (0, walked.next_offset);
         }
         if next_offset != self.next_offset {
-            return Err(Stopped::Suspect(format!(
+            return Err(ReplayError::Suspect(format!(
                 "its segments end at offset {next_offset} and the journal at {}",
                 self.next_offset
             )));
@@ -323,11 +324,11 @@ impl PartitionReplay {
         let names = remove_leftovers(disk, &folder, entries, first, &segments).await?;
         let mut unsynced = Unsynced::default();
         for (base, from, index) in &indexes {
-            settle_indexes(disk, &folder, &names, *base, *from, index, &mut unsynced).await?;
+            reconcile_indexes(disk, &folder, &names, *base, *from, index, &mut unsynced).await?;
         }
-        for (base, (position, entries)) in told.entries {
+        for (base, (position, entries)) in replayed_state.entries {
             let path = folder.join(log_file_name(base));
-            unsynced.extend_list(
+            unsynced.extend_txn_index(
                 path.with_extension(transactions::EXTENSION),
                 position,
                 entries,
@@ -335,8 +336,8 @@ impl PartitionReplay {
         }
         for (base, rest) in segments {
             let behind = match base == active {
-                true => Behind::Kept,
-                false => Behind::Cut,
+                true => TrailingBytes::Kept,
+                false => TrailingBytes::Cut,
             };
             write_end(disk, &folder, base, rest, behind, &mut unsynced).await?;
         }
@@ -350,8 +351,8 @@ impl PartitionReplay {
             dropped_tombstones_end: self.start.dropped_tombstones_end,
             block_crc,
             epochs,
-            producers: told.producers.encode_at(next_offset),
-            transactions: told.transactions,
+            producers: replayed_state.producers.encode_at(next_offset),
+            transactions: replayed_state.transactions,
             manifest,
         };
         Ok((start, unsynced))
@@ -359,7 +360,7 @@ impl PartitionReplay {
 }
 
 /// Producer and transaction state from the checkpoint plus the replayed batches.
-struct Told {
+struct ReplayedState {
     producers: Producers,
     transactions: Checkpointed,
     /// New transaction index entries and their file position, by segment.
@@ -367,7 +368,7 @@ struct Told {
     now_ms: i64,
 }
 
-impl Told {
+impl ReplayedState {
     /// Applies the next batch, from the segment at `base`.
     fn note(&mut self, base: Offset, header: &BatchHeader, marker: Option<&EndMarker>) {
         let attributes = Attributes::from_bits(header.attributes.get());
@@ -396,8 +397,8 @@ impl Told {
     }
 }
 
-fn gap(entry: &EntryHeader, end: u64) -> Stopped {
-    Stopped::Suspect(format!(
+fn gap(entry: &EntryHeader, end: u64) -> ReplayError {
+    ReplayError::Suspect(format!(
         "the journal continues at byte {} of segment {} and the bytes from {end} on are missing",
         entry.position, entry.segment_base
     ))
@@ -459,7 +460,7 @@ mod tests {
         start: PartitionStart,
         prepare: impl FnOnce(&SimulatedDisk),
         entries: &[EntryHeader],
-    ) -> (Result<PartitionStart, Stopped>, SimulatedDisk) {
+    ) -> (Result<PartitionStart, ReplayError>, SimulatedDisk) {
         let mut simulator = Simulator::new(1);
         let simulated = simulator.disk();
         prepare(&simulated);
@@ -489,7 +490,7 @@ mod tests {
             }
             let entries = storage.list(Path::new(FOLDER)).await;
             let (start, unsynced) = replay.finish(&disk, entries).await?;
-            unsynced.settle(&storage).await?;
+            unsynced.persist(&storage).await?;
             Ok(start)
         });
         (finished, simulated)
@@ -542,7 +543,7 @@ mod tests {
         deleted.push(entry(EntryKind::Delete, 0, 0, 0));
         for entries in [&gap, &unclosed, &early_roll, &ragged, &deleted] {
             let (found, _) = replayed(PartitionStart::empty(), |_| {}, entries);
-            assert!(matches!(found, Err(Stopped::Suspect(_))), "{found:?}");
+            assert!(matches!(found, Err(ReplayError::Suspect(_))), "{found:?}");
         }
     }
 }

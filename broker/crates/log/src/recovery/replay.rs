@@ -10,20 +10,20 @@ use crc32c::crc32c;
 use futures_util::{StreamExt, stream};
 
 use super::KnownTopics;
-use super::doubt::{Doubts, Hole, find_holes};
+use super::journal_holes::{Hole, UnverifiedPartitions, find_holes};
 use super::last_run::LastShard;
-use super::partition_replay::{PartitionReplay, Stopped};
+use super::partition_replay::{PartitionReplay, ReplayError};
 use super::segment_rewrite::{Disk, Unsynced, WRITE_BYTES};
 use crate::canary::{Canary, is_planted};
-use crate::journal::begun_blocks::{self, BegunBlocks};
 use crate::journal::format::{EntryHeader, EntryKind};
+use crate::journal::partial_blocks::{self, PartialBlocks};
 use crate::journal::{ScannedGroup, ScannedJournal};
 use crate::paths::{DATA_FOLDER, JOURNAL_FOLDER};
 use crate::segments::log_file_name;
 use crate::{Generation, PartitionStart, RecoveryError};
 
 /// The most bytes buffered across all partitions before they are written.
-const GATHERED_BYTES: usize = 64 << 20;
+const MAX_BUFFERED_BYTES: usize = 64 << 20;
 /// Segments that stay open between their writes; one more closes them all.
 const OPEN_FILES: usize = 32;
 /// Partitions whose files are read or written at the same time. Reading one back takes two windows
@@ -41,7 +41,7 @@ pub(super) struct ShardJournal {
     /// not rebooted since.
     pub(super) kept: u64,
     /// The partitions that the journal may contain, each with its last checkpointed sequence.
-    pub(super) may_name: BTreeMap<TopicPartition, u64>,
+    pub(super) possible_partitions: BTreeMap<TopicPartition, u64>,
 }
 
 impl ShardJournal {
@@ -73,11 +73,11 @@ pub(super) struct Replay<'a> {
     topics: &'a KnownTopics,
     partitions: BTreeMap<TopicPartition, PartitionStart>,
     suspects: BTreeMap<TopicPartition, String>,
-    begun: BegunBlocks,
+    begun: PartialBlocks,
     open: BTreeMap<TopicPartition, PartitionReplay>,
     /// Those of them that may have a file open.
     writing: BTreeSet<TopicPartition>,
-    gathered: usize,
+    buffered_bytes: usize,
     groups: u64,
     bytes: u64,
 }
@@ -97,25 +97,26 @@ impl<'a> Replay<'a> {
             topics,
             partitions,
             suspects,
-            begun: BegunBlocks::new(),
+            begun: PartialBlocks::new(),
             open: BTreeMap::new(),
             writing: BTreeSet::new(),
-            gathered: 0,
+            buffered_bytes: 0,
             groups: 0,
             bytes: 0,
         }
     }
 
     /// Backs up the partial last blocks of the partitions that will be rewritten.
-    pub(super) async fn secure_begun_blocks(
+    pub(super) async fn back_up_partial_blocks(
         &mut self,
         journals: &[ShardJournal],
         generation: Generation,
     ) -> Result<(), RecoveryError> {
         let storage = self.disk.storage;
-        let mut saved = vec![begun_blocks::load(storage, &begun_blocks::path(), generation).await?];
+        let mut saved =
+            vec![partial_blocks::load(storage, &partial_blocks::path(), generation).await?];
         for path in journals.iter().flat_map(|it| &it.shard.saved_blocks) {
-            saved.push(begun_blocks::load(storage, path, generation).await?);
+            saved.push(partial_blocks::load(storage, path, generation).await?);
         }
         let touched: BTreeSet<_> = journals
             .iter()
@@ -132,7 +133,7 @@ impl<'a> Replay<'a> {
             {
                 let path = Path::new(DATA_FOLDER).join(folder);
                 let path = path.join(log_file_name(start.segment_base));
-                let begun = begun_bytes(start);
+                let begun = partial_bytes(start);
                 ends.push((path.clone(), start.position - begun as u64, begun));
                 checkpointed.push((id, path, start));
             }
@@ -140,7 +141,7 @@ impl<'a> Replay<'a> {
         let ends = storage.read_parts(ends).await;
         let mut torn = Vec::new();
         for ((id, path, start), end) in checkpointed.into_iter().zip(ends) {
-            let on_disk = match begun_block(&path, start, end) {
+            let on_disk = match partial_block(&path, start, end) {
                 Ok(on_disk) => on_disk,
                 Err(reason) => {
                     self.suspects.insert(id, reason);
@@ -155,7 +156,7 @@ impl<'a> Replay<'a> {
                 .filter_map(|it| it.journal.blocks.get(&id))
                 .flatten();
             let block = on_disk.or_else(|| {
-                let begun = begun_bytes(start);
+                let begun = partial_bytes(start);
                 let mut copies = saved.iter().filter_map(|it| it.get(&id)).chain(journaled);
                 let intact = copies.find_map(|copy| {
                     copy.get(..begun)
@@ -168,8 +169,8 @@ impl<'a> Replay<'a> {
             }
         }
         if !self.begun.is_empty() {
-            let path = begun_blocks::path();
-            let bytes = begun_blocks::encode(generation, &self.begun);
+            let path = partial_blocks::path();
+            let bytes = partial_blocks::encode(generation, &self.begun);
             let written = storage.replace_file(&path, &bytes).await;
             written.map_err(RecoveryError::io("write", &path))?;
         }
@@ -187,16 +188,16 @@ impl<'a> Replay<'a> {
             shard,
             journal,
             kept,
-            may_name,
+            possible_partitions,
         } = from;
         let covered = shard.covered_sequence;
-        let mut doubts = Doubts::new(may_name);
+        let mut unverified = UnverifiedPartitions::new(possible_partitions);
         // Missing groups up to here are covered or reported as holes. A later one ends the journal.
         let mut unbroken = covered.max(kept);
         for group in &journal.groups {
             let sequence = group.header.sequence;
             while let Some(hole) = holes.next_if(|hole| hole.first <= sequence) {
-                self.suspect_all(doubts.meet(&hole)).await?;
+                self.suspect_all(unverified.on_hole(&hole)).await?;
             }
             let is_before = sequence <= unbroken;
             if sequence <= covered || (is_before && !group.is_intact()) {
@@ -207,7 +208,7 @@ impl<'a> Replay<'a> {
             } else if !group.is_intact() {
                 "a torn group"
             } else if !self
-                .apply_group(&journal, group, sequence <= kept, &mut doubts)
+                .apply_group(&journal, group, sequence <= kept, &mut unverified)
                 .await?
             {
                 "a torn extent"
@@ -220,9 +221,9 @@ impl<'a> Replay<'a> {
             break;
         }
         for hole in holes {
-            self.suspect_all(doubts.meet(&hole)).await?;
+            self.suspect_all(unverified.on_hole(&hole)).await?;
         }
-        self.suspect_all(doubts.into_suspects()).await?;
+        self.suspect_all(unverified.into_suspects()).await?;
         let folder = Path::new(JOURNAL_FOLDER);
         let closed = journal.close().await;
         closed.map_err(RecoveryError::io("close", folder))
@@ -236,7 +237,7 @@ impl<'a> Replay<'a> {
         for (id, reason) in suspects {
             self.suspects.entry(id).or_insert(reason);
             if let Some(mut partition) = self.open.remove(&id) {
-                self.gathered -= partition.gathered().min(self.gathered);
+                self.buffered_bytes -= partition.buffered_bytes().min(self.buffered_bytes);
                 partition.close_file().await?;
             }
         }
@@ -250,7 +251,7 @@ impl<'a> Replay<'a> {
         journal: &ScannedJournal,
         group: &ScannedGroup,
         is_kept: bool,
-        doubts: &mut Doubts,
+        unverified: &mut UnverifiedPartitions,
     ) -> Result<bool, RecoveryError> {
         let folder = Path::new(JOURNAL_FOLDER);
         let body = journal
@@ -261,32 +262,34 @@ impl<'a> Replay<'a> {
             for (entry, _) in ScannedJournal::entries(group, &body).flatten() {
                 // Skip checkpointed extents: they were complete, and may have been deleted since.
                 if entry.kind == EntryKind::Extent
-                    && self.is_news(group.header.sequence, &entry)
+                    && self.needs_replay(group.header.sequence, &entry)
                     && !self.extent_is_whole(&entry).await?
                 {
                     return Ok(false);
                 }
             }
         }
-        let mut news = false;
+        let mut applied_any = false;
         // The scan found that all entries parse.
         for (header, data) in ScannedJournal::entries(group, &body).flatten() {
             let sequence = group.header.sequence;
-            news |= self.apply_entry(sequence, &header, data, doubts).await?;
+            applied_any |= self
+                .apply_entry(sequence, &header, data, unverified)
+                .await?;
         }
-        if news {
+        if applied_any {
             self.groups += 1;
             self.bytes += body.len() as u64;
         }
-        if self.gathered > GATHERED_BYTES {
-            self.write_gathered(doubts).await?;
+        if self.buffered_bytes > MAX_BUFFERED_BYTES {
+            self.write_buffered(unverified).await?;
         }
         Ok(true)
     }
 
     /// Whether the entry's partition exists, is not suspect, and has no checkpoint that covers the
     /// entry.
-    fn is_news(&self, sequence: u64, entry: &EntryHeader) -> bool {
+    fn needs_replay(&self, sequence: u64, entry: &EntryHeader) -> bool {
         let id = entry.topic_partition;
         let start = self.partitions.get(&id);
         self.topics.partitions.contains_key(&id)
@@ -327,24 +330,24 @@ impl<'a> Replay<'a> {
         sequence: u64,
         entry: &EntryHeader,
         data: &[u8],
-        doubts: &mut Doubts,
+        unverified: &mut UnverifiedPartitions,
     ) -> Result<bool, RecoveryError> {
         let id = entry.topic_partition;
         // Block backups were processed before the replay.
-        if !self.is_news(sequence, entry) || entry.kind == EntryKind::Block {
+        if !self.needs_replay(sequence, entry) || entry.kind == EntryKind::Block {
             return Ok(false);
         }
         self.open(id)?;
         let Some(mut partition) = self.open.remove(&id) else {
             return Ok(false); // it is suspect
         };
-        if doubts.is_open(id) && partition.continues_with(entry) {
-            doubts.clear(id);
+        if unverified.is_open(id) && partition.continues_with(entry) {
+            unverified.clear(id);
         }
-        self.gathered -= partition.gathered().min(self.gathered);
-        match self.apply_to(&mut partition, entry, data, doubts).await {
+        self.buffered_bytes -= partition.buffered_bytes().min(self.buffered_bytes);
+        match self.apply_to(&mut partition, entry, data, unverified).await {
             Ok(()) => {
-                self.gathered += partition.gathered();
+                self.buffered_bytes += partition.buffered_bytes();
                 if partition.has_open_file() {
                     self.writing.insert(id);
                 }
@@ -353,11 +356,11 @@ impl<'a> Replay<'a> {
                     self.close_files().await?;
                 }
             }
-            Err(Stopped::Suspect(reason)) => {
+            Err(ReplayError::Suspect(reason)) => {
                 partition.close_file().await?;
                 self.suspects.insert(id, reason);
             }
-            Err(Stopped::Failed(error)) => return Err(error),
+            Err(ReplayError::Failed(error)) => return Err(error),
         }
         Ok(true)
     }
@@ -367,15 +370,15 @@ impl<'a> Replay<'a> {
         partition: &mut PartitionReplay,
         entry: &EntryHeader,
         data: &[u8],
-        doubts: &Doubts,
-    ) -> Result<(), Stopped> {
-        let in_doubt = doubts.is_open(entry.topic_partition);
+        unverified: &UnverifiedPartitions,
+    ) -> Result<(), ReplayError> {
+        let in_doubt = unverified.is_open(entry.topic_partition);
         if in_doubt && entry.kind != EntryKind::LogStart {
             // The entry does not continue at the replay position, so data is missing.
             return Ok(());
         }
         partition.apply(&self.disk, entry, data).await?;
-        if !in_doubt && partition.gathered() >= WRITE_BYTES {
+        if !in_doubt && partition.buffered_bytes() >= WRITE_BYTES {
             partition.write_whole_blocks(&self.disk).await?;
         }
         Ok(())
@@ -393,10 +396,10 @@ impl<'a> Replay<'a> {
             Ok(partition) => {
                 self.open.insert(id, partition);
             }
-            Err(Stopped::Suspect(reason)) => {
+            Err(ReplayError::Suspect(reason)) => {
                 self.suspects.insert(id, reason);
             }
-            Err(Stopped::Failed(error)) => return Err(error),
+            Err(ReplayError::Failed(error)) => return Err(error),
         }
         Ok(())
     }
@@ -410,14 +413,17 @@ impl<'a> Replay<'a> {
         Ok(())
     }
 
-    async fn write_gathered(&mut self, doubts: &Doubts) -> Result<(), RecoveryError> {
-        self.gathered = 0;
+    async fn write_buffered(
+        &mut self,
+        unverified: &UnverifiedPartitions,
+    ) -> Result<(), RecoveryError> {
+        self.buffered_bytes = 0;
         for (&id, partition) in &mut self.open {
-            if !doubts.is_open(id) {
+            if !unverified.is_open(id) {
                 partition.write_whole_blocks(&self.disk).await?;
             }
             partition.close_file().await?;
-            self.gathered += partition.gathered();
+            self.buffered_bytes += partition.buffered_bytes();
         }
         Ok(())
     }
@@ -466,23 +472,23 @@ impl<'a> Replay<'a> {
                     self.partitions.insert(id, start);
                     unsynced.extend(files);
                 }
-                Err(Stopped::Suspect(reason)) => {
+                Err(ReplayError::Suspect(reason)) => {
                     self.suspects.insert(id, reason);
                 }
-                Err(Stopped::Failed(error)) => return Err(error),
+                Err(ReplayError::Failed(error)) => return Err(error),
             }
             if unsynced.bytes() > UNSYNCED_BYTES {
-                std::mem::take(&mut unsynced).settle(disk.storage).await?;
+                std::mem::take(&mut unsynced).persist(disk.storage).await?;
             }
         }
-        unsynced.settle(disk.storage).await?;
+        unsynced.persist(disk.storage).await?;
         self.progress.advance(count);
         Ok(())
     }
 }
 
 /// The size of the checkpointed partial last block.
-fn begun_bytes(start: &PartitionStart) -> usize {
+fn partial_bytes(start: &PartitionStart) -> usize {
     usize::try_from(start.position % BLOCK as u64).expect("less than a block")
 }
 
@@ -491,12 +497,12 @@ fn begun_bytes(start: &PartitionStart) -> usize {
 /// # Errors
 /// The reason why the partition is suspect: the segment lacks data before that block, which has no
 /// backup.
-fn begun_block(
+fn partial_block(
     path: &Path,
     start: &PartitionStart,
     read: PartRead,
 ) -> Result<Option<Vec<u8>>, String> {
-    let begun = begun_bytes(start);
+    let begun = partial_bytes(start);
     let block = start.position - begun as u64;
     match read {
         Ok((_, length)) if length < block => Err(format!(

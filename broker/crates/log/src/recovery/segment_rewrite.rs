@@ -9,19 +9,19 @@ use std::path::{Path, PathBuf};
 use corelog_protocol::Offset;
 use corelog_protocol::record::{BatchHeader, EndMarker};
 use corelog_runtime::{
-    BLOCK, Behind, BufferPool, DirEntry, File, FileEnd, OpenMode, SmallFile, Storage,
+    BLOCK, BufferPool, DirEntry, File, FileEnd, OpenMode, SmallFile, Storage, TrailingBytes,
 };
 
 use crate::RecoveryError;
 use crate::paths::DATA_FOLDER;
 use crate::segments::SegmentIndex;
 use crate::segments::checksums;
-use crate::segments::{Source, WalkFrom, Walked, walk_with};
+use crate::segments::{ScanResult, ScanStart, Source, walk_with};
 use crate::segments::{base_offset_of, log_file_name};
 
 /// Bytes of one write.
 pub(super) const WRITE_BYTES: usize = 1 << 20;
-const LARGEST_INDEX_FILE: u64 = 64 << 20;
+const MAX_INDEX_FILE_BYTES: u64 = 64 << 20;
 const INDEX_INTERVAL_BYTES: u64 = 4096;
 /// Segments up to this size that are entirely in memory are written in one batch with others.
 const SHORT_SEGMENT: usize = 64 << 10;
@@ -46,7 +46,7 @@ impl<'a> Disk<'a> {
 }
 
 /// The buffered end of a segment, which is not known to be in its file.
-pub(super) struct Rest {
+pub(super) struct SegmentTail {
     /// Block-aligned position of the first of them.
     pub(super) at: u64,
     pub(super) bytes: Vec<u8>,
@@ -54,7 +54,7 @@ pub(super) struct Rest {
     pub(super) extents: Vec<Range<u64>>,
 }
 
-impl Rest {
+impl SegmentTail {
     pub(super) fn end(&self) -> u64 {
         self.at + self.bytes.len() as u64
     }
@@ -77,16 +77,16 @@ pub(super) struct Unsynced {
 }
 
 impl Unsynced {
-    fn write(&mut self, path: PathBuf, bytes: Vec<u8>, behind: Behind) {
+    fn write(&mut self, path: PathBuf, bytes: Vec<u8>, behind: TrailingBytes) {
         self.bytes += bytes.len();
         match behind {
-            Behind::Cut => self.files.push((path, bytes)),
-            Behind::Kept => self.beginnings.push((path, bytes)),
+            TrailingBytes::Cut => self.files.push((path, bytes)),
+            TrailingBytes::Kept => self.beginnings.push((path, bytes)),
         }
     }
 
     /// Queues `entries` to be written at `position` of a transaction index.
-    pub(super) fn extend_list(&mut self, path: PathBuf, position: u64, entries: Vec<u8>) {
+    pub(super) fn extend_txn_index(&mut self, path: PathBuf, position: u64, entries: Vec<u8>) {
         self.bytes += entries.len();
         self.lists.push((path, position, entries));
     }
@@ -106,9 +106,12 @@ impl Unsynced {
     }
 
     /// Performs the remaining writes, and fsyncs the files and their directory entries.
-    pub(super) async fn settle(self, storage: &Storage) -> Result<(), RecoveryError> {
+    pub(super) async fn persist(self, storage: &Storage) -> Result<(), RecoveryError> {
         let (mut paths, data) = (self.written, Path::new(DATA_FOLDER));
-        for (files, behind) in [(self.files, Behind::Cut), (self.beginnings, Behind::Kept)] {
+        for (files, behind) in [
+            (self.files, TrailingBytes::Cut),
+            (self.beginnings, TrailingBytes::Kept),
+        ] {
             paths.extend(files.iter().map(|(path, _)| path.clone()));
             let written = storage.write_files(files, behind).await;
             written.map_err(RecoveryError::io("write to", data))?;
@@ -125,7 +128,7 @@ impl Unsynced {
             }
         }
         let caches: Vec<_> = self.caches.iter().map(|(path, _)| path.clone()).collect();
-        match storage.write_files(self.caches, Behind::Cut).await {
+        match storage.write_files(self.caches, TrailingBytes::Cut).await {
             // Remove the possibly stale files. They are rebuilt on demand.
             Err(error) if error.kind() == io::ErrorKind::StorageFull => {
                 for path in caches {
@@ -187,10 +190,10 @@ pub(super) async fn read_back(
     disk: &Disk<'_>,
     folder: &Path,
     base: Offset,
-    from: WalkFrom,
-    rest: &Rest,
+    from: ScanStart,
+    rest: &SegmentTail,
     look: impl FnMut(&BatchHeader, Option<&EndMarker>),
-) -> Result<Walked, RecoveryError> {
+) -> Result<ScanResult, RecoveryError> {
     let path = folder.join(log_file_name(base));
     let file = match from.position < rest.at {
         true => match disk.storage.open(&path, OpenMode::Read).await {
@@ -224,8 +227,8 @@ pub(super) async fn write_end(
     disk: &Disk<'_>,
     folder: &Path,
     base: Offset,
-    rest: Rest,
-    behind: Behind,
+    rest: SegmentTail,
+    behind: TrailingBytes,
     unsynced: &mut Unsynced,
 ) -> Result<(), RecoveryError> {
     let path = folder.join(log_file_name(base));
@@ -241,7 +244,7 @@ pub(super) async fn write_end(
     }
     let file = open_for_writing(disk, folder, &path).await?;
     write_padded(disk, &file, &path, &rest.bytes, rest.at).await?;
-    if behind == Behind::Cut {
+    if behind == TrailingBytes::Cut {
         let cut = file.truncate(rest.end()).await;
         cut.map_err(RecoveryError::io("truncate", &path))?;
     }
@@ -254,7 +257,7 @@ pub(super) async fn write_end(
 /// Queues a segment's index files if the whole segment was replayed and they are not empty. If
 /// replay started at `from`, valid files are kept and later extended on load; invalid ones are
 /// removed, to be rebuilt. `names` lists the directory.
-pub(super) async fn settle_indexes(
+pub(super) async fn reconcile_indexes(
     disk: &Disk<'_>,
     folder: &Path,
     names: &BTreeSet<OsString>,
@@ -278,7 +281,7 @@ pub(super) async fn settle_indexes(
             return Ok(());
         }
     } else if there.len() == paths.len() {
-        let read = |path| disk.storage.read_file(path, LARGEST_INDEX_FILE);
+        let read = |path| disk.storage.read_file(path, MAX_INDEX_FILE_BYTES);
         let known = match (read(&paths[0]).await, read(&paths[1]).await) {
             (Ok(offsets), Ok(times)) => {
                 SegmentIndex::decode(base, INDEX_INTERVAL_BYTES, from, &offsets, &times)
@@ -304,7 +307,7 @@ pub(super) async fn remove_leftovers(
     folder: &Path,
     entries: io::Result<Vec<DirEntry>>,
     first: Offset,
-    segments: &BTreeMap<Offset, Rest>,
+    segments: &BTreeMap<Offset, SegmentTail>,
 ) -> Result<BTreeSet<OsString>, RecoveryError> {
     let entries = match entries {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
@@ -316,13 +319,13 @@ pub(super) async fn remove_leftovers(
     };
     let mut left = BTreeSet::new();
     for entry in entries {
-        let stranger = base_offset_of(&entry.name)
+        let is_unjournaled = base_offset_of(&entry.name)
             .is_some_and(|base| base > first && !segments.contains_key(&base));
         let checksums = entry.name.strip_suffix(checksums::EXTENSION);
         let outdated = checksums
             .and_then(|stem| base_offset_of(&format!("{stem}log")))
             .is_some_and(|base| segments.contains_key(&base));
-        if stranger || outdated {
+        if is_unjournaled || outdated {
             let path = folder.join(&entry.name);
             let removed = disk.storage.remove_file(&path).await;
             removed.map_err(RecoveryError::io("remove", &path))?;

@@ -7,11 +7,11 @@ use std::rc::Rc;
 use corelog_runtime::{Notify, Permit, Semaphore, WaitFor};
 use futures_util::future::select;
 
-use super::End;
+use super::Lifecycle;
 use crate::LogFailure;
 
-pub(crate) struct Checkpoints {
-    end: Rc<End>,
+pub(crate) struct CheckpointRequests {
+    end: Rc<Lifecycle>,
     is_due: Cell<bool>,
     work: Notify,
     /// The checkpoint lock.
@@ -27,9 +27,9 @@ pub(crate) struct Checkpoints {
     pub(crate) keep_manifests: Cell<bool>,
 }
 
-impl Checkpoints {
-    pub(super) fn new(end: &Rc<End>) -> Checkpoints {
-        Checkpoints {
+impl CheckpointRequests {
+    pub(super) fn new(end: &Rc<Lifecycle>) -> CheckpointRequests {
+        CheckpointRequests {
             end: Rc::clone(end),
             is_due: Cell::new(false),
             work: Notify::new(),
@@ -42,7 +42,7 @@ impl Checkpoints {
         }
     }
 
-    pub(crate) fn ask(&self) {
+    pub(crate) fn request(&self) {
         self.is_due.set(true);
         self.work.notify_waiters();
     }
@@ -54,8 +54,8 @@ impl Checkpoints {
     /// The logs have stopped.
     pub(crate) async fn anew(&self) -> Result<(), LogFailure> {
         let next = self.begun.get() + 1;
-        self.ask();
-        select(self.durable.reached(next), pin!(self.end.comes())).await;
+        self.request();
+        select(self.durable.reached(next), pin!(self.end.wait_stopped())).await;
         match self.end.failure() {
             None if self.durable.current() >= next => Ok(()),
             _ => Err(self.end.failure().unwrap_or_else(LogFailure::closed)),
@@ -69,13 +69,13 @@ impl Checkpoints {
         self.bypassed.set(bypassed);
         if bypassed >= limit {
             self.bypassed.set(0);
-            self.ask();
+            self.request();
         }
     }
 
     /// Resolves when a checkpoint is requested or the logs have stopped.
     pub(crate) async fn due(&self) {
-        while !self.is_due.replace(false) && !self.end.has_come() {
+        while !self.is_due.replace(false) && !self.end.is_stopped() {
             self.work.notified().await;
         }
     }
@@ -105,7 +105,7 @@ impl Checkpoints {
     }
 
     /// A clean shutdown has written its checkpoint.
-    pub(crate) fn none_may_follow(&self) {
+    pub(crate) fn mark_last_written(&self) {
         self.last_is_written.set(true);
     }
 

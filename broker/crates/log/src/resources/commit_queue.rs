@@ -14,14 +14,14 @@ use corelog_runtime::{BufferSlice, Instant, Notify, WaitFor, now, sleep_until, s
 use corelog_types::TopicPartition;
 use futures_util::future::select;
 
-use super::End;
+use super::Lifecycle;
 use crate::LogFailure;
 
 /// How often a deletion checks whether the journal is blocked on a full disk.
-const LOOK_FOR_ROOM: Duration = Duration::from_secs(1);
+const DISK_FULL_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A journal entry that does not come from a queued log.
-pub(crate) enum Note {
+pub(crate) enum ControlEntry {
     /// The partition is gone.
     Deleted(TopicPartition),
     /// A backup of bytes already in a segment, so that their block can be rewritten safely.
@@ -33,44 +33,44 @@ pub(crate) enum Note {
     },
 }
 
-pub(crate) struct Commits {
-    end: Rc<End>,
-    line: RefCell<VecDeque<TopicPartition>>,
+pub(crate) struct CommitQueue {
+    end: Rc<Lifecycle>,
+    queue: RefCell<VecDeque<TopicPartition>>,
     /// Pending bytes of the queued logs. Overcounts deleted logs until the queue is empty.
-    bytes_in_line: Cell<usize>,
+    queued_bytes: Cell<usize>,
     /// A queued log has `written` durability.
     wants_write: Cell<bool>,
-    notes: RefCell<VecDeque<Note>>,
+    control_entries: RefCell<VecDeque<ControlEntry>>,
     work: Notify,
     /// Notified after each drain, once its group, if any, is placed.
-    looked: Notify,
+    drained: Notify,
     /// A group is formed but not yet placed.
     placing: Cell<bool>,
     /// The sequence of the last placed group.
     placed: Cell<u64>,
     flushed: WaitFor<u64>,
     /// An fsync was requested up to this group, regardless of topic durability.
-    flush_asked: Cell<u64>,
+    fsync_requested: Cell<u64>,
     /// The deadline of the next fsync. One timer task waits for it.
     flush_timer: Cell<Option<Instant>>,
     earlier_flush: Notify,
     flush_work: Notify,
 }
 
-impl Commits {
-    pub(super) fn new(end: &Rc<End>) -> Commits {
-        Commits {
+impl CommitQueue {
+    pub(super) fn new(end: &Rc<Lifecycle>) -> CommitQueue {
+        CommitQueue {
             end: Rc::clone(end),
-            line: RefCell::default(),
-            bytes_in_line: Cell::new(0),
+            queue: RefCell::default(),
+            queued_bytes: Cell::new(0),
             wants_write: Cell::new(false),
-            notes: RefCell::default(),
+            control_entries: RefCell::default(),
             work: Notify::new(),
-            looked: Notify::new(),
+            drained: Notify::new(),
             placing: Cell::new(false),
             placed: Cell::new(0),
             flushed: WaitFor::new(0),
-            flush_asked: Cell::new(0),
+            fsync_requested: Cell::new(0),
             flush_timer: Cell::new(None),
             earlier_flush: Notify::new(),
             flush_work: Notify::new(),
@@ -83,14 +83,14 @@ impl Commits {
         log: TopicPartition,
         bytes: usize,
         durability: Durability,
-        is_in_line: bool,
+        is_queued: bool,
     ) {
-        self.bytes_in_line.set(self.bytes_in_line.get() + bytes);
+        self.queued_bytes.set(self.queued_bytes.get() + bytes);
         if bytes > 0 && durability == Durability::Written {
             self.wants_write.set(true);
         }
-        if !is_in_line {
-            self.line.borrow_mut().push_back(log);
+        if !is_queued {
+            self.queue.borrow_mut().push_back(log);
         }
         self.work.notify_waiters();
     }
@@ -99,11 +99,11 @@ impl Commits {
     ///
     /// # Errors
     /// The logs have stopped.
-    pub(crate) async fn record_block(&self, block: Note) -> Result<(), LogFailure> {
+    pub(crate) async fn record_block(&self, block: ControlEntry) -> Result<(), LogFailure> {
         self.end.check()?;
         self.add(block);
-        while self.has_notes() {
-            self.next_look().await?;
+        while self.has_control_entries() {
+            self.next_drain().await?;
         }
         self.flush_placed().await?;
         Ok(())
@@ -123,26 +123,26 @@ impl Commits {
         has_room: impl Fn() -> bool,
     ) -> Result<(), LogFailure> {
         self.end.check()?;
-        self.add(Note::Deleted(log));
+        self.add(ControlEntry::Deleted(log));
         // A group that is being placed may have bypass writes to the partition's segments.
-        while self.placing.get() || (self.has_notes() && has_room()) {
+        while self.placing.get() || (self.has_control_entries() && has_room()) {
             // Poll, because there is no notification here when a checkpoint finds the disk full.
-            if let Ok(looked) = timeout(LOOK_FOR_ROOM, self.next_look()).await {
-                looked?;
+            if let Ok(drained) = timeout(DISK_FULL_POLL_INTERVAL, self.next_drain()).await {
+                drained?;
             }
         }
         self.flush_placed().await?;
         Ok(())
     }
 
-    fn add(&self, note: Note) {
-        self.notes.borrow_mut().push_back(note);
+    fn add(&self, note: ControlEntry) {
+        self.control_entries.borrow_mut().push_back(note);
         self.work.notify_waiters();
     }
 
     /// Whether any control entry may not be placed yet.
-    fn has_notes(&self) -> bool {
-        !self.notes.borrow().is_empty() || self.placing.get()
+    fn has_control_entries(&self) -> bool {
+        !self.control_entries.borrow().is_empty() || self.placing.get()
     }
 
     /// Waits until every placed group is fsynced, and returns the last sequence.
@@ -161,7 +161,7 @@ impl Commits {
     /// The logs have stopped.
     pub(crate) async fn flush_all(&self) -> Result<(), LogFailure> {
         while self.has_work() || self.placing.get() {
-            self.next_look().await?;
+            self.next_drain().await?;
         }
         self.flush_placed().await?;
         Ok(())
@@ -171,9 +171,9 @@ impl Commits {
     ///
     /// # Errors
     /// The logs have stopped.
-    pub(crate) async fn next_look(&self) -> Result<(), LogFailure> {
+    pub(crate) async fn next_drain(&self) -> Result<(), LogFailure> {
         self.end.check()?;
-        self.looked.notified().await;
+        self.drained.notified().await;
         Ok(())
     }
 
@@ -182,8 +182,8 @@ impl Commits {
     /// # Errors
     /// The logs have stopped.
     pub(crate) async fn flush_through(&self, group: u64) -> Result<(), LogFailure> {
-        self.ask_for_flush_of(group);
-        select(self.flushed.reached(group), pin!(self.end.comes())).await;
+        self.request_fsync_of(group);
+        select(self.flushed.reached(group), pin!(self.end.wait_stopped())).await;
         match self.end.failure() {
             None if self.flushed.current() >= group => Ok(()),
             failure => Err(failure.unwrap_or_else(LogFailure::closed)),
@@ -191,13 +191,14 @@ impl Commits {
     }
 
     /// Requests an fsync of what has been appended so far without waiting for it.
-    pub(crate) fn ask_for_flush(&self) {
-        let in_line = u64::from(!self.line.borrow().is_empty());
-        self.ask_for_flush_of(self.formed() + in_line);
+    pub(crate) fn request_fsync(&self) {
+        let in_line = u64::from(!self.queue.borrow().is_empty());
+        self.request_fsync_of(self.formed() + in_line);
     }
 
-    fn ask_for_flush_of(&self, group: u64) {
-        self.flush_asked.set(self.flush_asked.get().max(group));
+    fn request_fsync_of(&self, group: u64) {
+        self.fsync_requested
+            .set(self.fsync_requested.get().max(group));
         self.flush_work.notify_waiters();
     }
 
@@ -217,7 +218,7 @@ impl Commits {
                 select(pin!(sleep_until(deadline)), pin!(earlier)).await;
             }
             commits.flush_timer.set(None);
-            commits.ask_for_flush();
+            commits.request_fsync();
         })
         .detach();
     }
@@ -238,55 +239,55 @@ impl Commits {
 
     pub(super) fn wake_all(&self) {
         self.work.notify_waiters();
-        self.looked.notify_waiters();
+        self.drained.notify_waiters();
         self.flush_work.notify_waiters();
     }
 }
 
 /// The committer's side of the queue.
-impl Commits {
+impl CommitQueue {
     pub(crate) fn has_work(&self) -> bool {
-        !self.line.borrow().is_empty() || !self.notes.borrow().is_empty()
+        !self.queue.borrow().is_empty() || !self.control_entries.borrow().is_empty()
     }
 
-    pub(crate) fn length_of_line(&self) -> usize {
-        self.line.borrow().len()
+    pub(crate) fn queue_len(&self) -> usize {
+        self.queue.borrow().len()
     }
 
-    pub(crate) fn bytes_in_line(&self) -> usize {
-        self.bytes_in_line.get()
+    pub(crate) fn queued_bytes(&self) -> usize {
+        self.queued_bytes.get()
     }
 
     pub(crate) fn wants_write(&self) -> bool {
         self.wants_write.get()
     }
 
-    pub(crate) fn next_note(&self) -> Option<Note> {
-        self.notes.borrow_mut().pop_front()
+    pub(crate) fn next_control_entry(&self) -> Option<ControlEntry> {
+        self.control_entries.borrow_mut().pop_front()
     }
 
-    pub(crate) fn first_in_line(&self) -> Option<TopicPartition> {
-        self.line.borrow_mut().pop_front()
+    pub(crate) fn pop_queued(&self) -> Option<TopicPartition> {
+        self.queue.borrow_mut().pop_front()
     }
 
     /// Requeues a log whose data did not all fit the group.
-    pub(crate) fn enter_again(&self, log: TopicPartition) {
-        self.line.borrow_mut().push_back(log);
+    pub(crate) fn requeue(&self, log: TopicPartition) {
+        self.queue.borrow_mut().push_back(log);
     }
 
     /// Records that a group took `bytes` from the queue.
     pub(crate) fn took(&self, bytes: usize) {
-        let left = match self.line.borrow().is_empty() {
+        let left = match self.queue.borrow().is_empty() {
             true => 0,
-            false => self.bytes_in_line.get().saturating_sub(bytes),
+            false => self.queued_bytes.get().saturating_sub(bytes),
         };
-        self.bytes_in_line.set(left);
+        self.queued_bytes.set(left);
         self.wants_write.set(self.wants_write.get() && left > 0);
     }
 
     /// Records a drain that produced no entries.
-    pub(crate) fn looked_in_vain(&self) {
-        self.looked.notify_waiters();
+    pub(crate) fn drained_without_group(&self) {
+        self.drained.notify_waiters();
     }
 
     /// Records that a group is formed and about to be placed.
@@ -301,7 +302,7 @@ impl Commits {
         debug_assert!(group == self.placed.get() + 1, "sequences are consecutive");
         self.placing.set(false);
         self.placed.set(group);
-        self.looked.notify_waiters();
+        self.drained.notify_waiters();
     }
 
     /// Resolves when there may be work for a new group.
@@ -316,8 +317,8 @@ impl Commits {
     }
 
     /// Whether a requested fsync is outstanding.
-    pub(crate) fn flush_is_asked(&self) -> bool {
-        self.flush_asked.get() > self.flushed()
+    pub(crate) fn is_fsync_requested(&self) -> bool {
+        self.fsync_requested.get() > self.flushed()
     }
 
     pub(crate) async fn flush_work(&self) {

@@ -9,26 +9,26 @@ use corelog_runtime::{Event, Instant, now};
 use crate::LogFailure;
 
 /// How long a clean shutdown waits for space on a full disk.
-const PATIENCE_WITHOUT_ROOM: Duration = Duration::from_secs(3);
+const FULL_DISK_CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Whether the logs are running, closing or stopped.
-pub(crate) struct End {
+pub(crate) struct Lifecycle {
     shard: ShardId,
     failure: RefCell<Option<LogFailure>>,
     /// The logs have failed, or were closed.
-    has_come: Event,
+    is_stopped: Event,
     /// When a clean shutdown began.
     closing_since: Cell<Option<Instant>>,
     /// The clean shutdown left no last checkpoint.
     gave_up: Cell<bool>,
 }
 
-impl End {
-    pub(super) fn new(shard: ShardId) -> End {
-        End {
+impl Lifecycle {
+    pub(super) fn new(shard: ShardId) -> Lifecycle {
+        Lifecycle {
             shard,
             failure: RefCell::default(),
-            has_come: Event::new(),
+            is_stopped: Event::new(),
             closing_since: Cell::default(),
             gave_up: Cell::default(),
         }
@@ -37,19 +37,19 @@ impl End {
     /// # Errors
     /// The logs have failed or were closed.
     pub(crate) fn check(&self) -> Result<(), LogFailure> {
-        match self.has_come() {
+        match self.is_stopped() {
             false => Ok(()),
             true => Err(self.failure().unwrap_or_else(LogFailure::closed)),
         }
     }
 
-    pub(crate) fn has_come(&self) -> bool {
-        self.has_come.is_set()
+    pub(crate) fn is_stopped(&self) -> bool {
+        self.is_stopped.is_set()
     }
 
     /// Resolves once the logs have failed, or were closed.
-    pub(crate) async fn comes(&self) {
-        self.has_come.wait().await;
+    pub(crate) async fn wait_stopped(&self) {
+        self.is_stopped.wait().await;
     }
 
     /// Why the log directory stopped, if it did.
@@ -59,7 +59,7 @@ impl End {
 
     /// Fails the log directory permanently. Ignored if the logs have already stopped.
     pub(crate) fn fail(&self, failure: LogFailure) {
-        if !self.has_come() {
+        if !self.is_stopped() {
             tracing::error!(shard = self.shard.get(), "{failure}");
             self.stop(failure);
         }
@@ -67,7 +67,7 @@ impl End {
 
     fn stop(&self, failure: LogFailure) {
         self.failure.replace(Some(failure));
-        self.has_come.set();
+        self.is_stopped.set();
     }
 
     /// Starts a clean shutdown. From now on, waits for disk space time out after a few seconds.
@@ -81,9 +81,9 @@ impl End {
     }
 
     /// Whether a clean shutdown has exceeded `FULL_DISK_CLOSE_TIMEOUT`.
-    pub(crate) fn is_out_of_patience(&self) -> bool {
+    pub(crate) fn close_timed_out(&self) -> bool {
         let since = self.closing_since.get();
-        since.is_some_and(|since| now() - since >= PATIENCE_WITHOUT_ROOM)
+        since.is_some_and(|since| now() - since >= FULL_DISK_CLOSE_TIMEOUT)
     }
 
     /// Stops without a final checkpoint because the disk is full. Callers waiting for a checkpoint
@@ -99,6 +99,6 @@ impl End {
 
     /// Marks the logs as closed.
     pub(crate) fn close(&self) {
-        self.has_come.set();
+        self.is_stopped.set();
     }
 }

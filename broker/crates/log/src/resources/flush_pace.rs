@@ -19,12 +19,12 @@ const SMALL_FLUSH: Duration = Duration::from_millis(50);
 /// The idle time after which a new burst may start.
 const PAUSE: Duration = Duration::from_secs(1);
 /// How long flushes stay small after one that an append waited for.
-const AFTER_A_WAIT: Duration = Duration::from_secs(10);
+const LOW_LATENCY_PERIOD: Duration = Duration::from_secs(10);
 /// The burst size until the flush rate has been measured.
 const FIRST_BURST: u64 = 2 << 30;
 /// The minimum size of a background flush. A smaller one would not give a usable rate.
 const LEAST: u64 = 8 << 20;
-const ALONE_AFTER: Duration = Duration::from_millis(20);
+const BLOCK_WRITES_AFTER: Duration = Duration::from_millis(20);
 
 /// The background flush policy of one disk.
 #[derive(Debug, Default)]
@@ -45,7 +45,7 @@ struct State {
     /// When the last write began or ended, or a flush ended that held writes back.
     last_write: Option<Instant>,
     /// The load continued after a burst's flush.
-    is_lasting: bool,
+    is_sustained: bool,
     last_wait: Option<Instant>,
 }
 
@@ -81,7 +81,7 @@ impl FlushPace {
     pub(crate) fn wrote(&self, bytes: u64, now: Instant) {
         let mut state = self.state();
         if state.last_write.is_none_or(|last| now - last >= PAUSE) {
-            state.is_lasting = false;
+            state.is_sustained = false;
         }
         state.last_write = Some(now);
         state.unflushed += bytes;
@@ -108,7 +108,7 @@ impl FlushPace {
         if is_waited_for {
             state.last_wait = Some(now);
         } else if state.is_due(most, now) {
-            state.is_lasting = true;
+            state.is_sustained = true;
         }
         let is_alone = state.flushing.is_empty();
         state.flushing.push(now);
@@ -125,7 +125,7 @@ impl FlushPace {
     pub(crate) fn holds_writes_back(&self, now: Instant) -> bool {
         let state = self.state();
         let mut flushing = state.flushing.iter();
-        flushing.any(|began| now - *began >= ALONE_AFTER)
+        flushing.any(|began| now - *began >= BLOCK_WRITES_AFTER)
     }
 
     /// Whether the disk has been idle for `time`.
@@ -164,13 +164,13 @@ impl State {
         let since = |last: Instant| now - last;
         let somebody_waits = self
             .last_wait
-            .is_some_and(|last| since(last) < AFTER_A_WAIT);
+            .is_some_and(|last| since(last) < LOW_LATENCY_PERIOD);
         let in_time = |time: Duration| {
             let (longest, largest) = self.longest.unwrap_or((time, u64::MAX));
             let bytes = self.rate? * time.min(longest).as_secs_f64();
             Some(largest.min(bytes as u64))
         };
-        let limit = match self.is_lasting || somebody_waits {
+        let limit = match self.is_sustained || somebody_waits {
             true => in_time(SMALL_FLUSH).unwrap_or(0),
             false => in_time(LONGEST_FLUSH).unwrap_or(FIRST_BURST),
         };
@@ -262,7 +262,7 @@ mod tests {
         rig.pace.wrote(100 * MIB, rig.now);
         rig.flush(true);
         assert!(rig.write_until_due() <= Duration::from_millis(110));
-        rig.now += AFTER_A_WAIT;
+        rig.now += LOW_LATENCY_PERIOD;
         assert!(rig.write_until_due() > Duration::from_secs(3));
     }
 
@@ -288,16 +288,16 @@ mod tests {
         assert!(!rig.pace.holds_writes_back(rig.now));
         let flush = rig.pace.begin_flush(MOST, true, rig.now);
         assert!(!rig.pace.holds_writes_back(rig.now));
-        assert!(rig.pace.holds_writes_back(rig.now + ALONE_AFTER));
+        assert!(rig.pace.holds_writes_back(rig.now + BLOCK_WRITES_AFTER));
         // Also when it fails.
         drop(flush);
         let mut last = rig.pace.begin_flush(MOST, true, rig.now);
         for _ in 0..10 {
-            rig.now += ALONE_AFTER * 2 / 3;
+            rig.now += BLOCK_WRITES_AFTER * 2 / 3;
             last = rig.pace.begin_flush(MOST, true, rig.now);
             assert!(!rig.pace.holds_writes_back(rig.now), "each is short");
         }
         last.end(rig.now);
-        assert!(!rig.pace.holds_writes_back(rig.now + ALONE_AFTER));
+        assert!(!rig.pace.holds_writes_back(rig.now + BLOCK_WRITES_AFTER));
     }
 }

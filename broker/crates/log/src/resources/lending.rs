@@ -14,7 +14,7 @@ use corelog_runtime::{Permit, Semaphore};
 
 /// A shard's fetch memory limit. Clones share the same state.
 #[derive(Debug, Clone)]
-pub struct Lending {
+pub struct FetchMemory {
     limit: usize,
     /// One permit a byte.
     free: Rc<Semaphore>,
@@ -22,19 +22,19 @@ pub struct Lending {
 
 /// A reader's share of the fetch memory, released on drop.
 #[derive(Debug, Default)]
-pub struct Loan(Option<Permit>);
+pub struct FetchPermit(Option<Permit>);
 
-impl Loan {
+impl FetchPermit {
     /// The size of the permit.
     pub fn bytes(&self) -> usize {
         self.0.as_ref().map_or(0, Permit::permits)
     }
 }
 
-impl Lending {
+impl FetchMemory {
     /// Readers may hold `limit` bytes together.
-    pub fn new(limit: usize) -> Lending {
-        Lending {
+    pub fn new(limit: usize) -> FetchMemory {
+        FetchMemory {
             limit,
             free: Rc::new(Semaphore::new(limit)),
         }
@@ -57,30 +57,30 @@ impl Lending {
 
     /// Waits for a permit for `bytes`, capped at the limit.
     #[doc(hidden)]
-    pub async fn lend(&self, bytes: usize) -> Loan {
-        Loan(Some(self.free.acquire(bytes.min(self.limit)).await))
+    pub async fn acquire_bytes(&self, bytes: usize) -> FetchPermit {
+        FetchPermit(Some(self.free.acquire(bytes.min(self.limit)).await))
     }
 
     /// Like [`FetchMemory::acquire_bytes`], but does not wait.
-    pub(crate) fn try_lend(&self, bytes: usize) -> Option<Loan> {
+    pub(crate) fn try_acquire_bytes(&self, bytes: usize) -> Option<FetchPermit> {
         let permit = self.free.try_acquire(bytes.min(self.limit))?;
-        Some(Loan(Some(permit)))
+        Some(FetchPermit(Some(permit)))
     }
 
     /// Resizes a permit to the bytes actually read. Returns `None` if it cannot grow; the caller
     /// must then drop what it read before waiting.
     #[doc(hidden)]
-    pub fn fit(&self, mut loan: Loan, bytes: usize) -> Option<Loan> {
+    pub fn fit(&self, mut fetch_permit: FetchPermit, bytes: usize) -> Option<FetchPermit> {
         let bytes = bytes.min(self.limit);
-        match &mut loan.0 {
-            _ if bytes == 0 => Some(Loan::default()),
+        match &mut fetch_permit.0 {
+            _ if bytes == 0 => Some(FetchPermit::default()),
             Some(permit) if permit.permits() >= bytes => {
                 permit.shrink_to(bytes);
-                Some(loan)
+                Some(fetch_permit)
             }
             _ => {
-                drop(loan);
-                self.try_lend(bytes)
+                drop(fetch_permit);
+                self.try_acquire_bytes(bytes)
             }
         }
     }
@@ -98,12 +98,12 @@ mod tests {
 
     #[test]
     fn readers_wait_at_the_bound_in_the_order_they_came() {
-        let lending = Lending::new(100);
-        let first = lending.try_lend(80).unwrap();
-        let mut large = pin!(lending.lend(60));
+        let lending = FetchMemory::new(100);
+        let first = lending.try_acquire_bytes(80).unwrap();
+        let mut large = pin!(lending.acquire_bytes(60));
         assert!(large.as_mut().now_or_never().is_none());
         assert!(lending.is_awaited());
-        assert!(lending.try_lend(10).is_none(), "nobody overtakes");
+        assert!(lending.try_acquire_bytes(10).is_none(), "nobody overtakes");
         drop(first);
         assert_eq!(large.now_or_never().unwrap().bytes(), 60);
         assert!(!lending.is_awaited());
@@ -111,24 +111,29 @@ mod tests {
 
     #[test]
     fn a_read_larger_than_the_bound_comes_alone() {
-        let lending = Lending::new(100);
-        let small = lending.try_lend(1).unwrap();
-        assert!(lending.try_lend(500).is_none());
+        let lending = FetchMemory::new(100);
+        let small = lending.try_acquire_bytes(1).unwrap();
+        assert!(lending.try_acquire_bytes(500).is_none());
         drop(small);
-        let large = lending.try_lend(500).unwrap();
+        let large = lending.try_acquire_bytes(500).unwrap();
         assert_eq!((large.bytes(), lending.lent()), (100, 100));
     }
 
     #[test]
-    fn a_loan_follows_what_was_read() {
-        let lending = Lending::new(100);
-        let loan = lending.fit(lending.try_lend(50).unwrap(), 20).unwrap();
+    fn a_permit_follows_what_was_read() {
+        let lending = FetchMemory::new(100);
+        let fetch_permit = lending
+            .fit(lending.try_acquire_bytes(50).unwrap(), 20)
+            .unwrap();
         assert_eq!(lending.lent(), 20);
-        let other = lending.try_lend(70).unwrap();
-        assert!(lending.fit(loan, 40).is_none(), "110 bytes are above 100");
+        let other = lending.try_acquire_bytes(70).unwrap();
+        assert!(
+            lending.fit(fetch_permit, 40).is_none(),
+            "110 bytes are above 100"
+        );
         assert_eq!(lending.lent(), 70, "what does not fit is given up");
         drop(other);
-        assert_eq!(lending.fit(Loan::default(), 40).unwrap().bytes(), 40);
+        assert_eq!(lending.fit(FetchPermit::default(), 40).unwrap().bytes(), 40);
         assert_eq!(lending.lent(), 0);
     }
 }

@@ -14,12 +14,12 @@ use std::rc::Rc;
 use corelog_runtime::{AppendBuffer, BLOCK, BufferPool, Charge, Permit, Semaphore};
 use futures_util::future::{Either, select};
 
-use super::{End, WriteOuts};
+use super::{Lifecycle, WriteOutQueue};
 
 /// Memory for groups being built and written.
 const JOURNAL_BYTES: usize = 8 << 20;
 /// Append reservations may use the budget divided by this, since their senders may stall.
-const BERTHS_SHARE: usize = 8;
+const RESERVATIONS_SHARE: usize = 8;
 /// Reads up to this size never wait. The reader may hold earlier reads, and its fetch permit bounds
 /// them.
 const SMALL_READ: usize = 16 << 10;
@@ -34,21 +34,25 @@ pub(crate) struct Memory {
     /// sharing it could deadlock.
     pub(crate) journal: BufferPool,
     /// One permit per byte of tail memory that is available to append reservations.
-    berths: Semaphore,
+    reservations: Semaphore,
     /// The number of waiters, by requested size.
     waiters: RefCell<BTreeMap<usize, usize>>,
-    end: Rc<End>,
-    write_outs: Rc<WriteOuts>,
+    end: Rc<Lifecycle>,
+    write_outs: Rc<WriteOutQueue>,
 }
 
 impl Memory {
-    pub(super) fn new(budget: &BufferPool, end: &Rc<End>, write_outs: &Rc<WriteOuts>) -> Memory {
+    pub(super) fn new(
+        budget: &BufferPool,
+        end: &Rc<Lifecycle>,
+        write_outs: &Rc<WriteOutQueue>,
+    ) -> Memory {
         Memory {
             tails: budget.share(),
             reads: budget.share(),
             compaction: budget.share(),
             journal: BufferPool::new(JOURNAL_BYTES),
-            berths: Semaphore::new(budget.budget() / BERTHS_SHARE),
+            reservations: Semaphore::new(budget.budget() / RESERVATIONS_SHARE),
             waiters: RefCell::default(),
             end: Rc::clone(end),
             write_outs: Rc::clone(write_outs),
@@ -58,7 +62,7 @@ impl Memory {
     /// The most bytes of one append. Its chunks take up to two blocks more.
     pub(crate) fn largest_batches(&self) -> usize {
         let budget = self.tails.budget();
-        (budget - budget / BERTHS_SHARE).saturating_sub(2 * BLOCK)
+        (budget - budget / RESERVATIONS_SHARE).saturating_sub(2 * BLOCK)
     }
 
     /// Whether some waiter can never be served while `held` bytes stay allocated.
@@ -69,8 +73,8 @@ impl Memory {
 
     fn could_fit(&self, bytes: usize) -> bool {
         let budget = self.tails.budget();
-        let in_berths = budget / BERTHS_SHARE - self.berths.available();
-        bytes + in_berths <= budget
+        let in_reservations = budget / RESERVATIONS_SHARE - self.reservations.available();
+        bytes + in_reservations <= budget
     }
 
     /// Waits for tail memory, which triggers cache eviction and write-outs. Returns `None` once the
@@ -80,11 +84,11 @@ impl Memory {
     }
 
     /// Memory for an append reservation, unless there is memory pressure.
-    pub(crate) fn for_berth(&self, bytes: usize) -> Option<(AppendBuffer, Permit)> {
-        if self.write_outs.memory_is_wanted() {
+    pub(crate) fn for_reservation(&self, bytes: usize) -> Option<(AppendBuffer, Permit)> {
+        if self.write_outs.has_memory_pressure() {
             return None;
         }
-        let counted = self.berths.try_acquire(bytes)?;
+        let counted = self.reservations.try_acquire(bytes)?;
         Some((self.tails.append_buffer(bytes).ok()?, counted))
     }
 
@@ -114,12 +118,12 @@ impl Memory {
         if let Ok(charge) = share.charge(bytes) {
             return Some(charge);
         }
-        if self.end.has_come() {
+        if self.end.is_stopped() {
             return None;
         }
         let room = pin!(share.charge_wait(bytes));
         let _wanted = (self.write_outs.want_memory(), Waiter::new(self, bytes));
-        match select(room, pin!(self.end.comes())).await {
+        match select(room, pin!(self.end.wait_stopped())).await {
             Either::Left((charge, _)) => Some(charge),
             Either::Right(((), _)) => None,
         }

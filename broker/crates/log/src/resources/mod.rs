@@ -6,16 +6,16 @@
 mod append_rate;
 mod checkpoints;
 mod commit_queue;
-mod disk_room;
+mod disk_space;
 mod end;
-pub mod failure_mark;
+pub mod failure_marker;
 mod flush_pace;
+mod in_flight;
 mod lending;
 mod memory;
 mod producer_count;
 mod progress;
 mod stats;
-mod under_way;
 mod write_out_queue;
 
 use std::cell::Cell;
@@ -28,20 +28,20 @@ use corelog_telemetry::metrics::Histogram;
 use super::{Generation, LogFailure, LogOptions};
 
 pub(crate) use append_rate::AppendRate;
-pub(crate) use checkpoints::Checkpoints;
-pub(crate) use commit_queue::{Commits, Note};
-pub(crate) use disk_room::DiskRoom;
-pub use disk_room::LEAST_HELD_BACK;
-pub(crate) use end::End;
+pub(crate) use checkpoints::CheckpointRequests;
+pub(crate) use commit_queue::{CommitQueue, ControlEntry};
+pub(crate) use disk_space::DiskSpace;
+pub use disk_space::MIN_RESERVED_BYTES;
+pub(crate) use end::Lifecycle;
 pub(crate) use flush_pace::Flush;
 pub use flush_pace::FlushPace;
-pub use lending::{Lending, Loan};
+pub(crate) use in_flight::TaskTracker;
+pub use lending::{FetchMemory, FetchPermit};
 pub(crate) use memory::Memory;
 pub(crate) use producer_count::ProducerCount;
 use progress::AppendProgress;
 pub use stats::LogStats;
-pub(crate) use under_way::UnderWay;
-pub(crate) use write_out_queue::WriteOuts;
+pub(crate) use write_out_queue::WriteOutQueue;
 
 /// Resources shared by a shard's logs.
 pub(crate) struct Resources {
@@ -49,15 +49,15 @@ pub(crate) struct Resources {
     pub(crate) generation: Generation,
     pub(crate) options: LogOptions,
     pub(crate) storage: Storage,
-    pub(crate) disk_room: Rc<DiskRoom>,
+    pub(crate) disk_space: Rc<DiskSpace>,
     pub(crate) memory: Memory,
-    pub(crate) lending: Lending,
-    pub(crate) end: Rc<End>,
-    pub(crate) commits: Rc<Commits>,
-    pub(crate) write_outs: Rc<WriteOuts>,
-    pub(crate) checkpoints: Rc<Checkpoints>,
+    pub(crate) lending: FetchMemory,
+    pub(crate) end: Rc<Lifecycle>,
+    pub(crate) commits: Rc<CommitQueue>,
+    pub(crate) write_outs: Rc<WriteOutQueue>,
+    pub(crate) checkpoints: Rc<CheckpointRequests>,
     /// Tasks that use the logs or their files.
-    pub(crate) tasks: UnderWay,
+    pub(crate) tasks: TaskTracker,
     pub(crate) flush_times: Histogram,
     pub(crate) producers: ProducerCount,
     pub(crate) progress: AppendProgress,
@@ -78,15 +78,15 @@ impl Resources {
         shard: ShardId,
         generation: Generation,
     ) -> Rc<Resources> {
-        let end = Rc::new(End::new(shard));
-        let tasks = UnderWay::default();
-        let write_outs = Rc::new(WriteOuts::default());
+        let end = Rc::new(Lifecycle::new(shard));
+        let tasks = TaskTracker::default();
+        let write_outs = Rc::new(WriteOutQueue::default());
         Rc::new(Resources {
-            disk_room: Rc::new(DiskRoom::new(&storage, shard, &end, &tasks)),
+            disk_space: Rc::new(DiskSpace::new(&storage, shard, &end, &tasks)),
             memory: Memory::new(pool, &end, &write_outs),
-            lending: Lending::new(options.lent_bytes),
-            commits: Rc::new(Commits::new(&end)),
-            checkpoints: Rc::new(Checkpoints::new(&end)),
+            lending: FetchMemory::new(options.lent_bytes),
+            commits: Rc::new(CommitQueue::new(&end)),
+            checkpoints: Rc::new(CheckpointRequests::new(&end)),
             write_outs,
             end,
             tasks,

@@ -4,7 +4,7 @@ use std::cell::Cell;
 
 /// At the limit, 1/16 of the producers are evicted at once, because finding the oldest scans them
 /// all.
-const SHARE_FORGOTTEN: usize = 16;
+const EVICTION_DIVISOR: usize = 16;
 
 /// Counts a producer once for each partition it writes to.
 pub(crate) struct ProducerCount {
@@ -38,7 +38,7 @@ impl ProducerCount {
 
     /// The number of producers that remain after an eviction.
     pub(crate) fn kept(&self) -> usize {
-        self.most - self.most / SHARE_FORGOTTEN
+        self.most - self.most / EVICTION_DIVISOR
     }
 
     /// Counts newly opened transactions.
@@ -52,7 +52,7 @@ impl ProducerCount {
     }
 
     /// Whether another transaction can open, with all open ones still fitting within `kept`.
-    pub(crate) fn has_room_for_transaction(&self) -> bool {
+    pub(crate) fn has_transaction_capacity(&self) -> bool {
         self.open_at_most.get() < self.kept()
     }
 

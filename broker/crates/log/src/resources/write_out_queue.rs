@@ -7,8 +7,8 @@ use corelog_runtime::Notify;
 use corelog_types::TopicPartition;
 
 #[derive(Default)]
-pub(crate) struct WriteOuts {
-    line: RefCell<VecDeque<TopicPartition>>,
+pub(crate) struct WriteOutQueue {
+    queue: RefCell<VecDeque<TopicPartition>>,
     /// The queued logs, for deduplication.
     waiting: RefCell<BTreeSet<TopicPartition>>,
     /// Memory pressure has started since the last check.
@@ -18,23 +18,23 @@ pub(crate) struct WriteOuts {
     work: Notify,
 }
 
-impl WriteOuts {
+impl WriteOutQueue {
     /// Queues a log for a write-out.
-    pub(crate) fn ask(&self, log: TopicPartition) {
+    pub(crate) fn request(&self, log: TopicPartition) {
         if self.waiting.borrow_mut().insert(log) {
-            self.line.borrow_mut().push_back(log);
+            self.queue.borrow_mut().push_back(log);
             self.work.notify_waiters();
         }
     }
 
     pub(crate) fn next(&self) -> Option<TopicPartition> {
-        let next = self.line.borrow_mut().pop_front()?;
+        let next = self.queue.borrow_mut().pop_front()?;
         self.waiting.borrow_mut().remove(&next);
         Some(next)
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.line.borrow().is_empty()
+        self.queue.borrow().is_empty()
     }
 
     /// Signals memory pressure while the guard is held, which evicts caches and writes out tails.
@@ -48,12 +48,12 @@ impl WriteOuts {
         MemoryWanted(self)
     }
 
-    pub(crate) fn memory_is_wanted(&self) -> bool {
+    pub(crate) fn has_memory_pressure(&self) -> bool {
         self.waiting_for_memory.get() > 0
     }
 
     /// Whether memory pressure has started since the last call.
-    pub(crate) fn take_memory_wish(&self) -> bool {
+    pub(crate) fn take_new_memory_pressure(&self) -> bool {
         self.memory_newly_wanted.replace(false)
     }
 
@@ -73,7 +73,7 @@ impl WriteOuts {
 }
 
 /// Held by a task that waits for memory.
-pub(super) struct MemoryWanted<'a>(&'a WriteOuts);
+pub(super) struct MemoryWanted<'a>(&'a WriteOutQueue);
 
 impl Drop for MemoryWanted<'_> {
     fn drop(&mut self) {

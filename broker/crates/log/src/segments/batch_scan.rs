@@ -26,7 +26,7 @@ const HEADER_WINDOW_BYTES: usize = 8 << 10;
 
 /// The result of a scan.
 #[derive(Debug)]
-pub(crate) struct Walked {
+pub(crate) struct ScanResult {
     /// The position after the last good batch.
     pub(crate) position: u64,
     /// The offset after it.
@@ -44,7 +44,7 @@ pub(crate) struct Walked {
 }
 
 /// Where a scan starts and what it expects there.
-pub(crate) struct WalkFrom {
+pub(crate) struct ScanStart {
     pub(crate) position: u64,
     pub(crate) next_offset: Offset,
     pub(crate) epoch: Option<LeaderEpoch>,
@@ -132,9 +132,9 @@ pub(crate) async fn walk(
     source: &Source<'_>,
     segment_base: Offset,
     index_interval_bytes: u64,
-    from: WalkFrom,
+    from: ScanStart,
     end: u64,
-) -> io::Result<Walked> {
+) -> io::Result<ScanResult> {
     walk_with(
         source,
         segment_base,
@@ -151,11 +151,11 @@ pub(crate) async fn walk_with(
     source: &Source<'_>,
     segment_base: Offset,
     index_interval_bytes: u64,
-    from: WalkFrom,
+    from: ScanStart,
     end: u64,
     mut look: impl FnMut(&BatchHeader, Option<&EndMarker>),
-) -> io::Result<Walked> {
-    let mut walked = Walked {
+) -> io::Result<ScanResult> {
+    let mut walked = ScanResult {
         position: from.position,
         next_offset: from.next_offset,
         epochs: Vec::new(),

@@ -338,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn files_come_back_and_contradictions_are_refused() {
+    fn files_come_back_and_contradictions_are_rejected() {
         let mut index = ten_batches();
         index.close();
         let (offsets, times) = (index.encode_offsets(), index.encode_times());

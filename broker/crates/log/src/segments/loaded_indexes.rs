@@ -10,9 +10,9 @@ use std::rc::{Rc, Weak};
 use corelog_runtime::Storage;
 
 use super::segment::Segment;
-use crate::transactions::AbortedList;
+use crate::transactions::TransactionIndex;
 
-pub(crate) struct LoadedIndexes {
+pub(crate) struct IndexCache {
     storage: Storage,
     limit: usize,
     /// Counts uses, from 1.
@@ -22,9 +22,9 @@ pub(crate) struct LoadedIndexes {
     bytes: Cell<usize>,
 }
 
-impl LoadedIndexes {
-    pub(super) fn new(storage: &Storage, limit: usize) -> LoadedIndexes {
-        LoadedIndexes {
+impl IndexCache {
+    pub(super) fn new(storage: &Storage, limit: usize) -> IndexCache {
+        IndexCache {
             storage: storage.clone(),
             limit,
             clock: Cell::new(0),
@@ -56,7 +56,7 @@ impl LoadedIndexes {
     /// Marks a closed segment's index as recently used, and evicts others beyond the limit. Ignores
     /// a segment that is not fully written out, whose index would be reloaded from stale data.
     pub(crate) fn note_use(&self, segment: &Rc<Segment>) {
-        if !segment.may_forget_index() {
+        if !segment.may_evict_index() {
             return;
         }
         let bytes = segment.index.borrow().memory_bytes();
@@ -65,7 +65,7 @@ impl LoadedIndexes {
     }
 
     /// Marks a transaction index as recently used. Unpersisted entries are never evicted.
-    pub(crate) fn note_list(&self, list: &Rc<AbortedList>) {
+    pub(crate) fn touch_txn_index(&self, list: &Rc<TransactionIndex>) {
         let loaded = Loaded::List(Rc::downgrade(list));
         self.note(loaded, &list.used, list.memory_bytes());
     }
@@ -89,7 +89,7 @@ impl LoadedIndexes {
 
 enum Loaded {
     Index(Weak<Segment>),
-    List(Weak<AbortedList>),
+    List(Weak<TransactionIndex>),
 }
 
 impl Loaded {
@@ -97,8 +97,8 @@ impl Loaded {
         match self {
             Loaded::Index(segment) => {
                 // A truncation may have made it the active segment again.
-                if let Some(segment) = segment.upgrade().filter(|it| it.may_forget_index()) {
-                    segment.forget_index();
+                if let Some(segment) = segment.upgrade().filter(|it| it.may_evict_index()) {
+                    segment.evict_index();
                 }
             }
             Loaded::List(list) => {

@@ -15,24 +15,26 @@ mod segment;
 
 use std::rc::Rc;
 
-pub(crate) use batch_scan::{Source, WalkFrom, Walked, find_batch, walk, walk_with};
+pub(crate) use batch_scan::{ScanResult, ScanStart, Source, find_batch, walk, walk_with};
 pub(crate) use checksums::Checksums;
 pub(crate) use first_crc::FirstCrc;
 pub(crate) use index::{OFFSET_ENTRY_BYTES, SegmentIndex, TIME_ENTRY_BYTES};
-pub(crate) use loaded_indexes::LoadedIndexes;
-pub(crate) use open_files::{FileInUse, OpenFiles};
-pub(crate) use read_ahead::{Pieces, ReadAhead, ReadAheads};
-pub(crate) use removal::{DELETED_SUFFIX, Removal};
+pub(crate) use loaded_indexes::IndexCache;
+pub(crate) use open_files::{FileGuard, OpenFiles};
+pub(crate) use read_ahead::{BufferChain, ReadAhead, ReadAheads};
+pub(crate) use removal::{DELETED_SUFFIX, SegmentDeleter};
 pub use segment::base_offset_of;
-pub(crate) use segment::{COMPANIONS, LARGEST_SEGMENT, Segment, log_file_name, was_never_used};
+pub(crate) use segment::{
+    MAX_SEGMENT_BYTES, SIDECAR_EXTENSIONS, Segment, log_file_name, was_never_used,
+};
 
 use super::resources::Resources;
 
 /// What the segments of a shard share.
 pub(crate) struct Segments {
     pub(crate) open_files: Rc<OpenFiles>,
-    pub(crate) indexes: LoadedIndexes,
-    pub(crate) removal: Rc<Removal>,
+    pub(crate) indexes: IndexCache,
+    pub(crate) removal: Rc<SegmentDeleter>,
 }
 
 impl Segments {
@@ -42,11 +44,11 @@ impl Segments {
         let unused = Rc::clone(&open_files);
         resources
             .storage
-            .wait_for_descriptors(move || unused.give_up_unused());
+            .wait_for_descriptors(move || unused.take_unused_files());
         Rc::new(Segments {
             open_files,
-            indexes: LoadedIndexes::new(&resources.storage, options.index_bytes),
-            removal: Rc::new(Removal::new(resources)),
+            indexes: IndexCache::new(&resources.storage, options.index_bytes),
+            removal: Rc::new(SegmentDeleter::new(resources)),
         })
     }
 }

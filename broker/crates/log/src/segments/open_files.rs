@@ -26,7 +26,7 @@ pub(crate) struct OpenFiles {
     limit: usize,
     /// The slots of files that are open or being opened. Those of dropped segments are pruned
     /// lazily.
-    places: RefCell<Vec<Weak<Place>>>,
+    slots: RefCell<Vec<Weak<FileSlot>>>,
     /// Counts uses.
     clock: Cell<u64>,
     /// Serializes the wait for a slot.
@@ -38,12 +38,12 @@ pub(crate) struct OpenFiles {
 
 /// Where a segment keeps its file while it is open.
 #[derive(Default)]
-struct Place {
+struct FileSlot {
     file: RefCell<Option<Rc<File>>>,
     last_use: Cell<u64>,
 }
 
-impl Place {
+impl FileSlot {
     /// The file, unless it is closed or in use.
     fn take_unused(&self) -> Option<File> {
         let taken = self.file.take()?;
@@ -68,7 +68,7 @@ impl OpenFiles {
     pub(crate) fn new(limit: usize) -> Rc<OpenFiles> {
         Rc::new(OpenFiles {
             limit: limit.max(LEAST),
-            places: RefCell::default(),
+            slots: RefCell::default(),
             clock: Cell::new(0),
             looking: Semaphore::new(1),
             opening: Semaphore::new(OPENED_AT_ONCE),
@@ -83,21 +83,20 @@ impl OpenFiles {
 
     /// Files that are open now.
     pub(crate) fn open(&self) -> usize {
-        let places = self.places.borrow();
-        let open = |place: &&Weak<Place>| {
-            place
-                .upgrade()
-                .is_some_and(|place| place.file.borrow().is_some())
+        let slots = self.slots.borrow();
+        let open = |slot: &&Weak<FileSlot>| {
+            slot.upgrade()
+                .is_some_and(|slot| slot.file.borrow().is_some())
         };
-        places.iter().filter(open).count()
+        slots.iter().filter(open).count()
     }
 
     /// Takes all idle files, for the caller to close when descriptors run out.
-    pub(crate) fn give_up_unused(&self) -> Vec<File> {
+    pub(crate) fn take_unused_files(&self) -> Vec<File> {
         let mut given_up = Vec::new();
-        self.places.borrow_mut().retain(|place| {
-            let unused = place.upgrade().and_then(|place| place.take_unused());
-            let stays = unused.is_none() && place.strong_count() > 0;
+        self.slots.borrow_mut().retain(|slot| {
+            let unused = slot.upgrade().and_then(|slot| slot.take_unused());
+            let stays = unused.is_none() && slot.strong_count() > 0;
             given_up.extend(unused);
             stays
         });
@@ -105,14 +104,14 @@ impl OpenFiles {
         given_up
     }
 
-    fn note_use(&self, place: &Place) {
+    fn note_use(&self, slot: &FileSlot) {
         self.clock.set(self.clock.get() + 1);
-        place.last_use.set(self.clock.get());
+        slot.last_use.set(self.clock.get());
     }
 
     /// Admits a file that is about to be opened, and returns the evicted file to close, if any.
     /// Waits while all files are in use.
-    async fn admit(&self, admitted: &Rc<Place>) -> Option<File> {
+    async fn admit(&self, admitted: &Rc<FileSlot>) -> Option<File> {
         let _only_one = self.looking.acquire(1).await;
         loop {
             let released = self.released.notified();
@@ -124,30 +123,30 @@ impl OpenFiles {
     }
 
     /// `None` while all files are in use.
-    fn admit_now(&self, admitted: &Rc<Place>) -> Option<Option<File>> {
-        let mut places = self.places.borrow_mut();
-        if places.len() >= self.limit {
-            places.retain(|place| place.strong_count() > 0);
+    fn admit_now(&self, admitted: &Rc<FileSlot>) -> Option<Option<File>> {
+        let mut slots = self.slots.borrow_mut();
+        if slots.len() >= self.limit {
+            slots.retain(|slot| slot.strong_count() > 0);
         }
         let mut closed = None;
-        if places.len() >= self.limit {
-            let (index, place) = places
+        if slots.len() >= self.limit {
+            let (index, slot) = slots
                 .iter()
                 .enumerate()
-                .filter_map(|(index, place)| Some((index, place.upgrade()?)))
-                .filter(|(_, place)| place.is_unused())
-                .min_by_key(|(_, place)| place.last_use.get())?;
-            closed = place.take_unused();
-            places.swap_remove(index);
+                .filter_map(|(index, slot)| Some((index, slot.upgrade()?)))
+                .filter(|(_, slot)| slot.is_unused())
+                .min_by_key(|(_, slot)| slot.last_use.get())?;
+            closed = slot.take_unused();
+            slots.swap_remove(index);
         }
-        places.push(Rc::downgrade(admitted));
+        slots.push(Rc::downgrade(admitted));
         Some(closed)
     }
 
-    fn forget(&self, closed: &Rc<Place>) {
-        self.places
+    fn forget(&self, closed: &Rc<FileSlot>) {
+        self.slots
             .borrow_mut()
-            .retain(|place| !std::ptr::eq(place.as_ptr(), Rc::as_ptr(closed)));
+            .retain(|slot| !std::ptr::eq(slot.as_ptr(), Rc::as_ptr(closed)));
         self.released.notify_waiters();
     }
 }
@@ -155,18 +154,18 @@ impl OpenFiles {
 /// The file of one segment: open or not.
 pub(crate) struct SegmentFile {
     open_files: Rc<OpenFiles>,
-    place: Rc<Place>,
+    slot: Rc<FileSlot>,
     opening: Semaphore,
 }
 
 /// A segment's file that stays open for as long as this is held.
 #[derive(Clone)]
-pub(crate) struct FileInUse {
+pub(crate) struct FileGuard {
     file: Rc<File>,
     open_files: Rc<OpenFiles>,
 }
 
-impl Deref for FileInUse {
+impl Deref for FileGuard {
     type Target = File;
 
     fn deref(&self) -> &File {
@@ -174,7 +173,7 @@ impl Deref for FileInUse {
     }
 }
 
-impl Drop for FileInUse {
+impl Drop for FileGuard {
     fn drop(&mut self) {
         // Waiters run after this drop has completed.
         self.open_files.released.notify_waiters();
@@ -185,7 +184,7 @@ impl SegmentFile {
     pub(crate) fn new(open_files: &Rc<OpenFiles>) -> SegmentFile {
         SegmentFile {
             open_files: Rc::clone(open_files),
-            place: Rc::default(),
+            slot: Rc::default(),
             opening: Semaphore::new(1),
         }
     }
@@ -201,7 +200,7 @@ impl SegmentFile {
         storage: &Storage,
         path: &Path,
         mode: OpenMode,
-    ) -> io::Result<FileInUse> {
+    ) -> io::Result<FileGuard> {
         if let Some(file) = self.if_open() {
             return Ok(file);
         }
@@ -213,7 +212,7 @@ impl SegmentFile {
             file: self,
             is_open: false,
         };
-        if let Some(surplus) = self.open_files.admit(&self.place).await
+        if let Some(surplus) = self.open_files.admit(&self.slot).await
             && let Err(error) = surplus.close().await
         {
             tracing::warn!("cannot close a segment file: {error}");
@@ -221,28 +220,28 @@ impl SegmentFile {
         let opening = self.open_files.opening.acquire(1).await;
         let file = Rc::new(storage.open(path, mode).await?);
         drop(opening);
-        self.place.file.replace(Some(Rc::clone(&file)));
-        self.open_files.note_use(&self.place);
+        self.slot.file.replace(Some(Rc::clone(&file)));
+        self.open_files.note_use(&self.slot);
         admission.is_open = true;
         Ok(self.in_use(file))
     }
 
-    fn in_use(&self, file: Rc<File>) -> FileInUse {
-        FileInUse {
+    fn in_use(&self, file: Rc<File>) -> FileGuard {
+        FileGuard {
             file,
             open_files: Rc::clone(&self.open_files),
         }
     }
 
     /// The file, unless it is closed.
-    pub(crate) fn if_open(&self) -> Option<FileInUse> {
-        let file = self.place.file.borrow().clone()?;
-        self.open_files.note_use(&self.place);
+    pub(crate) fn if_open(&self) -> Option<FileGuard> {
+        let file = self.slot.file.borrow().clone()?;
+        self.open_files.note_use(&self.slot);
         Some(self.in_use(file))
     }
 
     pub(crate) fn is_open(&self) -> bool {
-        self.place.file.borrow().is_some()
+        self.slot.file.borrow().is_some()
     }
 
     /// Closes the file unless it is in use.
@@ -255,8 +254,8 @@ impl SegmentFile {
 
     /// Takes ownership of the file, unless it is closed or in use.
     pub(crate) fn take(&self) -> Option<File> {
-        let file = self.place.take_unused()?;
-        self.open_files.forget(&self.place);
+        let file = self.slot.take_unused()?;
+        self.open_files.forget(&self.slot);
         Some(file)
     }
 }
@@ -277,7 +276,7 @@ struct Admission<'a> {
 impl Drop for Admission<'_> {
     fn drop(&mut self) {
         if !self.is_open {
-            self.file.open_files.forget(&self.file.place);
+            self.file.open_files.forget(&self.file.slot);
         }
     }
 }
@@ -289,7 +288,7 @@ mod tests {
     use std::path::PathBuf;
     use std::pin::pin;
 
-    use corelog_runtime::testing::launch_small;
+    use corelog_runtime::testing::launch_for_test;
     use corelog_runtime::{Simulator, yield_now};
     use futures_util::FutureExt;
     use futures_util::future::{join, join_all};
@@ -304,7 +303,7 @@ mod tests {
 
     /// Whether each file is open.
     fn open(files: &[SegmentFile]) -> Vec<bool> {
-        let is_open = |file: &SegmentFile| file.place.file.borrow().is_some();
+        let is_open = |file: &SegmentFile| file.slot.file.borrow().is_some();
         files.iter().map(is_open).collect()
     }
 
@@ -376,7 +375,7 @@ mod tests {
             for (number, file) in files.iter().enumerate().skip(1) {
                 drop(file.get(&storage, &path(number), CREATE).await.unwrap());
             }
-            assert_eq!(open_files.give_up_unused().len(), 2);
+            assert_eq!(open_files.take_unused_files().len(), 2);
             assert_eq!(open(&files), [true, false, false]);
             drop(held);
             let again = files[1].get(&storage, &path(1), CREATE).await;
@@ -393,15 +392,12 @@ mod tests {
             let files = files(&open_files, 2);
             let nowhere = path(0).join("below-a-file");
             assert!(files[0].get(&storage, &nowhere, CREATE).await.is_err());
-            assert_eq!(open_files.places.borrow().len(), 0);
+            assert_eq!(open_files.slots.borrow().len(), 0);
             files[1].get(&storage, &path(1), CREATE).await.unwrap();
             drop(files);
             for _ in 0..LEAST {
-                let place = Rc::default();
-                assert!(
-                    open_files.admit(&place).await.is_none(),
-                    "nor a dropped one"
-                );
+                let slot = Rc::default();
+                assert!(open_files.admit(&slot).await.is_none(), "nor a dropped one");
             }
         });
     }
@@ -424,7 +420,7 @@ mod tests {
         let binary = std::env::current_exe().unwrap();
         let folder = tempfile::tempdir_in(binary.parent().unwrap()).unwrap();
         let root = folder.path().to_owned();
-        launch_small(|| async move {
+        launch_for_test(|| async move {
             let storage = Storage::real(root.clone()).await.unwrap();
             let open_files = OpenFiles::new(LIMIT);
             let files: Vec<_> = (0..1000).map(|_| SegmentFile::new(&open_files)).collect();

@@ -25,12 +25,12 @@ const STEPS: usize = 16;
 
 /// Contiguous file bytes in a series of read buffers.
 #[derive(Default)]
-pub(crate) struct Pieces {
+pub(crate) struct BufferChain {
     buffers: VecDeque<ReadBuffer>,
     length: usize,
 }
 
-impl Pieces {
+impl BufferChain {
     pub(crate) fn push(&mut self, buffer: ReadBuffer) {
         if !buffer.is_empty() {
             self.length += buffer.len();
@@ -96,7 +96,7 @@ impl Pieces {
 }
 
 /// A read in progress.
-struct Coming {
+struct PendingRead {
     length: usize,
     task: Task<io::Result<ReadBuffer>>,
 }
@@ -110,8 +110,8 @@ pub(crate) struct ReadAhead {
     /// The end offset of the batch before `position`.
     pub(crate) follows: Offset,
     /// The completed reads, starting at `position`.
-    pub(crate) here: Pieces,
-    coming: VecDeque<Coming>,
+    pub(crate) here: BufferChain,
+    coming: VecDeque<PendingRead>,
     /// The target of buffered plus in-flight bytes. Grows with sequential reads.
     wanted: usize,
 }
@@ -129,7 +129,7 @@ impl ReadAhead {
             segment: Rc::downgrade(segment),
             position,
             follows,
-            here: Pieces::default(),
+            here: BufferChain::default(),
             coming: VecDeque::new(),
             wanted: 0,
         }
@@ -151,7 +151,7 @@ impl ReadAhead {
 
     /// Discards the prefetched data.
     pub(crate) fn forget(&mut self) {
-        self.here = Pieces::default();
+        self.here = BufferChain::default();
         self.coming.clear();
     }
 
@@ -200,7 +200,7 @@ impl ReadAhead {
                 let buffer = file.read_at(from, length).await?;
                 Ok(buffer.with_charge(Some(charge)))
             });
-            self.coming.push_back(Coming { length, task });
+            self.coming.push_back(PendingRead { length, task });
             ahead += length;
         }
     }
@@ -265,8 +265,8 @@ mod tests {
 
     use super::*;
 
-    fn pieces(of: &[&[u8]]) -> Pieces {
-        let mut pieces = Pieces::default();
+    fn pieces(of: &[&[u8]]) -> BufferChain {
+        let mut pieces = BufferChain::default();
         for bytes in of {
             pieces.push(ReadBuffer::from_bytes(bytes.to_vec().into()));
         }

@@ -22,7 +22,7 @@ use corelog_runtime::{
 };
 use futures_util::future::select;
 
-use super::segment::{COMPANIONS, Segment};
+use super::segment::{SIDECAR_EXTENSIONS, Segment};
 use crate::LogFailure;
 use crate::options::EMPTIED_SHARE;
 use crate::resources::{AppendRate, Resources};
@@ -33,12 +33,12 @@ pub(crate) const DELETED_SUFFIX: &str = "deleted";
 /// one.
 const PAUSE: Duration = Duration::from_millis(5);
 /// Pauses are shortened to free space at this multiple of the append rate.
-const TIMES_APPENDED: f64 = 2.0;
+const APPEND_RATE_FACTOR: f64 = 2.0;
 /// The minimum pause after each file and step.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(1);
 
 /// A shard's queue of files to delete.
-pub(crate) struct Removal {
+pub(crate) struct SegmentDeleter {
     resources: Rc<Resources>,
     retired: RefCell<VecDeque<Retired>>,
     waiting: RefCell<Waiting>,
@@ -99,9 +99,9 @@ impl Renamed {
     }
 }
 
-impl Removal {
-    pub(super) fn new(resources: &Rc<Resources>) -> Removal {
-        Removal {
+impl SegmentDeleter {
+    pub(super) fn new(resources: &Rc<Resources>) -> SegmentDeleter {
+        SegmentDeleter {
             resources: Rc::clone(resources),
             retired: RefCell::default(),
             waiting: RefCell::default(),
@@ -132,7 +132,7 @@ impl Removal {
     pub(crate) async fn empty(&self, file: File) -> io::Result<()> {
         let is_linked = file.links().await.map_or(true, |links| links > 0);
         let has_room = self.emptied.borrow().len() < self.most_emptied;
-        if is_linked || !has_room || self.is_hurried() || self.resources.end.has_come() {
+        if is_linked || !has_room || self.is_expedited() || self.resources.end.is_stopped() {
             return file.close().await;
         }
         self.emptied.borrow_mut().push_back(file);
@@ -141,8 +141,8 @@ impl Removal {
     }
 
     /// Whether delays are skipped because the disk is full.
-    fn is_hurried(&self) -> bool {
-        self.resources.disk_room.is_hurried()
+    fn is_expedited(&self) -> bool {
+        self.resources.disk_space.is_expedited()
     }
 
     /// Wakes the task, so that it notices that the logs have stopped.
@@ -157,14 +157,14 @@ impl Removal {
     }
 
     /// Nothing is renamed or removed for as long as this is held.
-    pub(crate) async fn at_rest(&self) -> Permit {
+    pub(crate) async fn pause_deletions(&self) -> Permit {
         self.at_work.acquire(1).await
     }
 
     /// Cancels pending deletions in a directory that is being removed, and pauses all others while
     /// the guard is held.
     pub(crate) async fn leave(&self, folder: &Path) -> Permit {
-        let permit = self.at_rest().await;
+        let permit = self.pause_deletions().await;
         self.retired
             .borrow_mut()
             .retain(|retired| retired.segment.path().parent() != Some(folder));
@@ -184,7 +184,7 @@ impl Removal {
         let Some((due, path)) = waiting.by_time.first() else {
             return Err(None);
         };
-        if *due <= now() || self.is_hurried() {
+        if *due <= now() || self.is_expedited() {
             return Ok(Rc::clone(path));
         }
         Err(Some(*due))
@@ -192,19 +192,19 @@ impl Removal {
 }
 
 /// The background task.
-impl Removal {
+impl SegmentDeleter {
     /// Renames and removes, until the logs stop.
     pub(crate) async fn run(self: Rc<Self>) {
         let end = &self.resources.end;
-        let mut pace = Pace::default();
-        while !end.has_come() {
-            let permit = self.at_rest().await;
-            if end.has_come() {
+        let mut pace = DeletionThrottle::default();
+        while !end.is_stopped() {
+            let permit = self.pause_deletions().await;
+            if end.is_stopped() {
                 break; // it happened while this task waited for the lock
             }
             let retired = self.retired.borrow_mut().pop_front();
             if let Some(Retired { segment, delay }) = retired {
-                let remove_at = match self.resources.disk_room.is_scarce() {
+                let remove_at = match self.resources.disk_space.is_scarce() {
                     true => now(),
                     false => now() + delay,
                 };
@@ -215,8 +215,8 @@ impl Removal {
             }
             if let Some(bytes) = self.give_back().await {
                 drop(permit);
-                let pause = pace.pause_behind(&self.resources, bytes);
-                let is_urgent = self.is_hurried();
+                let pause = pace.pause_after(&self.resources, bytes);
+                let is_urgent = self.is_expedited();
                 sleep(if is_urgent { SHORTEST_PAUSE } else { pause }).await;
                 continue;
             }
@@ -230,7 +230,7 @@ impl Removal {
                 }
                 Err(due) => {
                     drop(permit);
-                    self.resources.disk_room.all_is_given_back();
+                    self.resources.disk_space.end_expediting();
                     self.wait(due).await;
                 }
             }
@@ -243,9 +243,9 @@ impl Removal {
 
     /// Waits for new work, the deadline or a full disk.
     async fn wait(&self, due: Option<Instant>) {
-        let (work, hurried) = (self.work.notified(), self.resources.disk_room.hurried());
-        let mut hurried = pin!(hurried);
-        let woken = select(work, &mut hurried);
+        let (work, expedited) = (self.work.notified(), self.resources.disk_space.expedited());
+        let mut expedited = pin!(expedited);
+        let woken = select(work, &mut expedited);
         match due {
             Some(due) => {
                 select(pin!(sleep_until(due)), woken).await;
@@ -263,7 +263,7 @@ impl Removal {
         if let Err(error) = segment.close().await {
             tracing::warn!(path = %segment.path().display(), "close failed: {error}");
         }
-        for extension in std::iter::once("log").chain(COMPANIONS) {
+        for extension in std::iter::once("log").chain(SIDECAR_EXTENSIONS) {
             let path = segment.path().with_extension(extension);
             let renamed = path.with_extension(format!("{extension}.{DELETED_SUFFIX}"));
             match storage.rename(&path, &renamed).await {
@@ -301,7 +301,7 @@ impl Removal {
         let taken = self.waiting.borrow_mut().remove(path);
         let Some(renamed) = taken else { return Ok(()) };
         // Unlinking does not disturb a reader, but truncating would.
-        let at_once = self.is_hurried() || !is_log(path) || renamed.is_read().await;
+        let at_once = self.is_expedited() || !is_log(path) || renamed.is_read().await;
         let opened = match at_once {
             true => None,
             false => match self.open_to_empty(path).await {
@@ -362,7 +362,7 @@ impl Removal {
         let step = self.resources.options.removal_step_bytes;
         let shortened = async {
             let length = file.len().await?;
-            if length <= step || self.is_hurried() {
+            if length <= step || self.is_expedited() {
                 return Ok((length, 0));
             }
             let kept = (length - 1) / step * step;
@@ -391,18 +391,18 @@ fn is_log(path: &Path) -> bool {
 /// Throttles deletion, but not below twice the append rate: a log at its retention limit deletes as
 /// much as it receives.
 #[derive(Default)]
-struct Pace {
+struct DeletionThrottle {
     rate: AppendRate,
     last: Option<Instant>,
 }
 
-impl Pace {
+impl DeletionThrottle {
     /// The pause after freeing `bytes`: [`PAUSE`] per step, reduced as needed to sustain
     /// [`APPEND_RATE_FACTOR`].
-    fn pause_behind(&mut self, resources: &Resources, bytes: u64) -> Duration {
+    fn pause_after(&mut self, resources: &Resources, bytes: u64) -> Duration {
         let allowed = self
             .rate
-            .time_for(bytes, TIMES_APPENDED, appended(resources));
+            .time_for(bytes, APPEND_RATE_FACTOR, appended(resources));
         let taken = self.last.map_or(Duration::ZERO, |last| now() - last);
         let share = bytes as f64 / resources.options.removal_step_bytes as f64;
         let pause = PAUSE

@@ -16,26 +16,26 @@ use corelog_runtime::{
 };
 use zerocopy::FromBytes;
 
-use super::batch_scan::{Source, WalkFrom, walk, walk_with};
+use super::batch_scan::{ScanStart, Source, walk, walk_with};
 use super::checksums::{self, Checksums};
 use super::first_crc::FirstCrc;
 use super::index::SegmentIndex;
-use super::open_files::{FileInUse, OpenFiles, SegmentFile};
+use super::open_files::{FileGuard, OpenFiles, SegmentFile};
 use crate::transactions;
 
 const SMALLEST_STEP: u64 = 64 << 10;
 const LARGEST_STEP: u64 = 16 << 20;
 /// Positions in Kafka's indexes are 32-bit and signed.
-pub(crate) const LARGEST_SEGMENT: u64 = i32::MAX as u64;
+pub(crate) const MAX_SEGMENT_BYTES: u64 = i32::MAX as u64;
 /// Fewer segments are synced one by one.
-const WORTH_SYNCING_TOGETHER: usize = 32;
+const MIN_BATCHED_SYNC_SEGMENTS: usize = 32;
 /// An index file is rejected, and rebuilt, beyond this size.
-const LARGEST_INDEX_FILE: u64 = 64 << 20;
+const MAX_INDEX_FILE_BYTES: u64 = 64 << 20;
 /// Rebuilding the index of a segment up to this size is not logged.
 const LONGEST_WITHOUT_INDEX: u64 = 64 << 10;
 
 /// The extensions of a segment's sidecar files, which are deleted with it.
-pub(crate) const COMPANIONS: [&str; 4] = [
+pub(crate) const SIDECAR_EXTENSIONS: [&str; 4] = [
     "index",
     "timeindex",
     checksums::EXTENSION,
@@ -107,11 +107,11 @@ pub(crate) struct Segment {
     changes: Cell<u64>,
     synced_changes: Cell<u64>,
     /// The directory entry is not known to be durable.
-    folder_unsynced: Cell<bool>,
+    dir_unsynced: Cell<bool>,
     syncing: Semaphore,
     pub(crate) checksums: RefCell<Checksums>,
     pub(crate) index: RefCell<SegmentIndex>,
-    /// When the index was last used, on the clock of `LoadedIndexes`.
+    /// When the index was last used, on the clock of `IndexCache`.
     pub(crate) index_used: Cell<u64>,
     /// The valid bytes it had when it was found on disk.
     found_size: Cell<u64>,
@@ -150,7 +150,7 @@ impl Segment {
             retired: Cell::new(false),
             changes: Cell::new(0),
             synced_changes: Cell::new(0),
-            folder_unsynced: Cell::new(true),
+            dir_unsynced: Cell::new(true),
             syncing: Semaphore::new(1),
             checksums: RefCell::new(Checksums::new(0)),
             index: RefCell::new(SegmentIndex::new(base_offset, index_interval_bytes)),
@@ -181,7 +181,7 @@ impl Segment {
         segment.may_have_holes.set(allocated > size);
         segment.sealed.set(sealed);
         // An empty file may be left from a crash before its directory entry was fsynced.
-        segment.folder_unsynced.set(size == 0);
+        segment.dir_unsynced.set(size == 0);
         segment.index_loaded.set(size == 0);
         segment.largest_timestamp_known.set(size == 0);
         segment
@@ -233,7 +233,7 @@ impl Segment {
     }
 
     /// Whether the index can be reloaded from disk.
-    pub(crate) fn may_forget_index(&self) -> bool {
+    pub(crate) fn may_evict_index(&self) -> bool {
         self.is_sealed() && !self.is_partly_in_memory.get()
     }
 
@@ -267,11 +267,12 @@ impl Segment {
 
     /// Returns the open file, opening it if needed and creating it unless the segment is closed. A
     /// retired segment is never reopened, because its path may have been reused.
-    pub(crate) async fn file(&self, storage: &Storage) -> io::Result<FileInUse> {
+    pub(crate) async fn file(&self, storage: &Storage) -> io::Result<FileGuard> {
         if self.retired.get() {
-            return self.file.if_open().ok_or_else(|| {
-                io::Error::new(io::ErrorKind::NotFound, "the segment was deleted")
-            });
+            return self
+                .file
+                .if_open()
+                .ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, "the segment was deleted"));
         }
         let mode = if self.sealed.get() {
             OpenMode::ReadWrite
@@ -377,14 +378,14 @@ impl Segment {
         }
         if self.has_unsynced_name() {
             storage.sync_dir(self.folder()).await?;
-            self.folder_unsynced.set(false);
+            self.dir_unsynced.set(false);
         }
         Ok(flushed)
     }
 
     /// A segment created by an idle roll has no file until its first append.
     fn has_unsynced_name(&self) -> bool {
-        self.folder_unsynced.get() && self.allocated.get() > 0
+        self.dir_unsynced.get() && self.allocated.get() > 0
     }
 
     /// Syncs many segments in one operation, if that is supported and faster. The caller must still
@@ -398,27 +399,27 @@ impl Segment {
             .map(|segment| (&**segment, segment.changes.get()))
             .filter(|(it, changes)| it.synced_changes.get() < *changes || it.has_unsynced_name())
             .collect();
-        if unsynced.len() < WORTH_SYNCING_TOGETHER {
+        if unsynced.len() < MIN_BATCHED_SYNC_SEGMENTS {
             return Ok(());
         }
         let files: Vec<&Path> = unsynced.iter().map(|(it, _)| it.path()).collect();
         if storage.sync_together(&files).await? {
             for (segment, changes) in unsynced {
                 segment.note_synced(changes);
-                segment.folder_unsynced.set(false);
+                segment.dir_unsynced.set(false);
             }
         }
         Ok(())
     }
 
     /// The file is longer than the bytes appended.
-    pub(crate) fn has_surplus(&self) -> bool {
+    pub(crate) fn has_preallocated_space(&self) -> bool {
         self.allocated.get() > self.size.get()
     }
 
     /// Trims the file to the bytes appended.
     pub(crate) async fn cut(&self, storage: &Storage) -> io::Result<()> {
-        if self.has_surplus() {
+        if self.has_preallocated_space() {
             let file = self.file(storage).await?;
             file.truncate(self.size.get()).await?;
             self.allocated.set(self.size.get());
@@ -447,7 +448,7 @@ impl Segment {
 
     /// Frees the whole blocks after the segment's end. Truncating inside a block would make the
     /// file system rewrite it.
-    pub(crate) async fn give_back_blocks(&self, storage: &Storage) -> io::Result<()> {
+    pub(crate) async fn release_unused_blocks(&self, storage: &Storage) -> io::Result<()> {
         let kept = self.size.get().next_multiple_of(BLOCK as u64);
         if self.allocated.get() > kept {
             let file = self.file(storage).await?;
@@ -478,7 +479,7 @@ impl Segment {
 
     /// The segment's creation time in wall-clock milliseconds, if known. For a loaded segment this
     /// is its first batch's timestamp, once read.
-    pub(crate) fn begun_ms(&self) -> Option<i64> {
+    pub(crate) fn created_at_ms(&self) -> Option<i64> {
         let first = self.first_timestamp.get().filter(|first| *first >= 0);
         first.or(self.first_append_ms.get())
     }
@@ -533,7 +534,7 @@ impl Segment {
     }
 
     /// Frees the index of a fully written segment. The next lookup reloads it.
-    pub(crate) fn forget_index(&self) {
+    pub(crate) fn evict_index(&self) {
         self.index.borrow_mut().forget_entries();
         self.index_revision.set(self.index_revision.get() + 1);
         self.found_size.set(self.size.get());
@@ -571,12 +572,12 @@ impl Segment {
     }
 
     /// Blocks index loading while the file's contents are stale.
-    pub(crate) async fn keep_from_loading(&self) -> Permit {
+    pub(crate) async fn block_index_load(&self) -> Permit {
         self.loading.acquire(1).await
     }
 
     /// Whether the index is being loaded, or loading is blocked.
-    pub(crate) fn is_kept_from_loading(&self) -> bool {
+    pub(crate) fn is_index_load_blocked(&self) -> bool {
         self.loading.available() == 0
     }
 
@@ -593,7 +594,7 @@ impl Segment {
     async fn rebuild_index(&self, storage: &Storage) -> io::Result<SegmentIndex> {
         let read = |extension| {
             let path = self.path.with_extension(extension);
-            async move { storage.read_file(&path, LARGEST_INDEX_FILE).await }
+            async move { storage.read_file(&path, MAX_INDEX_FILE_BYTES).await }
         };
         let interval = self.index.borrow().interval_bytes();
         let end = self.found_size.get();
@@ -654,8 +655,8 @@ impl Segment {
         Ok(index)
     }
 
-    fn walk_from(&self, position: u64) -> WalkFrom {
-        WalkFrom {
+    fn walk_from(&self, position: u64) -> ScanStart {
+        ScanStart {
             position,
             next_offset: self.base_offset,
             epoch: None,

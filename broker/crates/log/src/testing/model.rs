@@ -39,7 +39,7 @@ pub struct Model {
     pub(crate) acknowledged: usize,
     /// The log start that was acknowledged, and the highest that was asked for.
     pub(crate) log_start: usize,
-    pub(crate) log_start_asked: usize,
+    pub(crate) requested_log_start: usize,
     /// Where a truncation that is in progress would end the log.
     pub(crate) cutting_to: Option<usize>,
     /// How often the log was truncated.
@@ -60,13 +60,13 @@ impl Model {
         }
         let acknowledged = self.acknowledged;
         let start = usize::try_from(log.log_start_offset().get()).unwrap();
-        if start < self.log_start || start > self.log_start_asked {
+        if start < self.log_start || start > self.requested_log_start {
             return Err(Fault::LogStart(format!(
                 "{context}: the log starts at {start}; {} was acknowledged and {} asked for",
-                self.log_start, self.log_start_asked
+                self.log_start, self.requested_log_start
             )));
         }
-        (self.log_start, self.log_start_asked) = (start, start);
+        (self.log_start, self.requested_log_start) = (start, start);
         if end < acknowledged {
             return Err(Fault::Lost(format!(
                 "{context}: {acknowledged} records were acknowledged and {end} are left"

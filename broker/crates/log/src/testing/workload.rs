@@ -124,11 +124,11 @@ async fn start_planned(disk: &Storage, plan: &Plan) -> Rig {
         start_if_recovered(disk.clone(), plan.options.clone(), &plan.configs, pool)
     };
     match (start().await, &plan.filled) {
-        (Err(RecoveryError::Io { path, source, .. }), Some(platter))
+        (Err(RecoveryError::Io { path, source, .. }), Some(sim_disk))
             if plan.stop == Stop::PowerCut && path.starts_with("data") && is_full(&source) =>
         {
-            platter.leave_room(None);
-            platter.leave_files(None);
+            sim_disk.leave_room(None);
+            sim_disk.leave_files(None);
             start().await.unwrap()
         }
         (started, _) => started.unwrap(),
@@ -349,7 +349,7 @@ async fn rearrange(log: &PartitionLog, model: &RefCell<Model>, random: &mut StdR
         }
         2 => {
             let to = random.random_range(start..=end);
-            model.borrow_mut().log_start_asked = usize::try_from(to).unwrap();
+            model.borrow_mut().requested_log_start = usize::try_from(to).unwrap();
             let moved = log.advance_log_start(Offset::new(to)).await.unwrap();
             assert_eq!(moved.get(), to);
             model.borrow_mut().log_start = usize::try_from(to).unwrap();
@@ -426,10 +426,10 @@ pub(crate) async fn try_append_one(
     }
     // Large batches use an aligned reservation, a misaligned one, or none.
     let ahead = [Some(0), Some(0), Some(bytes.len()), None][bytes.len() % 4];
-    let appended = match ahead.and_then(|ahead| log.berth(ahead, bytes.len())) {
-        Some(mut berth) => {
-            berth.room().put_slice(&bytes);
-            log.append_berth(berth, EPOCH).await
+    let appended = match ahead.and_then(|ahead| log.reservation(ahead, bytes.len())) {
+        Some(mut reservation) => {
+            reservation.room().put_slice(&bytes);
+            log.append_reservation(reservation, EPOCH).await
         }
         None => log
             .append(&bytes, log.log_end_offset(), EPOCH, None)

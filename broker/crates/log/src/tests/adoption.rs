@@ -228,7 +228,7 @@ fn the_torn_end_of_a_foreign_log_is_cut() {
 }
 
 #[test]
-fn damage_before_the_end_of_a_foreign_log_is_refused_and_nothing_changes() {
+fn damage_before_the_end_of_a_foreign_log_is_rejected_and_nothing_changes() {
     type Damage = fn(&SimulatedDisk);
     let cases: [(Damage, &str); 6] = [
         (
@@ -278,7 +278,7 @@ fn damage_before_the_end_of_a_foreign_log_is_refused_and_nothing_changes() {
 }
 
 #[test]
-fn a_folder_of_another_topic_is_refused_until_its_metadata_is_removed() {
+fn a_directory_of_another_topic_is_rejected_until_its_metadata_is_removed() {
     let mut simulator = Simulator::new(5);
     let disk = two_foreign_segments(&mut simulator);
     let metadata = Path::new(FOLDER).join("partition.metadata");

@@ -137,7 +137,7 @@ fn a_read_ends_before_the_bound_it_was_given_and_starts_with_the_batch_of_its_of
 }
 
 #[test]
-fn a_batch_larger_than_a_segment_is_refused_and_changes_nothing() {
+fn a_batch_larger_than_a_segment_is_rejected_and_changes_nothing() {
     let mut simulator = Simulator::new(4);
     let disk = storage(&simulator);
     simulator.run(async {

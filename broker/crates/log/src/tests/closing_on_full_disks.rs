@@ -30,7 +30,7 @@ const SEEDS: u64 = 30;
 const LONGEST_STOP: Duration = Duration::from_secs(10);
 
 #[test]
-fn a_clean_stop_loses_nothing_whatever_room_the_disk_has() {
+fn a_clean_stop_loses_nothing_whatever_space_the_disk_has() {
     for seed in seeds(SEEDS) {
         run_seed(seed).unwrap_or_else(|fault| panic!("{fault}"));
     }
@@ -40,7 +40,7 @@ fn a_clean_stop_loses_nothing_whatever_room_the_disk_has() {
 fn a_checkpoint_behind_the_last_one_is_caught() {
     let is_lost = |fault| matches!(fault, Fault::Lost(_) | Fault::Suspect(_));
     let shows = |seed: &u64| run_seed(*seed).is_err_and(is_lost);
-    plant(Some(Canary::CheckpointBehindTheLast));
+    plant(Some(Canary::CheckpointAfterFinal));
     let caught = (0..10 * SEEDS).find(shows);
     plant(None);
     let seed = caught.expect("a seed that catches it");
@@ -50,10 +50,10 @@ fn a_checkpoint_behind_the_last_one_is_caught() {
 /// The next segment's file is created but cannot be allocated, and the previous segment grows past
 /// its base offset. Loading that file at startup would hide all later records.
 #[test]
-fn a_file_that_got_no_room_does_not_pass_for_a_closed_segment() {
+fn a_file_that_got_no_space_does_not_pass_for_a_closed_segment() {
     for has_bytes in [false, true] {
         let mut simulator = Simulator::new(1);
-        let (disk, platter) = (storage(&simulator), simulator.disk());
+        let (disk, sim_disk) = (storage(&simulator), simulator.disk());
         let unused = Path::new("data/topic-0/00000000000000000001.log");
         let configs = [LogConfig {
             segment_bytes: 100 << 10,
@@ -70,15 +70,15 @@ fn a_file_that_got_no_room_does_not_pass_for_a_closed_segment() {
                 appended.map(|_| model.send([value]))
             };
             append(60_001).await.unwrap();
-            platter.set_fault_hook(|operation, _| {
+            sim_disk.set_fault_hook(|operation, _| {
                 (operation == Operation::Allocate).then_some(DiskFault::NoSpace)
             });
             let refused = append(60_002).await;
             assert!(matches!(refused, Err(AppendError::DiskFull { .. })));
-            platter.clear_faults();
+            sim_disk.clear_faults();
             if has_bytes {
                 // A file system may have given a part of what was asked for.
-                platter.put(unused, &[0; 2 * BLOCK]).unwrap();
+                sim_disk.put(unused, &[0; 2 * BLOCK]).unwrap();
             }
             for length in [103, 104, 60_005] {
                 append(length).await.unwrap();
@@ -88,7 +88,7 @@ fn a_file_that_got_no_room_does_not_pass_for_a_closed_segment() {
             let again = start(disk.clone(), small_options(), &configs).await;
             let context = format!("a file with bytes: {has_bytes}");
             model.check(&again.logs[&0], &context).await.unwrap();
-            assert_eq!(platter.contents(unused), None);
+            assert_eq!(sim_disk.contents(unused), None);
         });
     }
 }
@@ -98,7 +98,7 @@ fn a_file_that_got_no_room_does_not_pass_for_a_closed_segment() {
 fn the_name_of_a_file_that_was_found_empty_is_made_durable() {
     for seed in 0..20 {
         let mut simulator = Simulator::new(seed);
-        let (disk, platter) = (storage(&simulator), simulator.disk());
+        let (disk, sim_disk) = (storage(&simulator), simulator.disk());
         let configs = [LogConfig::default()];
         let append = async |rig: &Rig| {
             let log = &rig.logs[&0];
@@ -109,11 +109,11 @@ fn the_name_of_a_file_that_was_found_empty_is_made_durable() {
         };
         simulator.run(async {
             let rig = start(disk.clone(), small_options(), &configs).await;
-            platter.set_fault_hook(|operation, _| {
+            sim_disk.set_fault_hook(|operation, _| {
                 (operation == Operation::Allocate).then_some(DiskFault::NoSpace)
             });
             assert!(!append(&rig).await, "there is no room");
-            platter.clear_faults();
+            sim_disk.clear_faults();
         });
         simulator.kill();
         simulator.run(async {
@@ -133,17 +133,17 @@ fn run_seed(seed: u64) -> Result<(), Fault> {
     let plan = plan(&mut random, Stop::PowerCut);
     let mut simulator = Simulator::new(seed);
     let disk = storage(&simulator);
-    let platter = simulator.disk();
+    let sim_disk = simulator.disk();
     let models = new_models(&plan);
     for round in 0..plan.rounds {
         let context = format!("seed {seed}, round {round}");
         let load = simulator.run(async {
             let rig = start_checked(&disk, &plan, &models, &context).await?;
-            Ok(Load::start(rig, &plan, &models, &platter, random.random()).await)
+            Ok(Load::start(rig, &plan, &models, &sim_disk, random.random()).await)
         })?;
         let mut weather = None;
         simulator.run(async {
-            weather = Some(spawn(change_room(platter.clone(), random.random())));
+            weather = Some(spawn(change_room(sim_disk.clone(), random.random())));
         });
         let life = Duration::from_millis(random.random_range(1..200));
         simulator.run_until(life, pending::<()>());
@@ -157,10 +157,10 @@ fn run_seed(seed: u64) -> Result<(), Fault> {
         assert!(closed.is_some() || is_cut_short, "{context}: it hangs");
         simulator.run(async { drop(weather) });
         if closed.is_some() {
-            let left = (platter.files(), platter.counters());
+            let left = (sim_disk.files(), sim_disk.counters());
             simulator.run_until(LONGEST_STOP, pending::<()>());
-            let is_same = left == (platter.files(), platter.counters());
-            let is_expected = is_planted(Canary::CheckpointBehindTheLast);
+            let is_same = left == (sim_disk.files(), sim_disk.counters());
+            let is_expected = is_planted(Canary::CheckpointAfterFinal);
             assert!(is_same || is_expected, "{context}: written after the close");
         }
         if random.random() {
@@ -168,7 +168,7 @@ fn run_seed(seed: u64) -> Result<(), Fault> {
         } else {
             simulator.kill();
         }
-        platter.set_capacity(None); // a start needs some room
+        sim_disk.set_capacity(None); // a start needs some room
     }
     simulator.run(async {
         let rig = start_any(disk.clone(), plan.options.clone(), &plan.configs).await;
@@ -188,13 +188,13 @@ impl Load {
         rig: Rig,
         plan: &Plan,
         models: &[Rc<RefCell<Model>>],
-        platter: &SimulatedDisk,
+        sim_disk: &SimulatedDisk,
         seed: u64,
     ) -> Load {
         // Wait until the journal files are allocated.
         let journal = &plan.options.journal;
         let prepared = || {
-            let files = platter.files().into_iter();
+            let files = sim_disk.files().into_iter();
             let whole = files.filter(|(path, length)| {
                 path.extension().is_some_and(|it| it == "journal") && *length == journal.file_bytes
             });
@@ -280,7 +280,7 @@ async fn append_until(
         } else {
             let (start, end) = (log.log_start_offset().get(), log.log_end_offset().get());
             let to = random.random_range(start..=end);
-            model.borrow_mut().log_start_asked = usize::try_from(to).unwrap();
+            model.borrow_mut().requested_log_start = usize::try_from(to).unwrap();
             if log.advance_log_start(Offset::new(to)).await.is_ok() {
                 model.borrow_mut().log_start = usize::try_from(to).unwrap();
             }
@@ -292,14 +292,14 @@ async fn append_until(
 }
 
 /// Repeatedly fills and frees the disk.
-async fn change_room(platter: SimulatedDisk, seed: u64) {
+async fn change_room(sim_disk: SimulatedDisk, seed: u64) {
     let mut random = StdRng::seed_from_u64(seed);
     loop {
-        let files = platter.files().into_iter();
+        let files = sim_disk.files().into_iter();
         let used: u64 = files
             .map(|(_, length)| length.next_multiple_of(BLOCK as u64))
             .sum();
-        platter.set_capacity(match random.random_range(0..3) {
+        sim_disk.set_capacity(match random.random_range(0..3) {
             0 => None,
             1 => Some(used),
             _ => Some(used + random.random_range(0..400_000)),

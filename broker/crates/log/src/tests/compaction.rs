@@ -392,16 +392,16 @@ fn a_start_makes_the_new_segment_durable_before_it_removes_the_sources() {
         plan.options.open_files = 8;
         plan.options.compaction.map_bytes = 1 << 20;
         let mut simulator = Simulator::new(seed);
-        let (disk, platter, models) = (storage(&simulator), simulator.disk(), [Rc::default()]);
+        let (disk, sim_disk, models) = (storage(&simulator), simulator.disk(), [Rc::default()]);
         let count = |extension: &str| {
-            let files = platter.files().into_iter();
+            let files = sim_disk.files().into_iter();
             let files = files.filter(|(path, _)| path.starts_with("data"));
             files
                 .filter(|(path, _)| path.extension().is_some_and(|it| it == extension))
                 .count()
         };
-        let until = async |has_come: &dyn Fn() -> bool| {
-            while !has_come() {
+        let until = async |is_stopped: &dyn Fn() -> bool| {
+            while !is_stopped() {
                 sleep(Duration::from_micros(50)).await;
             }
         };

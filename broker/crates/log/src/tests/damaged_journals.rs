@@ -65,7 +65,7 @@ fn a_start_that_ignores_missing_groups_is_caught() {
 
 #[test]
 fn a_start_that_asks_not_whom_a_lost_group_named_is_caught() {
-    assert_is_caught(Canary::DoubtsForgotten);
+    assert_is_caught(Canary::UnverifiedIgnored);
 }
 
 #[test]

@@ -112,7 +112,7 @@ fn a_damaged_index_costs_no_record_and_is_no_damage_of_the_log() {
             let length = files.contents(&path).unwrap().len() as u64;
             for (byte, bit) in (0..length).flat_map(|byte| [0, 2, 5].map(|bit| (byte, bit))) {
                 files.flip_bit(&path, byte, bit).unwrap();
-                segment.forget_index();
+                segment.evict_index();
                 for from in (0..end).step_by(2) {
                     let index = from / RECORDS;
                     log.forget_read_aheads();

@@ -14,20 +14,20 @@ use crate::testing::rig::{
     EPOCH, Rig, batch, known, partition, small_options, start, storage, synced,
 };
 use crate::{
-    Absence, Aside, DamagedCopy, LogConfig, PartitionLog, Recovered, RecoveryRules, recover,
-    recover_with_rules,
+    AbsenceReason, CorruptCopyAction, LogConfig, PartitionLog, QuarantineReason, Recovered,
+    RecoveryRules, recover, recover_with_rules,
 };
 
 const FOLDER: &str = "topic-1";
 
-fn elsewhere() -> Absence {
+fn elsewhere() -> AbsenceReason {
     let folder = FOLDER.to_owned();
-    Absence::Elsewhere { folder }
+    AbsenceReason::Elsewhere { folder }
 }
 
-fn not_in_topic() -> Absence {
+fn not_in_topic() -> AbsenceReason {
     let folder = FOLDER.to_owned();
-    Absence::NotInTopic { folder }
+    AbsenceReason::NotInTopic { folder }
 }
 
 /// Nothing may be suspect.
@@ -37,7 +37,7 @@ async fn start_both(disk: &Storage) -> Rig {
 }
 
 /// A startup whose metadata has only partition 0 here.
-async fn recover_without_it(disk: &Storage, absence: fn() -> Absence) -> Recovered {
+async fn recover_without_it(disk: &Storage, absence: fn() -> AbsenceReason) -> Recovered {
     let (topics, progress) = (known(1), Progress::default());
     let absence = |_| Some(absence());
     let recovered =
@@ -70,7 +70,7 @@ fn running(seed: u64) -> (Simulator, Storage, Rig) {
 }
 
 async fn give_up(rig: &Rig) {
-    let given_up = rig.shard.give_up_partition(partition(1), FOLDER).await;
+    let given_up = rig.shard.remove_replica(partition(1), FOLDER).await;
     given_up.unwrap();
 }
 
@@ -206,7 +206,9 @@ fn no_power_cut_loses_a_replica_that_is_being_set_aside() {
         let (mut simulator, disk, rig) = running(steps);
         let set_aside = async move {
             assert!(rig.logs[&1].roll_idle());
-            let aside = rig.shard.set_aside(partition(1), FOLDER, Aside::Diverged);
+            let aside = rig
+                .shard
+                .set_aside(partition(1), FOLDER, QuarantineReason::Diverged);
             aside.await.unwrap();
         };
         let is_done = simulator.run_steps(steps, set_aside).is_some();
@@ -239,7 +241,7 @@ fn no_power_cut_loses_a_replica_that_is_being_set_aside() {
 
 #[test]
 fn a_replica_that_is_set_aside_keeps_its_records_and_begins_anew() {
-    for why in [Aside::Damaged, Aside::Diverged] {
+    for why in [QuarantineReason::Damaged, QuarantineReason::Diverged] {
         let (mut simulator, disk, rig) = running(1);
         let files = simulator.disk();
         simulator.run(async {
@@ -256,15 +258,18 @@ fn a_replica_that_is_set_aside_keeps_its_records_and_begins_anew() {
                 (rig.shard).open_partition(partition(1), FOLDER, LogConfig::default(), None);
             acknowledge(&opened.await.unwrap(), vec![3; 10]).await;
             rig.shard
-                .dispose_of_damaged(|_| DamagedCopy::Wait)
+                .dispose_of_corrupt(|_| CorruptCopyAction::Wait)
                 .await
                 .unwrap();
             assert!(files.contents(&segment).is_some());
             rig.shard
-                .dispose_of_damaged(|_| DamagedCopy::Remove)
+                .dispose_of_corrupt(|_| CorruptCopyAction::Remove)
                 .await
                 .unwrap();
-            assert_eq!(files.contents(&segment).is_some(), why == Aside::Diverged);
+            assert_eq!(
+                files.contents(&segment).is_some(),
+                why == QuarantineReason::Diverged
+            );
         });
         drop(rig);
         simulator.crash();
@@ -279,10 +284,10 @@ fn a_partition_of_a_topic_that_the_cluster_does_not_know_goes_to_quarantine() {
     let (mut simulator, disk, rig) = running(5);
     drop(rig);
     simulator.crash();
-    let found = simulator.run(recover_without_it(&disk, || Absence::TopicGone));
+    let found = simulator.run(recover_without_it(&disk, || AbsenceReason::TopicGone));
     assert_eq!(found.suspects, []);
     simulator
-        .run(found.set_aside_unplaced(&disk, &known(1)))
+        .run(found.quarantine_unassigned(&disk, &known(1)))
         .unwrap();
     simulator.crash();
     assert!(has_files_in(&simulator, "data/topic-0"));
@@ -295,10 +300,12 @@ fn a_partition_of_a_topic_that_the_cluster_does_not_know_goes_to_quarantine() {
 fn a_damaged_copy_that_is_kept_waits_for_an_operator() {
     let (mut simulator, _, rig) = running(1);
     simulator.run(async {
-        let set_aside = rig.shard.set_aside(partition(1), FOLDER, Aside::Damaged);
+        let set_aside = rig
+            .shard
+            .set_aside(partition(1), FOLDER, QuarantineReason::Damaged);
         set_aside.await.unwrap();
-        for decision in [DamagedCopy::Keep, DamagedCopy::Remove] {
-            let disposed = rig.shard.dispose_of_damaged(|folder| {
+        for decision in [CorruptCopyAction::Keep, CorruptCopyAction::Remove] {
+            let disposed = rig.shard.dispose_of_corrupt(|folder| {
                 assert_eq!(folder, FOLDER);
                 decision
             });

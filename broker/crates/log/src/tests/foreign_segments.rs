@@ -80,7 +80,7 @@ async fn compact(rig: &Rig) {
 /// The checkpoint knows segments 0 and 5. After a kill, only the replay knows 10 and the active
 /// one.
 #[test]
-fn a_foreign_segment_is_refused_at_every_offset_after_a_stop_and_after_a_kill() {
+fn a_foreign_segment_is_rejected_at_every_offset_after_a_stop_and_after_a_kill() {
     for (base, end) in [(0, 5), (5, 10), (10, 15), (15, 19)] {
         for stops in [true, false] {
             let mut simulator = Simulator::new(1);
@@ -130,7 +130,7 @@ fn a_segment_that_is_truncated_to_its_start_may_begin_with_another_batch() {
 }
 
 #[test]
-fn compaction_refuses_a_foreign_segment_and_what_it_writes_is_checked_too() {
+fn compaction_rejects_a_foreign_segment_and_what_it_writes_is_checked_too() {
     let mut simulator = Simulator::new(4);
     run(&mut simulator, true, async |rig, _| {
         append(rig, 6, 0).await;
@@ -145,7 +145,12 @@ fn compaction_refuses_a_foreign_segment_and_what_it_writes_is_checked_too() {
         misplace(&disk, 0);
         compact(rig).await;
         compact(rig).await;
-        assert!(rig.logs[&0].take_damage().unwrap().contains("another log"));
+        assert!(
+            rig.logs[&0]
+                .take_corruption()
+                .unwrap()
+                .contains("another log")
+        );
         assert_eq!(refused(&rig.logs[&0]).await, [0, 1, 2, 3, 4]);
     });
 }

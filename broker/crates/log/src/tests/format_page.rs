@@ -15,8 +15,8 @@ use corelog_types::TopicPartition;
 
 use crate::checkpoint::format as checkpoint;
 use crate::checkpoint::format::Checkpoint;
-use crate::journal::begun_blocks;
 use crate::journal::format::{self, Entries, EntryHeader, EntryKind, GroupHeader};
+use crate::journal::partial_blocks;
 use crate::partition::{Gaps, ListedSegment, Manifest, folder};
 use crate::producers::{
     PRODUCER_BYTES, REMEMBERED_RUNS, RUN_BYTES, example_producers,
@@ -25,7 +25,7 @@ use crate::producers::{
 use crate::segments::FirstCrc;
 use crate::segments::checksums::{self, Checksums};
 use crate::segments::{
-    LARGEST_SEGMENT, OFFSET_ENTRY_BYTES, SegmentIndex, TIME_ENTRY_BYTES, log_file_name,
+    MAX_SEGMENT_BYTES, OFFSET_ENTRY_BYTES, SegmentIndex, TIME_ENTRY_BYTES, log_file_name,
 };
 use crate::transactions::{self, Checkpointed, example_transactions};
 use crate::{Generation, PartitionStart};
@@ -42,7 +42,7 @@ fn constants() -> Vec<(String, String)> {
     );
     add("block: bytes", BLOCK.to_string());
     add("segment: name of offset 42", log_file_name(Offset::new(42)));
-    add("segment: largest, bytes", LARGEST_SEGMENT.to_string());
+    add("segment: largest, bytes", MAX_SEGMENT_BYTES.to_string());
     add("batch: header bytes", BATCH_HEADER_BYTES.to_string());
     add("batch: magic", BATCH_MAGIC.to_string());
     add("batch: CRC covers from byte", CRC_COVERS_FROM.to_string());
@@ -128,7 +128,7 @@ fn constants() -> Vec<(String, String)> {
     );
     add(
         "checkpoint: longest reason, bytes",
-        checkpoint::LARGEST_REASON.to_string(),
+        checkpoint::MAX_REASON_BYTES.to_string(),
     );
     add("checkpoint: producer bytes", PRODUCER_BYTES.to_string());
     add(
@@ -139,7 +139,7 @@ fn constants() -> Vec<(String, String)> {
         "checkpoint: most runs of a producer",
         REMEMBERED_RUNS.to_string(),
     );
-    add("saved blocks: magic", text(&begun_blocks::MAGIC));
+    add("saved blocks: magic", text(&partial_blocks::MAGIC));
     constants
 }
 
@@ -333,10 +333,10 @@ fn assert_group(fixture: &str, has_gaps: bool) {
 
 #[test]
 fn saved_blocks_are_what_they_were() {
-    let blocks = begun_blocks::BegunBlocks::from([(id(2), b"old bytes".to_vec())]);
-    let bytes = begun_blocks::encode(GENERATION, &blocks);
+    let blocks = partial_blocks::PartialBlocks::from([(id(2), b"old bytes".to_vec())]);
+    let bytes = partial_blocks::encode(GENERATION, &blocks);
     let committed = assert_fixture("start.blocks", &bytes);
-    assert_eq!(begun_blocks::read(&committed), Some((GENERATION, blocks)));
+    assert_eq!(partial_blocks::read(&committed), Some((GENERATION, blocks)));
 }
 
 #[test]

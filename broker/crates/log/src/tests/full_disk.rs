@@ -75,7 +75,7 @@ fn run_seed(seed: u64, stop: Stop) -> Result<(), Fault> {
 fn a_segment_that_was_never_begun_does_not_come_between_the_others() {
     for seed in 0..20 {
         let mut simulator = Simulator::new(seed);
-        let (platter, disk) = (simulator.disk(), storage(&simulator));
+        let (sim_disk, disk) = (simulator.disk(), storage(&simulator));
         let configs = [LogConfig {
             segment_bytes: 100_000,
             ..LogConfig::default()
@@ -91,7 +91,7 @@ fn a_segment_that_was_never_begun_does_not_come_between_the_others() {
                 (9_000, true),
             ] {
                 if !has_room {
-                    platter.set_fault_hook(|operation, _| {
+                    sim_disk.set_fault_hook(|operation, _| {
                         (operation == Operation::Allocate).then_some(NoSpace)
                     });
                 }
@@ -102,7 +102,7 @@ fn a_segment_that_was_never_begun_does_not_come_between_the_others() {
                 if has_room {
                     model.send(values);
                 }
-                platter.clear_faults();
+                sim_disk.clear_faults();
             }
             synced(log).await;
             model.acknowledged = model.sent.len();
@@ -122,7 +122,7 @@ fn a_segment_that_was_never_begun_does_not_come_between_the_others() {
 /// Scenario: another process fills the disk. The operator deletes records or a topic and expects
 /// produces to succeed again, with or without a restart.
 #[test]
-fn whoever_deletes_on_a_full_disk_gets_room() {
+fn whoever_deletes_on_a_full_disk_gets_space() {
     for seed in seeds(SEEDS) {
         delete_on_a_full_disk(seed).unwrap_or_else(|problem| panic!("seed {seed}: {problem}"));
     }
@@ -130,7 +130,7 @@ fn whoever_deletes_on_a_full_disk_gets_room() {
 
 #[test]
 fn a_log_that_holds_nothing_back_is_caught() {
-    plant(Some(Canary::NothingHeldBack));
+    plant(Some(Canary::NoDiskReserve));
     let caught = (0..SEEDS).find(|seed| delete_on_a_full_disk(*seed).is_err());
     plant(None);
     let seed = caught.expect("some seed catches it");
@@ -140,7 +140,7 @@ fn a_log_that_holds_nothing_back_is_caught() {
 fn delete_on_a_full_disk(seed: u64) -> Result<(), String> {
     let mut random = StdRng::seed_from_u64(seed);
     let mut simulator = Simulator::new(seed);
-    let (platter, disk) = (simulator.disk(), storage(&simulator));
+    let (sim_disk, disk) = (simulator.disk(), storage(&simulator));
     let configs = vec![
         LogConfig {
             segment_bytes: random.random_range(100_000..4_000_000),
@@ -153,11 +153,11 @@ fn delete_on_a_full_disk(seed: u64) -> Result<(), String> {
     let is_restarted = random.random_range(0..3) > 0;
     simulator.run(async {
         let rig = start(disk.clone(), small_options(), &configs).await;
-        platter.leave_room(Some(room));
+        sim_disk.leave_room(Some(room));
         for (log, model) in rig.logs.values().zip(&mut models) {
             while append(log, model, &mut random).await {}
         }
-        platter.leave_room(Some(0));
+        sim_disk.leave_room(Some(0));
         // What waited for an fsync is durable a moment later.
         sleep(Duration::from_secs(random.random_range(1..4))).await;
         for model in &mut models {
@@ -175,7 +175,7 @@ fn delete_on_a_full_disk(seed: u64) -> Result<(), String> {
         0 => simulator.crash(),
         _ => simulator.kill(),
     }
-    platter.leave_room(Some(0));
+    sim_disk.leave_room(Some(0));
     simulator.run(async {
         // It starts, and serves what there is.
         let pool = BufferPool::new(MEMORY);
@@ -249,17 +249,17 @@ async fn start_shard(disk: Storage, journal: JournalOptions) -> Result<ShardLog,
 fn a_journal_works_with_the_files_that_fit() {
     for (megabytes, expected) in [(8, Ok(4)), (3, Ok(3)), (2, Ok(2)), (1, Err(()))] {
         let mut simulator = Simulator::new(megabytes);
-        let (platter, disk) = (simulator.disk(), storage(&simulator));
-        platter.set_capacity(Some((megabytes << 20) + (600 << 10)));
+        let (sim_disk, disk) = (simulator.disk(), storage(&simulator));
+        sim_disk.set_capacity(Some((megabytes << 20) + (600 << 10)));
         simulator.run(async {
             let journal = JournalOptions {
                 files: 4,
                 ..small_options().journal
             };
             let started = start_shard(disk, journal).await;
-            platter.leave_room(Some(0));
+            sim_disk.leave_room(Some(0));
             sleep(Duration::from_secs(5)).await;
-            let files = platter.files();
+            let files = sim_disk.files();
             let files = files.iter().filter(|(path, len)| {
                 path.extension().is_some_and(|it| it == "journal") && *len == 1 << 20
             });

@@ -32,7 +32,7 @@ fn whoever_a_checkpoint_leaves_out_is_suspect_or_has_everything() {
 #[test]
 fn a_start_that_believes_every_checkpoint_is_caught() {
     let shows = |seed: &u64| matches!(run_seed(*seed), Err(Fault::Lost(_)));
-    plant(Some(Canary::LeftOutForgotten));
+    plant(Some(Canary::OmittedIgnored));
     let caught = (0..SEEDS).find(shows);
     plant(None);
     let seed = caught.expect("a seed that catches it");
@@ -46,30 +46,30 @@ fn run_seed(seed: u64) -> Result<usize, Fault> {
     let plan = plan(&mut random, Stop::PowerCut);
     let mut simulator = Simulator::new(seed);
     let disk = storage(&simulator);
-    let platter = simulator.disk();
+    let sim_disk = simulator.disk();
     let models = new_models(&plan);
     for round in 0..plan.rounds {
         let context = format!("seed {seed}, round {round}");
         let load = simulator.run(async {
             let rig = start_checked(&disk, &plan, &models, &context).await?;
-            Ok(Load::start(rig, &plan, &models, &platter, random.random()).await)
+            Ok(Load::start(rig, &plan, &models, &sim_disk, random.random()).await)
         })?;
         let life = Duration::from_millis(random.random_range(1..200));
         simulator.run_until(life, pending::<()>());
         simulator.run(load.close(&models));
         simulator.kill();
     }
-    let bytes = platter.contents(Path::new(CHECKPOINT)).unwrap();
+    let bytes = sim_disk.contents(Path::new(CHECKPOINT)).unwrap();
     let mut checkpoint = Checkpoint::decode(&bytes).unwrap();
     let keeps_some = random.random();
     checkpoint
         .partitions
         .retain(|_, _| keeps_some && random.random());
-    platter
+    sim_disk
         .put(Path::new(CHECKPOINT), &checkpoint.encode())
         .unwrap();
 
-    let before = data_files(&platter);
+    let before = data_files(&sim_disk);
     simulator.run(async {
         let rig = start_any(disk.clone(), plan.options.clone(), &plan.configs).await;
         let context = format!("seed {seed}, left out");
@@ -80,17 +80,17 @@ fn run_seed(seed: u64) -> Result<usize, Fault> {
                 let files = files.iter().filter(|(path, _)| path.starts_with(&folder));
                 files.cloned().collect()
             };
-            let is_same = of_folder(&before) == of_folder(&data_files(&platter));
+            let is_same = of_folder(&before) == of_folder(&data_files(&sim_disk));
             assert!(is_same, "{context}: {folder} was changed");
         }
         Ok(rig.suspects.len())
     })
 }
 
-fn data_files(platter: &SimulatedDisk) -> Vec<(PathBuf, Vec<u8>)> {
-    let files = platter.files().into_iter();
+fn data_files(sim_disk: &SimulatedDisk) -> Vec<(PathBuf, Vec<u8>)> {
+    let files = sim_disk.files().into_iter();
     files
         .filter(|(path, _)| path.starts_with("data"))
-        .map(|(path, _)| (path.clone(), platter.contents(&path).unwrap()))
+        .map(|(path, _)| (path.clone(), sim_disk.contents(&path).unwrap()))
         .collect()
 }

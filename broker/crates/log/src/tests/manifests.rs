@@ -138,7 +138,7 @@ fn a_closed_segment_that_was_shortened_is_found_also_where_a_batch_ends() {
 /// Scenario: the start restored the last segment from its saved block, and took it for the whole
 /// log.
 #[test]
-fn a_lost_folder_is_found_although_its_last_segment_can_be_restored() {
+fn a_lost_directory_is_found_although_its_last_segment_can_be_restored() {
     for has_manifest in [true, false] {
         let mut simulator = stopped();
         if !has_manifest {
@@ -210,7 +210,7 @@ fn after_a_reset_the_segments_are_served_as_they_are() {
 }
 
 #[test]
-fn a_flipped_bit_in_the_topic_id_of_a_folder_is_damage() {
+fn a_flipped_bit_in_the_topic_id_of_a_directory_is_damage() {
     let mut simulator = stopped();
     let path = Path::new(FOLDER).join("partition.metadata");
     simulator.disk().flip_bit(&path, 25, 0).unwrap();
@@ -295,7 +295,7 @@ fn a_broker_with_replicas_starts_without_its_checkpoint_and_suspects_its_partiti
 }
 
 #[test]
-fn a_journal_folder_that_went_back_as_a_whole_is_noticed() {
+fn a_journal_directory_that_went_back_as_a_whole_is_noticed() {
     let mut simulator = stopped();
     let disk = simulator.disk();
     let files = disk.files().into_iter().map(|(path, _)| path);
@@ -311,7 +311,7 @@ fn a_journal_folder_that_went_back_as_a_whole_is_noticed() {
 }
 
 #[test]
-fn a_folder_that_has_lost_its_journal_and_its_data_does_not_pass_for_a_new_one() {
+fn a_directory_that_has_lost_its_journal_and_its_data_does_not_pass_for_a_new_one() {
     let mut simulator = stopped();
     assert_eq!(recover_in_cluster(&mut simulator).suspects, []);
     for folder in ["journal", "data"] {

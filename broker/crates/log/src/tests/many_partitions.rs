@@ -88,13 +88,13 @@ fn a_start_that_is_cut_short_again_and_again_loses_nothing() {
 fn partitions_share_the_syncs_of_their_creation_and_of_a_start() {
     let mut simulator = Simulator::new(1);
     let disk = storage(&simulator);
-    let platter = simulator.disk();
+    let sim_disk = simulator.disk();
     simulator.run(async {
         let (shard, new) = start_empty(&disk).await;
-        let before = platter.counters().syncs;
+        let before = sim_disk.counters().syncs;
         let created = shard.create_partitions(new).await;
         assert_eq!(created.len(), PARTITIONS);
-        let syncs = platter.counters().syncs - before;
+        let syncs = sim_disk.counters().syncs - before;
         assert!(syncs < 10, "{syncs} syncs of files");
         for log in created.into_values() {
             let log = log.unwrap();
@@ -107,16 +107,16 @@ fn partitions_share_the_syncs_of_their_creation_and_of_a_start() {
     });
     simulator.crash();
     simulator.run(async {
-        let before = syncs(&platter);
+        let before = syncs(&sim_disk);
         start_all(&disk).await;
-        let syncs = syncs(&platter) - before;
+        let syncs = syncs(&sim_disk) - before;
         assert!(syncs < PARTITIONS as u64, "{syncs} syncs");
     });
 }
 
 /// The directory may be a crash leftover or another broker's; only opening it can tell.
 #[test]
-fn a_folder_that_is_there_already_is_left_alone() {
+fn a_directory_that_is_there_already_is_left_alone() {
     let mut simulator = Simulator::new(1);
     let disk = storage(&simulator);
     simulator.run(async {
@@ -134,10 +134,10 @@ fn a_folder_that_is_there_already_is_left_alone() {
 fn a_sync_that_fails_leaves_no_partition_to_be_opened() {
     let mut simulator = Simulator::new(1);
     let disk = storage(&simulator);
-    let platter = simulator.disk();
+    let sim_disk = simulator.disk();
     simulator.run(async {
         let (shard, new) = start_empty(&disk).await;
-        platter.fail_nth(Operation::SyncTogether, 1, Fault::Device);
+        sim_disk.fail_nth(Operation::SyncTogether, 1, Fault::Device);
         let created = shard.create_partitions(new).await;
         assert_eq!(created.len(), PARTITIONS);
         for log in created.into_values() {

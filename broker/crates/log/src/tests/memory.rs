@@ -9,9 +9,9 @@ use corelog_runtime::sim::{Fault, Operation};
 use corelog_runtime::{AppendBuffer, BLOCK, BufferPool, Charge, Simulator, spawn, timeout};
 use futures_util::future::join_all;
 
-use crate::resources::Note;
+use crate::resources::ControlEntry;
 use crate::testing::rig::{EPOCH, batch, small_options, start_with_pool, storage, synced};
-use crate::{AppendError, LogConfig, LogOptions, PartitionLog, Portion, Room};
+use crate::{AppendError, LogConfig, LogOptions, MemoryWait, PartitionLog, ReadLimits};
 
 const MEMORY: usize = 4 << 20;
 const VALUE_BYTES: usize = 60 << 10;
@@ -256,8 +256,8 @@ fn readers_wait_for_each_other_at_their_bound_and_for_nobody_else() {
         // Whoever does not want to wait gets nothing, and appends continue.
         let log = &rig.logs[&7];
         let end = Offset::new(1);
-        let portion = Portion {
-            room: Room::IfFree,
+        let portion = ReadLimits {
+            room: MemoryWait::IfFree,
             min_bytes: 0,
             max_bytes: 1 << 20,
             may_exceed: true,
@@ -371,7 +371,7 @@ fn more_partitions_than_the_memory_has_blocks_take_records_also_after_a_restart(
 }
 
 #[test]
-fn the_largest_batches_are_appended_read_and_searched_side_by_side_and_larger_ones_refused() {
+fn the_largest_batches_are_appended_read_and_searched_side_by_side_and_larger_ones_rejected() {
     let mut simulator = Simulator::new(10);
     let disk = storage(&simulator);
     simulator.run(async {
@@ -397,7 +397,7 @@ fn the_largest_batches_are_appended_read_and_searched_side_by_side_and_larger_on
 
 /// Under memory pressure every partition puts its partial block into the journal at the same time.
 #[test]
-fn more_begun_blocks_than_a_journal_file_holds_are_recorded_in_several_groups() {
+fn more_partial_blocks_than_a_journal_file_holds_are_recorded_in_several_groups() {
     let mut simulator = Simulator::new(11);
     let disk = storage(&simulator);
     simulator.run(async {
@@ -409,7 +409,7 @@ fn more_begun_blocks_than_a_journal_file_holds_are_recorded_in_several_groups() 
         );
         block.pad_to(BLOCK - 1);
         let recorded = (0..300).map(|_| {
-            commits.record_block(Note::Block {
+            commits.record_block(ControlEntry::Block {
                 log: rig.logs[&0].id(),
                 segment_base: Offset::ZERO,
                 position: 0,

@@ -4,11 +4,11 @@
 
 mod adoption;
 mod appends_and_reads;
+mod backpressure;
 mod closing;
 mod closing_on_full_disks;
 mod compaction;
 mod copies;
-mod crowded;
 mod damaged_journals;
 mod damaged_reads;
 mod departures;

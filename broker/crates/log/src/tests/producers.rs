@@ -68,7 +68,7 @@ type Remembered = BTreeMap<i64, (i16, Vec<(i32, i64, i64)>)>;
 struct History {
     batches: Vec<Taken>,
     /// The log was truncated, or may have been: of some producers it may remember fewer batches.
-    was_cut: bool,
+    was_truncated: bool,
 }
 
 impl History {
@@ -128,7 +128,7 @@ impl History {
             producers.collect()
         });
         let expected = self.remembered();
-        let agrees = match self.was_cut {
+        let agrees = match self.was_truncated {
             false => found == expected,
             true => expected
                 .iter()
@@ -269,7 +269,7 @@ async fn append(log: &PartitionLog, history: &RefCell<History>, random: &mut Std
 async fn cut(log: &PartitionLog, history: &RefCell<History>, random: &mut StdRng) {
     let (start, end) = (log.log_start_offset().get(), log.log_end_offset().get());
     let to = random.random_range(start..=end);
-    history.borrow_mut().was_cut = true;
+    history.borrow_mut().was_truncated = true;
     log.truncate(Offset::new(to)).await.unwrap();
     let checked = history.borrow_mut().check(log, "after a cut");
     checked.unwrap();

@@ -5,7 +5,7 @@ use corelog_protocol::{Durability, Offset};
 use corelog_runtime::{BufferPool, Simulator, sleep};
 
 use crate::testing::rig::{EPOCH, batch, small_options, start, start_with_pool, storage, synced};
-use crate::{LogConfig, PartitionLog, Portion, ReadError, Room};
+use crate::{LogConfig, MemoryWait, PartitionLog, ReadError, ReadLimits};
 
 /// One record a batch, so that offsets count batches.
 const VALUE_BYTES: usize = 3000;
@@ -167,8 +167,8 @@ fn a_read_of_the_disk_goes_on_until_it_has_what_is_asked_for() {
         let log = &rig.logs[&0];
         append(log, 400).await;
         sleep(std::time::Duration::from_secs(1)).await;
-        let portion = Portion {
-            room: Room::Awaited,
+        let portion = ReadLimits {
+            room: MemoryWait::Awaited,
             min_bytes: 300 << 10,
             max_bytes: 400 << 10,
             may_exceed: true,

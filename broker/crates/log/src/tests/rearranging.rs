@@ -11,7 +11,7 @@ use corelog_runtime::sim::{Fault, Operation};
 use corelog_runtime::{BLOCK, BufferPool, OpenMode, Simulator, Storage, sleep, spawn};
 use futures_util::future::join;
 
-use crate::partition::Reach;
+use crate::partition::WriteOutMode;
 use crate::testing::rig::{EPOCH, Rig, batch, small_options, start, storage, synced};
 use crate::{LogConfig, PartitionLog, ReadError, RearrangeError};
 
@@ -181,7 +181,7 @@ fn a_checkpoint_between_the_closing_of_a_segment_and_its_record_knows_the_last_b
         append(&log, 1).await;
         let next = log.state().successor();
         log.state_mut().roll(&next); // and no group is told
-        log.write_out(Reach::WholeBlocks).await.unwrap();
+        log.write_out(WriteOutMode::WholeBlocks).await.unwrap();
         log.release_memory(0);
         rig.shard.checkpoint_now().await.unwrap();
     });
@@ -195,7 +195,7 @@ fn a_checkpoint_between_the_closing_of_a_segment_and_its_record_knows_the_last_b
 /// The log is truncated while a reader loads the segment's index. Stale positions must not enter
 /// the new index, or later reads start inside a batch.
 #[test]
-fn an_index_that_was_read_across_a_cut_says_nothing_of_what_was_cut_off() {
+fn an_index_that_was_read_across_a_truncation_says_nothing_of_what_was_cut_off() {
     for seed in 0..30 {
         let mut simulator = Simulator::new(seed);
         let disk = storage(&simulator);
@@ -243,7 +243,7 @@ fn an_index_that_was_read_across_a_cut_says_nothing_of_what_was_cut_off() {
 /// The log is truncated to a batch that is only in the tail, while the file holds stale data from a
 /// power loss there. An index built from the file would point to nonexistent batches.
 #[test]
-fn an_index_is_not_read_from_what_a_cut_has_yet_to_overwrite() {
+fn an_index_is_not_read_from_what_a_truncation_has_yet_to_overwrite() {
     for seed in 0..30 {
         let mut simulator = Simulator::new(seed);
         let disk = storage(&simulator);
@@ -393,7 +393,7 @@ fn a_full_disk_gets_the_space_of_removed_segments_at_once() {
         rig.shard.checkpoint_now().await.unwrap();
         sleep(Duration::from_millis(100)).await;
         assert!(files(&disk).await.len() > 5, "they have a minute");
-        log.resources.disk_room.hurry();
+        log.resources.disk_space.expedite_deletions();
         sleep(Duration::from_millis(100)).await;
         let kept = format!("{:020}.log", active.get());
         assert_eq!(files(&disk).await, [kept]);
@@ -497,7 +497,7 @@ fn the_age_of_a_segment_counts_from_its_first_record_after_a_restart() {
 }
 
 #[test]
-fn a_cut_log_ends_there_and_goes_on_there() {
+fn a_truncated_log_ends_there_and_goes_on_there() {
     for to in 0..12 {
         for seed in 0..4 {
             let mut simulator = Simulator::new(seed);
@@ -527,7 +527,7 @@ fn a_cut_log_ends_there_and_goes_on_there() {
 }
 
 #[test]
-fn a_cut_below_the_log_start_is_refused() {
+fn a_truncation_below_the_log_start_is_rejected() {
     let mut simulator = Simulator::new(5);
     let disk = storage(&simulator);
     simulator.run(async {
@@ -585,8 +585,8 @@ fn a_segment_truncated_to_nothing_forgets_its_age() {
         log.resources.checkpoints.anew().await.unwrap();
         assert_eq!(log.active_segment().first_timestamp(&disk).await, Some(1));
         log.truncate(Offset::new(1)).await.unwrap();
-        assert_eq!(log.active_segment().begun_ms(), Some(1));
+        assert_eq!(log.active_segment().created_at_ms(), Some(1));
         log.truncate(Offset::ZERO).await.unwrap();
-        assert_eq!(log.active_segment().begun_ms(), None);
+        assert_eq!(log.active_segment().created_at_ms(), None);
     });
 }

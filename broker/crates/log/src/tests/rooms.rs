@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 /// From the highest to the lowest, as `lib.rs` shows them. What is not named here is below all.
-const ROOMS: [&str; 15] = [
+const LAYERS: [&str; 15] = [
     "parts",
     "inspect",
     "aside",
@@ -23,10 +23,14 @@ const ROOMS: [&str; 15] = [
 ];
 
 /// `shard_log` and `opening` are one: both say what a `ShardLog` does.
-fn height(room: &str) -> usize {
-    let room = if room == "opening" { "shard_log" } else { room };
-    let place = ROOMS.iter().position(|it| *it == room);
-    place.map_or(0, |place| ROOMS.len() - place)
+fn height(layer: &str) -> usize {
+    let layer = if layer == "opening" {
+        "shard_log"
+    } else {
+        layer
+    };
+    let place = LAYERS.iter().position(|it| *it == layer);
+    place.map_or(0, |place| LAYERS.len() - place)
 }
 
 fn files(folder: &Path, found: &mut Vec<PathBuf>) {
@@ -129,8 +133,8 @@ fn forbidden(inside: &Path, text: &str, exported: &BTreeMap<String, String>) -> 
     let mut found = Vec::new();
     for path in used_paths(text, &module) {
         let is_allowed = path.first().is_none_or(|name| {
-            let room = exported.get(name).unwrap_or(name);
-            height(room) <= height(&module[0])
+            let layer = exported.get(name).unwrap_or(name);
+            height(layer) <= height(&module[0])
         });
         if !is_allowed {
             found.push(format!("{}: {}", inside.display(), path.join("::")));
@@ -140,7 +144,7 @@ fn forbidden(inside: &Path, text: &str, exported: &BTreeMap<String, String>) -> 
 }
 
 #[test]
-fn no_file_uses_a_room_above_its_own() {
+fn no_file_uses_a_layer_above_its_own() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
     let exported = exported(&std::fs::read_to_string(root.join("lib.rs")).unwrap());
     assert_eq!(exported["recover"], "recovery");
@@ -163,7 +167,7 @@ fn no_file_uses_a_room_above_its_own() {
 }
 
 #[test]
-fn every_way_to_use_a_room_above_is_seen() {
+fn every_way_to_use_a_layer_above_is_seen() {
     let exported = BTreeMap::from([("recover".to_owned(), "recovery".to_owned())]);
     for text in [
         "use crate::{partition::{Tail, Chunk}, recovery::replay};",

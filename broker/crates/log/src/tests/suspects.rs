@@ -11,7 +11,7 @@ use corelog_types::TopicPartition;
 
 use crate::checkpoint::format::{Checkpoint, start_checkpoint_path};
 use crate::journal::format::{GROUP_HEADER_BYTES, GroupHeader};
-use crate::resources::failure_mark;
+use crate::resources::failure_marker;
 use crate::testing::rig::{
     EPOCH, Rig, batch, known, partition, small_options, start_any, storage, synced,
 };
@@ -284,7 +284,7 @@ fn written_batches_are_read_after_a_failed_flush() {
             if fails {
                 simulated.fail_nth(Operation::SyncData, 1, Fault::Device);
                 log.flush().await.unwrap_err();
-                while !failure_mark::exists(&disk).await.unwrap() {
+                while !failure_marker::exists(&disk).await.unwrap() {
                     sleep(Duration::from_millis(1)).await;
                 }
             }

@@ -19,26 +19,26 @@ use corelog_runtime::{Permit, Semaphore};
 use super::{Aborted, EXTENSION, Summary};
 
 /// The transaction index of one segment.
-pub(crate) struct AbortedList {
+pub(crate) struct TransactionIndex {
     path: PathBuf,
     /// The first entries, which only the file holds.
-    forgotten: Cell<Summary>,
+    evicted: Cell<Summary>,
     /// The remaining entries, in memory.
     held: RefCell<Vec<Aborted>>,
     /// The first entries, which the file holds.
-    filed: Cell<Summary>,
+    persisted: Cell<Summary>,
     /// The file does not match `persisted` and must be rewritten.
-    is_misfiled: Cell<bool>,
+    is_file_invalid: Cell<bool>,
     /// The index was removed from its log, and its path may have been reused.
     retired: Cell<bool>,
     loading: Semaphore,
-    /// When it was last used, on the clock of `LoadedIndexes`.
+    /// When it was last used, on the clock of `IndexCache`.
     pub(crate) used: Cell<u64>,
 }
 
 /// Entries to append to an index file.
-pub(crate) struct Unfiled {
-    pub(crate) list: Rc<AbortedList>,
+pub(crate) struct PendingIndexWrite {
+    pub(crate) list: Rc<TransactionIndex>,
     /// The file position of `bytes`. The file is truncated after them.
     pub(crate) position: u64,
     pub(crate) bytes: Vec<u8>,
@@ -46,15 +46,15 @@ pub(crate) struct Unfiled {
     pub(crate) summary: Summary,
 }
 
-impl AbortedList {
+impl TransactionIndex {
     /// The index of the segment at this path, whose file is expected to match `persisted`.
-    pub(crate) fn new(segment: &Path, filed: Summary) -> Rc<AbortedList> {
-        Rc::new(AbortedList {
+    pub(crate) fn new(segment: &Path, persisted: Summary) -> Rc<TransactionIndex> {
+        Rc::new(TransactionIndex {
             path: segment.with_extension(EXTENSION),
-            forgotten: Cell::new(filed),
+            evicted: Cell::new(persisted),
             held: RefCell::default(),
-            filed: Cell::new(filed),
-            is_misfiled: Cell::new(false),
+            persisted: Cell::new(persisted),
+            is_file_invalid: Cell::new(false),
             retired: Cell::new(false),
             loading: Semaphore::new(1),
             used: Cell::new(0),
@@ -67,7 +67,7 @@ impl AbortedList {
 
     /// The number of entries, including evicted ones.
     pub(crate) fn len(&self) -> u64 {
-        u64::from(self.forgotten.get().entries) + self.held.borrow().len() as u64
+        u64::from(self.evicted.get().entries) + self.held.borrow().len() as u64
     }
 
     pub(super) fn push(&self, aborted: Aborted) {
@@ -84,22 +84,20 @@ impl AbortedList {
 
     /// Whether any entry may overlap `from..until`.
     pub(super) fn may_overlap(&self, from: Offset, until: Offset) -> bool {
-        let (forgotten, held) = (self.forgotten.get(), self.held.borrow());
-        let since = match (forgotten.entries, held.first()) {
+        let (evicted, held) = (self.evicted.get(), self.held.borrow());
+        let since = match (evicted.entries, held.first()) {
             (0, None) => return false,
             (0, Some(first)) => first.first_offset.min(first.last_stable_offset),
-            _ => forgotten.since,
+            _ => evicted.since,
         };
-        let last = held
-            .last()
-            .map_or(forgotten.last_offset, |it| it.last_offset);
+        let last = held.last().map_or(evicted.last_offset, |it| it.last_offset);
         since < until && last >= from
     }
 
     /// The summary of the evicted entries, if any has its marker at or after `from`.
-    pub(crate) fn forgotten_from(&self, from: Offset) -> Option<Summary> {
-        let forgotten = self.forgotten.get();
-        (forgotten.entries > 0 && forgotten.last_offset >= from).then_some(forgotten)
+    pub(crate) fn evicted_from(&self, from: Offset) -> Option<Summary> {
+        let evicted = self.evicted.get();
+        (evicted.entries > 0 && evicted.last_offset >= from).then_some(evicted)
     }
 
     /// Collects the in-memory entries that overlap `from..until`.
@@ -125,14 +123,14 @@ impl AbortedList {
     pub(crate) fn loaded(&self, mut entries: Vec<Aborted>) {
         entries.append(&mut self.held.borrow_mut());
         self.held.replace(entries);
-        self.forgotten.take();
+        self.evicted.take();
     }
 
     /// Restores the evicted entries from a scan of the batches, and marks the file as invalid.
     pub(crate) fn rebuilt(&self, entries: Vec<Aborted>) {
         self.loaded(entries);
-        self.filed.take();
-        self.is_misfiled.set(true);
+        self.persisted.take();
+        self.is_file_invalid.set(true);
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {
@@ -142,22 +140,22 @@ impl AbortedList {
     /// Evicts the persisted entries.
     pub(crate) fn forget(&self) {
         if self.loading.available() > 0 {
-            let unfiled = self.held.borrow()[self.held_and_filed()..].to_vec();
-            self.held.replace(unfiled);
-            self.forgotten.set(self.filed.get());
+            let unpersisted = self.held.borrow()[self.cached_and_persisted()..].to_vec();
+            self.held.replace(unpersisted);
+            self.evicted.set(self.persisted.get());
         }
     }
 
-    fn held_and_filed(&self) -> usize {
-        (self.filed.get().entries - self.forgotten.get().entries) as usize
+    fn cached_and_persisted(&self) -> usize {
+        (self.persisted.get().entries - self.evicted.get().entries) as usize
     }
 
     /// Calls `look` for each unpersisted entry with a marker below `end`. Returns the summary
     /// including them.
-    fn each_unfiled(&self, end: Offset, mut look: impl FnMut(&Aborted)) -> Summary {
-        let (mut summary, held) = (self.filed.get(), self.held.borrow());
-        let unfiled = held[self.held_and_filed()..].iter();
-        for aborted in unfiled.take_while(|it| it.last_offset < end) {
+    fn each_unpersisted(&self, end: Offset, mut look: impl FnMut(&Aborted)) -> Summary {
+        let (mut summary, held) = (self.persisted.get(), self.held.borrow());
+        let unpersisted = held[self.cached_and_persisted()..].iter();
+        for aborted in unpersisted.take_while(|it| it.last_offset < end) {
             summary.push(aborted);
             look(aborted);
         }
@@ -166,24 +164,24 @@ impl AbortedList {
 
     /// The summary of the entries with markers below `end`. The file holds no later ones.
     pub(super) fn summary_before(&self, end: Offset) -> Summary {
-        self.each_unfiled(end, |_| {})
+        self.each_unpersisted(end, |_| {})
     }
 
     /// The write that persists the entries with markers below `end`, if one is needed.
-    pub(crate) fn unfiled(self: &Rc<Self>, end: Offset) -> Option<Unfiled> {
+    pub(crate) fn unpersisted(self: &Rc<Self>, end: Offset) -> Option<PendingIndexWrite> {
         let mut bytes = Vec::new();
-        let summary = self.each_unfiled(end, |aborted| bytes.extend(aborted.encode()));
-        (!bytes.is_empty() || self.is_misfiled.get()).then(|| Unfiled {
+        let summary = self.each_unpersisted(end, |aborted| bytes.extend(aborted.encode()));
+        (!bytes.is_empty() || self.is_file_invalid.get()).then(|| PendingIndexWrite {
             list: Rc::clone(self),
-            position: self.filed.get().bytes(),
+            position: self.persisted.get().bytes(),
             bytes,
             summary,
         })
     }
 
     /// Records that the file durably matches `summary`.
-    pub(crate) fn is_filed(&self, summary: Summary) {
-        self.filed.set(summary);
-        self.is_misfiled.set(false);
+    pub(crate) fn mark_persisted(&self, summary: Summary) {
+        self.persisted.set(summary);
+        self.is_file_invalid.set(false);
     }
 }

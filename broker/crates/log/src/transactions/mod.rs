@@ -26,7 +26,7 @@ use super::canary::{Canary, is_planted};
 pub(crate) use aborted::ENTRY_BYTES;
 pub use aborted::{Aborted, EXTENSION, Summary};
 pub use checkpointed::Checkpointed;
-pub(crate) use list::{AbortedList, Unfiled};
+pub(crate) use list::{PendingIndexWrite, TransactionIndex};
 pub use open::Scan;
 pub(crate) use open::{Ended, OpenTransactions, ending};
 #[cfg(test)]
@@ -40,14 +40,14 @@ pub(crate) struct Transactions {
     /// The offsets of unsynced markers in order, each with the last stable offset before it.
     unflushed: VecDeque<(Offset, Offset)>,
     /// The transaction indexes, by segment base offset.
-    lists: BTreeMap<Offset, Rc<AbortedList>>,
+    lists: BTreeMap<Offset, Rc<TransactionIndex>>,
     /// Incremented when index entries are dropped, which invalidates concurrent reads.
-    losses: u64,
+    invalidations: u64,
 }
 
 impl Transactions {
     /// `lists` holds the indexes of the existing segments.
-    pub(crate) fn new(end: Offset, lists: BTreeMap<Offset, Rc<AbortedList>>) -> Transactions {
+    pub(crate) fn new(end: Offset, lists: BTreeMap<Offset, Rc<TransactionIndex>>) -> Transactions {
         Transactions {
             end,
             lists,
@@ -76,7 +76,7 @@ impl Transactions {
         self.unflushed
             .push_back((ended.marker_offset, ended.stable_before));
         if let Some(aborted) = ended.aborted {
-            let new = || AbortedList::new(segment, Summary::default());
+            let new = || TransactionIndex::new(segment, Summary::default());
             self.lists.entry(base).or_insert_with(new).push(aborted);
         }
     }
@@ -98,12 +98,12 @@ impl Transactions {
     }
 
     /// The transaction indexes, by segment base offset.
-    pub(crate) fn lists(&self) -> &BTreeMap<Offset, Rc<AbortedList>> {
+    pub(crate) fn lists(&self) -> &BTreeMap<Offset, Rc<TransactionIndex>> {
         &self.lists
     }
 
     /// The indexes that may have entries overlapping `from..until`, in order.
-    pub(crate) fn lists_for(&self, from: Offset, until: Offset) -> Vec<Rc<AbortedList>> {
+    pub(crate) fn txn_indexes_for(&self, from: Offset, until: Offset) -> Vec<Rc<TransactionIndex>> {
         let holding = self.lists.range(..=from).next_back();
         let behind = self.lists.range(holding.map_or(from, |(base, _)| *base)..);
         let lists = behind.map(|(_, list)| list);
@@ -112,37 +112,43 @@ impl Transactions {
     }
 
     /// Whether another entry would make the index of the segment at `base` exceed `most_bytes`.
-    pub(crate) fn list_is_full(&self, base: Offset, most_bytes: u64) -> bool {
+    pub(crate) fn txn_index_is_full(&self, base: Offset, most_bytes: u64) -> bool {
         let list = self.lists.get(&base);
         list.is_some_and(|list| (list.len() + 1) * ENTRY_BYTES as u64 > most_bytes)
     }
 
     /// How often index entries were dropped.
-    pub(crate) fn losses(&self) -> u64 {
-        self.losses
+    pub(crate) fn invalidations(&self) -> u64 {
+        self.invalidations
     }
 
     /// Drops the index of the segment at `base`. Returns whether it had one.
-    pub(crate) fn drop_list(&mut self, base: Offset) -> bool {
+    pub(crate) fn drop_txn_index(&mut self, base: Offset) -> bool {
         let Some(list) = self.lists.remove(&base) else {
             return false;
         };
         list.retire();
-        self.losses += 1;
+        self.invalidations += 1;
         true
     }
 
     /// Truncates to `end`, within the segment with this base offset and path. The log must be
     /// fsynced. `kept` holds the remaining entries of that segment's index, whose file was removed.
-    pub(crate) fn cut_back(&mut self, end: Offset, base: Offset, segment: &Path, kept: &[Aborted]) {
+    pub(crate) fn truncate_to(
+        &mut self,
+        end: Offset,
+        base: Offset,
+        segment: &Path,
+        kept: &[Aborted],
+    ) {
         self.end = self.end.min(end);
         self.unflushed.clear();
-        self.losses += 1;
+        self.invalidations += 1;
         for list in self.lists.split_off(&base).values() {
             list.retire();
         }
         if !kept.is_empty() {
-            let list = AbortedList::new(segment, Summary::default());
+            let list = TransactionIndex::new(segment, Summary::default());
             kept.iter().for_each(|aborted| list.push(*aborted));
             self.lists.insert(base, list);
         }
@@ -156,7 +162,7 @@ impl Transactions {
         let lists = self.lists.iter();
         let lists = lists.map(|(base, list)| (*base, list.summary_before(end)));
         let is_named = |summary: &Summary| {
-            summary.entries > 0 && !is_planted(Canary::AbortedListLostAtCheckpoint)
+            summary.entries > 0 && !is_planted(Canary::TxnIndexLostAtCheckpoint)
         };
         Checkpointed {
             end: self.end.min(end),
@@ -165,11 +171,11 @@ impl Transactions {
     }
 
     /// The writes that persist all entries with markers below `end`.
-    pub(crate) fn unfiled(&self, end: Offset) -> Vec<Unfiled> {
-        if is_planted(Canary::AbortedListLostAtCheckpoint) {
+    pub(crate) fn unpersisted(&self, end: Offset) -> Vec<PendingIndexWrite> {
+        if is_planted(Canary::TxnIndexLostAtCheckpoint) {
             return Vec::new();
         }
         let lists = self.lists.values();
-        lists.filter_map(|list| list.unfiled(end)).collect()
+        lists.filter_map(|list| list.unpersisted(end)).collect()
     }
 }

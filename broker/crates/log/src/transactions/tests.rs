@@ -4,7 +4,7 @@ use std::path::Path;
 
 use corelog_protocol::{Offset, ProducerId};
 
-use super::{Aborted, AbortedList, Checkpointed, Summary};
+use super::{Aborted, Checkpointed, Summary, TransactionIndex};
 
 /// What a checkpoint says of a log with one list.
 pub(crate) fn example_transactions() -> Checkpointed {
@@ -48,8 +48,8 @@ fn an_entry_has_kafka_s_bytes() {
 }
 
 #[test]
-fn a_list_forgets_only_what_its_file_holds() {
-    let list = AbortedList::new(Path::new("00000000000000000000.log"), Summary::default());
+fn a_txn_index_forgets_only_what_its_file_holds() {
+    let list = TransactionIndex::new(Path::new("00000000000000000000.log"), Summary::default());
     let entries = [
         aborted(1, 0, 2, 1),
         aborted(2, 1, 3, 4),
@@ -61,16 +61,16 @@ fn a_list_forgets_only_what_its_file_holds() {
         list.collect(Offset::ZERO, Offset::new(6), &mut held);
         held
     };
-    let first = list.unfiled(Offset::new(4)).unwrap();
+    let first = list.unpersisted(Offset::new(4)).unwrap();
     list.forget();
     assert_eq!(held(), entries);
 
-    list.is_filed(first.summary);
+    list.mark_persisted(first.summary);
     list.forget();
     assert_eq!(held(), entries[2..]);
-    assert_eq!(list.forgotten_from(Offset::new(3)), Some(first.summary));
-    assert_eq!(list.forgotten_from(Offset::new(4)), None);
-    let second = list.unfiled(Offset::new(6)).unwrap();
+    assert_eq!(list.evicted_from(Offset::new(3)), Some(first.summary));
+    assert_eq!(list.evicted_from(Offset::new(4)), None);
+    let second = list.unpersisted(Offset::new(6)).unwrap();
     assert_eq!(second.position, first.bytes.len() as u64);
 
     let whole = [&first.bytes[..], &second.bytes].concat();

@@ -27,24 +27,26 @@ impl PartitionLog {
     /// be read.
     pub fn start_anew_at(&self, offset: Offset) -> LocalBoxFuture<'_, Result<(), RearrangeError>> {
         Box::pin(async move {
-            let _permit = self.rearranging.acquire(1).await;
+            let _permit = self.segments_lock.acquire(1).await;
             self.state_mut().set_appending(true);
-            let begun = self.empty_and_go_on_at(offset).await;
+            let begun = self.truncate_fully_and_start_at(offset).await;
             self.state_mut().set_appending(false);
-            self.limit_asked_flush();
+            self.clamp_requested_fsync();
             begun
         })
     }
 
-    async fn empty_and_go_on_at(&self, offset: Offset) -> Result<(), RearrangeError> {
-        let end = self.cut_back(offset.max(self.log_start_offset())).await?;
+    async fn truncate_fully_and_start_at(&self, offset: Offset) -> Result<(), RearrangeError> {
+        let end = self
+            .truncate_to(offset.max(self.log_start_offset()))
+            .await?;
         self.close_active();
         self.move_log_start(end).await?;
         if offset < end {
             self.remove_closed_segments().await?;
             self.compacted_only_below(offset).await?;
         }
-        self.go_on_at(offset, LogState::forget_all).await?;
+        self.skip_to_offset(offset, LogState::forget_all).await?;
         self.read_aheads.clear();
         if self.state().is_deleted() {
             return Err(RearrangeError::Deleted);
@@ -61,11 +63,11 @@ impl PartitionLog {
         // After a checkpoint, recovery no longer needs them.
         resources.checkpoints.anew().await?;
         let removal = &self.shard_segments.removal;
-        let _lists = self.hold_lists().await;
+        let _lists = self.lock_txn_indexes().await;
         while let Some(segment) = self.state_mut().take_segment_below_start() {
             removal.retire(segment, Duration::ZERO);
         }
-        let _at_rest = removal.at_rest().await;
+        let _paused = removal.pause_deletions().await;
         if self.state().is_deleted() {
             return Err(RearrangeError::Deleted);
         }

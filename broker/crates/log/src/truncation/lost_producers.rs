@@ -11,17 +11,20 @@ use corelog_runtime::unix_millis;
 
 use crate::ReadError;
 use crate::partition::PartitionLog;
-use crate::producers::{BeforeCut, Producer, Producers};
+use crate::producers::{Producer, Producers, RebuiltProducers};
 
 type Ids = BTreeSet<ProducerId>;
 
 impl PartitionLog {
     /// Rebuilds the state at the batch boundary `end` for producers whose in-memory state cannot be
     /// rolled back to it.
-    pub(super) async fn producers_before_cut(&self, end: Offset) -> Result<BeforeCut, ReadError> {
+    pub(super) async fn producers_after_truncation(
+        &self,
+        end: Offset,
+    ) -> Result<RebuiltProducers, ReadError> {
         let mut in_transactions = self.in_transactions_from(end).await?;
         let emptied = self.with_producers(|producers| {
-            let emptied = Ids::from_iter(producers.emptied_by_cut(end));
+            let emptied = Ids::from_iter(producers.emptied_by_truncation(end));
             let had_any =
                 |it: &&Producer| it.open_since().is_some() || it.coordinator_epoch().is_some();
             let had_any = producers.iter().filter(had_any).map(Producer::id);
@@ -41,7 +44,7 @@ impl PartitionLog {
             missing = &missing - &seen;
             here.into_producers().for_each(|it| found.insert(it));
         }
-        Ok(BeforeCut {
+        Ok(RebuiltProducers {
             found,
             in_transactions,
         })

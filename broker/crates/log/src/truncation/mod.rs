@@ -15,8 +15,8 @@ use corelog_protocol::Offset;
 use corelog_runtime::{AppendBuffer, BLOCK, now};
 use futures_util::future::LocalBoxFuture;
 
-use super::partition::{Cut, CutPlace, LogState, PartitionLog, first_dirty};
-use super::segments::{COMPANIONS, Segment};
+use super::partition::{LogState, PartitionLog, Truncated, TruncationLocation, first_dirty};
+use super::segments::{SIDECAR_EXTENSIONS, Segment};
 use super::transactions::Aborted;
 use super::{LogFailure, ReadError, RearrangeError};
 
@@ -33,11 +33,11 @@ impl PartitionLog {
     /// offset, or the truncation point could not be read.
     pub fn truncate(&self, to: Offset) -> LocalBoxFuture<'_, Result<Offset, RearrangeError>> {
         Box::pin(async move {
-            let _permit = self.rearranging.acquire(1).await;
+            let _permit = self.segments_lock.acquire(1).await;
             self.state_mut().set_appending(true);
-            let cut = self.cut_back(to).await;
+            let cut = self.truncate_to(to).await;
             self.state_mut().set_appending(false);
-            self.limit_asked_flush();
+            self.clamp_requested_fsync();
             cut
         })
     }
@@ -50,21 +50,21 @@ impl PartitionLog {
         }
     }
 
-    async fn cut_back(&self, to: Offset) -> Result<Offset, RearrangeError> {
+    async fn truncate_to(&self, to: Offset) -> Result<Offset, RearrangeError> {
         let first_segment = self.segments()[0].base_offset;
         if !(self.log_start_offset()..first_segment).contains(&to) {
-            return self.cut_segments_back(to).await;
+            return self.truncate_segments(to).await;
         }
         // `to` is in a gap before the first segment, which cannot hold lower offsets.
-        self.cut_segments_back(first_segment).await?;
+        self.truncate_segments(first_segment).await?;
         self.compacted_only_below(to).await?;
-        self.go_on_at(to, LogState::forget_behind_end).await?;
+        self.skip_to_offset(to, LogState::clear_after_end).await?;
         Ok(to)
     }
 
-    async fn cut_segments_back(&self, to: Offset) -> Result<Offset, RearrangeError> {
+    async fn truncate_segments(&self, to: Offset) -> Result<Offset, RearrangeError> {
         assert!(
-            self.rearranging.available() == 0,
+            self.segments_lock.available() == 0,
             "the segment list is locked"
         );
         let resources = &self.resources;
@@ -80,30 +80,30 @@ impl PartitionLog {
                 });
             }
             if to >= log_end {
-                state.forget_epochs_from(to);
+                state.truncate_epochs_from(to);
                 return Ok(log_end);
             }
         }
         // Drain the journal. No append is running, so nothing new arrives.
         self.flush().await?;
         let (base, end) = {
-            let cut = self.find_cut(to).await?;
+            let cut = self.find_truncation_point(to).await?;
             (cut.segment.base_offset(), cut.next_offset)
         };
-        let producers = self.producers_before_cut(end).await?;
-        let aborted = self.aborted_before_cut(base, end).await?;
+        let producers = self.producers_after_truncation(end).await?;
+        let aborted = self.aborted_after_truncation(base, end).await?;
         let buffer = AppendBuffer::unpooled(BLOCK);
         // A running checkpoint has a snapshot from before the truncation.
         let no_checkpoint = resources.checkpoints.turn().await;
         let writing = self.writing.acquire(1).await;
-        let cut = self.find_cut(to).await?;
+        let cut = self.find_truncation_point(to).await?;
         // The file may be stale until the checkpoint writes the tail, so block index loading.
-        let index_rests = match cut.place {
-            CutPlace::InMemory { .. } => Some(cut.segment.keep_from_loading().await),
-            CutPlace::InFile { .. } => None,
+        let index_load_guard = match cut.place {
+            TruncationLocation::InMemory { .. } => Some(cut.segment.block_index_load().await),
+            TruncationLocation::InFile { .. } => None,
         };
-        let lists = self.hold_lists().await;
-        self.remove_companions(&cut.segment).await?;
+        let lists = self.lock_txn_indexes().await;
+        self.remove_sidecars(&cut.segment).await?;
         self.compacted_only_below(cut.segment.base_offset()).await?;
         // The point of no return: only a restart undoes the in-memory truncation.
         let cut_off = {
@@ -111,18 +111,18 @@ impl PartitionLog {
             if state.is_deleted() {
                 return Err(RearrangeError::Deleted);
             }
-            state.cut_back(&cut, buffer, producers, &aborted)
+            state.truncate_to(&cut, buffer, producers, &aborted)
         };
         resources
             .producers
             .add_transactions(self.open_transactions());
         self.read_aheads.clear();
         drop((lists, writing, no_checkpoint));
-        self.announce_change();
+        self.notify_changed();
         resources.checkpoints.anew().await?;
-        drop(index_rests);
+        drop(index_load_guard);
         // Durably free the file names before the log reaches those offsets again.
-        let removed = self.remove_cut_off(&cut.segment, cut_off).await;
+        let removed = self.remove_truncated(&cut.segment, cut_off).await;
         if let Err(failure) = removed {
             resources.fail(failure.clone());
             return Err(failure.into());
@@ -132,7 +132,7 @@ impl PartitionLog {
     }
 
     /// The transaction index entries of the segment at `base` that survive a truncation to `end`.
-    async fn aborted_before_cut(
+    async fn aborted_after_truncation(
         &self,
         base: Offset,
         end: Offset,
@@ -146,7 +146,7 @@ impl PartitionLog {
     /// afterwards is dirty. The caller holds `segments_lock`.
     async fn compacted_only_below(&self, base: Offset) -> Result<(), LogFailure> {
         assert!(
-            self.rearranging.available() == 0,
+            self.segments_lock.available() == 0,
             "the segment list is locked"
         );
         let previous = self.compaction.first_dirty();
@@ -170,9 +170,9 @@ impl PartitionLog {
 
     /// Durably removes a segment's sidecar files before it is truncated, since they would not match
     /// the data appended afterwards.
-    async fn remove_companions(&self, segment: &Segment) -> Result<(), LogFailure> {
+    async fn remove_sidecars(&self, segment: &Segment) -> Result<(), LogFailure> {
         let storage = &self.resources.storage;
-        for extension in COMPANIONS {
+        for extension in SIDECAR_EXTENSIONS {
             let path = segment.path().with_extension(extension);
             match storage.remove_file(&path).await {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => {
@@ -210,7 +210,7 @@ impl PartitionLog {
         failure
     }
 
-    async fn remove_cut_off(
+    async fn remove_truncated(
         &self,
         last: &Segment,
         cut_off: Vec<Rc<Segment>>,
@@ -218,33 +218,33 @@ impl PartitionLog {
         let (storage, folder) = (&self.resources.storage, self.folder());
         let failed = |error| LogFailure::new("truncation", folder, &error);
         let removal = &self.shard_segments.removal;
-        let _at_rest = removal.at_rest().await;
+        let _paused = removal.pause_deletions().await;
         for segment in cut_off {
             let renamed = removal.rename(&segment, now()).await;
             renamed.map_err(failed)?;
         }
         let synced = storage.sync_dir(folder).await;
         synced.map_err(failed)?;
-        last.give_back_blocks(storage).await.map_err(failed)
+        last.release_unused_blocks(storage).await.map_err(failed)
     }
 
     /// Finds the truncation point for offset `to`.
-    async fn find_cut(&self, to: Offset) -> Result<Cut, ReadError> {
-        let in_memory = self.state().find_cut(to);
+    async fn find_truncation_point(&self, to: Offset) -> Result<Truncated, ReadError> {
+        let in_memory = self.state().find_truncation_point(to);
         if let Some(cut) = in_memory {
             return Ok(cut);
         }
-        let in_file = self.find_cut_in_file(to).await?;
+        let in_file = self.find_truncation_point_in_file(to).await?;
         // After a gap, the file may end inside the next batch's header.
-        let is_earlier = |cut: &Cut| {
+        let is_earlier = |cut: &Truncated| {
             Rc::ptr_eq(&cut.segment, &in_file.segment) && cut.position < in_file.position
         };
-        let in_memory = self.state().cut_before_tail_from(to).filter(is_earlier);
+        let in_memory = self.state().truncation_point_in_tail(to).filter(is_earlier);
         Ok(in_memory.unwrap_or(in_file))
     }
 
     /// Finds a truncation point that is not in the tail.
-    async fn find_cut_in_file(&self, to: Offset) -> Result<Cut, ReadError> {
+    async fn find_truncation_point_in_file(&self, to: Offset) -> Result<Truncated, ReadError> {
         let (segment, position, base_offset) = self.place_in_file(to).await?;
         let begun = usize::try_from(position % BLOCK as u64).expect("less than a block");
         let failed = |source| ReadError::Io {
@@ -256,10 +256,10 @@ impl PartitionLog {
             file.read_at(position - begun as u64, begun).await
         };
         let bytes = read.await.map_err(failed)?;
-        Ok(Cut {
+        Ok(Truncated {
             position,
             next_offset: base_offset.min(to),
-            place: CutPlace::InFile {
+            place: TruncationLocation::InFile {
                 begun: bytes.to_vec(),
             },
             segment,

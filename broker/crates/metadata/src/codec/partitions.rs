@@ -19,14 +19,14 @@ const LAST_KNOWN_LEADER: u16 = 1 << 6;
 const SUCCESSOR: u16 = 1 << 7;
 const RECOVERING: u16 = 1 << 8;
 /// A flag without a field.
-const HANDED_OVER: u16 = 1 << 9;
+const LEADER_TRANSFERRED: u16 = 1 << 9;
 const UNVERIFIED: u16 = 1 << 10;
 const LAST_KNOWN_ELIGIBLE: u16 = 1 << 11;
 const LOG_ENDS: u16 = 1 << 12;
 const COMPARED: u16 = 1 << 13;
 
 const FIELDS_OF_VERSION_1: u16 = LEADER | REPLICAS | IN_SYNC;
-const FIELDS_OF_VERSION_2: u16 = (HANDED_OVER << 1) - 1;
+const FIELDS_OF_VERSION_2: u16 = (LEADER_TRANSFERRED << 1) - 1;
 const FIELDS_OF_VERSION_3: u16 = (COMPARED << 1) - 1;
 
 /// The oldest version that can encode all `partitions`.
@@ -42,10 +42,10 @@ pub(super) fn version_of_partitions(partitions: &[PartitionImage]) -> u8 {
     }
     let needs_2 = |it: &PartitionImage| {
         !it.eligible.is_empty()
-            || it.is_reassigned()
+            || it.is_reassigning()
             || it.last_known_leader.or(it.successor).is_some()
             || it.recovering_since.is_some()
-            || it.is_handed_over
+            || it.is_leader_transferred
     };
     if partitions.iter().any(needs_2) { 2 } else { 1 }
 }
@@ -77,7 +77,7 @@ pub(super) fn write_partitions(partitions: &[PartitionImage], out: &mut Writer<'
         out.i32(BrokerId::to_sentinel(partition.last_known_leader));
         out.i32(BrokerId::to_sentinel(partition.successor));
         out.i32(LeaderEpoch::to_sentinel(partition.recovering_since));
-        out.u8(partition.is_handed_over.into());
+        out.u8(partition.is_leader_transferred.into());
         if version == 2 {
             continue;
         }
@@ -140,7 +140,7 @@ fn read_partition(version: u8, body: &mut Reader<'_>) -> Result<PartitionImage, 
     partition.last_known_leader = BrokerId::from_sentinel(body.i32("last known leader")?);
     partition.successor = BrokerId::from_sentinel(body.i32("successor")?);
     partition.recovering_since = LeaderEpoch::from_sentinel(body.i32("epoch of the recovery")?);
-    partition.is_handed_over = body.flag("flag for a hand-over")?;
+    partition.is_leader_transferred = body.flag("flag for a hand-over")?;
     if version == 2 {
         return Ok(partition);
     }
@@ -209,7 +209,7 @@ fn fields(change: &PartitionChange) -> u16 {
         (LAST_KNOWN_LEADER, change.last_known_leader.is_some()),
         (SUCCESSOR, change.successor.is_some()),
         (RECOVERING, change.is_recovering.is_some()),
-        (HANDED_OVER, change.is_handed_over),
+        (LEADER_TRANSFERRED, change.is_leader_transferred),
         (UNVERIFIED, change.unverified.is_some()),
         (LAST_KNOWN_ELIGIBLE, change.last_known_eligible.is_some()),
         (LOG_ENDS, change.log_ends.is_some()),
@@ -294,7 +294,7 @@ fn read_change(version: u8, body: &mut Reader<'_>) -> Result<PartitionChange, Re
         last_known_leader: broker(body, LAST_KNOWN_LEADER, "last known leader")?,
         successor: broker(body, SUCCESSOR, "successor")?,
         is_recovering: (has(RECOVERING).then(|| body.flag("flag for a recovery"))).transpose()?,
-        is_handed_over: has(HANDED_OVER),
+        is_leader_transferred: has(LEADER_TRANSFERRED),
         unverified: list(body, UNVERIFIED, "unverified replicas")?,
         last_known_eligible: list(body, LAST_KNOWN_ELIGIBLE, "last known eligible replicas")?,
         log_ends: has(LOG_ENDS).then(|| read_reports(body)).transpose()?,

@@ -8,7 +8,7 @@ use crate::{Incarnation, LogSummary};
 /// A partition and the epochs that its leader last saw. A request with stale epochs is rejected,
 /// which makes retries and late delivery safe.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct SeenPartition {
+pub struct PartitionEpochs {
     pub topic_id: TopicId,
     pub partition: PartitionIndex,
     pub leader_epoch: LeaderEpoch,
@@ -17,8 +17,8 @@ pub struct SeenPartition {
 
 /// An ISR change proposed by a partition leader.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct InSyncProposal {
-    pub seen: SeenPartition,
+pub struct IsrProposal {
+    pub seen: PartitionEpochs,
     /// Each with the broker epoch under which it caught up (KIP-903).
     pub joining: Vec<(BrokerId, i64)>,
     pub leaving: Vec<BrokerId>,
@@ -27,7 +27,7 @@ pub struct InSyncProposal {
 /// A replica's log report, sent while the partition has no leader, or by a leader that cannot open
 /// its log.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct LogOfReplica {
+pub struct ReplicaLogInfo {
     pub topic_id: TopicId,
     pub partition: PartitionIndex,
     pub leader_epoch: LeaderEpoch,

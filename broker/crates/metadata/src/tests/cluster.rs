@@ -125,7 +125,7 @@ fn a_change_of_leader_raises_both_epochs_and_any_other_only_the_partitions() {
 }
 
 #[test]
-fn changes_of_what_is_not_there_are_refused() {
+fn changes_of_what_is_not_there_are_rejected() {
     let image = empty().apply(&[created(TOPIC, "orders", 1)]).unwrap();
     let refused = image.apply(&[changed(vec![led_by(1, None)])]);
     assert!(matches!(refused, Err(ApplyError::UnknownPartition { .. })));

@@ -20,7 +20,7 @@ fn with_every_field() -> PartitionImage {
         removing: brokers(&[1]),
         recovering_since: Some(LeaderEpoch::new(1)),
         successor: Some(BrokerId::new(4)),
-        is_handed_over: true,
+        is_leader_transferred: true,
         ..plain()
     }
 }

@@ -1,6 +1,6 @@
 //! RPCs under node and network failures.
 
-use corelog_runtime::sim::Weather;
+use corelog_runtime::sim::NetworkFaults;
 use corelog_runtime::testing::seeds;
 use corelog_runtime::{now, random_u64, timeout};
 use futures_util::future::{join, join_all};
@@ -9,7 +9,7 @@ use super::super::wire::{CALLS_PER_CONNECTION, MAX_BODY_BYTES};
 use super::*;
 
 #[test]
-fn a_seat_has_one_connection_and_a_slow_call_holds_no_other_up() {
+fn an_endpoint_has_one_connection_and_a_slow_call_holds_no_other_up() {
     Pair::run(1, async |pair| {
         let began = now();
         let slow = async { pair.call(&after(SECOND / 2)).await.unwrap() };
@@ -17,7 +17,7 @@ fn a_seat_has_one_connection_and_a_slow_call_holds_no_other_up() {
             for shard in [0, 1, 0].map(ShardId::new) {
                 let answer = pair
                     .peers
-                    .call(ONE, Seat::Shard(shard), &Echo::default(), SECOND)
+                    .call(ONE, Endpoint::Shard(shard), &Echo::default(), SECOND)
                     .await;
                 assert_eq!(answer.unwrap().1, Some(shard));
                 pair.ping().await.unwrap();
@@ -43,7 +43,7 @@ fn an_idle_link_wakes_nobody() {
 }
 
 #[test]
-fn a_killed_node_refuses_and_its_next_process_is_dialled() {
+fn a_killed_node_rejects_and_its_next_process_is_dialled() {
     Pair::run(1, async |pair| {
         let kill = async {
             sleep(SECOND / 4).await;
@@ -94,13 +94,13 @@ fn calls_beyond_the_bounds_wait_or_are_not_sent() {
     Pair::run(1, async |pair| {
         let slow = after(SECOND * 2 / 3);
         let calls = (0..=CALLS_PER_CONNECTION)
-            .map(|_| pair.peers.call(ONE, Seat::Metadata, &slow, 9 * SECOND));
+            .map(|_| pair.peers.call(ONE, Endpoint::Metadata, &slow, 9 * SECOND));
         let meanwhile = async {
             sleep(SECOND / 2).await;
             pair.seen.calls.get()
         };
-        let (answers, begun) = join(join_all(calls), meanwhile).await;
-        assert_eq!(begun, CALLS_PER_CONNECTION);
+        let (answers, readable) = join(join_all(calls), meanwhile).await;
+        assert_eq!(readable, CALLS_PER_CONNECTION);
         assert!(answers.iter().all(Result::is_ok));
 
         let huge = Echo {
@@ -166,17 +166,21 @@ fn another_version_may_add_fields_and_is_told_what_is_unknown() {
         type Answer = ();
     }
     Pair::run(1, async |pair| {
-        let (peers, seat) = (&pair.peers, Seat::Metadata);
+        let (peers, endpoint) = (&pair.peers, Endpoint::Metadata);
         assert_turned_away(
-            peers.call(ONE, seat, &Later::<7>::default(), SECOND).await,
+            peers
+                .call(ONE, endpoint, &Later::<7>::default(), SECOND)
+                .await,
             "kind 7 are unknown",
         );
         assert_turned_away(
-            peers.call(ONE, seat, &Other(String::new()), SECOND).await,
+            peers
+                .call(ONE, endpoint, &Other(String::new()), SECOND)
+                .await,
             "cannot be read",
         );
         peers
-            .call(ONE, seat, &Later::<1000>::default(), SECOND)
+            .call(ONE, endpoint, &Later::<1000>::default(), SECOND)
             .await
             .unwrap();
         assert_eq!(pair.seen.connections.get(), 1);
@@ -189,12 +193,12 @@ fn another_version_may_add_fields_and_is_told_what_is_unknown() {
 fn on_a_bad_network_no_call_is_mistaken_for_another_or_carried_out_twice() {
     for seed in seeds(10) {
         Pair::run(seed, async |pair| {
-            pair.world.set_weather(Weather {
+            pair.world.set_weather(NetworkFaults {
                 delay: Duration::from_millis(5),
                 cut_percent: 40,
                 silent_percent: 40,
                 life: SECOND,
-                ..Weather::FAIR
+                ..NetworkFaults::FAIR
             });
             let (answered, unknown) = (Cell::new(0), Cell::new(0));
             let caller = async |number: u8| {
@@ -217,7 +221,7 @@ fn on_a_bad_network_no_call_is_mistaken_for_another_or_carried_out_twice() {
             let possible = answered.get()..=answered.get() + unknown.get();
             assert!(possible.contains(&pair.seen.calls.get()));
 
-            pair.world.set_weather(Weather::FAIR);
+            pair.world.set_weather(NetworkFaults::FAIR);
             // The first may find a connection that has died.
             pair.ping().await.or(pair.ping().await).unwrap();
         });

@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-mod greetings;
+mod handshakes;
 mod links;
 
 use std::cell::{Cell, RefCell};
@@ -82,8 +82,8 @@ async fn start(machine: &Machine, config: BrokerConfig) -> (Rc<Peers>, Rc<Seen>)
     let socket = SocketAddr::new(machine.address(), 9190);
     let start = async move {
         let (peers, seen) = (Peers::new(&config), Rc::<Seen>::default());
-        let (door, door::Seats { metadata, shards }) = door(2);
-        spawn(accept(Listener::bind(socket).unwrap(), door)).detach();
+        let (peer_acceptor, peer_acceptor::EndpointQueues { metadata, shards }) = peer_acceptor(2);
+        spawn(accept(Listener::bind(socket).unwrap(), peer_acceptor)).detach();
         for arrivals in shards.into_iter().chain([metadata]) {
             spawn(welcome(arrivals, Rc::clone(&peers), Rc::clone(&seen))).detach();
         }
@@ -92,14 +92,14 @@ async fn start(machine: &Machine, config: BrokerConfig) -> (Rc<Peers>, Rc<Seen>)
     machine.run(start).await.unwrap()
 }
 
-async fn welcome(mut arrivals: Arrivals, peers: Rc<Peers>, seen: Rc<Seen>) {
+async fn welcome(mut arrivals: IncomingConnections, peers: Rc<Peers>, seen: Rc<Seen>) {
     while let Some(incoming) = arrivals.next().await {
         seen.connections.update(|count| count + 1);
-        let (peers, seen, seat) = (Rc::clone(&peers), Rc::clone(&seen), incoming.seat);
+        let (peers, seen, endpoint) = (Rc::clone(&peers), Rc::clone(&seen), incoming.endpoint);
         let serving = async move {
             let whose = serve(peers, incoming, |request| {
                 seen.calls.update(|count| count + 1);
-                echo(request, seat)
+                echo(request, endpoint)
             });
             let whose = whose.await;
             seen.ended.borrow_mut().push(whose);
@@ -108,7 +108,7 @@ async fn welcome(mut arrivals: Arrivals, peers: Rc<Peers>, seen: Rc<Seen>) {
     }
 }
 
-async fn echo(request: Request, seat: Seat) -> Reply {
+async fn echo(request: Request, endpoint: Endpoint) -> Reply {
     if request.kind == Who::KIND {
         return request.answer::<Who>(async |_| ()).await;
     }
@@ -117,7 +117,7 @@ async fn echo(request: Request, seat: Seat) -> Reply {
     }
     let echo = async |echo: Echo| {
         sleep(echo.after).await;
-        (echo.bytes, seat.shard())
+        (echo.bytes, endpoint.shard())
     };
     request.answer(echo).await
 }
@@ -134,15 +134,15 @@ struct Pair {
 }
 
 impl Pair {
-    fn run(seed: u64, story: impl AsyncFnOnce(Self) + 'static) {
-        Self::run_with(seed, config(1), config(2), story);
+    fn run(seed: u64, scenario: impl AsyncFnOnce(Self) + 'static) {
+        Self::run_with(seed, config(1), config(2), scenario);
     }
 
     fn run_with(
         seed: u64,
         one: BrokerConfig,
         two: BrokerConfig,
-        story: impl AsyncFnOnce(Self) + 'static,
+        scenario: impl AsyncFnOnce(Self) + 'static,
     ) {
         World::run(seed, async |world| {
             let (called, caller) = (world.add_machine(), world.add_machine());
@@ -155,12 +155,15 @@ impl Pair {
                 seen,
                 peers: Peers::new(&two),
             };
-            caller.run(story(pair)).await.unwrap();
+            caller.run(scenario(pair)).await.unwrap();
         });
     }
 
     async fn call(&self, echo: &Echo) -> Result<(), LinkError> {
-        let answer = self.peers.call(ONE, Seat::Metadata, echo, SECOND).await?;
+        let answer = self
+            .peers
+            .call(ONE, Endpoint::Metadata, echo, SECOND)
+            .await?;
         assert_eq!(answer, (echo.bytes.clone(), None));
         Ok(())
     }
@@ -171,9 +174,9 @@ impl Pair {
 }
 
 #[track_caller]
-fn assert_turned_away<T: std::fmt::Debug>(result: Result<T, LinkError>, words: &str) {
+fn assert_turned_away<T: std::fmt::Debug>(result: Result<T, LinkError>, reason: &str) {
     match result {
-        Err(LinkError::TurnedAway(why)) => assert!(why.contains(words), "{why}"),
-        other => panic!("not turned away with `{words}`: {other:?}"),
+        Err(LinkError::Rejected(why)) => assert!(why.contains(reason), "{why}"),
+        other => panic!("not turned away with `{reason}`: {other:?}"),
     }
 }

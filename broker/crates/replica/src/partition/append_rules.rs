@@ -8,12 +8,12 @@
 
 use corelog_protocol::record::{BatchError, BatchView, RecordError, split_batches};
 use corelog_protocol::{Compression, ErrorCode, Timestamp, TimestampType};
-use corelog_types::{RecordRefusal, Refusal};
+use corelog_types::{ApiError, RecordRejection};
 
 use super::rewriting::{Codec, Rewriting};
 
 /// Maximum number of per-record errors reported for a rejected batch.
-const MOST_NAMED: usize = 100;
+const MAX_RECORD_ERRORS: usize = 100;
 
 /// The rules of one topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,7 +50,7 @@ pub(crate) struct CheckedBatches {
 
 /// The source of an append, which determines how it is validated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Writer {
+pub(crate) enum AppendOrigin {
     Client,
     /// The group coordinator. Its transactional batches carry no sequence numbers.
     Coordinator,
@@ -60,17 +60,17 @@ impl AppendRules {
     /// Validates every batch of `payload`. One invalid batch rejects the whole produce.
     pub(crate) fn check(
         &self,
-        writer: Writer,
+        writer: AppendOrigin,
         payload: &[u8],
         now: Timestamp,
-    ) -> Result<CheckedBatches, Refusal> {
-        refuse_old_formats(payload)?;
+    ) -> Result<CheckedBatches, ApiError> {
+        reject_old_formats(payload)?;
         let mut records = 0;
         let mut has_sequences = false;
         let mut has_transactional = false;
         let mut rewriting = Rewriting::None;
         for batch in split_batches(payload) {
-            let batch = batch.map_err(refuse_batch)?;
+            let batch = batch.map_err(reject_batch)?;
             self.check_batch(writer, &batch, now)?;
             rewriting = rewriting.max(self.rewriting(&batch));
             records += u64::from(batch.record_count());
@@ -78,7 +78,7 @@ impl AppendRules {
             has_transactional |= batch.is_transactional();
         }
         if records == 0 {
-            return Err(Refusal::new(
+            return Err(ApiError::new(
                 ErrorCode::InvalidRecord,
                 "the produce holds no record batch",
             ));
@@ -93,11 +93,11 @@ impl AppendRules {
     }
 
     /// Rejects a batch larger than `max.message.bytes`.
-    pub(super) fn check_size(&self, bytes: usize) -> Result<(), Refusal> {
+    pub(super) fn check_size(&self, bytes: usize) -> Result<(), ApiError> {
         if bytes <= self.max_batch_bytes {
             return Ok(());
         }
-        Err(Refusal::new(
+        Err(ApiError::new(
             ErrorCode::MessageTooLarge,
             format!(
                 "a batch of {bytes} bytes is larger than max.message.bytes={}",
@@ -108,16 +108,17 @@ impl AppendRules {
 
     fn check_batch(
         &self,
-        writer: Writer,
+        writer: AppendOrigin,
         batch: &BatchView<'_>,
         now: Timestamp,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ApiError> {
         // Check the size first: the CRC of an oversized batch is expensive.
         self.check_size(batch.size_in_bytes())?;
         match batch.validate() {
             // `validate` checks the producer fields last, so everything else has passed.
-            Err(BatchError::Producer { sequence: -1, .. }) if writer == Writer::Coordinator => {}
-            validated => validated.map_err(refuse_batch)?,
+            Err(BatchError::Producer { sequence: -1, .. })
+                if writer == AppendOrigin::Coordinator => {}
+            validated => validated.map_err(reject_batch)?,
         }
         let checks_times = self.timestamp_type == TimestampType::CreateTime;
         if checks_times {
@@ -131,7 +132,7 @@ impl AppendRules {
         } else if batch.compression() == Some(Compression::None) {
             // A record with a wrong length would block consumers at this offset forever. Compressed
             // records are not checked: decompression costs more than the rest of the append.
-            batch.check_lengths().map_err(|error| refuse_record(&error))
+            batch.check_lengths().map_err(|error| reject_record(&error))
         } else {
             Ok(())
         }
@@ -142,7 +143,7 @@ impl AppendRules {
         &self,
         timestamp: Timestamp,
         now: Timestamp,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ApiError> {
         if timestamp == Timestamp::NONE {
             return Ok(());
         }
@@ -154,7 +155,7 @@ impl AppendRules {
         } else {
             return Ok(());
         };
-        Err(Refusal::new(
+        Err(ApiError::new(
             ErrorCode::InvalidTimestamp,
             format!(
                 "timestamp {timestamp} is more than message.timestamp.{side}.max.ms={max} {side} \
@@ -164,51 +165,51 @@ impl AppendRules {
     }
 
     /// Checks each record's key on a compacted topic, and its timestamp if `now` is given.
-    fn check_records(&self, batch: &BatchView<'_>, now: Option<Timestamp>) -> Result<(), Refusal> {
+    fn check_records(&self, batch: &BatchView<'_>, now: Option<Timestamp>) -> Result<(), ApiError> {
         let mut decompressed = Vec::new();
         let records = batch
             .records(&mut decompressed, self.max_decompressed_bytes)
-            .map_err(|error| Refusal::new(ErrorCode::InvalidRecord, error.to_string()))?;
-        let mut refused: Vec<RecordRefusal> = Vec::new();
+            .map_err(|error| ApiError::new(ErrorCode::InvalidRecord, error.to_string()))?;
+        let mut rejected: Vec<RecordRejection> = Vec::new();
         let mut code = ErrorCode::InvalidRecord;
         for (index, record) in (0..).zip(records) {
-            let record = record.map_err(|error| refuse_record(&error))?;
+            let record = record.map_err(|error| reject_record(&error))?;
             let reason = if self.compacted && record.key.is_none() {
                 "it has no key, and the topic is compacted".to_owned()
             } else if let Some(now) = now
-                && let Err(refusal) = self.check_timestamp(record.timestamp, now)
+                && let Err(rejection) = self.check_timestamp(record.timestamp, now)
             {
-                code = refusal.code;
-                refusal.message.into_owned()
+                code = rejection.code;
+                rejection.message.into_owned()
             } else {
                 continue;
             };
-            refused.push(RecordRefusal { index, reason });
-            if refused.len() == MOST_NAMED {
+            rejected.push(RecordRejection { index, reason });
+            if rejected.len() == MAX_RECORD_ERRORS {
                 break;
             }
         }
-        match refused.is_empty() {
+        match rejected.is_empty() {
             true => Ok(()),
-            false => Err(Refusal::of_records(code, refused)),
+            false => Err(ApiError::of_records(code, rejected)),
         }
     }
 }
 
-fn refuse_record(error: &RecordError) -> Refusal {
-    let record = RecordRefusal {
+fn reject_record(error: &RecordError) -> ApiError {
+    let record = RecordRejection {
         index: error.index.cast_signed(),
         reason: format!("it cannot be read: {}", error.problem),
     };
-    Refusal::of_records(ErrorCode::InvalidRecord, vec![record])
+    ApiError::of_records(ErrorCode::InvalidRecord, vec![record])
 }
 
 /// Rejects message formats 0 and 1 (before Kafka 0.11), whose magic byte is at the same position as
 /// a batch's. They get INVALID_RECORD rather than CORRUPT_MESSAGE, since a retry cannot help.
-fn refuse_old_formats(payload: &[u8]) -> Result<(), Refusal> {
+fn reject_old_formats(payload: &[u8]) -> Result<(), ApiError> {
     const MAGIC: usize = 16;
     match payload.get(MAGIC) {
-        Some(magic @ (0 | 1)) => Err(Refusal::new(
+        Some(magic @ (0 | 1)) => Err(ApiError::new(
             ErrorCode::InvalidRecord,
             format!(
                 "messages of format {magic} are not taken: use a client that writes record batches \
@@ -222,7 +223,7 @@ fn refuse_old_formats(payload: &[u8]) -> Result<(), Refusal> {
 /// Kafka clients retry CORRUPT_MESSAGE, so it is used only for possible corruption in transit. A
 /// batch that the producer built wrongly gets a non-retriable error.
 #[warn(clippy::wildcard_enum_match_arm)]
-pub(super) fn refuse_batch(error: BatchError) -> Refusal {
+pub(super) fn reject_batch(error: BatchError) -> ApiError {
     let code = match error {
         BatchError::Truncated { .. }
         | BatchError::Length { .. }
@@ -240,7 +241,7 @@ pub(super) fn refuse_batch(error: BatchError) -> Refusal {
         | BatchError::Producer { .. } => ErrorCode::InvalidRecord,
         _ => ErrorCode::UnknownServerError,
     };
-    Refusal::new(code, error.to_string())
+    ApiError::new(code, error.to_string())
 }
 
 #[cfg(test)]

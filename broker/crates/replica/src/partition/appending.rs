@@ -9,40 +9,40 @@ use bytes::Bytes;
 use corelog_log::{AppendError, Producers};
 use corelog_protocol::{Acks, ErrorCode, LeaderEpoch, Offset, Timestamp};
 use corelog_runtime::{Elapsed, Instant, Permit, beside, now, timeout, unix_millis};
-use corelog_types::{Marker, Refusal};
+use corelog_types::{ApiError, Marker};
 use futures_util::FutureExt;
 
-use super::append_rules::Writer;
+use super::append_rules::AppendOrigin;
 use super::batches::Batches;
-use super::enlisting::{admit, check_newcomer};
 use super::mailbox::{Origin, QueuedProduce};
-use super::producers::{Held, judge};
-use super::replica::{Appended, Retry, Tenure};
+use super::producers::{Duplicates, judge};
+use super::replica::{Appended, Retry, RoleGeneration};
 use super::reply::ProduceReply;
 use super::request::{ProduceCommand, Produced};
 use super::rewriting::{Rewriting, rewritten};
-use super::{PartitionAnswers, Shared, refuse_failed, send};
+use super::verification::{admit, check_unknown_producer};
+use super::{PartitionCompletions, PartitionInner, reject_failed, send};
 
-pub(super) async fn append(shared: &Rc<Shared>, produce: QueuedProduce) {
+pub(super) async fn append(shared: &Rc<PartitionInner>, produce: QueuedProduce) {
     let command = &produce.command;
     let metrics = &shared.metrics;
     let writer = match produce.origin {
-        Origin::Coordinator => Writer::Coordinator,
-        _ => Writer::Client,
+        Origin::Coordinator => AppendOrigin::Coordinator,
+        _ => AppendOrigin::Client,
     };
     // acks=all needs no leader lease: a deposed leader cannot get the ISR's acknowledgements.
     if command.acks != Acks::All
-        && let Err(refusal) = shared.certain().await
+        && let Err(rejection) = shared.wait_for_lease().await
     {
-        return shared.refuse(produce.reply, refusal);
+        return shared.reject(produce.reply, rejection);
     }
     let time = Timestamp::new(unix_millis());
     let checked = if command.deadline <= now() {
         Err(not_appended_in_time())
     } else if let Some(failure) = shared.shard_log.failure() {
-        Err(refuse_failed(&failure))
-    } else if let Err(refusal) = shared.check_not_replaced() {
-        Err(refusal)
+        Err(reject_failed(&failure))
+    } else if let Err(rejection) = shared.check_not_replaced() {
+        Err(rejection)
     } else {
         let replica = shared.replica.borrow();
         let (epoch, acks) = (command.leader_epoch, command.acks);
@@ -50,7 +50,7 @@ pub(super) async fn append(shared: &Rc<Shared>, produce: QueuedProduce) {
     };
     let checked = match checked {
         Ok(checked) => checked,
-        Err(refusal) => return shared.refuse(produce.reply, refusal),
+        Err(rejection) => return shared.reject(produce.reply, rejection),
     };
     let is_transactional = checked.has_transactional;
     let admitted = match is_transactional {
@@ -61,43 +61,52 @@ pub(super) async fn append(shared: &Rc<Shared>, produce: QueuedProduce) {
         return;
     };
     let held = if checked.has_sequences {
-        if !is_transactional && let Err(refusal) = check_newcomer(shared, &command.batches) {
-            return shared.refuse_producer(reply, refusal);
+        if !is_transactional
+            && let Err(rejection) = check_unknown_producer(shared, &command.batches)
+        {
+            return shared.reject_producer(reply, rejection);
         }
         let judge = |producers: &mut Producers| judge(producers, &command.batches);
         match shared.log.with_producers(judge) {
             Ok(held) => held,
-            Err(refusal) => return shared.refuse_producer(reply, refusal),
+            Err(rejection) => return shared.reject_producer(reply, rejection),
         }
     } else {
-        Held::Nothing
+        Duplicates::Nothing
     };
     let (mut batches, first) = match held {
-        Held::Nothing => (command.batches, None),
-        Held::First { held, rest_from } => {
+        Duplicates::Nothing => (command.batches, None),
+        Duplicates::First { held, rest_from } => {
             let rest = command.batches.into_bytes().slice(rest_from..);
             (rest.into(), Some(held))
         }
-        Held::All(held) => return answer_retry(shared, &command, held, is_transactional, reply),
+        Duplicates::All(held) => {
+            return respond_to_retry(shared, &command, held, is_transactional, reply);
+        }
     };
-    let (leader_epoch, tenure) = shared.leadership();
+    let (leader_epoch, role_generation) = shared.leadership();
     let _rewriting;
     if checked.rewriting != Rewriting::None {
         let received = batches.into_bytes();
         let rewritten = rewrite(shared, checked.rewriting, received, time, command.deadline);
         (_rewriting, batches) = match rewritten.await {
             Ok((permit, stored)) => (permit, Bytes::from(stored).into()),
-            Err(refusal) => return shared.refuse(reply, refusal),
+            Err(rejection) => return shared.reject(reply, rejection),
         };
-        if let Some(refusal) = shared.deposed_since(tenure) {
-            return shared.refuse(reply, refusal);
+        if let Some(rejection) = shared.deposed_since(role_generation) {
+            return shared.reject(reply, rejection);
         }
     }
     let bytes = batches.len() as u64;
     let base_offset = shared.log.log_end_offset();
     let mut appending = pin!(async {
         match (batches, checked.append_time) {
-            (Batches::Berthed(berth), None) => shared.log.append_berth(berth, leader_epoch).await,
+            (Batches::Reserved(reservation), None) => {
+                shared
+                    .log
+                    .append_reservation(reservation, leader_epoch)
+                    .await
+            }
             (batches, time) => {
                 let append = shared.log.append(&batches, base_offset, leader_epoch, time);
                 append.await.map(drop)
@@ -106,7 +115,7 @@ pub(super) async fn append(shared: &Rc<Shared>, produce: QueuedProduce) {
     });
     // Coordinator appends never time out. A coordinator reloads its log after an error, and would
     // miss an append that completed later.
-    let has_deadline = matches!(writer, Writer::Client) && command.acks != Acks::None;
+    let has_deadline = matches!(writer, AppendOrigin::Client) && command.acks != Acks::None;
     let in_time = match appending.as_mut().now_or_never() {
         Some(appended) => Ok(appended),
         None if has_deadline => {
@@ -117,17 +126,17 @@ pub(super) async fn append(shared: &Rc<Shared>, produce: QueuedProduce) {
     let (appended, reply) = match in_time {
         Ok(appended) => (appended, Some(reply)),
         Err(Elapsed) => {
-            shared.refuse(reply, still_appending());
+            shared.reject(reply, still_appending());
             (appending.await, None)
         }
     };
-    let refuse = |reply: Option<ProduceReply>, refusal| {
+    let reject = |reply: Option<ProduceReply>, rejection| {
         if let Some(reply) = reply {
-            shared.refuse(reply, refusal);
+            shared.reject(reply, rejection);
         }
     };
-    if let Some(refusal) = shared.deposed_since(tenure) {
-        return refuse(reply, refusal);
+    if let Some(rejection) = shared.deposed_since(role_generation) {
+        return reject(reply, rejection);
     }
     let end_offset = shared.log.log_end_offset();
     let produced = (end_offset > base_offset).then(|| Produced {
@@ -165,7 +174,7 @@ pub(super) async fn append(shared: &Rc<Shared>, produce: QueuedProduce) {
                 shared.replica.borrow_mut().appended_in_part(part);
                 shared.advance();
             }
-            return refuse(reply, refuse_append(&error));
+            return reject(reply, reject_append(&error));
         }
     };
     metrics.produce_bytes.add(bytes);
@@ -174,44 +183,44 @@ pub(super) async fn append(shared: &Rc<Shared>, produce: QueuedProduce) {
         shared.replica.borrow_mut().appended_in_part(appended);
         return shared.advance();
     };
-    let mut answers = PartitionAnswers::default();
+    let mut completions = PartitionCompletions::default();
     shared.replica.borrow_mut().appended(
         appended,
         command.acks,
         command.deadline,
         reply,
-        &mut answers,
+        &mut completions,
     );
-    send(&mut answers);
+    send(&mut completions);
 }
 
 /// Appends a transaction marker, unless there is no transaction for it to end. The topic's
 /// validation rules do not apply to markers.
 pub(super) async fn append_marker(
-    shared: &Shared,
+    shared: &PartitionInner,
     marker: &Marker,
     command: ProduceCommand<Batches>,
     reply: ProduceReply,
 ) {
     if let Some(failure) = shared.shard_log.failure() {
-        return shared.refuse(reply, refuse_failed(&failure));
+        return shared.reject(reply, reject_failed(&failure));
     }
     let checked = shared.replica.borrow().check_marker(command.leader_epoch);
-    if let Err(refusal) = checked {
-        return shared.refuse(reply, refusal);
+    if let Err(rejection) = checked {
+        return shared.reject(reply, rejection);
     }
-    let mut answers = PartitionAnswers::default();
-    if shared.marker_passes(marker) {
+    let mut completions = PartitionCompletions::default();
+    if shared.on_marker(marker) {
         let offset = shared.log.log_end_offset();
-        let (leader_epoch, tenure) = shared.leadership();
+        let (leader_epoch, role_generation) = shared.leadership();
         let append = shared
             .log
             .append(&command.batches, offset, leader_epoch, None);
         if let Err(error) = append.await {
-            return shared.refuse(reply, refuse_append(&error));
+            return shared.reject(reply, reject_append(&error));
         }
-        if let Some(refusal) = shared.deposed_since(tenure) {
-            return shared.refuse(reply, refusal);
+        if let Some(rejection) = shared.deposed_since(role_generation) {
+            return shared.reject(reply, rejection);
         }
         let appended = Appended {
             produced: Produced {
@@ -228,24 +237,24 @@ pub(super) async fn append_marker(
             command.acks,
             command.deadline,
             reply,
-            &mut answers,
+            &mut completions,
         );
     } else {
         let mut replica = shared.replica.borrow_mut();
-        replica.marker_not_needed(command.deadline, reply, &mut answers);
+        replica.marker_not_needed(command.deadline, reply, &mut completions);
     }
-    send(&mut answers);
+    send(&mut completions);
 }
 
 /// Returns the batches in their stored form. Recompression can greatly expand the input, so the
 /// shard allows one at a time; the caller holds the returned permit until the append is done.
 async fn rewrite(
-    shared: &Shared,
+    shared: &PartitionInner,
     rewriting: Rewriting,
     batches: Bytes,
     time: Timestamp,
     deadline: Instant,
-) -> Result<(Option<Permit>, Vec<u8>), Refusal> {
+) -> Result<(Option<Permit>, Vec<u8>), ApiError> {
     if rewriting == Rewriting::Quick {
         let rules = shared.replica.borrow().rules().clone();
         let stored = rewritten(&rules, &batches, time, batches.len())?;
@@ -267,18 +276,18 @@ async fn rewrite(
 
 /// Acknowledges duplicate batches once the originals are as durable as a new append would have to
 /// be.
-fn answer_retry(
-    shared: &Shared,
+fn respond_to_retry(
+    shared: &PartitionInner,
     command: &ProduceCommand<Batches>,
     held: Produced,
     is_transactional: bool,
     reply: ProduceReply,
 ) {
     shared.metrics.produce_retries.add(1);
-    let mut answers = PartitionAnswers::default();
+    let mut completions = PartitionCompletions::default();
     if is_transactional {
         let mut replica = shared.replica.borrow_mut();
-        replica.retried_in_transaction(held, command.deadline, reply, &mut answers);
+        replica.retried_in_transaction(held, command.deadline, reply, &mut completions);
     } else {
         let mut replica = shared.replica.borrow_mut();
         let durable_end = shared.log.end_offset_at(replica.durability());
@@ -288,50 +297,53 @@ fn answer_retry(
             acks: command.acks,
             deadline: command.deadline,
         };
-        replica.retried(retry, reply, &mut answers);
+        replica.retried(retry, reply, &mut completions);
     }
-    send(&mut answers);
+    send(&mut completions);
     // Wake the task so that it rearms its timer for this deadline.
     shared.waker.wake();
 }
 
-impl Shared {
-    fn leadership(&self) -> (LeaderEpoch, Tenure) {
+impl PartitionInner {
+    fn leadership(&self) -> (LeaderEpoch, RoleGeneration) {
         let replica = self.replica.borrow();
-        (replica.leader_epoch(), replica.tenure())
+        (replica.leader_epoch(), replica.role_generation())
     }
 
     /// Returns an error if the role changed while an append was waiting. The appended records stay
     /// in the log under the old leader epoch, and are truncated if the next leader lacks them.
-    fn deposed_since(&self, tenure: Tenure) -> Option<Refusal> {
-        self.replica.borrow().check_tenure(tenure).err()
+    fn deposed_since(&self, role_generation: RoleGeneration) -> Option<ApiError> {
+        self.replica
+            .borrow()
+            .check_role_generation(role_generation)
+            .err()
     }
 }
 
-pub(super) fn not_appended_in_time() -> Refusal {
-    Refusal::new(
+pub(super) fn not_appended_in_time() -> ApiError {
+    ApiError::new(
         ErrorCode::RequestTimedOut,
         "the records were not appended: the request timed out behind earlier appends or waiting \
          for the transaction coordinator",
     )
 }
 
-fn still_appending() -> Refusal {
-    Refusal::new(
+fn still_appending() -> ApiError {
+    ApiError::new(
         ErrorCode::RequestTimedOut,
         "the records have waited for the disk or for memory (shard.memory.bytes) until the deadline, and may still \
          be appended",
     )
 }
 
-fn not_rewritten(error: io::Error) -> Refusal {
+fn not_rewritten(error: io::Error) -> ApiError {
     let reason = format!("cannot recompress for the topic's compression.type: {error}");
     // The worker thread could not be spawned. That is transient, so use a retriable error.
-    Refusal::new(ErrorCode::KafkaStorageError, reason)
+    ApiError::new(ErrorCode::KafkaStorageError, reason)
 }
 
 #[warn(clippy::wildcard_enum_match_arm)]
-pub(super) fn refuse_append(error: &AppendError) -> Refusal {
+pub(super) fn reject_append(error: &AppendError) -> ApiError {
     let code = match error {
         AppendError::TooLarge { .. } => ErrorCode::RecordListTooLarge,
         AppendError::Stopped(_) | AppendError::DiskFull { .. } => ErrorCode::KafkaStorageError,
@@ -339,5 +351,5 @@ pub(super) fn refuse_append(error: &AppendError) -> Refusal {
         AppendError::Deleted => ErrorCode::UnknownTopicOrPartition,
         _ => ErrorCode::UnknownServerError,
     };
-    Refusal::new(code, error.to_string())
+    ApiError::new(code, error.to_string())
 }

@@ -1,7 +1,7 @@
 //! A partition's leader, ISR and replica set, as the cluster metadata gives them to one replica.
 
 use corelog_protocol::{BrokerId, ErrorCode, LeaderEpoch, RouteHint};
-use corelog_types::Refusal;
+use corelog_types::ApiError;
 
 /// The replicas, ISR and leader of a partition.
 ///
@@ -64,13 +64,13 @@ impl Leader {
 }
 
 /// Builds the NOT_LEADER_OR_FOLLOWER error, naming the leader if there is one.
-pub fn not_leader(leader: Option<RouteHint>) -> Refusal {
+pub fn not_leader(leader: Option<RouteHint>) -> ApiError {
     let code = ErrorCode::NotLeaderOrFollower;
     match leader {
         Some(RouteHint { broker, .. }) => {
-            Refusal::new(code, format!("broker {broker} leads the partition"))
+            ApiError::new(code, format!("broker {broker} leads the partition"))
         }
-        None => Refusal::new(
+        None => ApiError::new(
             code,
             "the partition has no leader: no in-sync replica is online and registered",
         ),

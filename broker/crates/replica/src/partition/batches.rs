@@ -3,7 +3,7 @@
 use std::ops::Deref;
 
 use bytes::Bytes;
-use corelog_log::Berth;
+use corelog_log::AppendReservation;
 
 /// Whole record batches, as they arrived.
 #[derive(Debug)]
@@ -11,7 +11,7 @@ pub enum Batches {
     /// In the request frame's buffer.
     Received(Bytes),
     /// In an append reservation of the partition's log.
-    Berthed(Berth),
+    Reserved(AppendReservation),
 }
 
 impl Batches {
@@ -19,7 +19,7 @@ impl Batches {
     pub fn into_bytes(self) -> Bytes {
         match self {
             Self::Received(bytes) => bytes,
-            Self::Berthed(berth) => Bytes::copy_from_slice(&berth),
+            Self::Reserved(reservation) => Bytes::copy_from_slice(&reservation),
         }
     }
 }
@@ -36,7 +36,7 @@ impl Deref for Batches {
     fn deref(&self) -> &[u8] {
         match self {
             Self::Received(bytes) => bytes,
-            Self::Berthed(berth) => berth,
+            Self::Reserved(reservation) => reservation,
         }
     }
 }

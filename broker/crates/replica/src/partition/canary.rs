@@ -10,7 +10,7 @@ canaries! {
     /// A duplicate batch is appended again.
     DuplicateAppended,
     /// A transactional batch is appended without verification by its coordinator.
-    EnlistingSkipped,
+    VerificationSkipped,
     /// The high watermark counts records that a follower has only in memory.
     CountBeforeDurable,
     /// The high watermark ignores a follower as soon as the ISR shrink is proposed.
@@ -30,13 +30,13 @@ canaries! {
     /// The divergence check compares only offsets, not leader epochs.
     EpochsNotCompared,
     /// Pending produces survive a role change.
-    WaitersNotRefused,
+    WaitersNotRejected,
     /// A duplicate is acknowledged before the original is durable.
     RetryNotAwaited,
     /// The leader lease never expires.
-    LeaderNeverDoubts,
+    LeaseNeverExpires,
     /// A newly elected leader serves ListOffsets and coordinator requests without the lease wait.
-    NewLeaderNotQuiet,
+    LeaseWaitSkipped,
     /// Leadership is offered to a successor that has not caught up.
     SuccessorNotAwaited,
     /// ListOffsets returns the latest offset on the lease alone, without a fresh confirmation.

@@ -6,11 +6,11 @@ use std::rc::Rc;
 use corelog_log::RearrangeError;
 use corelog_protocol::{ErrorCode, Offset};
 use corelog_runtime::{Elapsed, now, oneshot, spawn, timeout};
-use corelog_types::Refusal;
+use corelog_types::ApiError;
 use futures_util::future::{Either, LocalBoxFuture, select};
 
 use super::request::{DeleteRecordsCommand, DeleteRecordsOutcome, Outcome};
-use super::{Partition, Shared, stopping};
+use super::{Partition, PartitionInner, stopping};
 
 impl Partition {
     /// Deletes the records before an offset. Responds once the new log start offset is durable on
@@ -36,38 +36,45 @@ impl Partition {
                 return Outcome::ok((), marks);
             }
             Ok(start) => start,
-            Err(refusal) => return self.shared.refused(refusal),
+            Err(rejection) => return self.shared.rejected(rejection),
         };
         let left = command.deadline.duration_since(now());
         match timeout(left, self.delete_before(start)).await {
             Ok(Ok(())) => Outcome::ok((), self.marks()),
-            Ok(Err(refusal)) => self.shared.refused(refusal),
-            Err(Elapsed) => self.shared.refused(Refusal::new(
+            Ok(Err(rejection)) => self.shared.rejected(rejection),
+            Err(Elapsed) => self.shared.rejected(ApiError::new(
                 ErrorCode::RequestTimedOut,
                 "the deletion is in progress and did not become durable in time",
             )),
         }
     }
 
-    async fn delete_before(&self, start: Offset) -> Result<(), Refusal> {
+    async fn delete_before(&self, start: Offset) -> Result<(), ApiError> {
         let shared = Rc::clone(&self.shared);
-        let tenure = shared.replica.borrow().tenure();
+        let role_generation = shared.replica.borrow().role_generation();
         let followers_have_it = || shared.propose_log_start(start) >= start;
-        shared.wait_until(tenure, followers_have_it).await?;
+        shared
+            .wait_until(role_generation, followers_have_it)
+            .await?;
         // Detached, so that the deletion completes even if the request times out.
         let (sender, moved) = oneshot::channel();
         spawn(async move {
             let _ = sender.send(shared.move_log_start(start).await);
         })
         .detach();
-        match select(moved, pin!(self.shared.wait_until(tenure, || false))).await {
+        match select(
+            moved,
+            pin!(self.shared.wait_until(role_generation, || false)),
+        )
+        .await
+        {
             Either::Left((moved, _)) => moved.unwrap_or_else(|_| Err(stopping())),
             Either::Right((ended, _)) => ended,
         }
     }
 }
 
-impl Shared {
+impl PartitionInner {
     /// Asks the followers to advance their log start offset to `wanted`, and returns the offset
     /// that they have all confirmed. The leader deletes last, so a failover never undoes a visible
     /// deletion.
@@ -79,7 +86,7 @@ impl Shared {
         let wanted = wanted.min(replica.marks().high_watermark);
         // Until the leader's epoch has begun, a truncation may still be in progress.
         let has_begun = replica.epoch_start().is_some();
-        let Some(in_sync) = replica.in_sync_mut().filter(|_| has_begun) else {
+        let Some(in_sync) = replica.isr_mut().filter(|_| has_begun) else {
             return Offset::ZERO;
         };
         if in_sync.ask_for_log_start(wanted) {
@@ -91,21 +98,21 @@ impl Shared {
     }
 
     /// Durably advances the log start offset, and publishes it to readers.
-    pub(super) async fn move_log_start(&self, start: Offset) -> Result<(), Refusal> {
+    pub(super) async fn move_log_start(&self, start: Offset) -> Result<(), ApiError> {
         let moved = self.log.advance_log_start(start).await;
         self.advance();
-        moved.map_err(|error| refuse_rearrangement(&error))?;
+        moved.map_err(|error| reject_rearrangement(&error))?;
         Ok(())
     }
 }
 
 #[warn(clippy::wildcard_enum_match_arm)]
-pub(super) fn refuse_rearrangement(error: &RearrangeError) -> Refusal {
+pub(super) fn reject_rearrangement(error: &RearrangeError) -> ApiError {
     let code = match error {
         RearrangeError::Stopped(_) | RearrangeError::Read(_) => ErrorCode::KafkaStorageError,
         RearrangeError::OutOfRange { .. } => ErrorCode::OffsetOutOfRange,
         RearrangeError::Deleted => ErrorCode::UnknownTopicOrPartition,
         _ => ErrorCode::UnknownServerError,
     };
-    Refusal::new(code, error.to_string())
+    ApiError::new(code, error.to_string())
 }

@@ -8,7 +8,7 @@ use std::rc::Rc;
 
 use corelog_runtime::{Instant, Notified, Notify};
 
-use super::news::Changed;
+use super::news::ChangeQueue;
 
 /// Shared by all partitions on one stream.
 pub(crate) type Echo = Rc<StreamEcho>;
@@ -23,11 +23,11 @@ pub(crate) struct StreamEcho {
     requested_at: Cell<Option<Instant>>,
     is_wanted: Cell<bool>,
     /// Wakes the task that writes the stream.
-    writer: Rc<Changed>,
+    writer: Rc<ChangeQueue>,
 }
 
 impl StreamEcho {
-    pub(crate) fn new(writer: &Rc<Changed>) -> Echo {
+    pub(crate) fn new(writer: &Rc<ChangeQueue>) -> Echo {
         Rc::new(Self {
             writer: Rc::clone(writer),
             ..Self::default()
@@ -49,7 +49,7 @@ impl StreamEcho {
     pub(super) fn request(&self, since: Instant) {
         if self.requested_at.get().max(self.get()) < Some(since) {
             self.is_wanted.set(true);
-            self.writer.ring();
+            self.writer.notify();
         }
     }
 

@@ -15,12 +15,12 @@ use std::ops::Deref;
 
 use corelog_protocol::record::split_batches;
 use corelog_protocol::{ErrorCode, LeaderEpoch, Offset, RouteHint};
-use corelog_types::Refusal;
+use corelog_types::ApiError;
 
 use super::assignment::Assignment;
 use super::canary::{Canary, is_planted};
 use super::leader_epochs::LeaderEpochs;
-use super::replication::{Finding, Position, Share, Verdict};
+use super::replication::{Divergence, DivergenceCheck, FollowerPosition, ReplicaBatch};
 
 /// A follower's state for one leader epoch.
 #[derive(Debug)]
@@ -38,28 +38,28 @@ pub(super) struct Follower {
 
 /// What the follower must do to its log after a divergence check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Mending {
+pub(super) enum RepairAction {
     Nothing,
-    CutTo(Offset),
-    StartAnewAt(Offset),
+    TruncateTo(Offset),
+    ResetTo(Offset),
     /// The leader lacks committed records from this offset on. The log is kept intact and is no
     /// longer served.
-    SetAside(Offset),
+    Quarantine(Offset),
 }
 
 /// Compares a follower's log with the leader's. Returns `None` if the follower has records from a
 /// newer epoch than the leader's.
 pub(super) fn compare(
-    follower: &Position,
+    follower: &FollowerPosition,
     leader: LeaderEpochs<'_>,
     dropped_tombstones_end: Offset,
-) -> Option<Finding> {
+) -> Option<Divergence> {
     let end = follower.reached.log_end_offset;
     let is_empty = follower.reached.log_start_offset == end;
     let (epoch, epoch_end) = match follower.last_epoch {
         Some(last) => leader.end_of(last).map(|(epoch, end)| (Some(epoch), end))?,
         None if is_empty => (None, leader.log_end),
-        None => (None, leader.end_of_none()),
+        None => (None, leader.epochless_end()),
     };
     // A copy started after those tombstones were dropped cannot hold the records that they deleted.
     let lacks_tombstones = !is_empty
@@ -72,11 +72,11 @@ pub(super) fn compare(
     };
     let has_the_epoch = epoch == follower.last_epoch || is_planted(Canary::EpochsNotCompared);
     Some(if lacks_tombstones || has_nothing_in_common {
-        Finding::Outdated { lacks_tombstones }
+        Divergence::Outdated { lacks_tombstones }
     } else if has_the_epoch && end <= epoch_end {
-        Finding::Agreed
+        Divergence::Agreed
     } else {
-        Finding::Diverged {
+        Divergence::Diverged {
             epoch,
             end: epoch_end,
         }
@@ -125,42 +125,41 @@ impl Follower {
 
     /// Decides how to repair a log that is committed up to `high_watermark`, given the leader's
     /// result.
-    pub(super) fn obey(
+    pub(super) fn apply_divergence_check(
         &mut self,
-        verdict: &Verdict,
+        verdict: &DivergenceCheck,
         log: LeaderEpochs<'_>,
         high_watermark: Offset,
-    ) -> Result<Mending, Refusal> {
+    ) -> Result<RepairAction, ApiError> {
         check_follows(verdict.asked_end_offset, log.log_end)?;
         self.begin();
-        let anew = Mending::StartAnewAt(verdict.log_start_offset);
-        let (kept, mending) = match verdict.finding {
-            Finding::Agreed => {
+        let anew = RepairAction::ResetTo(verdict.log_start_offset);
+        let (kept, action) = match verdict.finding {
+            Divergence::Agreed => {
                 self.agrees = true;
-                return Ok(Mending::Nothing);
+                return Ok(RepairAction::Nothing);
             }
-            Finding::Outdated {
+            Divergence::Outdated {
                 lacks_tombstones: true,
             } => return Ok(anew),
-            Finding::Outdated {
+            Divergence::Outdated {
                 lacks_tombstones: false,
             } => (verdict.log_start_offset, anew),
-            Finding::Diverged { epoch, end } => {
+            Divergence::Diverged { epoch, end } => {
                 let own_end = epoch.and_then(|epoch| log.end_of(epoch));
                 let end = own_end.map_or(end, |(_, own_end)| own_end.min(end));
                 // After an unclean election even the deleted records, and so their epochs, may
                 // differ.
-                let is_beyond_a_cut =
-                    end < log.log_start || end == log.log_start && self.is_recovering;
-                match is_beyond_a_cut {
+                let needs_reset = end < log.log_start || end == log.log_start && self.is_recovering;
+                match needs_reset {
                     true => (end, anew),
-                    false => (end, Mending::CutTo(end)),
+                    false => (end, RepairAction::TruncateTo(end)),
                 }
             }
         };
         Ok(match kept < high_watermark && !self.is_recovering {
-            true => Mending::SetAside(kept),
-            false => mending,
+            true => RepairAction::Quarantine(kept),
+            false => action,
         })
     }
 
@@ -171,11 +170,11 @@ impl Follower {
     /// offset falls inside a batch.
     pub(super) fn check(
         &self,
-        share: &Share<impl Deref<Target = [u8]>>,
+        share: &ReplicaBatch<impl Deref<Target = [u8]>>,
         log: LeaderEpochs<'_>,
-    ) -> Result<Option<Offset>, Refusal> {
+    ) -> Result<Option<Offset>, ApiError> {
         if !self.agrees {
-            return Err(Refusal::new(
+            return Err(ApiError::new(
                 ErrorCode::OffsetOutOfRange,
                 "the log has not passed the divergence check",
             ));
@@ -201,25 +200,23 @@ impl Follower {
 
     /// Adopts the leader's offsets after the batches were appended, possibly only in part on a full
     /// disk.
-    pub(super) fn took<B>(&mut self, share: &Share<B>) {
+    pub(super) fn took<B>(&mut self, share: &ReplicaBatch<B>) {
         self.high_watermark = self.high_watermark.max(share.high_watermark);
         self.leader_log_start = self.leader_log_start.max(share.settled_start_offset);
     }
 }
 
-fn check_follows(expected_end: Offset, log_end: Offset) -> Result<(), Refusal> {
+fn check_follows(expected_end: Offset, log_end: Offset) -> Result<(), ApiError> {
     match expected_end == log_end {
         true => Ok(()),
-        false => Err(Refusal::new(
+        false => Err(ApiError::new(
             ErrorCode::OffsetOutOfRange,
-            format!(
-                "the leader expected log end offset {expected_end}, but it is {log_end}"
-            ),
+            format!("the leader expected log end offset {expected_end}, but it is {log_end}"),
         )),
     }
 }
 
-fn check_epoch(of_batch: Option<LeaderEpoch>, of_leader: LeaderEpoch) -> Result<(), Refusal> {
+fn check_epoch(of_batch: Option<LeaderEpoch>, of_leader: LeaderEpoch) -> Result<(), ApiError> {
     match of_batch.filter(|epoch| *epoch > of_leader) {
         None => Ok(()),
         Some(epoch) => Err(damaged(&format!(
@@ -228,8 +225,8 @@ fn check_epoch(of_batch: Option<LeaderEpoch>, of_leader: LeaderEpoch) -> Result<
     }
 }
 
-fn damaged(reason: &str) -> Refusal {
-    Refusal::new(
+fn damaged(reason: &str) -> ApiError {
+    ApiError::new(
         ErrorCode::CorruptMessage,
         format!("corrupt data from the leader was not appended: {reason}"),
     )

@@ -1,179 +1,202 @@
 //! The follower's side of replication. Commands go through the mailbox to the partition's task,
 //! which executes the decisions of [`follower`](super::follower).
 
-use corelog_log::{AppendError, Berth, RearrangeError};
+use corelog_log::{AppendError, AppendReservation, RearrangeError};
 use corelog_protocol::{Durability, ErrorCode, Offset};
 use corelog_runtime::{Permit, oneshot};
-use corelog_types::Refusal;
+use corelog_types::ApiError;
 
-use super::appending::refuse_append;
+use super::appending::reject_append;
 use super::batches::Batches;
 use super::canary::{Canary, is_planted};
-use super::delete_records::refuse_rearrangement;
-use super::follower::{Follower, Mending};
+use super::delete_records::reject_rearrangement;
+use super::follower::{Follower, RepairAction};
 use super::leader_epochs::LeaderEpochs;
-use super::mailbox::QueuedStep;
-use super::replica::Tenure;
-use super::replication::{Position, Reached, Share, Step, Verdict};
-use super::{Partition, Shared, log_marks, stopping};
+use super::mailbox::QueuedFollowerCommand;
+use super::replica::RoleGeneration;
+use super::replication::{
+    DivergenceCheck, FollowerCommand, FollowerOffsets, FollowerPosition, ReplicaBatch,
+};
+use super::{Partition, PartitionInner, log_offsets, stopping};
 
 /// Memory permits that a replica batch holds until it is appended: one from its leader's quota and
 /// one from the shard's total.
-pub(crate) type ShareCharge = [Permit; 2];
+pub(crate) type ReceivePermits = [Permit; 2];
 
 /// Resolves to the log's position after a follower command.
-pub(crate) type StepAnswer = oneshot::Receiver<Result<Position, Refusal>>;
+pub(crate) type FollowerResponse = oneshot::Receiver<Result<FollowerPosition, ApiError>>;
 
 impl Partition {
     /// Enqueues a follower command; its order is fixed when this returns. The future resolves to
     /// the log's position after the command, when batches are appended but not necessarily durable.
     #[doc(hidden)]
-    pub fn follow(&self, step: Step) -> impl Future<Output = Result<Position, Refusal>> + use<> {
+    pub fn follow(
+        &self,
+        step: FollowerCommand,
+    ) -> impl Future<Output = Result<FollowerPosition, ApiError>> + use<> {
         let step = match step {
-            Step::Begin(leader_epoch) => Step::Begin(leader_epoch),
-            Step::Obey(verdict) => Step::Obey(verdict),
-            Step::Take(share) => Step::Take(share.map(Batches::Received)),
+            FollowerCommand::Begin(leader_epoch) => FollowerCommand::Begin(leader_epoch),
+            FollowerCommand::Obey(verdict) => FollowerCommand::Obey(verdict),
+            FollowerCommand::Take(share) => FollowerCommand::Take(share.map(Batches::Received)),
         };
-        let answer = self.step(step, None);
-        async { answer.await.unwrap_or_else(|_| Err(stopping())) }
+        let response = self.step(step, None);
+        async { response.await.unwrap_or_else(|_| Err(stopping())) }
     }
 
     /// Like [`Partition::follow`], but also accepts append reservations. Completion triggers a
     /// change notification unless the partition is closing. The caller must bound the queued
     /// commands.
-    pub(crate) fn step(&self, step: Step<Batches>, charge: Option<ShareCharge>) -> StepAnswer {
+    pub(crate) fn step(
+        &self,
+        step: FollowerCommand<Batches>,
+        charge: Option<ReceivePermits>,
+    ) -> FollowerResponse {
         let shared = &self.shared;
-        let (reply, answer) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         if shared.closing.get() {
             let _ = reply.send(Err(stopping()));
         } else {
-            shared.mailbox.push_step(QueuedStep {
+            shared.mailbox.push_step(QueuedFollowerCommand {
                 step,
                 charge,
                 reply,
             });
             shared.waker.wake();
         }
-        answer
+        response
     }
 
     /// Reserves `length` bytes of log memory in which to receive the next replica batch.
-    pub(crate) fn berth_for_share(&self, length: usize) -> Option<Berth> {
+    pub(crate) fn reserve_for_replica_batch(&self, length: usize) -> Option<AppendReservation> {
         let shared = &self.shared;
         let ahead = shared.appending.get() + shared.mailbox.step_bytes();
-        shared.log.berth(ahead, length)
+        shared.log.reservation(ahead, length)
     }
 
     /// Whether the replica stopped serving rather than truncate records that may be committed.
-    pub(crate) fn has_refused_to_cut(&self) -> bool {
-        self.shared.has_refused_to_cut.get()
+    pub(crate) fn has_rejected_truncation(&self) -> bool {
+        self.shared.has_rejected_truncation.get()
     }
 
     /// The offsets to report to the leader. `None` until the divergence check has passed.
     #[doc(hidden)]
-    pub fn reached(&self) -> Option<Reached> {
+    pub fn reached(&self) -> Option<FollowerOffsets> {
         let shared = &self.shared;
         let agrees = shared.replica.borrow_mut().follower().ok()?.agrees();
         agrees.then(|| shared.position().reached)
     }
 }
 
-pub(super) async fn take_step(shared: &Shared, queued: QueuedStep) {
-    let QueuedStep {
+pub(super) async fn run_follower_command(shared: &PartitionInner, queued: QueuedFollowerCommand) {
+    let QueuedFollowerCommand {
         step,
         charge,
         reply,
     } = queued;
-    let tenure = shared.replica.borrow().tenure();
-    let taken = shared.take(step, tenure).await;
+    let role_generation = shared.replica.borrow().role_generation();
+    let taken = shared.take(step, role_generation).await;
     drop(charge);
     shared.advance();
-    let still_follows = shared.replica.borrow().check_tenure(tenure);
+    let still_follows = shared
+        .replica
+        .borrow()
+        .check_role_generation(role_generation);
     let _ = reply.send(taken.and(still_follows).map(|()| shared.position()));
 }
 
-impl Shared {
-    async fn take(&self, step: Step<Batches>, tenure: Tenure) -> Result<(), Refusal> {
+impl PartitionInner {
+    async fn take(
+        &self,
+        step: FollowerCommand<Batches>,
+        role_generation: RoleGeneration,
+    ) -> Result<(), ApiError> {
         let leader_epoch = match &step {
-            Step::Begin(leader_epoch) => *leader_epoch,
-            Step::Obey(verdict) => verdict.leader_epoch,
-            Step::Take(share) => share.leader_epoch,
+            FollowerCommand::Begin(leader_epoch) => *leader_epoch,
+            FollowerCommand::Obey(verdict) => verdict.leader_epoch,
+            FollowerCommand::Take(share) => share.leader_epoch,
         };
         self.replica
             .borrow()
             .check_leader_epoch(Some(leader_epoch))?;
         match step {
-            Step::Begin(_) => {
+            FollowerCommand::Begin(_) => {
                 self.as_follower(|follower, _| {
                     follower.begin();
                     Ok(())
                 })?;
                 if is_planted(Canary::TruncationByHighWatermark) {
-                    return self.mend(Mending::CutTo(self.high_watermark())).await;
+                    return self
+                        .repair(RepairAction::TruncateTo(self.high_watermark()))
+                        .await;
                 }
                 Ok(())
             }
-            Step::Obey(verdict) => self.obey(&verdict).await,
-            Step::Take(share) => self.take_share(share, tenure).await,
+            FollowerCommand::Obey(verdict) => self.apply_divergence_check(&verdict).await,
+            FollowerCommand::Take(share) => self.append_replica_batch(share, role_generation).await,
         }
     }
 
-    async fn obey(&self, verdict: &Verdict) -> Result<(), Refusal> {
+    async fn apply_divergence_check(&self, verdict: &DivergenceCheck) -> Result<(), ApiError> {
         let high_watermark = self.high_watermark();
-        let mending =
-            self.as_follower(|follower, log| follower.obey(verdict, log, high_watermark))?;
-        self.quarantine_before(mending).await?;
-        self.mend(mending).await
+        let action = self.as_follower(|follower, log| {
+            follower.apply_divergence_check(verdict, log, high_watermark)
+        })?;
+        self.quarantine_before(action).await?;
+        self.repair(action).await
     }
 
-    async fn mend(&self, mending: Mending) -> Result<(), Refusal> {
+    async fn repair(&self, action: RepairAction) -> Result<(), ApiError> {
         let (partition, log_end) = (self.log.id(), self.log.log_end_offset());
-        let mended = match mending {
-            Mending::Nothing => Ok(()),
-            Mending::CutTo(end) => {
+        let repaired = match action {
+            RepairAction::Nothing => Ok(()),
+            RepairAction::TruncateTo(end) => {
                 tracing::info!(%partition, "the log is cut from {log_end} to {end}: its leader has other records");
                 self.log.truncate(end).await.map(drop)
             }
-            Mending::StartAnewAt(start) => {
+            RepairAction::ResetTo(start) => {
                 tracing::info!(%partition, "discarding the log, which ended at {log_end}, and recopying it from {start}");
                 self.log.start_anew_at(start).await
             }
-            Mending::SetAside(kept) => {
+            RepairAction::Quarantine(kept) => {
                 return Err(self.set_aside(&format!(
                     "this replica holds committed records from offset {kept} to {} that its leader lacks",
                     self.high_watermark()
                 )));
             }
         };
-        if let (Mending::CutTo(_), Ok(())) = (mending, &mended) {
+        if let (RepairAction::TruncateTo(_), Ok(())) = (action, &repaired) {
             let cut = log_end.distance_from(self.log.log_end_offset());
             self.metrics.truncated_records.add(cut.unsigned_abs());
         }
         self.advance();
-        mended.map_err(|error| match &error {
-            RearrangeError::Read(read) if read.is_damage() => {
-                Refusal::new(ErrorCode::CorruptMessage, read.to_string())
+        repaired.map_err(|error| match &error {
+            RearrangeError::Read(read) if read.is_corruption() => {
+                ApiError::new(ErrorCode::CorruptMessage, read.to_string())
             }
-            _ => refuse_rearrangement(&error),
+            _ => reject_rearrangement(&error),
         })
     }
 
     /// Stops serving and leaves the log intact, so that the shard can quarantine it.
-    pub(super) fn set_aside(&self, cause: &str) -> Refusal {
+    pub(super) fn set_aside(&self, cause: &str) -> ApiError {
         let reason = format!(
             "{cause}. It will be recopied, and its files are kept in the directory `quarantine`: \
              they may be the last copy"
         );
         tracing::error!(partition = %self.log.id(), "{reason}");
-        let refusal = Refusal::new(ErrorCode::KafkaStorageError, reason);
-        self.has_refused_to_cut.set(true);
-        self.refuse_everything(refusal.clone());
-        refusal
+        let rejection = ApiError::new(ErrorCode::KafkaStorageError, reason);
+        self.has_rejected_truncation.set(true);
+        self.reject_all_requests(rejection.clone());
+        rejection
     }
 
-    async fn take_share(&self, share: Share<Batches>, tenure: Tenure) -> Result<(), Refusal> {
+    async fn append_replica_batch(
+        &self,
+        share: ReplicaBatch<Batches>,
+        role_generation: RoleGeneration,
+    ) -> Result<(), ApiError> {
         if let Some(start) = self.as_follower(|follower, log| follower.check(&share, log))? {
-            self.mend(Mending::StartAnewAt(start)).await?;
+            self.repair(RepairAction::ResetTo(start)).await?;
         }
         self.log
             .note_dropped_tombstones(share.dropped_tombstones_end);
@@ -181,14 +204,14 @@ impl Shared {
         let was_behind = self.log.log_end_offset() < share.high_watermark;
         self.appending.set(batches.len());
         let appended = match batches {
-            Batches::Berthed(berth) => self.log.append_berth_as_is(berth).await,
+            Batches::Reserved(reservation) => self.log.append_reservation_as_is(reservation).await,
             batches if batches.is_empty() => Ok(()),
             batches => self.log.append_as_is(&batches).await.map(drop),
         };
         let appended = match appended {
             // Still apply the leader's log start offset: that may be the only way to free space.
-            Err(error @ AppendError::DiskFull { .. }) => Err(refuse_append(&error)),
-            Err(error) => return Err(refuse_append(&error)),
+            Err(error @ AppendError::DiskFull { .. }) => Err(reject_append(&error)),
+            Err(error) => return Err(reject_append(&error)),
             Ok(()) => Ok(()),
         };
         let inherited_end = share.epoch_start_offset.min(self.log.log_end_offset());
@@ -197,9 +220,11 @@ impl Shared {
         let has_caught_up = was_behind && self.log.log_end_offset() >= share.high_watermark;
         let is_weaker = share.is_sync && self.replica.borrow().durability() != Durability::Sync;
         if has_caught_up || is_weaker || self.log.end_offset_at(Durability::Sync) < inherited_end {
-            self.log.ask_for_flush();
+            self.log.request_fsync();
         }
-        self.replica.borrow().check_tenure(tenure)?;
+        self.replica
+            .borrow()
+            .check_role_generation(role_generation)?;
         self.replica.borrow_mut().follower()?.took(&share);
         self.advance();
         let start = share.log_start_offset.min(share.high_watermark);
@@ -209,7 +234,7 @@ impl Shared {
         });
         if start > self.log.log_start_offset() {
             // Only a follower that is catching up waits here, and only for its own disk.
-            self.wait_until(tenure, || self.high_watermark() >= start)
+            self.wait_until(role_generation, || self.high_watermark() >= start)
                 .await?;
             self.move_log_start(start).await?;
         }
@@ -220,8 +245,8 @@ impl Shared {
 
     fn as_follower<T>(
         &self,
-        decide: impl FnOnce(&mut Follower, LeaderEpochs<'_>) -> Result<T, Refusal>,
-    ) -> Result<T, Refusal> {
+        decide: impl FnOnce(&mut Follower, LeaderEpochs<'_>) -> Result<T, ApiError>,
+    ) -> Result<T, ApiError> {
         self.with_leader_epochs(|log| decide(self.replica.borrow_mut().follower()?, log))
     }
 
@@ -229,11 +254,11 @@ impl Shared {
         self.replica.borrow().marks().high_watermark
     }
 
-    fn position(&self) -> Position {
+    fn position(&self) -> FollowerPosition {
         let marks = self.replica.borrow().marks();
-        let log = log_marks(&self.log, marks.durability);
-        Position {
-            reached: Reached {
+        let log = log_offsets(&self.log, marks.durability);
+        FollowerPosition {
+            reached: FollowerOffsets {
                 leader_epoch: marks.leader_epoch,
                 log_start_offset: log.log_start_offset,
                 log_end_offset: log.log_end_offset,
@@ -241,7 +266,7 @@ impl Shared {
                 flushed_end_offset: log.flushed_end_offset,
                 is_at_memory: marks.durability == Durability::Memory,
             },
-            last_epoch: self.with_leader_epochs(|epochs| epochs.of_the_last_record()),
+            last_epoch: self.with_leader_epochs(|epochs| epochs.last_record_epoch()),
             dropped_tombstones_end: self.log.dropped_tombstones_end(),
         }
     }

@@ -23,23 +23,23 @@ use corelog_runtime::Instant;
 use super::assignment::Assignment;
 use super::canary::{Canary, is_planted};
 pub(super) use super::echo::Echo;
-use super::replication::{InSyncChange, Reached};
+use super::replication::{FollowerOffsets, IsrChange};
 
 /// Far longer than the interval between echoes on a healthy stream.
 const LONG_SILENCE: Duration = Duration::from_secs(3);
 
 /// A leader's view of its followers during one leader epoch.
 #[derive(Debug, Default)]
-pub(super) struct InSync {
+pub(super) struct IsrTracker {
     /// In the order of the assignment.
-    followers: Vec<Progress>,
+    followers: Vec<FollowerState>,
     /// The leader epoch and partition epoch of the latest assignment.
     epochs: Option<(LeaderEpoch, i32)>,
     /// [`Assignment::min_in_sync`]
     minimum: usize,
     /// The topic's durability as configured on the leader.
     pub(super) durability: Durability,
-    proposed: Option<InSyncChange>,
+    proposed: Option<IsrChange>,
     /// The log start offset requested of the followers.
     log_start: Option<Offset>,
     /// Corruption that a read found in the leader's log. Taken by the next ISR check.
@@ -47,7 +47,7 @@ pub(super) struct InSync {
 }
 
 #[derive(Debug)]
-struct Progress {
+struct FollowerState {
     broker: BrokerId,
     /// In the committed ISR.
     is_member: bool,
@@ -71,14 +71,14 @@ struct Progress {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Agreed {
     pub(super) broker_epoch: i64,
-    pub(super) reached: Reached,
+    pub(super) reached: FollowerOffsets,
     /// The leader's value at the time of the check.
     pub(super) dropped_tombstones_end: Offset,
 }
 
 /// End offsets reached by all followers that the high watermark waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Ends {
+pub(super) struct ReplicatedOffsets {
     /// At the topic's durability.
     pub(super) durable: Offset,
     pub(super) flushed: Offset,
@@ -86,7 +86,7 @@ pub(super) struct Ends {
 
 /// The leader's offsets, as input to an ISR check.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct LeaderMarks {
+pub(super) struct LeaderOffsets {
     pub(super) log_start: Offset,
     pub(super) epoch_start: Offset,
     pub(super) high_watermark: Offset,
@@ -96,7 +96,7 @@ pub(super) struct LeaderMarks {
     pub(super) log_end: Offset,
 }
 
-impl Ends {
+impl ReplicatedOffsets {
     pub(super) const NONE: Self = Self::at(Offset::ZERO);
     pub(super) const ALL: Self = Self::at(Offset::new(i64::MAX));
 
@@ -108,7 +108,7 @@ impl Ends {
     }
 }
 
-impl InSync {
+impl IsrTracker {
     /// Applies the committed ISR. A change of either epoch invalidates the pending proposal.
     pub(super) fn update(&mut self, assignment: &Assignment<'_>) {
         self.minimum = assignment.min_in_sync;
@@ -125,7 +125,7 @@ impl InSync {
         {
             let mut follower = match known.iter().position(|it| it.broker == broker) {
                 Some(index) => known.swap_remove(index),
-                None => Progress::new(broker),
+                None => FollowerState::new(broker),
             };
             let is_member = assignment.in_sync_replicas.contains(&broker);
             if follower.is_member != is_member {
@@ -153,7 +153,7 @@ impl InSync {
     }
 
     /// Records the stream on which a follower follows this epoch.
-    pub(super) fn follows_on(&mut self, broker: BrokerId, echo: &Echo) {
+    pub(super) fn set_echo(&mut self, broker: BrokerId, echo: &Echo) {
         if let Some(follower) = self.followers.iter_mut().find(|it| it.broker == broker) {
             follower.echo = Some(Rc::clone(echo));
         }
@@ -161,7 +161,7 @@ impl InSync {
 
     /// Records the end of a follower's session. One that has given up is proposed for removal at
     /// the next ISR check.
-    pub(super) fn parted(&mut self, broker: BrokerId, has_given_up: bool, now: Instant) {
+    pub(super) fn disconnected(&mut self, broker: BrokerId, has_given_up: bool, now: Instant) {
         self.compared(broker, None);
         if let Some(follower) = self.followers.iter_mut().find(|it| it.broker == broker) {
             // Count the silence that ended the stream as lag. Otherwise each idle partition would
@@ -195,12 +195,12 @@ impl InSync {
 
     /// Whether the high watermark waits for this broker.
     pub(super) fn counts(&self, broker: BrokerId) -> bool {
-        self.follower(broker).is_some_and(Progress::counts)
+        self.follower(broker).is_some_and(FollowerState::counts)
     }
 
     /// Whether `review` can be skipped until the log grows or a follower reports.
     pub(super) fn is_settled(&self) -> bool {
-        let is_settled = |it: &Progress| match it.is_member {
+        let is_settled = |it: &FollowerState| match it.is_member {
             true => it.round.is_none(),
             false => it.agreed.is_none() && !it.is_joining,
         };
@@ -209,11 +209,11 @@ impl InSync {
 
     /// For each follower: its last known end offset, and the start of its current catch-up round.
     pub(super) fn lags(&self) -> impl Iterator<Item = (BrokerId, Option<Offset>, Option<Instant>)> {
-        let lag = |it: &Progress| (it.broker, it.known_end, it.round.map(|(_, since)| since));
+        let lag = |it: &FollowerState| (it.broker, it.known_end, it.round.map(|(_, since)| since));
         self.followers.iter().map(lag)
     }
 
-    fn follower(&self, broker: BrokerId) -> Option<&Progress> {
+    fn follower(&self, broker: BrokerId) -> Option<&FollowerState> {
         self.followers.iter().find(|it| it.broker == broker)
     }
 
@@ -244,7 +244,7 @@ impl InSync {
     pub(super) fn reached(
         &mut self,
         broker: BrokerId,
-        reached: Reached,
+        reached: FollowerOffsets,
         log_end: Offset,
         now: Instant,
     ) -> bool {
@@ -257,22 +257,22 @@ impl InSync {
         };
         agreed.reached = reached;
         follower.known_end = Some(reached.durable_end_offset);
-        follower.chase(log_end, self.durability, now);
+        follower.update_lag(log_end, self.durability, now);
         true
     }
 
     /// The limit that the followers put on the high watermark.
-    pub(super) fn ends(&self) -> Ends {
-        if self.shortage().is_some() {
-            return Ends::NONE;
+    pub(super) fn ends(&self) -> ReplicatedOffsets {
+        if self.under_min_isr().is_some() {
+            return ReplicatedOffsets::NONE;
         }
         self.counted()
-            .fold(Ends::ALL, |all, reached| match reached {
-                None => Ends::NONE,
+            .fold(ReplicatedOffsets::ALL, |all, reached| match reached {
+                None => ReplicatedOffsets::NONE,
                 Some(reached) if is_planted(Canary::CountBeforeDurable) => {
-                    Ends::at(all.durable.min(reached.log_end_offset))
+                    ReplicatedOffsets::at(all.durable.min(reached.log_end_offset))
                 }
-                Some(reached) => Ends {
+                Some(reached) => ReplicatedOffsets {
                     durable: all.durable.min(durable_end(reached, self.durability)),
                     flushed: all.flushed.min(reached.flushed_end_offset),
                 },
@@ -280,7 +280,7 @@ impl InSync {
     }
 
     /// The committed ISR's size and `min.insync.replicas`, if the ISR is too small.
-    pub(super) fn shortage(&self) -> Option<(usize, usize)> {
+    pub(super) fn under_min_isr(&self) -> Option<(usize, usize)> {
         let size = 1 + self.followers.iter().filter(|it| it.is_member).count();
         (size < self.minimum && !is_planted(Canary::MinimumIgnored)).then_some((size, self.minimum))
     }
@@ -288,9 +288,9 @@ impl InSync {
     /// Asks the followers to advance their log start to a committed offset. Returns true if that is
     /// higher than before.
     pub(super) fn ask_for_log_start(&mut self, start: Offset) -> bool {
-        let is_news = self.log_start < Some(start);
+        let has_changed = self.log_start < Some(start);
         self.log_start = self.log_start.max(Some(start));
-        is_news
+        has_changed
     }
 
     /// The log start offset to send to followers, given the leader's `own`.
@@ -306,7 +306,7 @@ impl InSync {
     /// The lowest log start offset of the ISR and joining followers. Zero below
     /// `min.insync.replicas`, since an ELR member may lead next.
     pub(super) fn lowest_log_start(&self) -> Offset {
-        if self.shortage().is_some() {
+        if self.under_min_isr().is_some() {
             return Offset::ZERO;
         }
         let starts = self.counted().map(|it| it.map(|it| it.log_start_offset));
@@ -320,11 +320,11 @@ impl InSync {
     /// tells whether a broker is unfenced at the given broker epoch.
     pub(super) fn review(
         &mut self,
-        leader: LeaderMarks,
+        leader: LeaderOffsets,
         now: Instant,
         lag_max: Duration,
         is_live: impl Fn(BrokerId, i64) -> bool,
-    ) -> Option<&InSyncChange> {
+    ) -> Option<&IsrChange> {
         let (leader_epoch, partition_epoch) = self.epochs?;
         let log_start = self.log_start_for_followers(leader.log_start);
         // Any record of an earlier epoch may be transactional.
@@ -332,7 +332,7 @@ impl InSync {
         let (mut joining, mut leaving) = (Vec::new(), Vec::new());
         for follower in &mut self.followers {
             let broker = follower.broker;
-            follower.chase(leader.log_end, self.durability, now);
+            follower.update_lag(leader.log_end, self.durability, now);
             let lags =
                 (follower.round).is_some_and(|(_, since)| now.duration_since(since) > lag_max);
             if follower.is_member {
@@ -359,7 +359,7 @@ impl InSync {
             joining.extend(live.filter(is_complete).map(|it| (broker, it.broker_epoch)));
         }
         if self.proposed.is_none() && joining.len() + leaving.len() > 0 {
-            self.proposed = Some(InSyncChange {
+            self.proposed = Some(IsrChange {
                 leader_epoch,
                 partition_epoch,
                 joining,
@@ -370,12 +370,12 @@ impl InSync {
     }
 
     /// Clears a proposal that the controller has definitively rejected.
-    pub(super) fn refused(&mut self, change: &InSyncChange) {
+    pub(super) fn rejected(&mut self, change: &IsrChange) {
         self.proposed.take_if(|proposed| proposed == change);
     }
 
     /// The offsets of each follower that the high watermark waits for.
-    fn counted(&self) -> impl Iterator<Item = Option<Reached>> {
+    fn counted(&self) -> impl Iterator<Item = Option<FollowerOffsets>> {
         let is_leaving = |broker| self.proposed.iter().any(|it| it.leaving.contains(&broker));
         let is_let_go = move |broker| is_planted(Canary::ShrinkNotAwaited) && is_leaving(broker);
         let counted = self
@@ -386,7 +386,7 @@ impl InSync {
     }
 }
 
-impl Progress {
+impl FollowerState {
     fn new(broker: BrokerId) -> Self {
         Self {
             broker,
@@ -411,7 +411,7 @@ impl Progress {
     /// Lag accrues only while the follower is behind, so followers of an idle partition need not
     /// report. Progress means durable progress: a stalled disk delays producers as much as a dead
     /// link.
-    fn chase(&mut self, log_end: Offset, durability: Durability, now: Instant) {
+    fn update_lag(&mut self, log_end: Offset, durability: Durability, now: Instant) {
         let has = self.agreed.map(|it| durable_end(it.reached, durability));
         if has >= Some(log_end) {
             (self.round, self.last_round) = (None, Some(Duration::ZERO));
@@ -426,7 +426,7 @@ impl Progress {
 
 /// A follower reports its durable end offset under its own durability setting, which may be weaker
 /// than the leader's.
-fn durable_end(reached: Reached, durability: Durability) -> Offset {
+fn durable_end(reached: FollowerOffsets, durability: Durability) -> Offset {
     match counts_only_flushed(reached, durability) {
         true => reached.durable_end_offset.min(reached.flushed_end_offset),
         false => reached.durable_end_offset,
@@ -435,7 +435,7 @@ fn durable_end(reached: Reached, durability: Durability) -> Offset {
 
 /// A follower at `memory` does not report its written offset, so the fsynced offset stands in for
 /// it.
-fn counts_only_flushed(reached: Reached, durability: Durability) -> bool {
+fn counts_only_flushed(reached: FollowerOffsets, durability: Durability) -> bool {
     match durability {
         Durability::Sync => true,
         Durability::Written => reached.is_at_memory,

@@ -42,19 +42,19 @@ impl LeaderEpochs<'_> {
     /// The epoch of the record at `offset`; the current epoch at the log end offset.
     pub(super) fn at(self, offset: Offset) -> Option<LeaderEpoch> {
         if offset >= self.log_end || self.is_foreign() {
-            return self.of_the_next_record();
+            return self.next_record_epoch();
         }
         let until = self.written.partition_point(|(_, first)| *first <= offset);
         Some(self.written[..until].last()?.0)
     }
 
     /// The epoch that the next record will get.
-    pub(super) fn of_the_next_record(self) -> Option<LeaderEpoch> {
+    pub(super) fn next_record_epoch(self) -> Option<LeaderEpoch> {
         (!self.is_foreign()).then_some(self.current)
     }
 
     /// The epoch of the last record, if known.
-    pub(super) fn of_the_last_record(self) -> Option<LeaderEpoch> {
+    pub(super) fn last_record_epoch(self) -> Option<LeaderEpoch> {
         let with_records = self
             .written
             .iter()
@@ -63,7 +63,7 @@ impl LeaderEpochs<'_> {
     }
 
     /// The end offset of the leading records that have no epoch.
-    pub(super) fn end_of_none(self) -> Offset {
+    pub(super) fn epochless_end(self) -> Offset {
         let first = self.written.first();
         first.map_or(self.log_end, |(_, first)| (*first).max(self.log_start))
     }
@@ -153,7 +153,7 @@ mod tests {
             let found = with(log, |epochs| epochs.at(Offset::new(offset)));
             assert_eq!(found.map(LeaderEpoch::get), expected, "offset {offset}");
         }
-        let next = with(log, |epochs| epochs.of_the_next_record());
+        let next = with(log, |epochs| epochs.next_record_epoch());
         assert_eq!(next, Some(LeaderEpoch::new(6)));
     }
 
@@ -168,6 +168,6 @@ mod tests {
         }
         assert_eq!(with(log, |epochs| epochs.end_of(LeaderEpoch::new(8))), None);
         assert_eq!(with(log, |epochs| epochs.at(Offset::new(60))), None);
-        assert_eq!(with(log, |epochs| epochs.of_the_next_record()), None);
+        assert_eq!(with(log, |epochs| epochs.next_record_epoch()), None);
     }
 }

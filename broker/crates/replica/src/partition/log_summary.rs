@@ -1,7 +1,7 @@
 //! A replica's log end offset and epoch history, for elections that compare logs.
 
 use corelog_protocol::{LeaderEpoch, Offset};
-use corelog_types::Refusal;
+use corelog_types::ApiError;
 use futures_util::future::LocalBoxFuture;
 
 use super::Partition;
@@ -24,12 +24,12 @@ impl Partition {
     /// # Errors
     /// The role changed, the partition was closed, or its log failed during the wait.
     #[doc(hidden)]
-    pub fn log_summary(&self) -> LocalBoxFuture<'_, Result<LogSummary, Refusal>> {
+    pub fn log_summary(&self) -> LocalBoxFuture<'_, Result<LogSummary, ApiError>> {
         Box::pin(async move {
             let shared = &self.shared;
-            let tenure = shared.replica.borrow().tenure();
+            let role_generation = shared.replica.borrow().role_generation();
             shared
-                .wait_until(tenure, || !shared.is_writing.get())
+                .wait_until(role_generation, || !shared.is_writing.get())
                 .await?;
             Ok(shared.with_leader_epochs(|log| LogSummary {
                 leader_epoch: log.current,

@@ -15,13 +15,13 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 
 use corelog_runtime::{Instant, Notify, oneshot};
-use corelog_types::{Identity, Marker, Refusal};
+use corelog_types::{ApiError, Marker, ProducerIdAndEpoch};
 
 use super::batches::Batches;
-use super::enlisting::Claim;
-use super::replication::{Position, Step};
+use super::replication::{FollowerCommand, FollowerPosition};
 use super::reply::ProduceReply;
 use super::request::ProduceCommand;
+use super::verification::TransactionContext;
 
 /// The mailbox is also full at this many bytes: a few large requests are as much work as many small
 /// ones.
@@ -36,17 +36,17 @@ pub(crate) struct QueuedProduce {
     pub(crate) origin: Origin,
 }
 
-pub(crate) struct QueuedStep {
-    pub(crate) step: Step<Batches>,
-    pub(crate) charge: Option<super::ShareCharge>,
-    pub(crate) reply: oneshot::Sender<Result<Position, Refusal>>,
+pub(crate) struct QueuedFollowerCommand {
+    pub(crate) step: FollowerCommand<Batches>,
+    pub(crate) charge: Option<super::ReceivePermits>,
+    pub(crate) reply: oneshot::Sender<Result<FollowerPosition, ApiError>>,
 }
 
 /// The source of a queued produce.
 pub enum Origin {
     /// A client request without a transactional id.
     Client,
-    Transaction(Box<Claim>),
+    Transaction(Box<TransactionContext>),
     /// The group coordinator, which also writes on behalf of verified transactional producers.
     Coordinator,
     /// The batch is this marker.
@@ -57,8 +57,8 @@ pub(crate) struct Mailbox {
     /// The mailbox is full at this many produces: `partition.mailbox.commands`.
     capacity: usize,
     produces: RefCell<VecDeque<QueuedProduce>>,
-    aside: RefCell<BTreeMap<Identity, Vec<QueuedProduce>>>,
-    steps: RefCell<VecDeque<QueuedStep>>,
+    parked: RefCell<BTreeMap<ProducerIdAndEpoch, Vec<QueuedProduce>>>,
+    steps: RefCell<VecDeque<QueuedFollowerCommand>>,
     step_bytes: Cell<usize>,
     /// Number and total bytes of the queued and parked produces.
     count: Cell<usize>,
@@ -73,7 +73,7 @@ impl Mailbox {
         Self {
             capacity,
             produces: RefCell::default(),
-            aside: RefCell::default(),
+            parked: RefCell::default(),
             steps: RefCell::default(),
             step_bytes: Cell::new(0),
             count: Cell::new(0),
@@ -100,7 +100,7 @@ impl Mailbox {
     }
 
     /// The replication stream's credit bounds the number and size of queued commands.
-    pub(crate) fn push_step(&self, step: QueuedStep) {
+    pub(crate) fn push_step(&self, step: QueuedFollowerCommand) {
         self.step_bytes
             .set(self.step_bytes.get() + step.step.bytes());
         self.steps.borrow_mut().push_back(step);
@@ -111,7 +111,7 @@ impl Mailbox {
         self.step_bytes.get()
     }
 
-    pub(crate) fn pop_step(&self) -> Option<QueuedStep> {
+    pub(crate) fn pop_step(&self) -> Option<QueuedFollowerCommand> {
         let mut steps = self.steps.borrow_mut();
         let step = steps.pop_front()?;
         self.step_bytes
@@ -124,15 +124,15 @@ impl Mailbox {
     }
 
     /// Parks a produce until its transaction is verified.
-    pub(crate) fn put_aside(&self, producer: Identity, produce: QueuedProduce) {
+    pub(crate) fn park(&self, producer: ProducerIdAndEpoch, produce: QueuedProduce) {
         self.count_in(&produce);
-        let mut aside = self.aside.borrow_mut();
-        aside.entry(producer).or_default().push(produce);
+        let mut parked = self.parked.borrow_mut();
+        parked.entry(producer).or_default().push(produce);
     }
 
     /// Moves the producer's parked produces to the head of the queue, ahead of its later ones.
-    pub(crate) fn bring_back(&self, producer: Identity) {
-        let back = self.aside.borrow_mut().remove(&producer);
+    pub(crate) fn unpark(&self, producer: ProducerIdAndEpoch) {
+        let back = self.parked.borrow_mut().remove(&producer);
         let mut produces = self.produces.borrow_mut();
         for produce in back.into_iter().flatten().rev() {
             produces.push_front(produce);
@@ -140,8 +140,8 @@ impl Mailbox {
     }
 
     /// Removes and returns the producer's parked produces.
-    pub(crate) fn take_aside(&self, producer: Identity) -> Vec<QueuedProduce> {
-        let taken = self.aside.borrow_mut().remove(&producer);
+    pub(crate) fn take_parked(&self, producer: ProducerIdAndEpoch) -> Vec<QueuedProduce> {
+        let taken = self.parked.borrow_mut().remove(&producer);
         let taken = taken.unwrap_or_default();
         taken.iter().for_each(|produce| self.count_out(produce));
         taken
@@ -188,9 +188,9 @@ impl Mailbox {
             earliest = deadlines.chain(earliest).min();
             kept
         };
-        self.aside.borrow_mut().retain(|_, aside| {
-            *aside = keep(std::mem::take(aside));
-            !aside.is_empty()
+        self.parked.borrow_mut().retain(|_, parked| {
+            *parked = keep(std::mem::take(parked));
+            !parked.is_empty()
         });
         self.produces
             .replace(keep(self.produces.take().into()).into());

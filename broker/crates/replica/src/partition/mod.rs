@@ -29,16 +29,16 @@ mod assignment;
 mod batch_end;
 mod batches;
 pub mod canary;
-mod certainty;
+mod delayed_fetch;
 mod delete_records;
 mod echo;
-mod enlisting;
-mod feeding;
 mod follower;
 mod following;
-mod hand_over;
 mod in_sync;
 mod leader_epochs;
+mod leader_lease;
+mod leader_replication;
+mod leader_transfer;
 mod log_summary;
 mod mailbox;
 mod news;
@@ -57,8 +57,8 @@ mod task;
 #[cfg(test)]
 mod tests;
 mod transactions;
-mod unproven_cuts;
-mod waiting_fetch;
+mod unclean_truncation;
+mod verification;
 
 pub use assignment::not_leader;
 #[doc(hidden)]
@@ -66,99 +66,104 @@ pub use assignment::{Assignment, Leader};
 pub(crate) use batch_end::batch_end_of;
 pub use batch_end::{batch_end, next_offset};
 pub use batches::Batches;
-pub use certainty::{Beginning, Terms};
 pub(crate) use echo::{Echo, StreamEcho};
-pub use enlisting::{Claim, Question, Questions};
-pub(crate) use following::{ShareCharge, StepAnswer};
-pub use hand_over::{Hold, Offer};
+pub(crate) use following::{FollowerResponse, ReceivePermits};
+pub use leader_lease::{LeadershipOrigin, LeaseInputs};
+pub use leader_transfer::{TransferGuard, TransferOffer};
 pub use mailbox::Origin;
-pub(crate) use news::{Changed, Watch};
-pub use reading::{Source, has_more};
-pub(crate) use replication::UrgentMarks;
+pub(crate) use news::{ChangeQueue, ChangeSubscription};
+pub use reading::{ReadFrom, has_more};
+pub(crate) use replication::UrgentFields;
 #[doc(hidden)]
-pub use replication::{Finding, InSyncChange, Position, Reached, Share, Step, Verdict};
+pub use replication::{
+    Divergence, DivergenceCheck, FollowerCommand, FollowerOffsets, FollowerPosition, IsrChange,
+    ReplicaBatch,
+};
 pub use reply::ProduceReply;
 pub use request::{
     CopiedData, DeleteRecordsCommand, DeleteRecordsOutcome, DescribeOutcome,
     DescribeProducersOutcome, FetchCommand, FetchOutcome, Fetched, FetchedData, ListOffsetsCommand,
-    ListOffsetsOutcome, ListedOffset, Marks, OffsetQuestion, Outcome, PartitionSize,
+    ListOffsetsOutcome, ListedOffset, OffsetSpec, Outcome, PartitionOffsets, PartitionSize,
     ProduceCommand, ProduceOutcome, Produced, ProducerDescription,
 };
-pub use submitted::{CrowdedPartition, SubmittedProduce};
+pub use submitted::{FullMailbox, SubmittedProduce};
+pub use verification::{TransactionContext, Verification, VerificationQueue};
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
 use corelog_config::TopicConfig;
-use corelog_log::{Berth, LogFailure, PartitionLog, Producer, Producers, RetentionRules, ShardLog};
+use corelog_log::{
+    AppendReservation, LogFailure, PartitionLog, Producer, Producers, RetentionRules, ShardLog,
+};
 use corelog_protocol::record::EndMarker;
 use corelog_protocol::{
     Acks, Durability, ErrorCode, LeaderEpoch, PartitionIndex, RouteHint, Timestamp,
 };
 use corelog_runtime::{Event, Instant, Task, now, oneshot, spawn, unix_millis};
-use corelog_telemetry::metrics::{Counter, PartitionFigures, Sent, ShardMetrics};
-use corelog_types::{Marker, Refusal};
+use corelog_telemetry::metrics::{Counter, PartitionStats, Sent, ShardMetrics};
+use corelog_types::{ApiError, Marker};
 
-use certainty::Certainty;
 use leader_epochs::LeaderEpochs;
+use leader_lease::LeaderLease;
 use mailbox::{Mailbox, QueuedProduce};
-use news::News;
-use replica::{Answers, LogMarks, Replica, ReplicaConfig};
+use news::ChangeNotifier;
+use replica::{Completions, LogOffsets, Replica, ReplicaConfig};
 use task::TaskWaker;
-use transactions::Enlistings;
+use transactions::VerificationStates;
 
-use crate::witness::{self, Sight};
+use crate::observer::{self, ObservedEvent};
 
 type PartitionReplica = Replica<ProduceReply, oneshot::Sender<()>>;
-type PartitionAnswers = Answers<ProduceReply, oneshot::Sender<()>>;
+type PartitionCompletions = Completions<ProduceReply, oneshot::Sender<()>>;
 
 /// This broker's replica of a partition, on the shard that owns it.
 pub struct Partition {
-    shared: Rc<Shared>,
+    shared: Rc<PartitionInner>,
     /// Dropping it cancels the partition's task.
     _task: Task<()>,
 }
 
 /// State shared between the partition's task and its callers.
-struct Shared {
+struct PartitionInner {
     replica: RefCell<PartitionReplica>,
     log: Rc<PartitionLog>,
     shard_log: ShardLog,
     retention: Cell<RetentionRules>,
     mailbox: Mailbox,
-    enlistings: RefCell<Enlistings<enlisting::Caller>>,
+    verifications: RefCell<VerificationStates<verification::VerificationWaiter>>,
     /// Bytes of the produce that has left the mailbox and is not in the log yet.
     appending: Cell<usize>,
     /// The task is executing a produce or a follower command.
     is_writing: Cell<bool>,
     /// A new leader epoch is waiting for that write to finish.
-    epoch_waits: Cell<bool>,
+    epoch_start_pending: Cell<bool>,
     /// `None` for a single-replica partition.
-    certainty: RefCell<Option<Box<Certainty>>>,
+    leader_lease: RefCell<Option<Box<LeaderLease>>>,
     /// Number of leader transfers that are pausing produces.
     holds: Cell<u8>,
     /// Notified when the log, an offset or the role changes.
-    news: News,
+    news: ChangeNotifier,
     waker: TaskWaker,
     /// New requests are rejected; the task ends once the accepted ones have completed.
     closing: Cell<bool>,
     /// The task has made its last append.
     appends_ended: Cell<bool>,
-    has_refused_to_cut: Cell<bool>,
+    has_rejected_truncation: Cell<bool>,
     /// See [`Partition::set_unproven_before`].
     unproven_before: Cell<Option<LeaderEpoch>>,
     /// When a failed read was last logged.
     read_error_logged: Cell<Option<Instant>>,
     has_read_corruption: Cell<bool>,
     finished: Event,
-    traffic: Traffic,
+    traffic: TrafficStats,
     metrics: Rc<ShardMetrics>,
 }
 
 /// Produce and fetch counters since the partition was opened.
 #[derive(Default)]
-struct Traffic {
+struct TrafficStats {
     produce_bytes: Counter,
     produce_records: Counter,
     fetch_bytes: Counter,
@@ -198,30 +203,30 @@ impl Partition {
     ) -> Self {
         let retention = RetentionRules::from(config);
         let config = ReplicaConfig::from(config);
-        let marks = log_marks(&log, config.durability);
+        let marks = log_offsets(&log, config.durability);
         let replica = Replica::new(assignment, config, marks, log.high_watermark());
-        let shared = Rc::new(Shared {
+        let shared = Rc::new(PartitionInner {
             replica: RefCell::new(replica),
             log,
             shard_log,
             retention: Cell::new(retention),
             mailbox: Mailbox::new(mailbox_commands),
-            enlistings: RefCell::default(),
+            verifications: RefCell::default(),
             appending: Cell::new(0),
             is_writing: Cell::new(false),
-            epoch_waits: Cell::new(false),
-            news: News::default(),
-            certainty: RefCell::default(),
+            epoch_start_pending: Cell::new(false),
+            news: ChangeNotifier::default(),
+            leader_lease: RefCell::default(),
             holds: Cell::new(0),
             waker: TaskWaker::default(),
             closing: Cell::new(false),
             appends_ended: Cell::new(false),
-            has_refused_to_cut: Cell::new(false),
+            has_rejected_truncation: Cell::new(false),
             unproven_before: Cell::new(None),
             read_error_logged: Cell::new(None),
             has_read_corruption: Cell::new(false),
             finished: Event::new(),
-            traffic: Traffic::default(),
+            traffic: TrafficStats::default(),
             metrics,
         });
         shared.begin_epoch();
@@ -268,13 +273,13 @@ impl Partition {
 
     /// Reserves `length` bytes of log memory in which to receive the next produce.
     #[doc(hidden)]
-    pub fn berth(&self, length: usize) -> Option<Berth> {
+    pub fn reservation(&self, length: usize) -> Option<AppendReservation> {
         let shared = &self.shared;
         if !shared.replica.borrow().leads() {
             return None;
         }
         let ahead = shared.appending.get() + shared.mailbox.bytes();
-        shared.log.berth(ahead, length)
+        shared.log.reservation(ahead, length)
     }
 
     /// Like [`Partition::produce`], but also accepts append reservations.
@@ -289,7 +294,7 @@ impl Partition {
         self.submit(command, origin, ProduceReply::Local(sender));
         SubmittedProduce {
             shared: Rc::clone(&self.shared),
-            answer: receiver,
+            response: receiver,
         }
     }
 
@@ -301,8 +306,8 @@ impl Partition {
         origin: Origin,
         reply: ProduceReply,
     ) {
-        if let Err(refusal) = self.shared.check_takes_more() {
-            return self.shared.refuse(reply, refusal);
+        if let Err(rejection) = self.shared.check_accepts_produces() {
+            return self.shared.reject(reply, rejection);
         }
         let command = command.map(Into::into);
         self.shared.metrics.produce_requests.add(1);
@@ -316,8 +321,8 @@ impl Partition {
 
     #[doc(hidden)]
     pub fn describe(&self) -> DescribeOutcome {
-        if let Some(refusal) = self.shared.replica.borrow().not_leading() {
-            return self.shared.refused(refusal);
+        if let Some(rejection) = self.shared.replica.borrow().not_leading() {
+            return self.shared.rejected(rejection);
         }
         let size = PartitionSize {
             log_end_offset: self.shared.log.log_end_offset(),
@@ -329,7 +334,7 @@ impl Partition {
     /// Adds data sent to a consumer to the fetch metrics.
     #[doc(hidden)]
     pub fn count_sent(&self, Sent { bytes, records }: Sent) {
-        let Shared {
+        let PartitionInner {
             metrics, traffic, ..
         } = &*self.shared;
         metrics.fetch_bytes.add(bytes);
@@ -339,16 +344,16 @@ impl Partition {
     }
 
     #[doc(hidden)]
-    pub fn epoch_of_the_last_record(&self) -> Option<LeaderEpoch> {
+    pub fn last_written_epoch(&self) -> Option<LeaderEpoch> {
         self.shared
-            .with_leader_epochs(|epochs| epochs.of_the_last_record())
+            .with_leader_epochs(|epochs| epochs.last_record_epoch())
     }
 
     /// The partition's offsets, size and traffic, for metrics and admin requests.
     #[doc(hidden)]
-    pub fn figures(&self, partition: PartitionIndex) -> PartitionFigures {
-        let Shared { log, traffic, .. } = &*self.shared;
-        PartitionFigures {
+    pub fn stats(&self, partition: PartitionIndex) -> PartitionStats {
+        let PartitionInner { log, traffic, .. } = &*self.shared;
+        PartitionStats {
             partition,
             log_start_offset: log.log_start_offset(),
             high_watermark: self.marks().high_watermark,
@@ -362,10 +367,10 @@ impl Partition {
     }
 
     #[doc(hidden)]
-    pub fn describe_producers(&self, source: Source) -> DescribeProducersOutcome {
+    pub fn describe_producers(&self, source: ReadFrom) -> DescribeProducersOutcome {
         let not_leading = self.shared.replica.borrow().not_leading();
-        if let Some(refusal) = not_leading.filter(|_| matches!(source, Source::Leader)) {
-            return self.shared.refused(refusal);
+        if let Some(rejection) = not_leading.filter(|_| matches!(source, ReadFrom::Leader)) {
+            return self.shared.rejected(rejection);
         }
         let describe = |producer: &Producer| ProducerDescription {
             id: producer.id(),
@@ -386,7 +391,7 @@ impl Partition {
         self.stop_waiting_for_others();
         self.shared.waker.wake();
         self.shared.finished.wait().await;
-        self.shared.refuse_everything(stopping());
+        self.shared.reject_all_requests(stopping());
     }
 
     /// At shutdown, fails all requests of a replicated partition, since the other replicas may
@@ -394,7 +399,7 @@ impl Partition {
     #[doc(hidden)]
     pub fn stop_waiting_for_others(&self) {
         if !self.shared.replica.borrow().is_alone() {
-            self.shared.refuse_everything(stopping());
+            self.shared.reject_all_requests(stopping());
         }
     }
 
@@ -402,7 +407,7 @@ impl Partition {
     #[doc(hidden)]
     pub fn forget_deleted(&self) {
         self.shared.closing.set(true);
-        self.shared.refuse_everything(Refusal::new(
+        self.shared.reject_all_requests(ApiError::new(
             ErrorCode::UnknownTopicOrPartition,
             "the topic was deleted",
         ));
@@ -414,13 +419,13 @@ impl Partition {
     pub fn forget_moved(&self, leader: Option<RouteHint>) {
         self.shared.closing.set(true);
         self.shared.replica.borrow_mut().step_down(leader);
-        self.shared.refuse_everything(not_leader(leader));
+        self.shared.reject_all_requests(not_leader(leader));
         self.shared.waker.wake();
     }
 
     #[doc(hidden)]
     #[inline]
-    pub fn marks(&self) -> Marks {
+    pub fn marks(&self) -> PartitionOffsets {
         self.shared.replica.borrow().marks()
     }
 
@@ -431,7 +436,7 @@ impl Partition {
     }
 }
 
-impl Shared {
+impl PartitionInner {
     /// Runs `look` on the log's leader epoch history.
     fn with_leader_epochs<T>(&self, look: impl FnOnce(LeaderEpochs<'_>) -> T) -> T {
         let current = self.replica.borrow().leader_epoch();
@@ -447,12 +452,12 @@ impl Shared {
         })
     }
 
-    fn refused<T>(&self, refusal: Refusal) -> Outcome<T> {
-        self.replica.borrow().refused(refusal)
+    fn rejected<T>(&self, rejection: ApiError) -> Outcome<T> {
+        self.replica.borrow().rejected(rejection)
     }
 
     /// Fails unless the partition is the leader and is not closing.
-    fn check_takes_more(&self) -> Result<(), Refusal> {
+    fn check_accepts_produces(&self) -> Result<(), ApiError> {
         self.replica.borrow().check_leads()?;
         match self.closing.get() {
             true => Err(stopping()),
@@ -462,20 +467,20 @@ impl Shared {
 
     /// Updates the replica with the log's current offsets and sends the resulting responses.
     fn advance(&self) {
-        let mut answers = PartitionAnswers::default();
-        self.advance_with(&mut answers);
-        send(&mut answers);
+        let mut completions = PartitionCompletions::default();
+        self.advance_with(&mut completions);
+        send(&mut completions);
     }
 
-    fn advance_with(&self, answers: &mut PartitionAnswers) {
+    fn advance_with(&self, completions: &mut PartitionCompletions) {
         let mut replica = self.replica.borrow_mut();
-        let marks = log_marks(&self.log, replica.durability());
+        let marks = log_offsets(&self.log, replica.durability());
         if replica.waits_for_followers() {
             self.waker.wake();
         }
-        replica.advance(marks, answers);
+        replica.advance(marks, completions);
         self.log.set_high_watermark(replica.marks().high_watermark);
-        witness::show(|| Sight::Marks {
+        observer::emit(|| ObservedEvent::PartitionOffsets {
             log: Rc::clone(&self.log),
             marks: replica.marks(),
             told_start: replica.settled_start(),
@@ -483,48 +488,48 @@ impl Shared {
         });
         self.news.notify_waiters();
         if let Some(failure) = self.shard_log.failure() {
-            replica.refuse_waiting_produces(&refuse_failed(&failure), answers);
+            replica.reject_waiting_produces(&reject_failed(&failure), completions);
         }
     }
 
-    fn refuse_everything(&self, refusal: Refusal) {
-        let mut answers = PartitionAnswers::default();
+    fn reject_all_requests(&self, rejection: ApiError) {
+        let mut completions = PartitionCompletions::default();
         self.replica
             .borrow_mut()
-            .close(refusal.clone(), &mut answers);
-        send(&mut answers);
-        self.empty_mailbox(&refusal);
+            .close(rejection.clone(), &mut completions);
+        send(&mut completions);
+        self.empty_mailbox(&rejection);
     }
 
     /// Rejects the queued produces and follower commands, and cancels pending verifications.
-    fn empty_mailbox(&self, refusal: &Refusal) {
+    fn empty_mailbox(&self, rejection: &ApiError) {
         for produce in self.mailbox.take_all() {
-            self.refuse(produce.reply, refusal.clone());
+            self.reject(produce.reply, rejection.clone());
         }
         while let Some(step) = self.mailbox.pop_step() {
-            let _ = step.reply.send(Err(refusal.clone()));
+            let _ = step.reply.send(Err(rejection.clone()));
         }
-        self.enlistings.borrow_mut().clear();
+        self.verifications.borrow_mut().clear();
         self.news.notify_waiters();
     }
 }
 
-fn wake_readers(answers: &mut PartitionAnswers) {
-    for wake in answers.fetches.drain(..) {
+fn wake_readers(completions: &mut PartitionCompletions) {
+    for wake in completions.fetches.drain(..) {
         // The fetch may have been cancelled.
         let _ = wake.send(());
     }
 }
 
-fn send(answers: &mut PartitionAnswers) {
-    wake_readers(answers);
-    for (reply, outcome) in answers.produces.drain(..) {
+fn send(completions: &mut PartitionCompletions) {
+    wake_readers(completions);
+    for (reply, outcome) in completions.produces.drain(..) {
         reply.send(outcome);
     }
 }
 
-fn log_marks(log: &PartitionLog, durability: Durability) -> LogMarks {
-    LogMarks {
+fn log_offsets(log: &PartitionLog, durability: Durability) -> LogOffsets {
+    LogOffsets {
         log_start_offset: log.log_start_offset(),
         log_end_offset: log.log_end_offset(),
         durable_end_offset: log.end_offset_at(durability),
@@ -533,12 +538,12 @@ fn log_marks(log: &PartitionLog, durability: Durability) -> LogMarks {
     }
 }
 
-fn stopping() -> Refusal {
-    Refusal::new(ErrorCode::NotLeaderOrFollower, "the broker is stopping")
+fn stopping() -> ApiError {
+    ApiError::new(ErrorCode::NotLeaderOrFollower, "the broker is stopping")
 }
 
-fn refuse_failed(failure: &LogFailure) -> Refusal {
-    Refusal::new(
+fn reject_failed(failure: &LogFailure) -> ApiError {
+    ApiError::new(
         ErrorCode::KafkaStorageError,
         format!("the log takes no more writes: {failure}"),
     )

@@ -1,7 +1,7 @@
 //! Change notifications: a partition's log grew, one of its offsets moved, or its role changed.
 //!
 //! A task that waits for one partition is woken directly. A task that serves thousands subscribes
-//! them to a [`Changed`], so its work is proportional to the number of changes and idle partitions
+//! them to a [`ChangeQueue`], so its work is proportional to the number of changes and idle partitions
 //! cost nothing.
 
 use std::cell::{Cell, RefCell};
@@ -12,19 +12,19 @@ use std::task::{Poll, Waker};
 
 use corelog_runtime::{Alarm, Instant, Notified, Notify};
 
-use super::{Partition, Shared};
+use super::{Partition, PartitionInner};
 
 #[derive(Default)]
-pub(super) struct News {
+pub(super) struct ChangeNotifier {
     waiters: Notify,
-    watchers: RefCell<Vec<(Rc<Changed>, Rc<Entry>)>>,
+    watchers: RefCell<Vec<(Rc<ChangeQueue>, Rc<Entry>)>>,
 }
 
 /// One task's queue of changed partitions, by subscription number and without duplicates.
 #[derive(Default)]
-pub(crate) struct Changed {
+pub(crate) struct ChangeQueue {
     entries: RefCell<VecDeque<Rc<Entry>>>,
-    is_rung: Cell<bool>,
+    is_notified: Cell<bool>,
     waker: Cell<Option<Waker>>,
 }
 
@@ -34,22 +34,22 @@ struct Entry {
 }
 
 /// Subscribes a change queue to a partition until it is dropped.
-pub(crate) struct Watch {
-    shared: Rc<Shared>,
-    list: Rc<Changed>,
+pub(crate) struct ChangeSubscription {
+    shared: Rc<PartitionInner>,
+    list: Rc<ChangeQueue>,
     entry: Rc<Entry>,
 }
 
 impl Partition {
     /// Pushes `number` onto `list` on every change that [`Partition::news`] reports.
-    pub(crate) fn watch(&self, list: &Rc<Changed>, number: u64) -> Watch {
+    pub(crate) fn watch(&self, list: &Rc<ChangeQueue>, number: u64) -> ChangeSubscription {
         let entry = Rc::new(Entry {
             number,
             is_listed: Cell::new(false),
         });
         let mut watchers = self.shared.news.watchers.borrow_mut();
         watchers.push((Rc::clone(list), Rc::clone(&entry)));
-        Watch {
+        ChangeSubscription {
             shared: Rc::clone(&self.shared),
             list: Rc::clone(list),
             entry,
@@ -57,7 +57,7 @@ impl Partition {
     }
 }
 
-impl News {
+impl ChangeNotifier {
     pub(super) fn notify_waiters(&self) {
         self.waiters.notify_waiters();
         for (list, entry) in &*self.watchers.borrow() {
@@ -70,7 +70,7 @@ impl News {
     }
 }
 
-impl Changed {
+impl ChangeQueue {
     /// Pops the oldest subscription number. The subscription may have been dropped since.
     pub(crate) fn pop(&self) -> Option<u64> {
         let entry = self.entries.borrow_mut().pop_front()?;
@@ -83,8 +83,8 @@ impl Changed {
     }
 
     /// Wakes the task from its current or next `wait`.
-    pub(crate) fn ring(&self) {
-        self.is_rung.set(true);
+    pub(crate) fn notify(&self) {
+        self.is_notified.set(true);
         if let Some(waker) = self.waker.take() {
             waker.wake();
         }
@@ -94,7 +94,7 @@ impl Changed {
     /// early.
     pub(crate) async fn wait(&self, alarm: &mut Alarm, deadline: Option<Instant>) {
         poll_fn(|context| {
-            if self.is_rung.replace(false) || alarm.poll_until(context, deadline).is_ready() {
+            if self.is_notified.replace(false) || alarm.poll_until(context, deadline).is_ready() {
                 return Poll::Ready(());
             }
             self.waker.set(Some(context.waker().clone()));
@@ -106,19 +106,19 @@ impl Changed {
     fn enter(&self, entry: &Rc<Entry>) {
         if !entry.is_listed.replace(true) {
             self.entries.borrow_mut().push_back(Rc::clone(entry));
-            self.ring();
+            self.notify();
         }
     }
 }
 
-impl Watch {
+impl ChangeSubscription {
     /// Enqueues the partition as if it had changed.
-    pub(crate) fn look_again(&self) {
+    pub(crate) fn mark_changed(&self) {
         self.list.enter(&self.entry);
     }
 }
 
-impl Drop for Watch {
+impl Drop for ChangeSubscription {
     fn drop(&mut self) {
         let mut watchers = self.shared.news.watchers.borrow_mut();
         watchers.retain(|(_, entry)| !Rc::ptr_eq(entry, &self.entry));

@@ -11,15 +11,15 @@
 use corelog_log::{Producer, Producers, Run};
 use corelog_protocol::record::BatchView;
 use corelog_protocol::{ErrorCode, ProducerEpoch, ProducerId, Sequence};
-use corelog_types::Refusal;
+use corelog_types::ApiError;
 
-use super::append_rules::refuse_batch;
+use super::append_rules::reject_batch;
 use super::canary::{Canary, is_planted};
 use super::request::Produced;
 
 /// Which batches of a produce are already in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Held {
+pub(crate) enum Duplicates {
     /// No duplicates: append the whole produce.
     Nothing,
     /// The leading batches, from a partially appended attempt. New batches start at byte
@@ -30,16 +30,16 @@ pub(crate) enum Held {
 }
 
 /// Checks the sequences and epochs of validated batches, and identifies duplicates.
-pub(crate) fn judge(producers: &mut Producers, batches: &[u8]) -> Result<Held, Refusal> {
+pub(crate) fn judge(producers: &mut Producers, batches: &[u8]) -> Result<Duplicates, ApiError> {
     let mut held: Option<Produced> = None;
     let mut rest_from = None;
-    let mut begun = Begun::default();
+    let mut begun = PrecedingBatches::default();
     let mut rest = batches;
     while !rest.is_empty() {
         let at = batches.len() - rest.len();
-        let (batch, after) = BatchView::parse(rest).map_err(refuse_batch)?;
+        let (batch, after) = BatchView::parse(rest).map_err(reject_batch)?;
         rest = after;
-        let known = match Stamp::of(&batch) {
+        let known = match ProducerBatchInfo::of(&batch) {
             Some(stamp) => {
                 let known = match begun.get(stamp.id) {
                     Some(begun) => {
@@ -62,9 +62,9 @@ pub(crate) fn judge(producers: &mut Producers, batches: &[u8]) -> Result<Held, R
         }
     }
     Ok(match (held, rest_from) {
-        (None, _) => Held::Nothing,
-        (Some(held), None) => Held::All(held),
-        (Some(held), Some(rest_from)) => Held::First { held, rest_from },
+        (None, _) => Duplicates::Nothing,
+        (Some(held), None) => Duplicates::All(held),
+        (Some(held), Some(rest_from)) => Duplicates::First { held, rest_from },
     })
 }
 
@@ -84,7 +84,7 @@ fn extended(held: Option<Produced>, by: &Run) -> Produced {
 
 /// The producer fields of a batch header.
 #[derive(Clone, Copy, Debug)]
-struct Stamp {
+struct ProducerBatchInfo {
     id: ProducerId,
     epoch: ProducerEpoch,
     base_sequence: Sequence,
@@ -92,9 +92,9 @@ struct Stamp {
     is_transactional: bool,
 }
 
-impl Stamp {
-    fn of(batch: &BatchView<'_>) -> Option<Stamp> {
-        Some(Stamp {
+impl ProducerBatchInfo {
+    fn of(batch: &BatchView<'_>) -> Option<ProducerBatchInfo> {
+        Some(ProducerBatchInfo {
             id: batch.producer_id()?,
             epoch: batch.producer_epoch()?,
             base_sequence: batch.base_sequence()?,
@@ -110,7 +110,7 @@ impl Stamp {
     }
 
     /// Returns the records that this batch duplicates, or `None` if it is new and may be appended.
-    fn find(&self, known: Option<&Producer>) -> Result<Option<Run>, Refusal> {
+    fn find(&self, known: Option<&Producer>) -> Result<Option<Run>, ApiError> {
         let Some(known) = known else {
             return Ok(None);
         };
@@ -124,7 +124,7 @@ impl Stamp {
         }
         self.follows(known.epoch(), known.next_sequence())?;
         if !self.is_transactional && known.open_since().is_some() {
-            return Err(Refusal::new(
+            return Err(ApiError::new(
                 ErrorCode::InvalidTxnState,
                 format!(
                     "producer {} has a transaction open in this partition, and the batch belongs \
@@ -137,12 +137,12 @@ impl Stamp {
     }
 
     /// Checks the batch against the producer's current `epoch` and `next` expected sequence.
-    fn follows(&self, epoch: ProducerEpoch, next: Sequence) -> Result<(), Refusal> {
+    fn follows(&self, epoch: ProducerEpoch, next: Sequence) -> Result<(), ApiError> {
         if self.epoch < epoch {
             if is_planted(Canary::FenceForgotten) {
                 return Ok(());
             }
-            return Err(Refusal::new(
+            return Err(ApiError::new(
                 ErrorCode::InvalidProducerEpoch,
                 format!(
                     "epoch {} of producer {} is over: epoch {epoch} has taken its place in this \
@@ -159,7 +159,7 @@ impl Stamp {
         if self.base_sequence == expected || is_planted(Canary::SequenceGapAccepted) {
             return Ok(());
         }
-        Err(Refusal::new(
+        Err(ApiError::new(
             ErrorCode::OutOfOrderSequenceNumber,
             format!(
                 "the batch of producer {} (epoch {}) begins at sequence {} and {expected} is to \
@@ -174,14 +174,14 @@ impl Stamp {
 /// Each producer's latest new batch so far in a produce. The produce's final batch is not recorded,
 /// so the usual single-batch produce does not allocate.
 #[derive(Default)]
-struct Begun(Vec<Stamp>);
+struct PrecedingBatches(Vec<ProducerBatchInfo>);
 
-impl Begun {
-    fn get(&self, id: ProducerId) -> Option<&Stamp> {
+impl PrecedingBatches {
+    fn get(&self, id: ProducerId) -> Option<&ProducerBatchInfo> {
         self.0.iter().find(|stamp| stamp.id == id)
     }
 
-    fn set(&mut self, stamp: Stamp) {
+    fn set(&mut self, stamp: ProducerBatchInfo) {
         match self.0.iter_mut().find(|it| it.id == stamp.id) {
             Some(earlier) => *earlier = stamp,
             None => self.0.push(stamp),
@@ -191,8 +191,8 @@ impl Begun {
 
 /// A duplicate after a new batch is invalid: the response could not describe their offsets as one
 /// range.
-fn retry_behind_new(known: &Run) -> Refusal {
-    Refusal::new(
+fn retry_behind_new(known: &Run) -> ApiError {
+    ApiError::new(
         ErrorCode::InvalidRecord,
         format!(
             "a duplicate of the batch at offset {} follows a new batch: send retries before new \

@@ -3,19 +3,19 @@
 
 use std::time::Duration;
 
-use corelog_log::{Portion, ReadBatches, ReadError};
+use corelog_log::{ReadBatches, ReadError, ReadLimits};
 use corelog_protocol::native::AbortedTransaction;
 use corelog_protocol::{ErrorCode, IsolationLevel, Offset, OffsetQuery, Timestamp};
 use corelog_runtime::now;
-use corelog_types::Refusal;
+use corelog_types::ApiError;
 
-use super::certainty::Confidence;
+use super::leader_lease::LeaseState;
 use super::replica::{ReadDecision, ReadRequest};
 use super::request::{
     FetchCommand, FetchOutcome, Fetched, FetchedData, ListOffsetsCommand, ListOffsetsOutcome,
-    ListedOffset, OffsetQuestion, Outcome,
+    ListedOffset, OffsetSpec, Outcome,
 };
-use super::{Partition, Shared, next_offset, waiting_fetch};
+use super::{Partition, PartitionInner, delayed_fetch, next_offset};
 
 /// Minimum interval between a partition's logged read errors, since consumers retry without
 /// backoff.
@@ -23,7 +23,7 @@ const READ_ERROR_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Which replicas may serve a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Source {
+pub enum ReadFrom {
     Leader,
     AnyReplica,
 }
@@ -31,16 +31,16 @@ pub enum Source {
 impl Partition {
     /// Reads whole batches, waiting for `min_bytes` until the deadline.
     pub async fn fetch(&self, command: FetchCommand) -> FetchOutcome {
-        self.fetch_from(Source::Leader, command).await
+        self.fetch_from(ReadFrom::Leader, command).await
     }
 
     #[doc(hidden)]
-    pub async fn fetch_from(&self, source: Source, command: FetchCommand) -> FetchOutcome {
+    pub async fn fetch_from(&self, source: ReadFrom, command: FetchCommand) -> FetchOutcome {
         let shared = &self.shared;
         shared.metrics.fetch_requests.add(1);
         let mut waited = false;
         loop {
-            let (decision, marks, tenure) = {
+            let (decision, marks, role_generation) = {
                 let replica = shared.replica.borrow();
                 let request = ReadRequest {
                     leader_epoch: command.leader_epoch,
@@ -50,13 +50,13 @@ impl Partition {
                 };
                 let end_of = |epoch| shared.with_leader_epochs(|epochs| epochs.end_of(epoch));
                 let decision = match source {
-                    Source::Leader => replica.check_read(request, end_of),
-                    Source::AnyReplica => replica.check_near_read(request, end_of),
+                    ReadFrom::Leader => replica.check_read(request, end_of),
+                    ReadFrom::AnyReplica => replica.check_follower_read(request, end_of),
                 };
-                (decision, replica.marks(), replica.tenure())
+                (decision, replica.marks(), replica.role_generation())
             };
-            let (until, more) = match shared.weigh(decision, command.fetch_offset) {
-                Err(refusal) => return shared.refused(refusal),
+            let (until, more) = match shared.apply_lease(decision, command.fetch_offset) {
+                Err(rejection) => return shared.rejected(rejection),
                 Ok(ReadDecision::Diverged { epoch, end }) => {
                     let fetched = Fetched {
                         diverging_epoch: Some((epoch, end)),
@@ -68,12 +68,15 @@ impl Partition {
             };
             let read = shared.read(&command, until).await;
             // If the role changed, the log may have been truncated during the read.
-            let still_leads = shared.replica.borrow().check_tenure(tenure);
+            let still_leads = shared
+                .replica
+                .borrow()
+                .check_role_generation(role_generation);
             let (read, aborted) = match still_leads.and(read) {
                 Ok(read) => read,
-                Err(refusal) => {
-                    shared.note_if_damaged(&refusal);
-                    return shared.refused(refusal);
+                Err(rejection) => {
+                    shared.report_if_corrupt(&rejection);
+                    return shared.rejected(rejection);
                 }
             };
             // A fetch waits at most once. Whatever ended the wait, return what is available.
@@ -92,7 +95,7 @@ impl Partition {
             }
             drop(data);
             let missing = command.min_bytes.saturating_sub(bytes) as u64;
-            waiting_fetch::wait(shared, more.bytes(missing), command.deadline).await;
+            delayed_fetch::wait(shared, more.bytes(missing), command.deadline).await;
             waited = true;
         }
     }
@@ -104,15 +107,15 @@ impl Partition {
             let replica = shared.replica.borrow();
             let until = replica.check_query(command.leader_epoch, command.isolation);
             until.and_then(|until| {
-                shared.check_certain()?;
+                shared.check_lease()?;
                 match command.query {
-                    OffsetQuestion::EpochEnd(_) => {}
-                    OffsetQuestion::Listed(OffsetQuery::Earliest) => {
+                    OffsetSpec::EpochEnd(_) => {}
+                    OffsetSpec::Listed(OffsetQuery::Earliest) => {
                         replica.check_start_is_settled(ErrorCode::OffsetNotAvailable)?;
                     }
                     _ => {
                         replica.check_end_is_known()?;
-                        shared.check_not_quiet()?;
+                        shared.check_lease_wait_over()?;
                     }
                 }
                 Ok(until)
@@ -120,7 +123,7 @@ impl Partition {
         };
         let until = match until {
             Ok(until) => until,
-            Err(refusal) => return shared.refused(refusal),
+            Err(rejection) => return shared.rejected(rejection),
         };
         let at = |offset, leader_epoch| ListedOffset {
             offset: Some(offset),
@@ -128,15 +131,15 @@ impl Partition {
             leader_epoch,
         };
         let listed = match command.query {
-            OffsetQuestion::Listed(OffsetQuery::Earliest) => {
+            OffsetSpec::Listed(OffsetQuery::Earliest) => {
                 let start = marks.log_start_offset;
                 at(start, shared.with_leader_epochs(|epochs| epochs.at(start)))
             }
-            OffsetQuestion::Listed(OffsetQuery::Latest) => at(
+            OffsetSpec::Listed(OffsetQuery::Latest) => at(
                 until,
-                shared.with_leader_epochs(|epochs| epochs.of_the_next_record()),
+                shared.with_leader_epochs(|epochs| epochs.next_record_epoch()),
             ),
-            OffsetQuestion::EpochEnd(epoch) => {
+            OffsetSpec::EpochEnd(epoch) => {
                 let found = shared.with_leader_epochs(|epochs| epochs.end_of(epoch));
                 ListedOffset {
                     offset: found.map(|(_, end)| end),
@@ -144,16 +147,16 @@ impl Partition {
                     leader_epoch: found.map(|(epoch, _)| epoch),
                 }
             }
-            OffsetQuestion::Listed(OffsetQuery::Timestamp(timestamp)) => {
+            OffsetSpec::Listed(OffsetQuery::Timestamp(timestamp)) => {
                 match shared.found(shared.log.find_timestamp(timestamp, until).await) {
                     Ok(found) => found,
-                    Err(refusal) => return shared.refused(refusal),
+                    Err(rejection) => return shared.rejected(rejection),
                 }
             }
-            OffsetQuestion::LargestTimestamp => {
+            OffsetSpec::LargestTimestamp => {
                 match shared.found(shared.log.find_largest_timestamp(until).await) {
                     Ok(found) => found,
-                    Err(refusal) => return shared.refused(refusal),
+                    Err(rejection) => return shared.rejected(rejection),
                 }
             }
         };
@@ -161,24 +164,24 @@ impl Partition {
     }
 }
 
-impl Shared {
+impl PartitionInner {
     /// Without a lease, a replica still serves the records it has. But it redirects a consumer
     /// rather than report divergence or OFFSET_OUT_OF_RANGE, or leave it waiting while the log
     /// grows elsewhere.
-    fn weigh(
+    fn apply_lease(
         &self,
-        decision: Result<ReadDecision, Refusal>,
+        decision: Result<ReadDecision, ApiError>,
         from: Offset,
-    ) -> Result<ReadDecision, Refusal> {
+    ) -> Result<ReadDecision, ApiError> {
         match decision {
             Ok(ReadDecision::Read { until, .. })
-                if until == from && self.confidence() == Confidence::InDoubt =>
+                if until == from && self.lease_state() == LeaseState::Expired =>
             {
-                Err(self.in_doubt())
+                Err(self.lease_expired())
             }
             Ok(read @ ReadDecision::Read { .. }) => Ok(read),
-            Ok(diverged) => self.check_certain().map(|()| diverged),
-            Err(refusal) => Err(self.unless_in_doubt(refusal)),
+            Ok(diverged) => self.check_lease().map(|()| diverged),
+            Err(rejection) => Err(self.unless_lease_expired(rejection)),
         }
     }
 
@@ -186,9 +189,9 @@ impl Shared {
     fn found(
         &self,
         searched: Result<Option<(Timestamp, Offset)>, ReadError>,
-    ) -> Result<ListedOffset, Refusal> {
-        let found = searched.map_err(|error| self.log_and_refuse(&error));
-        let found = found.inspect_err(|refusal| self.note_if_damaged(refusal))?;
+    ) -> Result<ListedOffset, ApiError> {
+        let found = searched.map_err(|error| self.log_and_reject(&error));
+        let found = found.inspect_err(|rejection| self.report_if_corrupt(rejection))?;
         let Some((timestamp, offset)) = found else {
             return Ok(ListedOffset::default());
         };
@@ -203,11 +206,11 @@ impl Shared {
         &self,
         command: &FetchCommand,
         until: Offset,
-    ) -> Result<(Option<ReadBatches>, Vec<AbortedTransaction>), Refusal> {
+    ) -> Result<(Option<ReadBatches>, Vec<AbortedTransaction>), ApiError> {
         if command.fetch_offset == until || command.max_bytes == 0 {
             return Ok((None, Vec::new()));
         }
-        let portion = Portion {
+        let portion = ReadLimits {
             room: command.room,
             min_bytes: command.min_bytes,
             max_bytes: command.max_bytes,
@@ -228,12 +231,12 @@ impl Shared {
                 let replica = self.replica.borrow();
                 Err((replica.not_leading()).unwrap_or_else(|| replica.out_of_range(from)))
             }
-            Err(error) => Err(self.log_and_refuse(&error)),
+            Err(error) => Err(self.log_and_reject(&error)),
         }
     }
 
     /// Kafka's protocol gives a consumer only the error code, so the cause goes to the broker's log.
-    fn log_and_refuse(&self, error: &ReadError) -> Refusal {
+    fn log_and_reject(&self, error: &ReadError) -> ApiError {
         let logged = self.read_error_logged.get();
         let is_due = logged.is_none_or(|at| at.elapsed() >= READ_ERROR_INTERVAL);
         if is_due && !matches!(error, ReadError::OutOfRange { .. }) && !self.closing.get() {
@@ -241,7 +244,7 @@ impl Shared {
             let partition = self.log.folder().file_name().unwrap_or_default();
             tracing::error!(partition = %partition.display(), "a consumer's read has failed: {error}");
         }
-        refuse_read(error)
+        reject_read(error)
     }
 }
 
@@ -252,12 +255,12 @@ pub fn has_more(data: &FetchedData, until: Offset) -> bool {
 }
 
 #[warn(clippy::wildcard_enum_match_arm)]
-pub(super) fn refuse_read(error: &ReadError) -> Refusal {
+pub(super) fn reject_read(error: &ReadError) -> ApiError {
     let code = match error {
         ReadError::OutOfRange { .. } => ErrorCode::OffsetOutOfRange,
         ReadError::Corrupt { .. } => ErrorCode::CorruptMessage,
         ReadError::Io { .. } => ErrorCode::KafkaStorageError,
         _ => ErrorCode::UnknownServerError,
     };
-    Refusal::new(code, error.to_string())
+    ApiError::new(code, error.to_string())
 }

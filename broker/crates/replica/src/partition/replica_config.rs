@@ -11,7 +11,7 @@ use super::rewriting::Codec;
 
 /// Hard cap, whatever the topic allows. A small batch can declare any decompressed size, and the
 /// memory is allocated before that can be verified.
-const MOST_DECOMPRESSED_BYTES: usize = 32 << 20;
+const MAX_DECOMPRESSED_BYTES: usize = 32 << 20;
 
 impl From<&TopicConfig> for ReplicaConfig {
     fn from(config: &TopicConfig) -> Self {
@@ -28,7 +28,7 @@ impl From<&TopicConfig> for ReplicaConfig {
                 max_decompressed_bytes: config
                     .max_decompressed_message_bytes
                     .as_usize()
-                    .min(MOST_DECOMPRESSED_BYTES),
+                    .min(MAX_DECOMPRESSED_BYTES),
             },
         }
     }

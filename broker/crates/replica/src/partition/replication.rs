@@ -1,9 +1,9 @@
 //! The replication messages of one partition, and the ISR change that a leader proposes to the
 //! controller.
 //!
-//! The follower sends its [`Position`]. The leader's [`Verdict`] says whether that log is a prefix
+//! The follower sends its [`FollowerPosition`]. The leader's [`DivergenceCheck`] says whether that log is a prefix
 //! of its own; the follower truncates and repeats until it is (KIP-101, KIP-279). The leader then
-//! pushes its log, one [`Share`] at a time, and the follower reports [`Reached`]. The transport
+//! pushes its log, one [`ReplicaBatch`] at a time, and the follower reports [`FollowerOffsets`]. The transport
 //! must preserve order, and restart with a new position after any loss or error.
 //!
 //! Every message carries a leader epoch and is valid only in that epoch.
@@ -15,7 +15,7 @@ use corelog_protocol::{BrokerId, LeaderEpoch, Offset};
 
 /// The offsets that a follower reports to its leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Reached {
+pub struct FollowerOffsets {
     pub leader_epoch: LeaderEpoch,
     pub log_start_offset: Offset,
     pub log_end_offset: Offset,
@@ -30,28 +30,28 @@ pub struct Reached {
 
 /// A follower's input to the divergence check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Position {
-    pub reached: Reached,
+pub struct FollowerPosition {
+    pub reached: FollowerOffsets,
     /// The leader epoch of its last record.
     pub last_epoch: Option<LeaderEpoch>,
     /// The log was copied from one whose tombstones had been dropped up to this offset.
     pub dropped_tombstones_end: Offset,
 }
 
-/// The leader's response to a [`Position`].
+/// The leader's response to a [`FollowerPosition`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Verdict {
+pub struct DivergenceCheck {
     pub leader_epoch: LeaderEpoch,
     /// The follower's log end offset that was checked.
     pub asked_end_offset: Offset,
     /// The leader's log start offset.
     pub log_start_offset: Offset,
-    pub finding: Finding,
+    pub finding: Divergence,
 }
 
 /// How a follower's log relates to its leader's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Finding {
+pub enum Divergence {
     /// It is a prefix of the leader's log.
     Agreed,
     /// The logs diverge at or before `end`.
@@ -72,7 +72,7 @@ pub enum Finding {
 /// A range of the leader's log, with the leader's offsets. One is sent after every successful
 /// divergence check, even if it is empty.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Share<B = Bytes> {
+pub struct ReplicaBatch<B = Bytes> {
     pub leader_epoch: LeaderEpoch,
     /// The follower's expected log end offset. In a compacted log the first batch may start later.
     pub from: Offset,
@@ -95,13 +95,13 @@ pub struct Share<B = Bytes> {
     pub dropped_tombstones_end: Offset,
 }
 
-/// See [`Share::urgent_marks`].
-pub(crate) type UrgentMarks = (Offset, Offset, bool);
+/// See [`ReplicaBatch::urgent_fields`].
+pub(crate) type UrgentFields = (Offset, Offset, bool);
 
-impl<B> Share<B> {
+impl<B> ReplicaBatch<B> {
     /// A copy without the payload.
-    pub fn marks(&self) -> Share<()> {
-        Share {
+    pub fn marks(&self) -> ReplicaBatch<()> {
+        ReplicaBatch {
             leader_epoch: self.leader_epoch,
             from: self.from,
             batches: (),
@@ -117,7 +117,7 @@ impl<B> Share<B> {
 
     /// The fields whose change is sent to followers without delay.
     #[doc(hidden)]
-    pub fn urgent_marks(&self) -> UrgentMarks {
+    pub fn urgent_fields(&self) -> UrgentFields {
         (
             self.log_start_offset,
             self.settled_start_offset,
@@ -126,8 +126,8 @@ impl<B> Share<B> {
     }
 
     /// Converts the payload, keeping the other fields.
-    pub fn map<C>(self, change: impl FnOnce(B) -> C) -> Share<C> {
-        Share {
+    pub fn map<C>(self, change: impl FnOnce(B) -> C) -> ReplicaBatch<C> {
+        ReplicaBatch {
             leader_epoch: self.leader_epoch,
             from: self.from,
             batches: change(self.batches),
@@ -144,15 +144,15 @@ impl<B> Share<B> {
 
 /// A command for a follower's partition task.
 #[derive(Clone, Debug)]
-pub enum Step<B = Bytes> {
+pub enum FollowerCommand<B = Bytes> {
     /// Restarts replication in this leader epoch. Leaves the log unchanged and returns its
     /// position.
     Begin(LeaderEpoch),
-    Obey(Verdict),
-    Take(Share<B>),
+    Obey(DivergenceCheck),
+    Take(ReplicaBatch<B>),
 }
 
-impl<B: Deref<Target = [u8]>> Step<B> {
+impl<B: Deref<Target = [u8]>> FollowerCommand<B> {
     /// The payload size.
     pub(super) fn bytes(&self) -> usize {
         match self {
@@ -165,7 +165,7 @@ impl<B: Deref<Target = [u8]>> Step<B> {
 /// An ISR change that a leader proposes, like Kafka's AlterPartition. The controller applies it
 /// only at these epochs.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct InSyncChange {
+pub struct IsrChange {
     pub leader_epoch: LeaderEpoch,
     pub partition_epoch: i32,
     /// Each with the broker epoch in which it caught up, since a restarted broker may have lost its

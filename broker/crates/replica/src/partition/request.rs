@@ -4,7 +4,7 @@
 //! is forwarded over the mesh, so requests are `Send` and own or share their bytes.
 
 use bytes::Bytes;
-use corelog_log::{Loan, ReadBatches, Room};
+use corelog_log::{FetchPermit, MemoryWait, ReadBatches};
 use corelog_protocol::native::AbortedTransaction;
 use corelog_protocol::{
     Acks, Durability, ErrorCode, IsolationLevel, LeaderEpoch, Offset, ProducerEpoch, ProducerId,
@@ -12,7 +12,7 @@ use corelog_protocol::{
 };
 use corelog_protocol::{DeleteUntil, OffsetQuery, RouteHint};
 use corelog_runtime::{Charge, Instant};
-use corelog_types::{Refusal, TopicPartition};
+use corelog_types::{ApiError, TopicPartition};
 
 /// Record batches for one partition.
 #[derive(Clone, Debug)]
@@ -59,7 +59,7 @@ pub struct FetchCommand {
     pub deadline: Instant,
     pub isolation: IsolationLevel,
     /// Whether to wait when the shard's fetch memory is exhausted.
-    pub room: Room,
+    pub room: MemoryWait,
 }
 
 /// A ListOffsets or OffsetForLeaderEpoch request for one partition.
@@ -68,12 +68,12 @@ pub struct ListOffsetsCommand {
     pub topic_partition: TopicPartition,
     pub leader_epoch: Option<LeaderEpoch>,
     pub isolation: IsolationLevel,
-    pub query: OffsetQuestion,
+    pub query: OffsetSpec,
 }
 
 /// The offset to look up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum OffsetQuestion {
+pub enum OffsetSpec {
     Listed(OffsetQuery),
     /// The first record with the largest timestamp (KIP-734).
     LargestTimestamp,
@@ -94,7 +94,7 @@ pub struct DeleteRecordsCommand {
 
 /// A partition's current offsets and leader epoch. End offsets are exclusive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Marks {
+pub struct PartitionOffsets {
     pub log_start_offset: Offset,
     pub high_watermark: Offset,
     pub last_stable_offset: Offset,
@@ -106,15 +106,15 @@ pub struct Marks {
 /// An answer about one partition.
 #[derive(Clone, Debug)]
 pub struct Outcome<T> {
-    pub result: Result<T, Refusal>,
+    pub result: Result<T, ApiError>,
     /// `None` if no local replica can report them.
-    pub marks: Option<Marks>,
+    pub marks: Option<PartitionOffsets>,
     /// Where to send the next such request: set when this one reached the wrong shard.
     pub hint: Option<RouteHint>,
 }
 
 impl<T> Outcome<T> {
-    pub(crate) fn ok(value: T, marks: Marks) -> Self {
+    pub(crate) fn ok(value: T, marks: PartitionOffsets) -> Self {
         Self {
             result: Ok(value),
             marks: Some(marks),
@@ -123,9 +123,9 @@ impl<T> Outcome<T> {
     }
 
     #[doc(hidden)]
-    pub fn refused(refusal: Refusal, marks: Option<Marks>) -> Self {
+    pub fn rejected(rejection: ApiError, marks: Option<PartitionOffsets>) -> Self {
         Self {
-            result: Err(refusal),
+            result: Err(rejection),
             marks,
             hint: None,
         }
@@ -135,7 +135,7 @@ impl<T> Outcome<T> {
     pub fn error_code(&self) -> ErrorCode {
         match &self.result {
             Ok(_) => ErrorCode::None,
-            Err(refusal) => refusal.code,
+            Err(rejection) => rejection.code,
         }
     }
 
@@ -185,7 +185,7 @@ impl<D> Fetched<D> {
 
 pub type FetchOutcome = Outcome<Fetched>;
 
-/// Whole record batches, in order. They count against the shard's fetch memory (`log::Lending`)
+/// Whole record batches, in order. They count against the shard's fetch memory (`log::FetchMemory`)
 /// until they are written to the socket and dropped.
 #[derive(Debug, Default)]
 pub enum FetchedData {
@@ -201,16 +201,16 @@ pub enum FetchedData {
 #[derive(Debug)]
 pub struct CopiedData {
     bytes: Bytes,
-    _loan: Loan,
+    _loan: FetchPermit,
     _charge: Option<Charge>,
 }
 
 impl CopiedData {
     #[doc(hidden)]
-    pub fn new(bytes: Bytes, loan: Loan, charge: Option<Charge>) -> Self {
+    pub fn new(bytes: Bytes, fetch_permit: FetchPermit, charge: Option<Charge>) -> Self {
         Self {
             bytes,
-            _loan: loan,
+            _loan: fetch_permit,
             _charge: charge,
         }
     }

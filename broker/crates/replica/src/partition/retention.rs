@@ -3,7 +3,7 @@
 use corelog_log::{LogExtent, Retained};
 use corelog_protocol::Timestamp;
 use corelog_runtime::unix_millis;
-use corelog_types::Refusal;
+use corelog_types::ApiError;
 use futures_util::future::LocalBoxFuture;
 
 use super::Partition;
@@ -23,15 +23,15 @@ impl Partition {
     /// deletes independently, because electing a leader or recovering a follower may need free
     /// space.
     #[doc(hidden)]
-    pub fn enforce_retention(&self) -> LocalBoxFuture<'_, Result<bool, Refusal>> {
+    pub fn enforce_retention(&self) -> LocalBoxFuture<'_, Result<bool, ApiError>> {
         Box::pin(async move {
             let shared = &self.shared;
             let log = &shared.log;
             log.roll_if_due().await;
             let is_alone = shared.replica.borrow().is_alone();
-            let is_pressed = !is_alone && log.is_disk_full().await;
-            if is_pressed || shared.replica.borrow().decides_log_start() {
-                self.delete_old_segments(is_pressed).await?;
+            let under_disk_pressure = !is_alone && log.is_disk_full().await;
+            if under_disk_pressure || shared.replica.borrow().decides_log_start() {
+                self.delete_old_segments(under_disk_pressure).await?;
             }
             let start = log.log_start_offset();
             let segments = log.segments();
@@ -41,7 +41,7 @@ impl Partition {
         })
     }
 
-    async fn delete_old_segments(&self, is_pressed: bool) -> Result<(), Refusal> {
+    async fn delete_old_segments(&self, under_disk_pressure: bool) -> Result<(), ApiError> {
         let shared = &self.shared;
         let log = &shared.log;
         // Ending a transaction needs disk space, so on a full disk an open one must not block
@@ -85,7 +85,7 @@ impl Partition {
             let replica = shared.replica.borrow();
             replica.decides_log_start() && replica.epoch_start().is_none()
         };
-        let log_start = match is_pressed && !is_beginning {
+        let log_start = match under_disk_pressure && !is_beginning {
             true => log_start.min(self.marks().high_watermark),
             false => confirmed,
         };

@@ -3,9 +3,9 @@
 
 use corelog_protocol::record::{BatchView, patch_max_timestamp, recompress, split_batches};
 use corelog_protocol::{Compression, ErrorCode, Timestamp, TimestampType};
-use corelog_types::Refusal;
+use corelog_types::ApiError;
 
-use super::append_rules::{AppendRules, refuse_batch};
+use super::append_rules::{AppendRules, reject_batch};
 
 /// A topic's compression settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,14 +50,14 @@ impl AppendRules {
         batch: &BatchView<'_>,
         now: Timestamp,
         out: &mut Vec<u8>,
-    ) -> Result<(), Refusal> {
-        let refuse = |reason: String| Refusal::new(ErrorCode::InvalidRecord, reason);
+    ) -> Result<(), ApiError> {
+        let reject = |reason: String| ApiError::new(ErrorCode::InvalidRecord, reason);
         let limit = self.max_decompressed_bytes;
         let start = out.len();
         match self.codec {
             Some(codec) if Some(codec.compression) != batch.compression() => {
                 recompress(batch, codec.compression, codec.level, limit, out)
-                    .map_err(|error| refuse(error.to_string()))?;
+                    .map_err(|error| reject(error.to_string()))?;
                 self.check_size(out.len() - start)?;
             }
             _ => out.extend_from_slice(batch.bytes()),
@@ -66,8 +66,8 @@ impl AppendRules {
             let mut decompressed = Vec::new();
             let records = batch.records(&mut decompressed, limit);
             let mut largest = batch.base_timestamp();
-            for record in records.map_err(|error| refuse(error.to_string()))? {
-                let record = record.map_err(|error| refuse(error.to_string()))?;
+            for record in records.map_err(|error| reject(error.to_string()))? {
+                let record = record.map_err(|error| reject(error.to_string()))?;
                 largest = largest.max(record.timestamp);
             }
             self.check_timestamp(largest, now)?;
@@ -83,12 +83,12 @@ pub(super) fn rewritten(
     batches: &[u8],
     now: Timestamp,
     most: usize,
-) -> Result<Vec<u8>, Refusal> {
+) -> Result<Vec<u8>, ApiError> {
     let mut out = Vec::with_capacity(batches.len());
     for batch in split_batches(batches) {
-        rules.rewrite(&batch.map_err(refuse_batch)?, now, &mut out)?;
+        rules.rewrite(&batch.map_err(reject_batch)?, now, &mut out)?;
         if out.len() > most.max(batches.len()) {
-            return Err(Refusal::new(
+            return Err(ApiError::new(
                 ErrorCode::MessageTooLarge,
                 format!(
                     "the produce's batches take more than {most} bytes as the topic's compression.type \

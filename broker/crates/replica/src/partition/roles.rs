@@ -6,10 +6,12 @@
 use corelog_config::TopicConfig;
 use corelog_log::{LogConfig, RetentionRules};
 use corelog_protocol::{Durability, LeaderEpoch};
-use corelog_types::Refusal;
+use corelog_types::ApiError;
 
-use super::replica::{Change, ReplicaConfig, Tenure};
-use super::{Assignment, Partition, PartitionAnswers, Shared, log_marks, refuse_failed, send};
+use super::replica::{ReplicaConfig, RoleChange, RoleGeneration};
+use super::{
+    Assignment, Partition, PartitionCompletions, PartitionInner, log_offsets, reject_failed, send,
+};
 
 impl Partition {
     /// Applies the partition's assignment and topic configuration, with immediate effect. A role
@@ -22,34 +24,34 @@ impl Partition {
         // `set_config` requests an fsync and wakes the task, which is too slow to do for every
         // partition at startup.
         if *shared.log.state().config() != log_config {
-            shared.flush_what_was_followed_at_sync();
+            shared.fsync_before_config_change();
             shared.log.set_config(log_config);
         }
         shared.retention.set(RetentionRules::from(config));
-        let mut answers = PartitionAnswers::default();
+        let mut completions = PartitionCompletions::default();
         let change = {
             let mut replica = shared.replica.borrow_mut();
             replica.configure(ReplicaConfig::from(config));
-            replica.assign(assignment, &mut answers)
+            replica.assign(assignment, &mut completions)
         };
-        send(&mut answers);
-        if let Change::Role(refusal) = &change {
-            shared.empty_mailbox(refusal);
+        send(&mut completions);
+        if let RoleChange::Role(rejection) = &change {
+            shared.empty_mailbox(rejection);
         }
         // Queued produces may have been blocked by followers that are now gone.
-        if change == Change::Epoch && shared.mailbox.bytes() > 0 {
+        if change == RoleChange::Epoch && shared.mailbox.bytes() > 0 {
             shared.waker.wake();
         }
         match change {
-            Change::None => shared.advance(),
-            Change::Epoch | Change::Role(_) => shared.begin_epoch(),
+            RoleChange::None => shared.advance(),
+            RoleChange::Epoch | RoleChange::Role(_) => shared.begin_epoch(),
         }
     }
 
     /// Marks the partition as a coordinator's log, whose writes are tied to one leader epoch.
     #[doc(hidden)]
-    pub fn become_ledger(&self) {
-        self.shared.replica.borrow_mut().become_ledger();
+    pub fn become_coordinator_log(&self) {
+        self.shared.replica.borrow_mut().become_coordinator_log();
     }
 
     /// The epoch in which this replica leads, if it does.
@@ -70,11 +72,11 @@ impl Partition {
     /// sees everything that was acknowledged and nothing that can be truncated. Returns early if a
     /// single replica's log has failed, since nothing more will be committed.
     #[doc(hidden)]
-    pub async fn all_committed(&self) -> Result<(), Refusal> {
+    pub async fn all_committed(&self) -> Result<(), ApiError> {
         let shared = &self.shared;
         let replica = || shared.replica.borrow();
         replica().check_leads()?;
-        let tenure = replica().tenure();
+        let role_generation = replica().role_generation();
         let mut end = None;
         let is_committed = || {
             let has_failed = replica().is_alone() && shared.shard_log.failure().is_some();
@@ -83,7 +85,7 @@ impl Partition {
             has_failed
                 || has_begun && *end.get_or_insert(shared.log.log_end_offset()) <= high_watermark
         };
-        shared.wait_until(tenure, is_committed).await
+        shared.wait_until(role_generation, is_committed).await
     }
 
     /// Resolves when the log grows, an offset moves or the role changes, and may wake spuriously.
@@ -94,29 +96,29 @@ impl Partition {
     }
 }
 
-impl Shared {
+impl PartitionInner {
     /// Fsyncs what a follower appended at `sync`. The leader waits for that even if the follower's
     /// durability is now lowered.
-    fn flush_what_was_followed_at_sync(&self) {
+    fn fsync_before_config_change(&self) {
         let replica = self.replica.borrow();
         let is_unflushed = self.log.end_offset_at(Durability::Sync) < self.log.log_end_offset();
         if is_unflushed && !replica.leads() && replica.durability() == Durability::Sync {
-            self.log.ask_for_flush();
+            self.log.request_fsync();
         }
     }
 
     /// Begins the leader's epoch, or defers that until the write in progress finishes. No I/O.
     pub(super) fn begin_epoch(&self) {
-        self.epoch_waits.set(self.is_writing.get());
+        self.epoch_start_pending.set(self.is_writing.get());
         let mut replica = self.replica.borrow_mut();
         if replica.leads() && !self.is_writing.get() {
             self.log.note_epoch(replica.leader_epoch());
-            let marks = log_marks(&self.log, replica.durability());
+            let marks = log_offsets(&self.log, replica.durability());
             replica.begin_epoch(marks);
             // A duplicate marker waits for this fsync, since the original may be anywhere in the
             // log.
             if marks.flushed_end_offset < marks.log_end_offset {
-                self.log.ask_for_flush();
+                self.log.request_fsync();
             }
         }
         drop(replica);
@@ -127,19 +129,21 @@ impl Shared {
     /// changes, the partition closes or the log fails.
     pub(super) async fn wait_until(
         &self,
-        tenure: Tenure,
-        mut has_come: impl FnMut() -> bool,
-    ) -> Result<(), Refusal> {
+        role_generation: RoleGeneration,
+        mut is_satisfied: impl FnMut() -> bool,
+    ) -> Result<(), ApiError> {
         loop {
-            self.replica.borrow().check_tenure(tenure)?;
-            if let Some(refusal) = self.replica.borrow().closed() {
-                return Err(refusal.clone());
+            self.replica
+                .borrow()
+                .check_role_generation(role_generation)?;
+            if let Some(rejection) = self.replica.borrow().closed() {
+                return Err(rejection.clone());
             }
-            if has_come() {
+            if is_satisfied() {
                 return Ok(());
             }
             if let Some(failure) = self.shard_log.failure() {
-                return Err(refuse_failed(&failure));
+                return Err(reject_failed(&failure));
             }
             self.news.notified().await;
         }

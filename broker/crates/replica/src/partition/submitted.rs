@@ -7,31 +7,31 @@ use std::task::{Context, Poll};
 
 use corelog_protocol::ErrorCode;
 use corelog_runtime::oneshot;
-use corelog_types::Refusal;
+use corelog_types::ApiError;
 
-use super::Shared;
+use super::PartitionInner;
 use super::request::{Outcome, ProduceOutcome};
 
 /// Resolves to the produce's response. Dropping it does not cancel the append.
 pub struct SubmittedProduce {
-    pub(super) shared: Rc<Shared>,
-    pub(super) answer: oneshot::Receiver<ProduceOutcome>,
+    pub(super) shared: Rc<PartitionInner>,
+    pub(super) response: oneshot::Receiver<ProduceOutcome>,
 }
 
 impl SubmittedProduce {
     /// Set while the mailbox holds as much as it should: see `mailbox`.
     #[doc(hidden)]
     #[inline]
-    pub fn crowded(&self) -> Option<CrowdedPartition> {
+    pub fn backpressure(&self) -> Option<FullMailbox> {
         let is_full = self.shared.mailbox.is_full();
-        is_full.then(|| CrowdedPartition(Rc::clone(&self.shared)))
+        is_full.then(|| FullMailbox(Rc::clone(&self.shared)))
     }
 }
 
 /// A partition whose mailbox was full.
-pub struct CrowdedPartition(Rc<Shared>);
+pub struct FullMailbox(Rc<PartitionInner>);
 
-impl CrowdedPartition {
+impl FullMailbox {
     /// Waits until the mailbox has capacity again.
     pub async fn room(&self) {
         self.0.mailbox.room().await;
@@ -42,15 +42,15 @@ impl Future for SubmittedProduce {
     type Output = ProduceOutcome;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<ProduceOutcome> {
-        Pin::new(&mut self.answer)
+        Pin::new(&mut self.response)
             .poll(context)
-            .map(|answer| answer.unwrap_or_else(|_closed| Outcome::refused(gone(), None)))
+            .map(|response| response.unwrap_or_else(|_closed| Outcome::rejected(gone(), None)))
     }
 }
 
 /// The error for a produce whose partition was dropped, by topic deletion or shutdown.
-fn gone() -> Refusal {
-    Refusal::new(
+fn gone() -> ApiError {
+    ApiError::new(
         ErrorCode::NotLeaderOrFollower,
         "the partition was closed before it responded; the records may have been appended",
     )

@@ -10,15 +10,15 @@ use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 
 use corelog_runtime::{Alarm, Instant, now, pend_once, yield_now};
-use corelog_types::Refusal;
+use corelog_types::ApiError;
 use futures_util::future::join;
 
 use super::appending::{append, append_marker, not_appended_in_time};
-use super::following::take_step;
-use super::mailbox::{Origin, QueuedProduce, QueuedStep};
+use super::following::run_follower_command;
+use super::mailbox::{Origin, QueuedFollowerCommand, QueuedProduce};
 use super::reply::ProduceReply;
 use super::request::Outcome;
-use super::{PartitionAnswers, Shared, send, wake_readers};
+use super::{PartitionCompletions, PartitionInner, send, wake_readers};
 
 /// Bytes appended before yielding to the shard's other tasks.
 const BYTES_PER_TURN: usize = 1 << 20;
@@ -47,13 +47,13 @@ impl TaskWaker {
     }
 }
 
-pub(super) async fn run(shared: Rc<Shared>) {
+pub(super) async fn run(shared: Rc<PartitionInner>) {
     join(append_in_order(&shared), answer(&shared)).await;
     shared.finished.set();
 }
 
 /// Empties the mailbox, one append after the other. Ends when the partition is closing.
-async fn append_in_order(shared: &Rc<Shared>) {
+async fn append_in_order(shared: &Rc<PartitionInner>) {
     let mut turn_bytes = 0;
     while let Some(work) = next_work(shared).await {
         shared.is_writing.set(true);
@@ -70,10 +70,10 @@ async fn append_in_order(shared: &Rc<Shared>) {
                 shared.news.notify_waiters();
             }
             // Boxed, so that this future does not enlarge every partition's task.
-            Work::Step(step) => Box::pin(take_step(shared, *step)).await,
+            Work::FollowerCommand(step) => Box::pin(run_follower_command(shared, *step)).await,
         }
         shared.is_writing.set(false);
-        if shared.epoch_waits.get() {
+        if shared.epoch_start_pending.get() {
             shared.begin_epoch();
         }
         turn_bytes += shared.appending.take();
@@ -88,10 +88,10 @@ async fn append_in_order(shared: &Rc<Shared>) {
 /// An operation that modifies the log.
 enum Work {
     Produce(QueuedProduce),
-    Step(Box<QueuedStep>),
+    FollowerCommand(Box<QueuedFollowerCommand>),
 }
 
-fn next_work(shared: &Shared) -> impl Future<Output = Option<Work>> + '_ {
+fn next_work(shared: &PartitionInner) -> impl Future<Output = Option<Work>> + '_ {
     poll_fn(|context| {
         if shared.holds.get() == 0
             && !shared.replica.borrow().waits_for_followers()
@@ -100,7 +100,7 @@ fn next_work(shared: &Shared) -> impl Future<Output = Option<Work>> + '_ {
             return Poll::Ready(Some(Work::Produce(produce)));
         }
         if let Some(step) = shared.mailbox.pop_step() {
-            return Poll::Ready(Some(Work::Step(Box::new(step))));
+            return Poll::Ready(Some(Work::FollowerCommand(Box::new(step))));
         }
         if shared.closing.get() {
             return Poll::Ready(None);
@@ -112,8 +112,8 @@ fn next_work(shared: &Shared) -> impl Future<Output = Option<Work>> + '_ {
 
 /// Completes produces and wakes fetches as the log advances or they time out. Ends when the
 /// partition is closing and no produce is pending.
-async fn answer(shared: &Shared) {
-    let mut answers = PartitionAnswers::default();
+async fn answer(shared: &PartitionInner) {
+    let mut completions = PartitionCompletions::default();
     let mut alarm = Alarm::default();
     // On a failed log `changed` is always ready, so polling it would spin.
     let mut failed = false;
@@ -141,20 +141,20 @@ async fn answer(shared: &Shared) {
         match event {
             Event::LogChanged => {
                 failed = shared.shard_log.failure().is_some();
-                shared.advance_with(&mut answers);
-                if !answers.fetches.is_empty() && !answers.produces.is_empty() {
+                shared.advance_with(&mut completions);
+                if !completions.fetches.is_empty() && !completions.produces.is_empty() {
                     // Send records to consumers before the acknowledgements. Fetches need one more
                     // task hop, hence the yield.
-                    wake_readers(&mut answers);
+                    wake_readers(&mut completions);
                     pend_once().await;
                 }
-                send(&mut answers);
+                send(&mut completions);
             }
-            Event::DeadlineReached => shared.expire(&mut answers),
+            Event::DeadlineReached => shared.expire(&mut completions),
             Event::Closed => return,
         }
-        if answers.produces.capacity() > KEPT_ANSWERS {
-            answers = PartitionAnswers::default();
+        if completions.produces.capacity() > KEPT_ANSWERS {
+            completions = PartitionCompletions::default();
         }
     }
 }
@@ -165,9 +165,9 @@ enum Event {
     Closed,
 }
 
-impl Shared {
-    pub(super) fn refuse(&self, reply: ProduceReply, refusal: Refusal) {
-        reply.send(self.refused(refusal));
+impl PartitionInner {
+    pub(super) fn reject(&self, reply: ProduceReply, rejection: ApiError) {
+        reply.send(self.rejected(rejection));
     }
 
     fn earliest_deadline(&self) -> Option<Instant> {
@@ -178,18 +178,18 @@ impl Shared {
         }
     }
 
-    fn expire(&self, answers: &mut PartitionAnswers) {
+    fn expire(&self, completions: &mut PartitionCompletions) {
         let now = now();
         let marks = {
             let mut replica = self.replica.borrow_mut();
-            replica.expire(now, answers);
+            replica.expire(now, completions);
             replica.marks()
         };
-        send(answers);
+        send(completions);
         for produce in self.mailbox.take_expired(now) {
             produce
                 .reply
-                .send(Outcome::refused(not_appended_in_time(), Some(marks)));
+                .send(Outcome::rejected(not_appended_in_time(), Some(marks)));
         }
     }
 

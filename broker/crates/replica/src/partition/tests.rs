@@ -8,7 +8,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use corelog_config::TopicConfig;
-use corelog_log::{JournalOptions, KnownTopics, LogConfig, LogOptions, Room, ShardLog, recover};
+use corelog_log::{
+    JournalOptions, KnownTopics, LogConfig, LogOptions, MemoryWait, ShardLog, recover,
+};
 use corelog_protocol::record::BatchBuilder;
 use corelog_protocol::{
     Acks, Compression, Durability, ErrorCode, IsolationLevel, LeaderEpoch, Offset, PartitionIndex,
@@ -87,7 +89,7 @@ impl Rig {
     }
 
     /// Spawns a fetch for at least one byte, and runs it until it is waiting.
-    async fn waiting_fetch(
+    async fn delayed_fetch(
         &self,
         offset: i64,
         wait: Duration,
@@ -146,7 +148,7 @@ fn fetch(offset: i64, wait: Duration) -> FetchCommand {
         min_bytes: 1,
         deadline: now() + wait,
         isolation: IsolationLevel::ReadUncommitted,
-        room: Room::Awaited,
+        room: MemoryWait::Awaited,
     }
 }
 
@@ -184,7 +186,7 @@ fn produces_get_their_offsets_in_the_order_of_the_calls() {
 #[test]
 fn a_waiting_fetch_gets_what_is_produced_and_not_before_it_is_durable() {
     simulate("sync", |rig| async move {
-        let reader = rig.waiting_fetch(0, Duration::from_secs(60)).await;
+        let reader = rig.delayed_fetch(0, Duration::from_secs(60)).await;
         let syncs = rig.disk.counters().syncs;
         let pending = rig.partition.produce(produce(3));
         let outcome = reader.await;
@@ -216,7 +218,7 @@ fn a_fetch_without_news_ends_at_its_deadline() {
 #[test]
 fn an_earlier_deadline_is_kept_beside_a_later_one() {
     simulate("sync", |rig| async move {
-        let late = rig.waiting_fetch(0, Duration::from_secs(60)).await;
+        let late = rig.delayed_fetch(0, Duration::from_secs(60)).await;
         let before = now();
         let early = rig.partition.fetch(fetch(0, Duration::from_millis(100)));
         assert!(early.await.result.unwrap().data.is_empty());
@@ -300,10 +302,13 @@ fn a_full_mailbox_says_so_and_has_room_again() {
         let produces: Vec<_> = (0..MAILBOX)
             .map(|_| rig.partition.produce(produce(1)))
             .collect();
-        assert!(produces[MAILBOX - 1].crowded().is_some(), "at its bound");
+        assert!(
+            produces[MAILBOX - 1].backpressure().is_some(),
+            "at its bound"
+        );
         let one_more = rig.partition.produce(produce(1));
-        one_more.crowded().unwrap().room().await;
-        assert!(one_more.crowded().is_none());
+        one_more.backpressure().unwrap().room().await;
+        assert!(one_more.backpressure().is_none());
         assert_eq!(one_more.await.result.unwrap().base_offset.get(), 4);
     });
 }
@@ -316,11 +321,11 @@ fn few_large_requests_fill_a_mailbox_too() {
         config.max_message_bytes = corelog_config::ByteSize::mib(16);
         rig.partition.update(LeaderEpoch::new(3), &config);
         let first = rig.partition.produce(produce_bytes(large.clone()));
-        assert!(first.crowded().is_none());
+        assert!(first.backpressure().is_none());
         let huge = rig
             .partition
             .produce(produce_bytes(batch(1, MAILBOX_BYTES)));
-        huge.crowded().unwrap().room().await;
+        huge.backpressure().unwrap().room().await;
         assert!(first.await.result.is_ok());
         assert!(huge.await.result.is_ok());
     });
@@ -329,7 +334,7 @@ fn few_large_requests_fill_a_mailbox_too() {
 #[test]
 fn deletion_answers_all_who_wait() {
     simulate("sync", |rig| async move {
-        let reader = rig.waiting_fetch(0, Duration::from_secs(60)).await;
+        let reader = rig.delayed_fetch(0, Duration::from_secs(60)).await;
         let produces = [
             rig.partition.produce(produce(1)),
             rig.partition.produce(produce(1)),
@@ -372,15 +377,15 @@ fn a_produce_that_waits_is_answered_at_the_new_durability() {
 /// After a failed fsync, produces get the error instead of an acknowledgement, and committed
 /// records stay readable.
 #[test]
-fn after_a_failed_flush_produces_are_refused_and_reads_go_on() {
+fn after_a_failed_flush_produces_are_rejected_and_reads_go_on() {
     simulate("sync", |rig| async move {
         rig.partition.produce(produce(2)).await.result.unwrap();
         rig.disk.set_fault_hook(|operation, _| {
             (operation == Operation::SyncData).then_some(Fault::Device)
         });
-        let refused = rig.partition.produce(produce(1)).await.result.unwrap_err();
-        assert_eq!(refused.code, ErrorCode::KafkaStorageError);
-        assert!(refused.message.contains("sync"), "{}", refused.message);
+        let rejected = rig.partition.produce(produce(1)).await.result.unwrap_err();
+        assert_eq!(rejected.code, ErrorCode::KafkaStorageError);
+        assert!(rejected.message.contains("sync"), "{}", rejected.message);
         let later = rig.partition.produce(produce(1)).await;
         assert_eq!(later.error_code(), ErrorCode::KafkaStorageError);
         assert_eq!(rig.high_watermark(), 2);
@@ -392,9 +397,9 @@ fn after_a_failed_flush_produces_are_refused_and_reads_go_on() {
 }
 
 #[test]
-fn closing_answers_what_was_taken_and_refuses_what_comes() {
+fn closing_answers_what_was_taken_and_rejects_what_comes() {
     simulate("sync", |rig| async move {
-        let reader = rig.waiting_fetch(0, Duration::from_secs(60)).await;
+        let reader = rig.delayed_fetch(0, Duration::from_secs(60)).await;
         let produces: Vec<_> = (0..3).map(|_| rig.partition.produce(produce(1))).collect();
         rig.partition.close().await;
         for pending in produces {

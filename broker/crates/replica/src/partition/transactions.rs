@@ -11,97 +11,109 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use corelog_protocol::{ProducerEpoch, Sequence};
-use corelog_types::Identity;
+use corelog_types::ProducerIdAndEpoch;
 
 /// Limit on unknown producers whose lowest sequence is tracked. Nothing else removes the entry of a
 /// producer that leaves after all its batches were rejected.
-const MOST_NEWCOMERS: usize = 256;
+const MAX_UNKNOWN_PRODUCERS: usize = 256;
 
 /// The producers that are verified or being verified. `W` is a waiter.
 ///
 /// Entries do not leak: every verification gets a response, and every verified producer a marker.
 #[derive(Debug)]
-pub(super) struct Enlistings<W> {
-    producers: BTreeMap<Identity, Enlisting<W>>,
-    questions: u64,
+pub(super) struct VerificationStates<W> {
+    producers: BTreeMap<ProducerIdAndEpoch, VerificationState<W>>,
+    verification_queue: u64,
     /// The lowest sequence seen from each producer that the log does not know, most recently seen
     /// last.
-    newcomers: VecDeque<(Identity, Sequence)>,
+    unknown_producers: VecDeque<(ProducerIdAndEpoch, Sequence)>,
 }
 
 #[derive(Debug)]
-enum Enlisting<W> {
-    Asked { question: u64, waiting: Vec<W> },
-    Enlisted,
+enum VerificationState<W> {
+    InFlight { request: u64, waiting: Vec<W> },
+    Verified,
 }
 
-impl<W> Default for Enlistings<W> {
+impl<W> Default for VerificationStates<W> {
     fn default() -> Self {
         Self {
             producers: BTreeMap::new(),
-            questions: 0,
-            newcomers: VecDeque::new(),
+            verification_queue: 0,
+            unknown_producers: VecDeque::new(),
         }
     }
 }
 
-impl<W> Enlistings<W> {
-    pub(super) fn is_enlisted(&self, producer: Identity) -> bool {
-        matches!(self.producers.get(&producer), Some(Enlisting::Enlisted))
+impl<W> VerificationStates<W> {
+    pub(super) fn is_verified(&self, producer: ProducerIdAndEpoch) -> bool {
+        matches!(
+            self.producers.get(&producer),
+            Some(VerificationState::Verified)
+        )
     }
 
-    pub(super) fn is_asked(&self, producer: Identity) -> bool {
-        matches!(self.producers.get(&producer), Some(Enlisting::Asked { .. }))
+    pub(super) fn is_in_flight(&self, producer: ProducerIdAndEpoch) -> bool {
+        matches!(
+            self.producers.get(&producer),
+            Some(VerificationState::InFlight { .. })
+        )
     }
 
     /// Starts a verification and returns its id, or joins the one in flight and returns `None`.
-    pub(super) fn ask(&mut self, producer: Identity, who: Option<W>) -> Option<u64> {
-        if let Some(Enlisting::Asked { waiting, .. }) = self.producers.get_mut(&producer) {
+    pub(super) fn ask(&mut self, producer: ProducerIdAndEpoch, who: Option<W>) -> Option<u64> {
+        if let Some(VerificationState::InFlight { waiting, .. }) = self.producers.get_mut(&producer)
+        {
             waiting.extend(who);
             return None;
         }
-        self.questions += 1;
-        let asked = Enlisting::Asked {
-            question: self.questions,
+        self.verification_queue += 1;
+        let asked = VerificationState::InFlight {
+            request: self.verification_queue,
             waiting: who.into_iter().collect(),
         };
         self.producers.insert(producer, asked);
-        Some(self.questions)
+        Some(self.verification_queue)
     }
 
     /// Records a batch from an unknown producer and returns the lowest sequence seen from it. The
     /// log accepts any first sequence, but if the first batch got a retriable error and the second
     /// were appended, the first never could be (KAFKA-14920).
-    pub(super) fn offered(&mut self, producer: Identity, sequence: Sequence) -> Sequence {
-        let before = self.forget_newcomer(producer);
+    pub(super) fn offered(&mut self, producer: ProducerIdAndEpoch, sequence: Sequence) -> Sequence {
+        let before = self.forget_unknown_producer(producer);
         let lowest = before.map_or(sequence, |it| it.min(sequence));
-        if self.newcomers.len() >= MOST_NEWCOMERS {
-            self.newcomers.pop_front();
+        if self.unknown_producers.len() >= MAX_UNKNOWN_PRODUCERS {
+            self.unknown_producers.pop_front();
         }
-        self.newcomers.push_back((producer, lowest));
+        self.unknown_producers.push_back((producer, lowest));
         debug_assert!(
-            self.newcomers.len() <= MOST_NEWCOMERS,
+            self.unknown_producers.len() <= MAX_UNKNOWN_PRODUCERS,
             "unknown producers are bounded"
         );
         lowest
     }
 
-    fn forget_newcomer(&mut self, producer: Identity) -> Option<Sequence> {
-        let place = self.newcomers.iter().position(|(it, _)| *it == producer)?;
-        self.newcomers.remove(place).map(|(_, lowest)| lowest)
+    fn forget_unknown_producer(&mut self, producer: ProducerIdAndEpoch) -> Option<Sequence> {
+        let place = self
+            .unknown_producers
+            .iter()
+            .position(|(it, _)| *it == producer)?;
+        self.unknown_producers
+            .remove(place)
+            .map(|(_, lowest)| lowest)
     }
 
     /// Checks the first sequence of an unknown non-transactional producer. It must be zero, or the
     /// lowest sequence seen from it before. The error holds the lowest sequence so far.
     pub(super) fn begins(
         &mut self,
-        producer: Identity,
+        producer: ProducerIdAndEpoch,
         sequence: Sequence,
     ) -> Result<(), Sequence> {
-        if sequence != Sequence::ZERO && !self.newcomers.contains(&(producer, sequence)) {
+        if sequence != Sequence::ZERO && !self.unknown_producers.contains(&(producer, sequence)) {
             return Err(self.offered(producer, sequence));
         }
-        self.forget_newcomer(producer);
+        self.forget_unknown_producer(producer);
         Ok(())
     }
 
@@ -109,18 +121,18 @@ impl<W> Enlistings<W> {
     /// was invalidated.
     pub(super) fn answered(
         &mut self,
-        producer: Identity,
+        producer: ProducerIdAndEpoch,
         number: u64,
-        is_enlisted: bool,
+        is_verified: bool,
     ) -> Option<Vec<W>> {
         let waiting = match self.producers.get_mut(&producer)? {
-            Enlisting::Asked { question, waiting } if *question == number => {
+            VerificationState::InFlight { request, waiting } if *request == number => {
                 std::mem::take(waiting)
             }
             _ => return None,
         };
-        match is_enlisted {
-            true => self.producers.insert(producer, Enlisting::Enlisted),
+        match is_verified {
+            true => self.producers.insert(producer, VerificationState::Verified),
             false => self.producers.remove(&producer),
         };
         Some(waiting)
@@ -129,21 +141,26 @@ impl<W> Enlistings<W> {
     /// Invalidates all verifications, since the markers may go to another leader.
     pub(super) fn clear(&mut self) {
         self.producers.clear();
-        self.newcomers.clear();
+        self.unknown_producers.clear();
     }
 
     /// Clears the state for a marker that ends the transaction of `ended`, and returns the
     /// producers whose in-flight verifications it invalidates. Later epochs are unaffected: their
     /// first batch may overtake the marker.
-    pub(super) fn marker_passes(&mut self, ended: Identity) -> Vec<Identity> {
-        self.forget_newcomer(ended);
-        let first = Identity {
+    pub(super) fn on_marker(&mut self, ended: ProducerIdAndEpoch) -> Vec<ProducerIdAndEpoch> {
+        self.forget_unknown_producer(ended);
+        let first = ProducerIdAndEpoch {
             epoch: ProducerEpoch::ZERO,
             ..ended
         };
         let over = self.producers.range(first..=ended).map(|(it, _)| *it);
-        let mut over: Vec<Identity> = over.collect();
-        over.retain(|it| matches!(self.producers.remove(it), Some(Enlisting::Asked { .. })));
+        let mut over: Vec<ProducerIdAndEpoch> = over.collect();
+        over.retain(|it| {
+            matches!(
+                self.producers.remove(it),
+                Some(VerificationState::InFlight { .. })
+            )
+        });
         over
     }
 }
@@ -156,64 +173,68 @@ mod tests {
 
     use super::*;
 
-    fn producer(id: i64, epoch: i16) -> Identity {
-        Identity {
+    fn producer(id: i64, epoch: i16) -> ProducerIdAndEpoch {
+        ProducerIdAndEpoch {
             id: ProducerId::new(id),
             epoch: ProducerEpoch::new(epoch),
         }
     }
 
     #[test]
-    fn newcomers_that_never_came_back_make_room_for_those_that_do() {
-        let (mut enlistings, fifth) = (Enlistings::<()>::default(), Sequence::new(5));
-        for id in 0..MOST_NEWCOMERS as i64 {
-            enlistings.offered(producer(100 + id, 0), fifth);
+    fn unknown_producers_that_never_came_back_make_room_for_those_that_do() {
+        let (mut verifications, fifth) = (VerificationStates::<()>::default(), Sequence::new(5));
+        for id in 0..MAX_UNKNOWN_PRODUCERS as i64 {
+            verifications.offered(producer(100 + id, 0), fifth);
         }
         for expected in [Err(fifth), Ok(())] {
             for id in [1, 2] {
-                assert_eq!(enlistings.begins(producer(id, 0), fifth), expected);
+                assert_eq!(verifications.begins(producer(id, 0), fifth), expected);
             }
         }
     }
 
     #[test]
-    fn one_question_serves_all_who_wait() {
-        let mut enlistings = Enlistings::default();
-        let question = enlistings.ask(producer(1, 0), Some('a')).unwrap();
-        assert_eq!(enlistings.ask(producer(1, 0), Some('b')), None);
-        assert!(!enlistings.is_enlisted(producer(1, 0)));
-        let waited = enlistings.answered(producer(1, 0), question, true);
+    fn one_verification_serves_all_who_wait() {
+        let mut verifications = VerificationStates::default();
+        let request = verifications.ask(producer(1, 0), Some('a')).unwrap();
+        assert_eq!(verifications.ask(producer(1, 0), Some('b')), None);
+        assert!(!verifications.is_verified(producer(1, 0)));
+        let waited = verifications.answered(producer(1, 0), request, true);
         assert_eq!(waited, Some(vec!['a', 'b']));
-        assert!(enlistings.is_enlisted(producer(1, 0)));
-        assert!(!enlistings.is_enlisted(producer(1, 1)));
+        assert!(verifications.is_verified(producer(1, 0)));
+        assert!(!verifications.is_verified(producer(1, 1)));
     }
 
     #[test]
-    fn an_answer_from_before_the_marker_enlists_nobody() {
-        let mut enlistings = Enlistings::<()>::default();
-        let before = enlistings.ask(producer(1, 0), None).unwrap();
-        assert_eq!(enlistings.marker_passes(producer(1, 0)), [producer(1, 0)]);
-        let after = enlistings.ask(producer(1, 0), None).unwrap();
-        assert_eq!(enlistings.answered(producer(1, 0), before, true), None);
-        assert!(enlistings.is_asked(producer(1, 0)));
-        assert!(enlistings.answered(producer(1, 0), after, false).is_some());
-        assert!(enlistings.producers.is_empty());
+    fn a_response_from_before_the_marker_verifies_nobody() {
+        let mut verifications = VerificationStates::<()>::default();
+        let before = verifications.ask(producer(1, 0), None).unwrap();
+        assert_eq!(verifications.on_marker(producer(1, 0)), [producer(1, 0)]);
+        let after = verifications.ask(producer(1, 0), None).unwrap();
+        assert_eq!(verifications.answered(producer(1, 0), before, true), None);
+        assert!(verifications.is_in_flight(producer(1, 0)));
+        assert!(
+            verifications
+                .answered(producer(1, 0), after, false)
+                .is_some()
+        );
+        assert!(verifications.producers.is_empty());
     }
 
     #[test]
     fn a_marker_leaves_later_epochs_and_other_producers_alone() {
-        let mut enlistings = Enlistings::<()>::default();
+        let mut verifications = VerificationStates::<()>::default();
         for it in [
             producer(0, 9),
             producer(1, 4),
             producer(1, 5),
             producer(2, 0),
         ] {
-            let question = enlistings.ask(it, None).unwrap();
-            enlistings.answered(it, question, true);
+            let request = verifications.ask(it, None).unwrap();
+            verifications.answered(it, request, true);
         }
-        assert_eq!(enlistings.marker_passes(producer(1, 4)), []);
-        let left: Vec<_> = enlistings.producers.keys().copied().collect();
+        assert_eq!(verifications.on_marker(producer(1, 4)), []);
+        let left: Vec<_> = verifications.producers.keys().copied().collect();
         assert_eq!(left, [producer(0, 9), producer(1, 5), producer(2, 0)]);
     }
 }

@@ -8,13 +8,13 @@ use corelog_types::TopicPartition;
 
 #[derive(Default)]
 pub struct Damaged {
-    replicas: RefCell<BTreeMap<TopicPartition, Harm>>,
+    replicas: RefCell<BTreeMap<TopicPartition, ReplicaFault>>,
     found: Notify,
 }
 
 /// What is wrong with a replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Harm {
+pub enum ReplicaFault {
     /// Its files are corrupt or incomplete.
     Damaged,
     /// It may hold the last copy of records, such as committed ones that its leader lacks.
@@ -23,13 +23,13 @@ pub enum Harm {
 
 impl Damaged {
     /// Records a faulty replica. Returns false if it was already recorded.
-    pub fn note(&self, id: TopicPartition, harm: Harm) -> bool {
-        let is_news = !self.contains(id);
-        if is_news {
+    pub fn note(&self, id: TopicPartition, harm: ReplicaFault) -> bool {
+        let is_new = !self.contains(id);
+        if is_new {
             self.replicas.borrow_mut().insert(id, harm);
             self.found.notify_waiters();
         }
-        is_news
+        is_new
     }
 
     pub fn contains(&self, id: TopicPartition) -> bool {
@@ -40,7 +40,7 @@ impl Damaged {
         self.replicas.borrow().keys().copied().collect()
     }
 
-    pub fn take(&self, id: TopicPartition) -> Option<Harm> {
+    pub fn take(&self, id: TopicPartition) -> Option<ReplicaFault> {
         self.replicas.borrow_mut().remove(&id)
     }
 

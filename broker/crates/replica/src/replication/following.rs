@@ -8,41 +8,41 @@ use corelog_protocol::{BrokerId, LeaderEpoch, RouteHint, ShardId};
 use corelog_runtime::{Task, spawn};
 use corelog_types::TopicPartition;
 
-use super::Home;
-use super::link::Link;
-use super::messages::Lane;
-use super::share_budget::ShareBudget;
+use super::ReplicationContext;
+use super::link::LeaderLink;
+use super::messages::Priority;
+use super::receive_budget::ReceiveBudget;
 use crate::partition::Partition;
 
 /// Identifies a link: the leader's broker and shard, and the stream's priority.
-pub(super) type Route = (BrokerId, ShardId, Lane);
+pub(super) type Route = (BrokerId, ShardId, Priority);
 
 /// A link and its task.
-type Running = (Rc<Link>, Task<()>);
+type RunningLink = (Rc<LeaderLink>, Task<()>);
 
-pub(super) struct Following {
-    pub(super) home: Rc<Home>,
-    pub(super) budget: ShareBudget,
-    places: RefCell<BTreeMap<TopicPartition, Place>>,
-    links: RefCell<BTreeMap<Route, Running>>,
+pub(super) struct FollowerLinks {
+    pub(super) context: Rc<ReplicationContext>,
+    pub(super) budget: ReceiveBudget,
+    assignments: RefCell<BTreeMap<TopicPartition, LinkAssignment>>,
+    links: RefCell<BTreeMap<Route, RunningLink>>,
     /// Shared by all links, so that the leader can order sessions across connections.
-    next_attempt: Cell<u64>,
+    next_session_id: Cell<u64>,
 }
 
-struct Place {
+struct LinkAssignment {
     partition: Rc<Partition>,
     route: Route,
     epoch: LeaderEpoch,
 }
 
-impl Following {
-    pub(super) fn new(home: Rc<Home>) -> Rc<Self> {
+impl FollowerLinks {
+    pub(super) fn new(context: Rc<ReplicationContext>) -> Rc<Self> {
         Rc::new(Self {
-            budget: ShareBudget::new(home.parts.share_budget),
-            home,
-            places: RefCell::default(),
+            budget: ReceiveBudget::new(context.parts.receive_budget),
+            context,
+            assignments: RefCell::default(),
             links: RefCell::default(),
-            next_attempt: Cell::new(0),
+            next_session_id: Cell::new(0),
         })
     }
 
@@ -53,20 +53,21 @@ impl Following {
         leader: RouteHint,
         epoch: LeaderEpoch,
     ) {
-        let is_same = |place: &Place| {
-            (place.route.0, place.route.1, place.epoch) == (leader.broker, leader.shard, epoch)
-                && Rc::ptr_eq(&place.partition, partition)
+        let is_same = |assignment: &LinkAssignment| {
+            (assignment.route.0, assignment.route.1, assignment.epoch)
+                == (leader.broker, leader.shard, epoch)
+                && Rc::ptr_eq(&assignment.partition, partition)
         };
-        if self.places.borrow().get(&id).is_some_and(is_same) {
+        if self.assignments.borrow().get(&id).is_some_and(is_same) {
             return;
         }
         self.remove(id);
-        let place = Place {
+        let assignment = LinkAssignment {
             partition: Rc::clone(partition),
-            route: (leader.broker, leader.shard, Lane::Near),
+            route: (leader.broker, leader.shard, Priority::InSync),
             epoch,
         };
-        self.put(id, place);
+        self.put(id, assignment);
     }
 
     pub(super) fn remove(&self, id: TopicPartition) {
@@ -74,22 +75,22 @@ impl Following {
     }
 
     /// Moves a partition to the same leader's link of another priority.
-    pub(super) fn change_lane(self: &Rc<Self>, id: TopicPartition, lane: Lane) {
-        if let Some(mut place) = self.take(id) {
-            place.route.2 = lane;
-            self.put(id, place);
+    pub(super) fn change_priority(self: &Rc<Self>, id: TopicPartition, priority: Priority) {
+        if let Some(mut assignment) = self.take(id) {
+            assignment.route.2 = priority;
+            self.put(id, assignment);
         }
     }
 
     /// Reconnects after the broker epoch has changed, since leaders learn it from the handshake.
-    pub(super) fn dial_anew(&self) {
+    pub(super) fn reconnect_all(&self) {
         for (link, _) in self.links.borrow().values() {
             link.interrupt();
         }
     }
 
-    pub(super) fn next_attempt(&self) -> u64 {
-        self.next_attempt.replace(self.next_attempt.get() + 1)
+    pub(super) fn next_session_id(&self) -> u64 {
+        self.next_session_id.replace(self.next_session_id.get() + 1)
     }
 
     /// Removes a link. Called by its task just before it exits.
@@ -100,23 +101,23 @@ impl Following {
     }
 
     pub(super) fn close(&self) {
-        self.places.take();
+        self.assignments.take();
         self.links.take();
     }
 
-    fn take(&self, id: TopicPartition) -> Option<Place> {
-        let place = self.places.borrow_mut().remove(&id)?;
-        self.links.borrow()[&place.route].0.remove(id);
-        Some(place)
+    fn take(&self, id: TopicPartition) -> Option<LinkAssignment> {
+        let assignment = self.assignments.borrow_mut().remove(&id)?;
+        self.links.borrow()[&assignment.route].0.remove(id);
+        Some(assignment)
     }
 
-    fn put(self: &Rc<Self>, id: TopicPartition, place: Place) {
+    fn put(self: &Rc<Self>, id: TopicPartition, assignment: LinkAssignment) {
         let mut links = self.links.borrow_mut();
-        let (link, _) = links.entry(place.route).or_insert_with(|| {
-            let link = Link::new(Rc::clone(self), place.route);
+        let (link, _) = links.entry(assignment.route).or_insert_with(|| {
+            let link = LeaderLink::new(Rc::clone(self), assignment.route);
             (Rc::clone(&link), spawn(link.run()))
         });
-        link.add(id, Rc::clone(&place.partition), place.epoch);
-        self.places.borrow_mut().insert(id, place);
+        link.add(id, Rc::clone(&assignment.partition), assignment.epoch);
+        self.assignments.borrow_mut().insert(id, assignment);
     }
 }

@@ -14,30 +14,32 @@ use corelog_runtime::{Alarm, Instant, Notify, now, sleep, timeout, yield_now};
 use corelog_types::{FieldReader, TopicPartition};
 
 use super::first_of;
-use super::followed::Followed;
-use super::following::{Following, Route};
-use super::messages::{Cause, Ended, Lane, Opening, Push, ReportHead, cost};
-use super::throttle::Side;
-use crate::partition::{Batches, Changed, Partition, Share};
+use super::follower_sessions::FollowerSessions;
+use super::following::{FollowerLinks, Route};
+use super::messages::{
+    EndReason, FollowerFrameHeader, LeaderMessage, Priority, StreamError, StreamHandshake, cost,
+};
+use super::throttle::ThrottleSide;
+use crate::partition::{Batches, ChangeQueue, Partition, ReplicaBatch};
 
 /// Initial and maximum reconnect backoff. It doubles after each failure.
-const PAUSE: Duration = Duration::from_millis(10);
-const LONGEST_PAUSE: Duration = Duration::from_millis(500);
-const _: () = assert!(PAUSE.as_millis() <= LONGEST_PAUSE.as_millis());
+const BACKOFF: Duration = Duration::from_millis(10);
+const MAX_BACKOFF: Duration = Duration::from_millis(500);
+const _: () = assert!(BACKOFF.as_millis() <= MAX_BACKOFF.as_millis());
 /// How long a connection without partitions stays open, in case leadership returns or a replica
 /// falls behind again.
 const LINGER: Duration = Duration::from_secs(5);
 /// A non-empty frame's timestamp gets a dedicated echo only if it is this much newer than the last
 /// one echoed.
-const ECHO_EVERY: u64 = 200_000_000;
+const ECHO_INTERVAL_NANOS: u64 = 200_000_000;
 /// Bytes received before yielding so that the partitions can append them.
 const BYTES_PER_TURN: usize = 256 << 10;
 
-pub(super) struct Link {
-    following: Rc<Following>,
+pub(super) struct LeaderLink {
+    following: Rc<FollowerLinks>,
     route: Route,
-    followed: RefCell<Followed>,
-    changed: Rc<Changed>,
+    follower_sessions: RefCell<FollowerSessions>,
+    changed: Rc<ChangeQueue>,
     /// `added` shortens the backoff, since a new partition suggests that the leader is up.
     /// `interrupted` ends the connection.
     added: Notify,
@@ -46,7 +48,7 @@ pub(super) struct Link {
 
 /// State shared by a connection's read and write halves.
 #[derive(Default)]
-struct Exchange {
+struct ConnectionState {
     stamp: Cell<Option<u64>>,
     echoed: Cell<Option<u64>>,
     /// The leader's remaining credit.
@@ -55,11 +57,11 @@ struct Exchange {
     is_report_due: Cell<bool>,
 }
 
-impl Link {
-    pub(super) fn new(following: Rc<Following>, route: Route) -> Rc<Self> {
-        let changed = Rc::<Changed>::default();
+impl LeaderLink {
+    pub(super) fn new(following: Rc<FollowerLinks>, route: Route) -> Rc<Self> {
+        let changed = Rc::<ChangeQueue>::default();
         Rc::new(Self {
-            followed: RefCell::new(Followed::new(
+            follower_sessions: RefCell::new(FollowerSessions::new(
                 Rc::clone(&following),
                 Rc::clone(&changed),
                 route.2,
@@ -73,12 +75,14 @@ impl Link {
     }
 
     pub(super) fn add(&self, id: TopicPartition, partition: Rc<Partition>, epoch: LeaderEpoch) {
-        self.followed.borrow_mut().add(id, partition, epoch);
+        self.follower_sessions
+            .borrow_mut()
+            .add(id, partition, epoch);
         self.added.notify_waiters();
     }
 
     pub(super) fn remove(&self, id: TopicPartition) {
-        self.followed.borrow_mut().remove(id);
+        self.follower_sessions.borrow_mut().remove(id);
     }
 
     pub(super) fn interrupt(&self) {
@@ -86,45 +90,45 @@ impl Link {
     }
 
     pub(super) async fn run(self: Rc<Self>) {
-        let (home, (leader, shard, _)) = (&self.following.home, self.route);
-        let mut pause = PAUSE;
-        while !self.followed.borrow().is_empty() {
+        let (context, (leader, shard, _)) = (&self.following.context, self.route);
+        let mut pause = BACKOFF;
+        while !self.follower_sessions.borrow().is_empty() {
             let began = now();
-            match home.parts.peers.open_stream(leader, shard).await {
+            match context.parts.peers.open_stream(leader, shard).await {
                 Ok(stream) => {
-                    home.lost_leaders.borrow_mut().forget(leader);
-                    let Err(ended) = self.carry(stream).await;
-                    self.followed.borrow_mut().connection_ended();
-                    if matches!(ended, Ended::Retired) {
+                    context.lost_leaders.borrow_mut().forget(leader);
+                    let Err(ended) = self.run_connection(stream).await;
+                    self.follower_sessions.borrow_mut().connection_ended();
+                    if matches!(ended, StreamError::Retired) {
                         continue;
                     }
-                    home.lost_leaders.borrow_mut().note(leader, now());
-                    home.metrics().replication_streams_broken.increment();
-                    home.warn(format_args!(
+                    context.lost_leaders.borrow_mut().note(leader, now());
+                    context.metrics().replication_streams_broken.increment();
+                    context.warn(format_args!(
                         "the stream from broker {leader} has ended: {ended}"
                     ));
-                    if began.elapsed() > LONGEST_PAUSE {
-                        pause = PAUSE;
+                    if began.elapsed() > MAX_BACKOFF {
+                        pause = BACKOFF;
                     }
                 }
                 Err(error) => tracing::debug!(%leader, %error, "cannot connect to the leader"),
             }
-            sleep(PAUSE).await;
-            let _ = timeout(pause - PAUSE, self.added.notified()).await;
-            pause = LONGEST_PAUSE.min(pause * 2);
+            sleep(BACKOFF).await;
+            let _ = timeout(pause - BACKOFF, self.added.notified()).await;
+            pause = MAX_BACKOFF.min(pause * 2);
         }
         self.following.retire(self.route);
     }
 
     /// The flow control window: the leader's credit when everything it sent has been appended.
     fn window(&self) -> u32 {
-        let of_lane: u32 = match self.route.2 {
-            Lane::Near => 8 << 20,
-            Lane::Far => 4 << 20,
-            Lane::Throttled => 1 << 20,
+        let for_priority: u32 = match self.route.2 {
+            Priority::InSync => 8 << 20,
+            Priority::CatchUp => 4 << 20,
+            Priority::Throttled => 1 << 20,
         };
         // Anything beyond the receive budget would only pile up in socket buffers.
-        of_lane.min(
+        for_priority.min(
             self.following
                 .budget
                 .per_leader
@@ -133,20 +137,20 @@ impl Link {
         )
     }
 
-    async fn carry(&self, stream: Stream) -> Result<Infallible, Ended> {
-        let exchange = Exchange::default();
+    async fn run_connection(&self, stream: Stream) -> Result<Infallible, StreamError> {
+        let exchange = ConnectionState::default();
         exchange.credit.set(self.window().into());
         // Keep sending keepalives while a large frame is being received.
         let silence = stream.reader.silence(|| {
             if !exchange.has_reported.take() {
                 exchange.is_report_due.set(true);
-                self.changed.ring();
+                self.changed.notify();
             }
         });
         let interrupted = self.interrupted.notified();
         let ended = first_of(async { silence.await.into() }, async {
             interrupted.await;
-            Ended::Retired
+            StreamError::Retired
         });
         let (read, write) = (
             self.read(stream.reader, &exchange),
@@ -158,44 +162,47 @@ impl Link {
     async fn read(
         &self,
         mut reader: StreamReader,
-        exchange: &Exchange,
-    ) -> Result<Infallible, Ended> {
+        exchange: &ConnectionState,
+    ) -> Result<Infallible, StreamError> {
         let mut turn_bytes = 0;
         loop {
             let frame = reader.next().await?;
             let fields = &mut FieldReader::new(&frame);
             exchange
                 .stamp
-                .set(Some(fields.u64().ok_or(Ended::Unreadable)?));
+                .set(Some(fields.u64().ok_or(StreamError::Unreadable)?));
             // Echo an empty frame immediately: the leader may be waiting for a confirmation.
             if fields.rest().is_empty() {
                 exchange.is_report_due.set(true);
-                self.changed.ring();
+                self.changed.notify();
             }
             while !fields.rest().is_empty() {
-                match Push::read(fields).ok_or(Ended::Unreadable)? {
-                    (number, Push::Share(share)) => {
+                match LeaderMessage::read(fields).ok_or(StreamError::Unreadable)? {
+                    (number, LeaderMessage::ReplicaBatch(share)) => {
                         let cost = cost(share.batches as usize);
                         if exchange.credit.replace(exchange.credit.get() - cost as i64) <= 0 {
-                            return Err(Ended::Overdrawn);
+                            return Err(StreamError::CreditExceeded);
                         }
                         self.receive(number, share, &mut reader).await?;
                         turn_bytes += cost;
                     }
-                    (number, Push::Verdict(verdict)) => {
-                        self.followed.borrow_mut().obey(number, verdict)
+                    (number, LeaderMessage::DivergenceCheck(verdict)) => self
+                        .follower_sessions
+                        .borrow_mut()
+                        .apply_divergence_check(number, verdict),
+                    (number, LeaderMessage::Retry) => {
+                        self.follower_sessions.borrow_mut().begin_again(number)
                     }
-                    (number, Push::Again) => self.followed.borrow_mut().begin_again(number),
-                    (number, Push::Move(lane)) => {
-                        let id = self.followed.borrow().partition_of(number);
+                    (number, LeaderMessage::Move(priority)) => {
+                        let id = self.follower_sessions.borrow().partition_of(number);
                         if let Some(id) = id {
-                            self.following.change_lane(id, lane);
+                            self.following.change_priority(id, priority);
                         }
                     }
                 }
             }
             if exchange.is_echo_due() {
-                self.changed.ring();
+                self.changed.notify();
             }
             if turn_bytes >= BYTES_PER_TURN {
                 turn_bytes = 0;
@@ -208,40 +215,49 @@ impl Link {
     async fn receive(
         &self,
         number: u64,
-        share: Share<u32>,
+        share: ReplicaBatch<u32>,
         reader: &mut StreamReader,
-    ) -> Result<(), Ended> {
+    ) -> Result<(), StreamError> {
         let length = share.batches as usize;
-        let berth = self.followed.borrow().berth(number, length);
-        let Following { home, budget, .. } = &*self.following;
-        let (batches, charge) = match berth {
-            Some(mut berth) => {
-                reader.fill(berth.room()).await?;
-                (Batches::Berthed(berth), None)
+        let reservation = self.follower_sessions.borrow().reservation(number, length);
+        let FollowerLinks {
+            context, budget, ..
+        } = &*self.following;
+        let (batches, charge) = match reservation {
+            Some(mut reservation) => {
+                reader.fill(reservation.room()).await?;
+                (Batches::Reserved(reservation), None)
             }
             None if length == 0 => (Batches::Received(Bytes::new()), None),
             None => {
-                let Some(id) = self.followed.borrow().partition_of(number) else {
-                    return self.skip(number, length, Cause::MovesOn, reader).await;
+                let Some(id) = self.follower_sessions.borrow().partition_of(number) else {
+                    return self
+                        .skip(number, length, EndReason::Restarting, reader)
+                        .await;
                 };
-                let largest = home.parts.log.largest_batches();
+                let largest = context.parts.log.largest_batches();
                 if length > largest {
-                    home.warn(format_args!(
+                    context.warn(format_args!(
                         "the replica of {} cannot follow: a batch has {length} bytes, and this core has memory for \
                          {largest}. Raise shard.memory.bytes to its leader's, and restart this broker",
-                        home.name_of(id)
+                        context.name_of(id)
                     ));
-                    return self.skip(number, length, Cause::GivesUp, reader).await;
+                    return self.skip(number, length, EndReason::Failed, reader).await;
                 }
-                let charged = budget.charge(self.route.0, length, || reader.excuse_silence());
+                let charged = budget.charge(self.route.0, length, || reader.reset_idle_timer());
                 let Some(charge) = charged.await else {
-                    return self.skip(number, length, Cause::MovesOn, reader).await;
+                    return self
+                        .skip(number, length, EndReason::Restarting, reader)
+                        .await;
                 };
                 (Batches::Received(reader.take(length).await?), Some(charge))
             }
         };
-        home.metrics().replication_received_bytes.add(length as u64);
-        self.followed
+        context
+            .metrics()
+            .replication_received_bytes
+            .add(length as u64);
+        self.follower_sessions
             .borrow_mut()
             .take(number, share.map(|_| batches), charge);
         Ok(())
@@ -252,27 +268,29 @@ impl Link {
         &self,
         number: u64,
         length: usize,
-        cause: Cause,
+        cause: EndReason,
         reader: &mut StreamReader,
-    ) -> Result<(), Ended> {
+    ) -> Result<(), StreamError> {
         reader.skip(length).await?;
         self.following
-            .home
+            .context
             .metrics()
             .replication_received_bytes
             .add(length as u64);
-        self.followed.borrow_mut().skipped(number, length, cause);
+        self.follower_sessions
+            .borrow_mut()
+            .skipped(number, length, cause);
         Ok(())
     }
 
     async fn write(
         &self,
         mut writer: StreamWriter,
-        exchange: &Exchange,
-    ) -> Result<Infallible, Ended> {
-        let opening = Opening {
-            lane: self.route.2,
-            broker_epoch: self.following.home.broker_epoch().unwrap_or(-1),
+        exchange: &ConnectionState,
+    ) -> Result<Infallible, StreamError> {
+        let opening = StreamHandshake {
+            priority: self.route.2,
+            broker_epoch: self.following.context.broker_epoch().unwrap_or(-1),
             credit: self.window(),
         };
         writer.send(&opening.encode(), std::iter::empty()).await?;
@@ -281,11 +299,11 @@ impl Link {
         loop {
             let now = now();
             items.clear();
-            let is_all_said = self.followed.borrow_mut().fill(&mut items, now);
-            if !self.followed.borrow().is_empty() {
+            let is_drained = self.follower_sessions.borrow_mut().fill(&mut items, now);
+            if !self.follower_sessions.borrow().is_empty() {
                 needed_at = now;
             } else if now - needed_at >= LINGER {
-                return Err(Ended::Retired);
+                return Err(StreamError::Retired);
             }
             let (grant, throttled_until) = self.grantable(now);
             let is_due = exchange.is_report_due.take()
@@ -294,27 +312,31 @@ impl Link {
             if is_due || !items.is_empty() {
                 // An echo confirms every session not reported as ended, so it must wait until all
                 // reports are sent.
-                if is_all_said {
+                if is_drained {
                     exchange.echoed.set(exchange.stamp.get());
                 }
                 self.grant(grant, exchange);
                 frame.clear();
                 let echo = exchange.echoed.get();
-                ReportHead {
+                FollowerFrameHeader {
                     echo,
                     credit: grant,
                 }
                 .put(&mut frame);
                 frame.extend_from_slice(&items);
                 exchange.has_reported.set(true);
-                self.following.home.metrics().replication_frames.increment();
+                self.following
+                    .context
+                    .metrics()
+                    .replication_frames
+                    .increment();
                 writer.send(&frame, std::iter::empty()).await?;
             }
-            if !is_all_said {
+            if !is_drained {
                 yield_now().await;
                 continue;
             }
-            let due_at = self.followed.borrow().next_attempt_at();
+            let due_at = self.follower_sessions.borrow().next_session_at();
             let deadline = due_at.into_iter().chain(throttled_until).min();
             self.changed.wait(&mut alarm, deadline).await;
         }
@@ -322,8 +344,8 @@ impl Link {
 
     /// The credit that can be returned now, and when to retry if the throttle withholds it.
     fn grantable(&self, now: Instant) -> (u32, Option<Instant>) {
-        let freed = self.followed.borrow().freed_credit();
-        let throttle = &self.following.home.parts.throttles.follower;
+        let freed = self.follower_sessions.borrow().freed_credit();
+        let throttle = &self.following.context.parts.throttles.follower;
         let wait = self
             .rate()
             .filter(|_| freed > 0)
@@ -334,29 +356,29 @@ impl Link {
         }
     }
 
-    fn grant(&self, credit: u32, exchange: &Exchange) {
-        let throttled = self.followed.borrow_mut().granted(credit as usize);
+    fn grant(&self, credit: u32, exchange: &ConnectionState) {
+        let throttled = self.follower_sessions.borrow_mut().granted(credit as usize);
         exchange
             .credit
             .set(exchange.credit.get() + i64::from(credit));
         if let rate @ Some(_) = self.rate() {
-            (self.following.home.parts.throttles.follower).spend(rate, throttled);
+            (self.following.context.parts.throttles.follower).spend(rate, throttled);
         }
     }
 
     fn rate(&self) -> Option<u64> {
-        let home = &self.following.home;
-        let is_throttled = self.route.2 == Lane::Throttled;
-        is_throttled.then(|| Side::Follower.rate(&home.image(), home.parts.broker))?
+        let context = &self.following.context;
+        let is_throttled = self.route.2 == Priority::Throttled;
+        is_throttled.then(|| ThrottleSide::Follower.rate(&context.image(), context.parts.broker))?
     }
 }
 
-impl Exchange {
+impl ConnectionState {
     fn is_echo_due(&self) -> bool {
         let next = self
             .echoed
             .get()
-            .map_or(0, |it| it.saturating_add(ECHO_EVERY));
+            .map_or(0, |it| it.saturating_add(ECHO_INTERVAL_NANOS));
         self.stamp.get() >= Some(next)
     }
 }

@@ -8,7 +8,7 @@ use corelog_protocol::BrokerId;
 use corelog_runtime::Instant;
 
 /// Failover from a killed leader takes well under this, even if it was also the controller.
-pub const SUCCESSION: Duration = Duration::from_millis(250);
+pub const FAILOVER_WAIT: Duration = Duration::from_millis(250);
 
 #[derive(Default)]
 pub(super) struct LostLeaders(BTreeMap<BrokerId, Instant>);
@@ -16,7 +16,7 @@ pub(super) struct LostLeaders(BTreeMap<BrokerId, Instant>);
 impl LostLeaders {
     pub(super) fn note(&mut self, leader: BrokerId, now: Instant) {
         self.0.retain(|_, until| now < *until);
-        self.0.entry(leader).or_insert(now + SUCCESSION);
+        self.0.entry(leader).or_insert(now + FAILOVER_WAIT);
     }
 
     /// Called when the leader is reachable again.
@@ -40,12 +40,12 @@ mod tests {
     fn a_leader_is_lost_for_a_moment_from_its_first_broken_stream_or_until_it_answers() {
         Simulator::new(0).run(async {
             let ([first, second], began) = ([1, 2].map(BrokerId::new), now());
-            let (mut lost, later) = (LostLeaders::default(), began + SUCCESSION / 2);
+            let (mut lost, later) = (LostLeaders::default(), began + FAILOVER_WAIT / 2);
             lost.note(first, began);
             lost.note(first, later);
             lost.note(second, later);
             assert!(lost.at(later).eq([first, second]));
-            assert!(lost.at(began + SUCCESSION).eq([second]));
+            assert!(lost.at(began + FAILOVER_WAIT).eq([second]));
             lost.forget(second);
             assert!(lost.at(later).eq([first]));
         });

@@ -5,11 +5,13 @@
 //! partition, and a session belongs to one leader epoch. Both sides therefore ignore messages still
 //! in flight from earlier sessions.
 
-use corelog_peer::Broken;
+use corelog_peer::ConnectionError;
 use corelog_protocol::{LeaderEpoch, Offset};
 use corelog_types::{FieldReader, TopicPartition};
 
-use crate::partition::{Finding, Position, Reached, Share, Verdict};
+use crate::partition::{
+    Divergence, DivergenceCheck, FollowerOffsets, FollowerPosition, ReplicaBatch,
+};
 
 /// The only supported version.
 const VERSION: u16 = 1;
@@ -19,36 +21,36 @@ pub(super) const ITEMS_PER_FRAME: usize = 2048;
 
 /// Credit that a replica batch costs on top of its payload. Bounds how many can queue at the
 /// follower.
-const SHARE_COST: usize = 256;
+const BATCH_OVERHEAD: usize = 256;
 
 /// Why a stream has ended.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Ended {
+pub(super) enum StreamError {
     #[error(transparent)]
-    Broken(#[from] Broken),
+    ConnectionError(#[from] ConnectionError),
     #[error("a frame cannot be read: run the same version of Corelog on all brokers")]
     Unreadable,
     #[error("the leader has sent more than it had credit for")]
-    Overdrawn,
+    CreditExceeded,
     #[error("it is not needed any more")]
     Retired,
 }
 
 /// The traffic class of a stream. Each has its own connection between two shards.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Lane {
+pub(super) enum Priority {
     /// Followers that keep up. Never paced.
-    Near,
+    InSync,
     /// Followers that are catching up.
-    Far,
+    CatchUp,
     /// Followers that are catching up under a replication throttle.
     Throttled,
 }
 
 /// The follower's first frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Opening {
-    pub(super) lane: Lane,
+pub(super) struct StreamHandshake {
+    pub(super) priority: Priority,
     pub(super) broker_epoch: i64,
     /// The initial credit. The leader sends while its credit is positive.
     pub(super) credit: u32,
@@ -56,7 +58,7 @@ pub(super) struct Opening {
 
 /// The header of a follower's frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct ReportHead {
+pub(super) struct FollowerFrameHeader {
     /// The latest timestamp received. Confirms every session that has not ended by the end of this
     /// frame.
     pub(super) echo: Option<u64>,
@@ -66,52 +68,52 @@ pub(super) struct ReportHead {
 
 /// A follower's message about one session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Report {
+pub(super) enum FollowerMessage {
     /// Requests a divergence check, to start the session or to continue it after a truncation.
-    Follow(TopicPartition, Position),
-    Reached(Reached),
-    Forget(Cause),
+    Follow(TopicPartition, FollowerPosition),
+    FollowerOffsets(FollowerOffsets),
+    Forget(EndReason),
 }
 
 /// Why a follower ends a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Cause {
+pub(super) enum EndReason {
     /// Its role has changed, or it will start a new session.
-    MovesOn,
+    Restarting,
     /// It cannot write, and should be removed from the ISR immediately.
-    GivesUp,
+    Failed,
     /// The data it received from this offset on is corrupt.
-    Damage(Offset),
+    Corruption(Offset),
 }
 
 /// A leader's message about one session. The frame's header is a timestamp from the leader's clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Push {
-    Verdict(Verdict),
+pub(super) enum LeaderMessage {
+    DivergenceCheck(DivergenceCheck),
     /// Carries the length of its batches, which come next in the frame's payload.
-    Share(Share<u32>),
+    ReplicaBatch(ReplicaBatch<u32>),
     /// Ends the session. The follower starts another after a backoff.
-    Again,
+    Retry,
     /// Ends the session. The follower immediately starts another at this priority.
-    Move(Lane),
+    Move(Priority),
 }
 
 /// The credit consumed by a replica batch with `length` bytes of payload.
 pub(super) fn cost(length: usize) -> usize {
-    length + SHARE_COST
+    length + BATCH_OVERHEAD
 }
 
-impl Lane {
+impl Priority {
     fn read(fields: &mut FieldReader<'_>) -> Option<Self> {
-        let all = [Self::Near, Self::Far, Self::Throttled];
+        let all = [Self::InSync, Self::CatchUp, Self::Throttled];
         all.get(usize::from(fields.u8()?)).copied()
     }
 }
 
-impl Opening {
+impl StreamHandshake {
     pub(super) fn encode(self) -> Vec<u8> {
         let mut bytes = VERSION.to_le_bytes().to_vec();
-        bytes.push(self.lane as u8);
+        bytes.push(self.priority as u8);
         bytes.extend(self.broker_epoch.to_le_bytes());
         bytes.extend(self.credit.to_le_bytes());
         bytes
@@ -121,14 +123,14 @@ impl Opening {
         let fields = &mut FieldReader::new(bytes);
         fields.u16().filter(|version| *version == VERSION)?;
         Some(Self {
-            lane: Lane::read(fields)?,
+            priority: Priority::read(fields)?,
             broker_epoch: fields.i64()?,
             credit: fields.u32()?,
         })
     }
 }
 
-impl ReportHead {
+impl FollowerFrameHeader {
     pub(super) fn put(self, bytes: &mut Vec<u8>) {
         bytes.extend(self.echo.unwrap_or(u64::MAX).to_le_bytes());
         bytes.extend(self.credit.to_le_bytes());
@@ -142,13 +144,13 @@ impl ReportHead {
     }
 }
 
-impl Report {
-    pub(super) fn put(&self, attempt: u64, bytes: &mut Vec<u8>) {
+impl FollowerMessage {
+    pub(super) fn put(&self, session: u64, bytes: &mut Vec<u8>) {
         match self {
             Self::Follow(id, position) => {
                 begin_item(
                     if position.reached.is_at_memory { 6 } else { 1 },
-                    attempt,
+                    session,
                     bytes,
                 );
                 id.put(bytes);
@@ -156,67 +158,67 @@ impl Report {
                 put_epoch(position.last_epoch, bytes);
                 put_offsets([position.dropped_tombstones_end], bytes);
             }
-            Self::Reached(reached) => {
-                begin_item(if reached.is_at_memory { 7 } else { 2 }, attempt, bytes);
+            Self::FollowerOffsets(reached) => {
+                begin_item(if reached.is_at_memory { 7 } else { 2 }, session, bytes);
                 put_reached(reached, bytes);
             }
-            Self::Forget(Cause::MovesOn) => begin_item(3, attempt, bytes),
-            Self::Forget(Cause::GivesUp) => begin_item(4, attempt, bytes),
-            Self::Forget(Cause::Damage(from)) => {
-                begin_item(5, attempt, bytes);
+            Self::Forget(EndReason::Restarting) => begin_item(3, session, bytes),
+            Self::Forget(EndReason::Failed) => begin_item(4, session, bytes),
+            Self::Forget(EndReason::Corruption(from)) => {
+                begin_item(5, session, bytes);
                 put_offsets([*from], bytes);
             }
         }
     }
 
     pub(super) fn read(fields: &mut FieldReader<'_>) -> Option<(u64, Self)> {
-        let (kind, attempt) = (fields.u8()?, fields.u64()?);
+        let (kind, session) = (fields.u8()?, fields.u64()?);
         let report = match kind {
             1 | 6 => Self::Follow(
                 TopicPartition::take(fields)?,
-                Position {
+                FollowerPosition {
                     reached: read_reached(fields, kind == 6)?,
                     last_epoch: LeaderEpoch::from_sentinel(fields.i32()?),
                     dropped_tombstones_end: fields.offset()?,
                 },
             ),
-            2 | 7 => Self::Reached(read_reached(fields, kind == 7)?),
-            3 => Self::Forget(Cause::MovesOn),
-            4 => Self::Forget(Cause::GivesUp),
-            5 => Self::Forget(Cause::Damage(fields.offset()?)),
+            2 | 7 => Self::FollowerOffsets(read_reached(fields, kind == 7)?),
+            3 => Self::Forget(EndReason::Restarting),
+            4 => Self::Forget(EndReason::Failed),
+            5 => Self::Forget(EndReason::Corruption(fields.offset()?)),
             _ => return None,
         };
-        Some((attempt, report))
+        Some((session, report))
     }
 }
 
-impl Push {
-    pub(super) fn put(&self, attempt: u64, bytes: &mut Vec<u8>) {
+impl LeaderMessage {
+    pub(super) fn put(&self, session: u64, bytes: &mut Vec<u8>) {
         match self {
-            Self::Verdict(verdict) => {
-                begin_item(1, attempt, bytes);
+            Self::DivergenceCheck(verdict) => {
+                begin_item(1, session, bytes);
                 put_epoch(Some(verdict.leader_epoch), bytes);
                 put_offsets([verdict.asked_end_offset, verdict.log_start_offset], bytes);
                 match verdict.finding {
-                    Finding::Agreed => bytes.push(0),
-                    Finding::Diverged { epoch, end } => {
+                    Divergence::Agreed => bytes.push(0),
+                    Divergence::Diverged { epoch, end } => {
                         bytes.push(1);
                         put_epoch(epoch, bytes);
                         put_offsets([end], bytes);
                     }
-                    Finding::Outdated { lacks_tombstones } => {
+                    Divergence::Outdated { lacks_tombstones } => {
                         bytes.push(2 + u8::from(lacks_tombstones));
                     }
                 }
             }
-            Self::Share(share) => {
+            Self::ReplicaBatch(share) => {
                 let kind = match (share.is_gapless, share.is_sync) {
                     (false, false) => 2,
                     (false, true) => 5,
                     (true, false) => 6,
                     (true, true) => 7,
                 };
-                begin_item(kind, attempt, bytes);
+                begin_item(kind, session, bytes);
                 put_epoch(Some(share.leader_epoch), bytes);
                 bytes.extend(share.batches.to_le_bytes());
                 let offsets = [
@@ -229,24 +231,24 @@ impl Push {
                 ];
                 put_offsets(offsets, bytes);
             }
-            Self::Again => begin_item(3, attempt, bytes),
-            Self::Move(lane) => {
-                begin_item(4, attempt, bytes);
-                bytes.push(*lane as u8);
+            Self::Retry => begin_item(3, session, bytes),
+            Self::Move(priority) => {
+                begin_item(4, session, bytes);
+                bytes.push(*priority as u8);
             }
         }
     }
 
     pub(super) fn read(fields: &mut FieldReader<'_>) -> Option<(u64, Self)> {
-        let (kind, attempt) = (fields.u8()?, fields.u64()?);
+        let (kind, session) = (fields.u8()?, fields.u64()?);
         let push = match kind {
-            1 => Self::Verdict(Verdict {
+            1 => Self::DivergenceCheck(DivergenceCheck {
                 leader_epoch: LeaderEpoch::from_sentinel(fields.i32()?)?,
                 asked_end_offset: fields.offset()?,
                 log_start_offset: fields.offset()?,
                 finding: read_finding(fields)?,
             }),
-            2 | 5..=7 => Self::Share(Share {
+            2 | 5..=7 => Self::ReplicaBatch(ReplicaBatch {
                 leader_epoch: LeaderEpoch::from_sentinel(fields.i32()?)?,
                 batches: fields.u32()?,
                 from: fields.offset()?,
@@ -258,17 +260,17 @@ impl Push {
                 settled_start_offset: fields.offset()?,
                 dropped_tombstones_end: fields.offset()?,
             }),
-            3 => Self::Again,
-            4 => Self::Move(Lane::read(fields)?),
+            3 => Self::Retry,
+            4 => Self::Move(Priority::read(fields)?),
             _ => return None,
         };
-        Some((attempt, push))
+        Some((session, push))
     }
 }
 
-fn begin_item(kind: u8, attempt: u64, bytes: &mut Vec<u8>) {
+fn begin_item(kind: u8, session: u64, bytes: &mut Vec<u8>) {
     bytes.push(kind);
-    bytes.extend(attempt.to_le_bytes());
+    bytes.extend(session.to_le_bytes());
 }
 
 fn put_epoch(epoch: Option<LeaderEpoch>, bytes: &mut Vec<u8>) {
@@ -281,7 +283,7 @@ fn put_offsets<const N: usize>(offsets: [Offset; N], bytes: &mut Vec<u8>) {
     }
 }
 
-fn put_reached(reached: &Reached, bytes: &mut Vec<u8>) {
+fn put_reached(reached: &FollowerOffsets, bytes: &mut Vec<u8>) {
     put_epoch(Some(reached.leader_epoch), bytes);
     let offsets = [
         reached.log_start_offset,
@@ -292,8 +294,8 @@ fn put_reached(reached: &Reached, bytes: &mut Vec<u8>) {
     put_offsets(offsets, bytes);
 }
 
-fn read_reached(fields: &mut FieldReader<'_>, is_at_memory: bool) -> Option<Reached> {
-    let reached = Reached {
+fn read_reached(fields: &mut FieldReader<'_>, is_at_memory: bool) -> Option<FollowerOffsets> {
+    let reached = FollowerOffsets {
         leader_epoch: LeaderEpoch::from_sentinel(fields.i32()?)?,
         log_start_offset: fields.offset()?,
         log_end_offset: fields.offset()?,
@@ -305,14 +307,14 @@ fn read_reached(fields: &mut FieldReader<'_>, is_at_memory: bool) -> Option<Reac
     (furthest.max(reached.flushed_end_offset) <= reached.log_end_offset).then_some(reached)
 }
 
-fn read_finding(fields: &mut FieldReader<'_>) -> Option<Finding> {
+fn read_finding(fields: &mut FieldReader<'_>) -> Option<Divergence> {
     Some(match fields.u8()? {
-        0 => Finding::Agreed,
-        1 => Finding::Diverged {
+        0 => Divergence::Agreed,
+        1 => Divergence::Diverged {
             epoch: LeaderEpoch::from_sentinel(fields.i32()?),
             end: fields.offset()?,
         },
-        code @ (2 | 3) => Finding::Outdated {
+        code @ (2 | 3) => Divergence::Outdated {
             lacks_tombstones: code == 3,
         },
         _ => return None,

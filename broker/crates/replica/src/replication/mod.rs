@@ -26,17 +26,17 @@
 //!
 //! Wire format: `protocol/docs/peers.md`.
 
+mod catch_up;
 mod damaged;
-mod far;
-mod feeder;
-mod feeds;
-mod followed;
+mod follower_connection;
+mod follower_sessions;
 mod following;
+mod leader_sessions;
 mod leading;
 mod link;
 mod lost_leaders;
 mod messages;
-mod share_budget;
+mod receive_budget;
 #[cfg(test)]
 mod tests;
 mod throttle;
@@ -52,18 +52,18 @@ use corelog_metadata::MetadataImage;
 use corelog_peer::{Peers, Stream};
 use corelog_protocol::{BrokerId, LeaderEpoch, RouteHint};
 use corelog_runtime::{Instant, ShutdownSignal, now};
-use corelog_telemetry::log_limit::LogLimit;
-use corelog_telemetry::metrics::{Lags, ShardMetrics};
+use corelog_telemetry::log_rate_limiter::LogRateLimiter;
+use corelog_telemetry::metrics::{FollowerLags, ShardMetrics};
 use corelog_types::TopicPartition;
 use futures_util::future::LocalBoxFuture;
 
-pub use damaged::{Damaged, Harm};
-pub use lost_leaders::SUCCESSION;
+pub use damaged::{Damaged, ReplicaFault};
+pub use lost_leaders::FAILOVER_WAIT;
 pub use throttle::Throttles;
 
-use crate::partition::{InSyncChange, Partition};
-use following::Following;
-use leading::Leading;
+use crate::partition::{IsrChange, Partition};
+use following::FollowerLinks;
+use leading::LeaderPartitions;
 use lost_leaders::LostLeaders;
 
 /// One shard's replication service. Inert until it is started.
@@ -71,9 +71,9 @@ use lost_leaders::LostLeaders;
 pub struct Replication(OnceCell<Started>);
 
 struct Started {
-    home: Rc<Home>,
-    leading: Rc<Leading>,
-    following: Rc<Following>,
+    context: Rc<ReplicationContext>,
+    leading: Rc<LeaderPartitions>,
+    following: Rc<FollowerLinks>,
 }
 
 /// The shard's resources and settings that replication uses.
@@ -86,29 +86,29 @@ pub struct ReplicationParts {
     pub throttles: Arc<Throttles>,
     /// `replica.lag.time.max.ms`
     pub lag_max: Duration,
-    /// See [`share_budget_of`].
-    pub share_budget: usize,
+    /// See [`receive_budget_of`].
+    pub receive_budget: usize,
 }
 
 /// The part of `shard.memory.bytes` for what a follower has received and not appended yet.
-pub fn share_budget_of(config: &BrokerConfig) -> usize {
+pub fn receive_budget_of(config: &BrokerConfig) -> usize {
     config.shard_memory_bytes.as_usize() / 8
 }
 
 /// State shared by the leader and follower sides.
-struct Home {
+struct ReplicationContext {
     parts: ReplicationParts,
     image: RefCell<Arc<MetadataImage>>,
     closing: ShutdownSignal,
     lost_leaders: RefCell<LostLeaders>,
-    log_limit: RefCell<LogLimit>,
+    log_rate_limiter: RefCell<LogRateLimiter>,
 }
 
 /// A replica's role in replication.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Duty {
+pub enum ReplicationRole {
     /// Serve followers in this epoch.
-    Feed(LeaderEpoch),
+    Lead(LeaderEpoch),
     Follow(RouteHint, LeaderEpoch),
 }
 
@@ -116,17 +116,17 @@ impl Replication {
     /// Must be called once, before any partition is assigned a role.
     pub fn start(&self, parts: ReplicationParts, image: Arc<MetadataImage>) {
         assert!(self.0.get().is_none(), "replication is started once");
-        let home = Rc::new(Home {
+        let context = Rc::new(ReplicationContext {
             parts,
             image: RefCell::new(image),
             closing: ShutdownSignal::new(),
             lost_leaders: RefCell::default(),
-            log_limit: RefCell::default(),
+            log_rate_limiter: RefCell::default(),
         });
         self.0.get_or_init(|| Started {
-            leading: Leading::new(Rc::clone(&home)),
-            following: Following::new(Rc::clone(&home)),
-            home,
+            leading: LeaderPartitions::new(Rc::clone(&context)),
+            following: FollowerLinks::new(Rc::clone(&context)),
+            context,
         });
     }
 
@@ -135,28 +135,35 @@ impl Replication {
         let Some(started) = self.running() else {
             return;
         };
-        let broker_epoch = started.home.broker_epoch();
-        started.home.image.replace(Arc::clone(image));
-        if started.home.broker_epoch() != broker_epoch {
-            started.following.dial_anew();
+        let broker_epoch = started.context.broker_epoch();
+        started.context.image.replace(Arc::clone(image));
+        if started.context.broker_epoch() != broker_epoch {
+            started.following.reconnect_all();
         }
-        started.leading.review_soon();
+        started.leading.check_all_isrs();
     }
 
     /// Must be called when the partition changes role, without yielding in between. Otherwise a
     /// stream could still confirm the old epoch and renew a deposed leader's lease.
-    pub fn assign(&self, id: TopicPartition, partition: &Rc<Partition>, duty: Option<Duty>) {
+    pub fn assign(
+        &self,
+        id: TopicPartition,
+        partition: &Rc<Partition>,
+        replication_role: Option<ReplicationRole>,
+    ) {
         let Some(started) = self.running() else {
             return;
         };
-        match duty {
-            Some(Duty::Feed(epoch)) => {
+        match replication_role {
+            Some(ReplicationRole::Lead(epoch)) => {
                 started.following.remove(id);
                 started.leading.lead(id, partition, epoch);
             }
             // A faulty replica must not rejoin the ISR with its old log.
-            Some(Duty::Follow(..)) if started.home.parts.damaged.contains(id) => self.remove(id),
-            Some(Duty::Follow(leader, epoch)) => {
+            Some(ReplicationRole::Follow(..)) if started.context.parts.damaged.contains(id) => {
+                self.remove(id)
+            }
+            Some(ReplicationRole::Follow(leader, epoch)) => {
                 started.leading.remove(id);
                 started.following.follow(id, partition, leader, epoch);
             }
@@ -176,7 +183,7 @@ impl Replication {
     pub fn give_up(&self, id: TopicPartition, reason: &str) {
         if let Some(started) = self.running() {
             started.following.remove(id);
-            started.home.note_damaged(id, reason);
+            started.context.report_corrupt(id, reason);
         }
     }
 
@@ -187,30 +194,30 @@ impl Replication {
 
     async fn feed_unboxed(&self, stream: Stream) {
         if let Some(started) = self.running() {
-            let fed = feeder::feed(Rc::clone(&started.leading), stream);
-            started.home.until_closing(fed).await;
+            let fed = follower_connection::feed(Rc::clone(&started.leading), stream);
+            started.context.until_closing(fed).await;
         }
     }
 
     /// Waits for proposed ISR changes and takes up to `most`. A proposal recurs until an image
     /// resolves it. Returns `None` once the shard closes.
-    pub async fn proposals(&self, most: usize) -> Option<Vec<(TopicPartition, InSyncChange)>> {
+    pub async fn proposals(&self, most: usize) -> Option<Vec<(TopicPartition, IsrChange)>> {
         let started = self.running()?;
         let proposals = started.leading.proposals(most);
-        started.home.until_closing(proposals).await
+        started.context.until_closing(proposals).await
     }
 
     /// For each follower broker: its total lag in bytes and its maximum lag in time.
-    pub fn lags(&self) -> Lags {
+    pub fn lags(&self) -> FollowerLags {
         let lags = self.running().map(|started| started.leading.lags());
         lags.unwrap_or_default()
     }
 
-    /// Whether `matters` holds for any leader whose stream failed within [`SUCCESSION`] and has not
+    /// Whether `matters` holds for any leader whose stream failed within [`FAILOVER_WAIT`] and has not
     /// reconnected.
-    pub fn has_just_lost(&self, matters: impl FnMut(BrokerId) -> bool) -> bool {
+    pub fn has_recently_lost_leader(&self, matters: impl FnMut(BrokerId) -> bool) -> bool {
         self.running()
-            .is_some_and(|it| it.home.lost_leaders.borrow().at(now()).any(matters))
+            .is_some_and(|it| it.context.lost_leaders.borrow().at(now()).any(matters))
     }
 
     /// Send time of the latest timestamp that any follower has echoed.
@@ -221,14 +228,14 @@ impl Replication {
     /// Closes all streams permanently.
     pub fn close(&self) {
         if let Some(started) = self.running() {
-            started.home.closing.trigger();
+            started.context.closing.trigger();
             started.following.close();
             started.leading.close();
         }
     }
 
     fn running(&self) -> Option<&Started> {
-        self.0.get().filter(|it| !it.home.closing.triggered())
+        self.0.get().filter(|it| !it.context.closing.triggered())
     }
 }
 
@@ -239,7 +246,7 @@ impl Drop for Replication {
     }
 }
 
-impl Home {
+impl ReplicationContext {
     fn image(&self) -> Arc<MetadataImage> {
         Arc::clone(&self.image.borrow())
     }
@@ -254,8 +261,8 @@ impl Home {
         Some(image.brokers.get(&self.parts.broker)?.broker_epoch)
     }
 
-    fn note_damaged(&self, id: TopicPartition, reason: &str) {
-        if self.parts.damaged.note(id, Harm::Damaged) {
+    fn report_corrupt(&self, id: TopicPartition, reason: &str) {
+        if self.parts.damaged.note(id, ReplicaFault::Damaged) {
             tracing::error!(
                 partition = self.name_of(id),
                 reason,
@@ -266,9 +273,9 @@ impl Home {
     }
 
     /// Logs a rate-limited warning: thousands of partitions may hit the same fault.
-    fn warn(&self, words: std::fmt::Arguments<'_>) {
-        if let Some(suppressed) = self.log_limit.borrow_mut().allow(now()) {
-            tracing::warn!(suppressed, "{words}");
+    fn warn(&self, message: std::fmt::Arguments<'_>) {
+        if let Some(suppressed) = self.log_rate_limiter.borrow_mut().allow(now()) {
+            tracing::warn!(suppressed, "{message}");
         }
     }
 

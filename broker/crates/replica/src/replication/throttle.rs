@@ -15,7 +15,7 @@ use corelog_types::TopicPartition;
 /// Maximum sleep, so that a raised rate takes effect promptly.
 const LONGEST_WAIT: Duration = Duration::from_millis(250);
 /// Unused quota accumulates for this long, so that a late timer does not lower the rate.
-const SAVED: Duration = Duration::from_millis(50);
+const MAX_BURST: Duration = Duration::from_millis(50);
 
 /// A broker's throttle state, shared by its shards.
 #[derive(Debug, Default)]
@@ -29,12 +29,12 @@ pub struct Throttles {
 pub(super) struct Throttle(Mutex<Option<(f64, Instant)>>);
 
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Side {
+pub(super) enum ThrottleSide {
     Leader,
     Follower,
 }
 
-impl Side {
+impl ThrottleSide {
     /// The broker's rate for this side in bytes per second, if one is set.
     pub(super) fn rate(self, image: &MetadataImage, broker: BrokerId) -> Option<u64> {
         let name = match self {
@@ -91,7 +91,7 @@ impl Throttle {
         let now = now();
         let (debt, since) = state.unwrap_or((0.0, now));
         let paid = (now - since).as_secs_f64() * rate;
-        let debt = (debt - paid).max(-SAVED.as_secs_f64() * rate) + spent as f64;
+        let debt = (debt - paid).max(-MAX_BURST.as_secs_f64() * rate) + spent as f64;
         *state = Some((debt, now.max(since)));
         debt
     }

@@ -26,16 +26,16 @@ fn buffers_count_against_the_budget_until_they_are_dropped() {
 fn what_is_kept_for_reuse_makes_room_for_other_sizes() {
     let pool = BufferPool::new(8 * BLOCK);
     drop(pool.aligned(6 * BLOCK).unwrap());
-    assert_eq!(pool.pool.kept_bytes.get(), 6 * BLOCK);
+    assert_eq!(pool.pool.free_list_bytes.get(), 6 * BLOCK);
     let other = pool.aligned(4 * BLOCK).unwrap();
     assert_eq!(
-        pool.pool.kept_bytes.get(),
+        pool.pool.free_list_bytes.get(),
         0,
         "kept and used together stay within the budget"
     );
     drop(other);
     let charge = pool.charge(7 * BLOCK).unwrap();
-    assert_eq!(pool.pool.kept_bytes.get(), 0);
+    assert_eq!(pool.pool.free_list_bytes.get(), 0);
     drop(charge);
 }
 
@@ -52,12 +52,12 @@ fn memory_of_the_same_size_is_used_again() {
 #[test]
 fn at_most_a_bounded_number_of_buffers_is_kept() {
     let pool = BufferPool::new(1024 * BLOCK);
-    let buffers: Vec<_> = (0..KEPT_BUFFERS + 50)
+    let buffers: Vec<_> = (0..FREE_LIST_MAX + 50)
         .map(|_| pool.aligned(BLOCK).unwrap())
         .collect();
     drop(buffers);
-    assert_eq!(pool.pool.kept.borrow().len(), KEPT_BUFFERS);
-    assert_eq!(pool.pool.kept_bytes.get(), KEPT_BUFFERS * BLOCK);
+    assert_eq!(pool.pool.kept.borrow().len(), FREE_LIST_MAX);
+    assert_eq!(pool.pool.free_list_bytes.get(), FREE_LIST_MAX * BLOCK);
 }
 
 #[test]

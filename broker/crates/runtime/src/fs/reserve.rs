@@ -10,7 +10,7 @@ use std::cell::{Cell, RefCell};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::{File, MAX_IO, OpenMode, Storage, is_full, too_late};
+use super::{File, MAX_IO, OpenMode, Storage, after_commit_point, is_full};
 use crate::buffer::{BLOCK, BufferPool};
 use crate::sync::Semaphore;
 
@@ -20,15 +20,15 @@ const PREFIX: &str = ".reserve-";
 /// saved at startup), plus one to swap.
 const FILES: usize = 4;
 /// The size of each reserve file after the first two.
-const OTHERS_BYTES: u64 = 64 << 10;
+const SMALL_FILE_BYTES: u64 = 64 << 10;
 
 /// The name of the owner's first reserve file.
-pub fn first_reserve(holder: &str) -> String {
+pub fn first_reserve_file(holder: &str) -> String {
     format!("{PREFIX}{holder}.0")
 }
 
 /// Parses the owner from a reserve file's name: `3` for `.reserve-3.0`.
-pub fn holder_of_reserve(name: &str) -> Option<&str> {
+pub fn reserve_owner(name: &str) -> Option<&str> {
     let (holder, _) = name.strip_prefix(PREFIX)?.split_once('.')?;
     Some(holder)
 }
@@ -39,8 +39,8 @@ pub(super) struct Reserve {
     /// Target sizes of the first two files. They are separate so that using one does not shrink the
     /// other.
     wanted: Cell<[u64; 2]>,
-    is_whole: Cell<bool>,
-    turn: Semaphore,
+    is_complete: Cell<bool>,
+    lock: Semaphore,
 }
 
 impl Default for Reserve {
@@ -48,8 +48,8 @@ impl Default for Reserve {
         Self {
             prefix: RefCell::new(None),
             wanted: Cell::new([0; 2]),
-            is_whole: Cell::new(true),
-            turn: Semaphore::new(1),
+            is_complete: Cell::new(true),
+            lock: Semaphore::new(1),
         }
     }
 }
@@ -64,45 +64,49 @@ impl Storage {
         reserve
             .wanted
             .set([first.max(bytes[0]), second.max(bytes[1])]);
-        reserve.is_whole.set(false);
+        reserve.is_complete.set(false);
         self.fill_reserve().await.map(drop)
     }
 
     /// Whether the reserve is fully allocated. Until it is, free space must go to it first.
     pub fn has_reserve(&self) -> bool {
-        self.reserve.is_whole.get()
+        self.reserve.is_complete.get()
     }
 
     /// Refills the reserve as far as free space allows, and returns whether it is complete.
     pub async fn fill_reserve(&self) -> io::Result<bool> {
         if !self.has_reserve() {
-            let _turn = self.reserve.turn.acquire(1).await;
+            let _guard = self.reserve.lock.acquire(1).await;
             self.fill().await?;
         }
         Ok(self.has_reserve())
     }
 
     async fn fill(&self) -> io::Result<()> {
-        assert_eq!(self.reserve.turn.available(), 0, "the caller holds the lock");
+        assert_eq!(
+            self.reserve.lock.available(),
+            0,
+            "the caller holds the lock"
+        );
         let prefix = self.reserve.prefix.borrow().clone();
         let Some(prefix) = prefix.filter(|_| !self.has_reserve()) else {
             return Ok(());
         };
         let wanted = self.reserve.wanted.get();
-        let mut is_whole = true;
+        let mut is_complete = true;
         for index in 0..FILES {
-            let wanted = wanted.get(index).copied().unwrap_or(OTHERS_BYTES);
+            let wanted = wanted.get(index).copied().unwrap_or(SMALL_FILE_BYTES);
             let path = PathBuf::from(format!("{prefix}{index}"));
             match self.extend(&path, wanted).await {
-                Ok(held) => is_whole &= held >= wanted,
-                Err(error) if is_full(&error) => is_whole = false, // not even an inode is left
+                Ok(held) => is_complete &= held >= wanted,
+                Err(error) if is_full(&error) => is_complete = false, // not even an inode is left
                 Err(error) => return Err(error),
             }
         }
         // The target may have grown meanwhile.
         self.reserve
-            .is_whole
-            .set(is_whole && wanted == self.reserve.wanted.get());
+            .is_complete
+            .set(is_complete && wanted == self.reserve.wanted.get());
         Ok(())
     }
 
@@ -138,11 +142,11 @@ impl Storage {
     /// Replaces a file using the reserve. Returns `false`, having done nothing, if there is no
     /// reserve file.
     pub(super) async fn replace_from_reserve(&self, path: &Path, bytes: &[u8]) -> io::Result<bool> {
-        let _turn = self.reserve.turn.acquire(1).await;
+        let _guard = self.reserve.lock.acquire(1).await;
         let Some(reserve) = self.find_reserve(bytes.len() as u64).await else {
             return Ok(false);
         };
-        self.reserve.is_whole.set(false);
+        self.reserve.is_complete.set(false);
         if let Err(error) = self.write_over(&reserve, bytes).await {
             self.fill().await?;
             return Err(error);
@@ -156,7 +160,7 @@ impl Storage {
         // under both names.
         let folder = path.parent().unwrap_or(Path::new(""));
         for changed in [folder, Path::new("")] {
-            self.sync_dir(changed).await.map_err(too_late)?;
+            self.sync_dir(changed).await.map_err(after_commit_point)?;
         }
         self.fill().await?;
         Ok(true)
@@ -167,7 +171,11 @@ impl Storage {
     /// storage has no reserve yet, so it may use those of all the previous run's shards, and
     /// empties other files to cover a shortfall.
     async fn find_reserve(&self, bytes: u64) -> Option<PathBuf> {
-        assert_eq!(self.reserve.turn.available(), 0, "the caller holds the lock");
+        assert_eq!(
+            self.reserve.lock.available(),
+            0,
+            "the caller holds the lock"
+        );
         let holder = self.reserve.prefix.borrow().clone();
         let prefix = holder.as_deref().unwrap_or(PREFIX);
         let mut found = self.list(Path::new("")).await.ok()?;
@@ -183,7 +191,7 @@ impl Storage {
                 break;
             }
             // A file that cannot be truncated is left for the next startup.
-            if self.give_back(Path::new(&other.name)).await.is_ok() {
+            if self.release_space(Path::new(&other.name)).await.is_ok() {
                 missing = missing.saturating_sub(other.len);
             }
         }
@@ -191,7 +199,7 @@ impl Storage {
     }
 
     /// Truncates a file to zero bytes, keeping its inode.
-    async fn give_back(&self, path: &Path) -> io::Result<()> {
+    async fn release_space(&self, path: &Path) -> io::Result<()> {
         let file = self.open(path, OpenMode::ReadWrite).await?;
         let emptied = file.truncate(0).await;
         let closed = file.close().await;
@@ -210,7 +218,7 @@ impl Storage {
     /// quotas.
     pub async fn has_room(&self, bytes: u64) -> io::Result<bool> {
         // Without the lock, the probe file could be mistaken for a reserve file.
-        let _turn = self.reserve.turn.acquire(1).await;
+        let _guard = self.reserve.lock.acquire(1).await;
         let prefix = self.reserve.prefix.borrow().clone();
         let path = PathBuf::from(format!("{}probe", prefix.as_deref().unwrap_or(PREFIX)));
         let tried = async {

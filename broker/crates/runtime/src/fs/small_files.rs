@@ -25,7 +25,7 @@ pub type PartRead = io::Result<(Vec<u8>, u64)>;
 
 /// What happens to a file's old contents beyond the written bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Behind {
+pub enum TrailingBytes {
     /// The file is truncated to the written bytes.
     Cut,
     /// The last written block is padded with zeros, and the rest is kept. With online discard,
@@ -84,15 +84,19 @@ impl Storage {
     }
 
     /// Overwrites small files in place from position 0. Not durable until [`Storage::sync_files`].
-    pub async fn write_files(&self, files: Vec<SmallFile>, behind: Behind) -> io::Result<()> {
+    pub async fn write_files(
+        &self,
+        files: Vec<SmallFile>,
+        trailing: TrailingBytes,
+    ) -> io::Result<()> {
         match &self.root {
             Root::Real(root) => {
-                let write = || root.write_files(files.clone(), behind);
-                root.descriptors.patiently(write).await
+                let write = || root.write_files(files.clone(), trailing);
+                root.descriptors.retry_when_exhausted(write).await
             }
             Root::Simulated(disk) => {
                 for (path, bytes) in files {
-                    let written = write_in_place(disk, &path, bytes, behind).await;
+                    let written = write_in_place(disk, &path, bytes, trailing).await;
                     written.map_err(|error| at("write", &path, &error))?;
                 }
                 Ok(())
@@ -107,7 +111,7 @@ impl Storage {
         match &self.root {
             Root::Real(root) => {
                 let write = || root.write_ends(ends.clone());
-                root.descriptors.patiently(write).await
+                root.descriptors.retry_when_exhausted(write).await
             }
             Root::Simulated(disk) => {
                 for (path, position, bytes) in ends {
@@ -124,8 +128,15 @@ impl Storage {
     pub async fn sync_files(&self, files: &[PathBuf]) -> io::Result<()> {
         match &self.root {
             Root::Real(root) => {
-                let paths = || files.iter().map(PathBuf::as_path).chain(folders_of(files));
-                root.descriptors.patiently(|| root.sync_all(paths())).await
+                let paths = || {
+                    files
+                        .iter()
+                        .map(PathBuf::as_path)
+                        .chain(parent_directories(files))
+                };
+                root.descriptors
+                    .retry_when_exhausted(|| root.sync_all(paths()))
+                    .await
             }
             Root::Simulated(disk) => {
                 let together: Vec<&Path> = files.iter().map(PathBuf::as_path).collect();
@@ -136,7 +147,7 @@ impl Storage {
                     let open = disk.open(file, OpenMode::Read).await?;
                     open.sync_data().await?;
                 }
-                sync_folders(disk, files).await
+                sync_parent_directories(disk, files).await
             }
         }
     }
@@ -147,7 +158,7 @@ impl Storage {
         let (paths, contents): (Vec<PathBuf>, Vec<Vec<u8>>) = files.into_iter().unzip();
         let temporaries: Vec<PathBuf> = paths.iter().map(|path| temporary(path)).collect();
         let files = temporaries.iter().cloned().zip(contents).collect();
-        if let Err(error) = self.write_files(files, Behind::Cut).await {
+        if let Err(error) = self.write_files(files, TrailingBytes::Cut).await {
             if is_full(&error) {
                 // Free the space taken by the partial files.
                 for temporary in &temporaries {
@@ -161,20 +172,20 @@ impl Storage {
             Root::Real(root) => {
                 let renamed = temporaries.into_iter().zip(paths.clone()).collect();
                 root.rename_files(renamed).await?;
-                let sync = || root.sync_all(folders_of(&paths));
-                root.descriptors.patiently(sync).await
+                let sync = || root.sync_all(parent_directories(&paths));
+                root.descriptors.retry_when_exhausted(sync).await
             }
             Root::Simulated(disk) => {
                 for (from, to) in temporaries.iter().zip(&paths) {
                     disk.rename(from, to).await?;
                 }
-                sync_folders(disk, &paths).await
+                sync_parent_directories(disk, &paths).await
             }
         }
     }
 }
 
-fn folders_of(files: &[PathBuf]) -> BTreeSet<&Path> {
+fn parent_directories(files: &[PathBuf]) -> BTreeSet<&Path> {
     files.iter().filter_map(|file| file.parent()).collect()
 }
 
@@ -188,7 +199,7 @@ async fn write_in_place(
     disk: &SimulatedDisk,
     path: &Path,
     mut bytes: Vec<u8>,
-    behind: Behind,
+    trailing: TrailingBytes,
 ) -> io::Result<()> {
     let file = disk.open(path, OpenMode::CreateOrOpen).await?;
     let length = bytes.len();
@@ -196,7 +207,7 @@ async fn write_in_place(
         bytes.resize(length.next_multiple_of(BLOCK), 0);
     }
     file.write_at(&bytes, 0).await?;
-    if behind == Behind::Cut && file.len()? > length as u64 {
+    if trailing == TrailingBytes::Cut && file.len()? > length as u64 {
         file.truncate(length as u64).await?;
     }
     Ok(())
@@ -219,8 +230,8 @@ async fn write_end(
     Ok(())
 }
 
-async fn sync_folders(disk: &SimulatedDisk, files: &[PathBuf]) -> io::Result<()> {
-    for folder in folders_of(files) {
+async fn sync_parent_directories(disk: &SimulatedDisk, files: &[PathBuf]) -> io::Result<()> {
+    for folder in parent_directories(files) {
         disk.sync_dir(folder).await?;
     }
     Ok(())

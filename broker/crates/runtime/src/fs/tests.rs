@@ -10,7 +10,7 @@ use std::rc::Rc;
 use futures_util::future::join;
 
 use super::*;
-use crate::testing::launch_small;
+use crate::testing::launch_for_test;
 use crate::{BufferPool, Simulator, spawn};
 
 /// Runs a test on the simulated disk, and on a real one in a directory of its own.
@@ -28,7 +28,7 @@ fn on_real<Fut: Future<Output = ()> + 'static>(test: fn(Storage) -> Fut) {
     let binary = std::env::current_exe().unwrap();
     let directory = tempfile::tempdir_in(binary.parent().unwrap()).unwrap();
     let root = directory.path().join("data");
-    launch_small(move || async move { test(Storage::real(root).await.unwrap()).await })
+    launch_for_test(move || async move { test(Storage::real(root).await.unwrap()).await })
         .join()
         .unwrap();
 }

@@ -36,8 +36,8 @@ impl Mesh {
     /// One port for each participant, in the order of their ids. `capacity` is that of each queue.
     #[expect(clippy::new_ret_no_self, reason = "a mesh is its ports")]
     pub fn new<M: Send>(participants: usize, capacity: usize) -> Vec<MeshPort<M>> {
-        let seats = (0..participants)
-            .map(|_| Seat {
+        let inboxes = (0..participants)
+            .map(|_| Inbox {
                 queues: (0..participants)
                     .map(|_| MeshQueue::new(capacity))
                     .collect(),
@@ -45,11 +45,11 @@ impl Mesh {
                 closed: AtomicBool::new(false),
             })
             .collect();
-        let seats: Arc<[Seat<M>]> = seats;
+        let inboxes: Arc<[Inbox<M>]> = inboxes;
         (0..participants)
             .map(|id| MeshPort {
                 sender: MeshSender {
-                    seats: Arc::clone(&seats),
+                    inboxes: Arc::clone(&inboxes),
                     from: id,
                 },
                 cursor: Cell::new(0),
@@ -59,7 +59,7 @@ impl Mesh {
 }
 
 /// A participant's incoming queues, one per sender.
-struct Seat<M> {
+struct Inbox<M> {
     queues: Box<[MeshQueue<M>]>,
     receiver: AtomicWaker,
     closed: AtomicBool,
@@ -89,7 +89,7 @@ impl<M> MeshQueue<M> {
         self.waiters.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn wait_for_room(&self, ticket: u64, context: &Context<'_>) {
+    fn wait_for_capacity(&self, ticket: u64, context: &Context<'_>) {
         let mut waiters = self.waiters();
         match waiters.iter_mut().find(|(waiting, _)| *waiting == ticket) {
             Some((_, waker)) => waker.clone_from(context.waker()),
@@ -148,7 +148,7 @@ impl<M: Send> MeshPort<M> {
 
     /// Participants, this one included.
     pub fn peers(&self) -> usize {
-        self.sender.seats.len()
+        self.sender.inboxes.len()
     }
 
     /// See [`MeshSender::try_send`].
@@ -168,7 +168,7 @@ impl<M: Send> MeshPort<M> {
             if let Some(received) = self.try_recv() {
                 return Poll::Ready(received);
             }
-            self.seat().receiver.register(context.waker());
+            self.inbox().receiver.register(context.waker());
             // Check again: a message may have arrived before the waker was registered.
             self.try_recv().map_or(Poll::Pending, Poll::Ready)
         })
@@ -177,7 +177,7 @@ impl<M: Send> MeshPort<M> {
 
     /// Returns a queued message without waiting.
     pub fn try_recv(&self) -> Option<(usize, M)> {
-        let queues = &self.seat().queues;
+        let queues = &self.inbox().queues;
         let start = self.cursor.get();
         for step in 0..queues.len() {
             let from = (start + step) % queues.len();
@@ -196,7 +196,7 @@ impl<M: Send> MeshPort<M> {
 
     /// The number of queued messages from `from`.
     pub fn queued(&self, from: usize) -> usize {
-        self.seat().queues[from].messages.len()
+        self.inbox().queues[from].messages.len()
     }
 
     /// A handle that sends as this participant, from any thread.
@@ -204,16 +204,16 @@ impl<M: Send> MeshPort<M> {
         self.sender.clone()
     }
 
-    fn seat(&self) -> &Seat<M> {
-        &self.sender.seats[self.sender.from]
+    fn inbox(&self) -> &Inbox<M> {
+        &self.sender.inboxes[self.sender.from]
     }
 }
 
 impl<M> Drop for MeshPort<M> {
     fn drop(&mut self) {
-        let seat = &self.sender.seats[self.sender.from];
-        seat.closed.store(true, Ordering::SeqCst);
-        for queue in &seat.queues {
+        let inbox = &self.sender.inboxes[self.sender.from];
+        inbox.closed.store(true, Ordering::SeqCst);
+        for queue in &inbox.queues {
             queue.drain();
         }
     }
@@ -221,14 +221,14 @@ impl<M> Drop for MeshPort<M> {
 
 /// Sends as one participant, from any thread.
 pub struct MeshSender<M> {
-    seats: Arc<[Seat<M>]>,
+    inboxes: Arc<[Inbox<M>]>,
     from: usize,
 }
 
 impl<M> Clone for MeshSender<M> {
     fn clone(&self) -> Self {
         Self {
-            seats: Arc::clone(&self.seats),
+            inboxes: Arc::clone(&self.inboxes),
             from: self.from,
         }
     }
@@ -238,16 +238,16 @@ impl<M: Send> MeshSender<M> {
     /// Sends without waiting. If the receiver is gone, the message is dropped, which closes any
     /// reply channel in it.
     pub fn try_send(&self, to: usize, message: M) -> Result<(), MeshFull<M>> {
-        let seat = &self.seats[to];
-        if seat.closed.load(Ordering::SeqCst) {
+        let inbox = &self.inboxes[to];
+        if inbox.closed.load(Ordering::SeqCst) {
             return Ok(());
         }
-        let queue = &seat.queues[self.from];
+        let queue = &inbox.queues[self.from];
         queue.messages.push(message).map_err(MeshFull)?;
         queue.sent.fetch_add(1, Ordering::Relaxed);
-        seat.receiver.wake();
+        inbox.receiver.wake();
         // The receiver may have closed and drained the queue between the first check and the push.
-        if seat.closed.load(Ordering::SeqCst) {
+        if inbox.closed.load(Ordering::SeqCst) {
             queue.drain();
         }
         Ok(())
@@ -256,9 +256,9 @@ impl<M: Send> MeshSender<M> {
     /// Sends, waiting for queue capacity. Two participants that send to each other can deadlock,
     /// unless another task keeps draining this one's queues.
     pub async fn send(&self, to: usize, message: M) {
-        let queue = &self.seats[to].queues[self.from];
+        let queue = &self.inboxes[to].queues[self.from];
         let mut message = Some(message);
-        let mut place = Place {
+        let mut waiter = WaiterGuard {
             queue,
             ticket: None,
         };
@@ -272,10 +272,10 @@ impl<M: Send> MeshSender<M> {
                     Err(MeshFull(back)) => message = Some(back),
                 }
                 if !registered {
-                    let ticket = *place
+                    let ticket = *waiter
                         .ticket
                         .get_or_insert_with(|| queue.next_ticket.fetch_add(1, Ordering::Relaxed));
-                    queue.wait_for_room(ticket, context);
+                    queue.wait_for_capacity(ticket, context);
                 }
             }
             Poll::Pending
@@ -284,19 +284,19 @@ impl<M: Send> MeshSender<M> {
     }
 
     pub fn sent(&self, to: usize) -> u64 {
-        self.seats[to].queues[self.from]
+        self.inboxes[to].queues[self.from]
             .sent
             .load(Ordering::Relaxed)
     }
 }
 
 /// Deregisters a waiting sender on drop.
-struct Place<'a, M> {
+struct WaiterGuard<'a, M> {
     queue: &'a MeshQueue<M>,
     ticket: Option<u64>,
 }
 
-impl<M> Drop for Place<'_, M> {
+impl<M> Drop for WaiterGuard<'_, M> {
     fn drop(&mut self) {
         if let Some(ticket) = self.ticket {
             self.queue.stop_waiting(ticket);

@@ -33,8 +33,8 @@ impl Progress {
     /// Marks the operation as waiting, possibly forever, until the next step. The text says for
     /// what.
     #[doc(hidden)]
-    pub fn wait(&self, words: String) {
-        self.state().waiting = Some(words);
+    pub fn wait(&self, reason: String) {
+        self.state().waiting = Some(reason);
     }
 
     #[doc(hidden)]
@@ -64,8 +64,8 @@ impl Progress {
 impl Display for Progress {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let state = self.state();
-        if let Some(words) = &state.waiting {
-            return f.write_str(words);
+        if let Some(reason) = &state.waiting {
+            return f.write_str(reason);
         }
         match state.total {
             0 => f.write_str(state.step),

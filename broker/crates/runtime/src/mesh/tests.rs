@@ -5,7 +5,7 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use super::*;
-use crate::testing::launch_small;
+use crate::testing::launch_for_test;
 use crate::{Simulator, sleep, spawn};
 
 fn two<M: Send>(capacity: usize) -> (MeshPort<M>, MeshPort<M>) {
@@ -18,13 +18,13 @@ fn messages_of_one_sender_keep_their_order_across_threads() {
     const MESSAGES: u64 = 20_000;
     // A small queue, so that both sides block repeatedly.
     let (here, there) = two::<u64>(8);
-    let receiver = launch_small(move || async move {
+    let receiver = launch_for_test(move || async move {
         for expected in 0..MESSAGES {
             assert_eq!(there.recv().await, (0, expected));
         }
         there.queued(0)
     });
-    let sender = launch_small(move || async move {
+    let sender = launch_for_test(move || async move {
         for message in 0..MESSAGES {
             here.send(1, message).await;
         }
@@ -38,7 +38,7 @@ fn messages_of_one_sender_keep_their_order_across_threads() {
 #[test]
 fn a_message_wakes_an_executor_that_sleeps() {
     let (here, there) = two::<u32>(4);
-    let receiver = launch_small(move || async move {
+    let receiver = launch_for_test(move || async move {
         let mut sum = 0;
         for _ in 0..200 {
             let (from, value) = there.recv().await;
@@ -47,7 +47,7 @@ fn a_message_wakes_an_executor_that_sleeps() {
         }
         sum
     });
-    let sender = launch_small(move || async move {
+    let sender = launch_for_test(move || async move {
         for value in 0..200 {
             here.send(1, value).await;
             assert_eq!(here.recv().await, (1, value));
@@ -61,7 +61,7 @@ fn a_message_wakes_an_executor_that_sleeps() {
 fn a_plain_thread_wakes_a_sleeping_executor() {
     let (control, shard) = two::<&str>(4);
     let (ready, started) = std::sync::mpsc::channel();
-    let thread = launch_small(move || async move {
+    let thread = launch_for_test(move || async move {
         ready.send(()).unwrap();
         shard.recv().await
     });
@@ -111,9 +111,9 @@ fn a_send_that_is_given_up_leaves_no_waiter() {
     for _ in 0..3 {
         assert_eq!(send.as_mut().poll(&mut context), Poll::Pending);
     }
-    assert_eq!(there.seat().queues[0].waiters().len(), 1);
+    assert_eq!(there.inbox().queues[0].waiters().len(), 1);
     drop(send);
-    assert_eq!(there.seat().queues[0].waiters().len(), 0);
+    assert_eq!(there.inbox().queues[0].waiters().len(), 0);
 }
 
 #[test]
@@ -133,7 +133,7 @@ fn a_port_that_goes_drops_what_it_was_sent() {
 #[test]
 fn a_reply_crosses_threads_both_ways() {
     let (ask, asked) = two::<(u32, remote::ReplySender<u32>)>(4);
-    let server = launch_small(move || async move {
+    let server = launch_for_test(move || async move {
         for _ in 0..100 {
             let (_, (value, reply)) = asked.recv().await;
             reply.send(value * 2).unwrap();
@@ -155,7 +155,7 @@ fn a_reply_crosses_threads_both_ways() {
 #[test]
 fn a_subscriber_sees_the_newest_value_and_the_end() {
     let (publisher, mut subscriber) = latest::channel(Arc::new(0));
-    let follower = launch_small(move || async move {
+    let follower = launch_for_test(move || async move {
         let mut newest = *subscriber.latest();
         while let Ok(value) = subscriber.changed().await {
             assert!(*value > newest, "{value} after {newest}");

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::BytesMut;
 
 use super::*;
-use crate::testing::launch_small;
+use crate::testing::launch_for_test;
 use crate::{Mesh, spawn, timeout, yield_now};
 
 fn any_port() -> SocketAddr {
@@ -17,7 +17,7 @@ fn any_port() -> SocketAddr {
 fn on_executor<T: Send + 'static, Fut: Future<Output = T> + 'static>(
     test: impl FnOnce() -> Fut + Send + 'static,
 ) -> T {
-    launch_small(test).join().unwrap()
+    launch_for_test(test).join().unwrap()
 }
 
 async fn read_exactly(connection: &mut Connection, len: usize) -> Vec<u8> {
@@ -138,7 +138,7 @@ fn a_connection_moves_to_another_executor_with_the_bytes_already_read() {
     let socket = ListeningSocket::bind(any_port()).unwrap();
     let address = socket.local_addr().unwrap();
 
-    let owner = launch_small(move || async move {
+    let owner = launch_for_test(move || async move {
         let (from, (socket, mut received)) = owning.recv().await;
         assert_eq!(from, 0);
         let mut connection = socket.into_connection().unwrap();
@@ -146,7 +146,7 @@ fn a_connection_moves_to_another_executor_with_the_bytes_already_read() {
         connection.write_all(b"served by the owner").await.unwrap();
         received
     });
-    let acceptor = launch_small(move || async move {
+    let acceptor = launch_for_test(move || async move {
         let listener = socket.into_listener().unwrap();
         let mut connection = listener.accept().await.unwrap().into_connection().unwrap();
         let hello = read_exactly(&mut connection, 5).await;
@@ -202,8 +202,6 @@ fn connections_that_were_reset_in_the_backlog_are_no_error_of_the_listener() {
 #[test]
 fn a_lack_of_descriptors_or_memory_is_an_error_of_the_listener() {
     for code in [libc::EMFILE, libc::ENFILE, libc::ENOMEM, libc::ENOBUFS] {
-        assert!(!concerns_one_connection(&io::Error::from_raw_os_error(
-            code
-        )));
+        assert!(!is_connection_error(&io::Error::from_raw_os_error(code)));
     }
 }

@@ -10,10 +10,10 @@ use std::io;
 use super::gate::gated;
 
 /// Bounds the drain if some task keeps making calls. All essential work has been awaited by then.
-const LAST_CALLS: usize = 10_000;
+const DRAIN_ATTEMPTS_MAX: usize = 10_000;
 
 thread_local! {
-    static UNDER_WAY: Cell<usize> = const { Cell::new(0) };
+    static IN_FLIGHT: Cell<usize> = const { Cell::new(0) };
 }
 
 /// Runs a blocking call. Dropping the future does not cancel it.
@@ -25,14 +25,14 @@ pub(crate) async fn blocking<T: Send + 'static>(
 
 /// Counts an operation that uses the blocking thread while it is in flight.
 pub(super) async fn counted<F: Future>(operation: F) -> F::Output {
-    struct UnderWay;
-    impl Drop for UnderWay {
+    struct InFlight;
+    impl Drop for InFlight {
         fn drop(&mut self) {
-            UNDER_WAY.set(UNDER_WAY.get() - 1);
+            IN_FLIGHT.set(IN_FLIGHT.get() - 1);
         }
     }
-    UNDER_WAY.set(UNDER_WAY.get() + 1);
-    let _under_way = UnderWay;
+    IN_FLIGHT.set(IN_FLIGHT.get() + 1);
+    let _in_flight = InFlight;
     operation.await
 }
 
@@ -40,10 +40,10 @@ pub(super) async fn counted<F: Future>(operation: F) -> F::Output {
 ///
 /// The single thread runs calls in order, so a no-op acts as a barrier. The counter reveals calls
 /// made in the meantime.
-pub(crate) async fn settle() {
-    for _ in 0..LAST_CALLS {
+pub(crate) async fn drain() {
+    for _ in 0..DRAIN_ATTEMPTS_MAX {
         gated(glommio::executor().spawn_blocking(|| ())).await;
-        if UNDER_WAY.get() == 0 {
+        if IN_FLIGHT.get() == 0 {
             return;
         }
     }

@@ -18,7 +18,7 @@ use super::super::fs::OpenMode;
 use super::blocking::{blocking, counted};
 use super::gate::gated;
 
-/// Repeated to fill the file of [`settle_polling`]. Copy tools would turn zeros into a hole.
+/// Repeated to fill the file of [`probe_iopoll`]. Copy tools would turn zeros into a hole.
 const PROBE_TEXT: &[u8] =
     b"corelog-broker reads this block at every start, before any other file.\n";
 
@@ -52,31 +52,33 @@ impl File {
         }
         gated(self.0.write_rc_at(whole, position))
             .await
-            .map_err(plain)
+            .map_err(to_io_error)
     }
 
     pub(crate) async fn read(&self, position: u64, len: usize) -> io::Result<ReadResult> {
         gated(self.0.read_at_aligned(position, len))
             .await
-            .map_err(plain)
+            .map_err(to_io_error)
     }
 
     pub(crate) async fn sync_data(&self) -> io::Result<()> {
-        gated(self.0.fdatasync()).await.map_err(plain)
+        gated(self.0.fdatasync()).await.map_err(to_io_error)
     }
 
     pub(crate) async fn allocate(&self, end: u64, keeps_length: bool) -> io::Result<()> {
         gated(self.0.pre_allocate(end, keeps_length))
             .await
-            .map_err(plain)
+            .map_err(to_io_error)
     }
 
     pub(crate) async fn truncate(&self, len: u64) -> io::Result<()> {
-        counted(gated(self.0.truncate(len))).await.map_err(plain)
+        counted(gated(self.0.truncate(len)))
+            .await
+            .map_err(to_io_error)
     }
 
     pub(crate) async fn close(self) -> io::Result<()> {
-        gated(self.0.close()).await.map_err(plain)
+        gated(self.0.close()).await.map_err(to_io_error)
     }
 }
 
@@ -116,7 +118,7 @@ impl Buffer {
 /// Opens a file that holds data before any other on this device. glommio reads from the first file
 /// it opens to find out whether the device can be polled. On an empty file that read succeeds
 /// without reaching the device, and every later read fails with EOPNOTSUPP.
-pub(crate) async fn settle_polling(path: PathBuf) -> io::Result<()> {
+pub(crate) async fn probe_iopoll(path: PathBuf) -> io::Result<()> {
     let probe = path.clone();
     blocking(move || {
         let block: Vec<u8> = PROBE_TEXT.iter().copied().cycle().take(BLOCK).collect();
@@ -134,12 +136,12 @@ pub(crate) async fn settle_polling(path: PathBuf) -> io::Result<()> {
         file.sync_all()
     })
     .await?;
-    let file = gated(DmaFile::open(&path)).await.map_err(plain)?;
-    gated(file.close()).await.map_err(plain)
+    let file = gated(DmaFile::open(&path)).await.map_err(to_io_error)?;
+    gated(file.close()).await.map_err(to_io_error)
 }
 
 /// Unwraps the OS error, since glommio's message is meant for debugging.
-fn plain(error: GlommioError<()>) -> io::Error {
+fn to_io_error(error: GlommioError<()>) -> io::Error {
     match error.raw_os_error() {
         Some(code) => io::Error::from_raw_os_error(code),
         None => error.into(),
@@ -161,9 +163,11 @@ async fn open_direct(path: &Path, mode: OpenMode) -> io::Result<DmaFile> {
             named.create(true);
         }
     }
-    let named = gated(named.buffered_open(path)).await.map_err(plain)?;
+    let named = gated(named.buffered_open(path))
+        .await
+        .map_err(to_io_error)?;
     let lasting = format!("/proc/self/fd/{}", named.as_raw_fd());
-    let direct = gated(options.dma_open(&lasting)).await.map_err(plain);
-    gated(named.close()).await.map_err(plain)?;
+    let direct = gated(options.dma_open(&lasting)).await.map_err(to_io_error);
+    gated(named.close()).await.map_err(to_io_error)?;
     direct
 }

@@ -4,20 +4,20 @@
 mod blocking;
 mod file;
 mod gate;
-mod keeper;
-mod nudge;
+mod interrupt;
 mod socket;
+mod watchdog;
 
 use std::future::Future;
 use std::io;
 use std::time::Duration;
 
 pub(super) use blocking::blocking;
-pub(super) use file::{Buffer, File, settle_polling};
+pub(super) use file::{Buffer, File, probe_iopoll};
 pub(super) use glommio::Task;
 pub(super) use glommio::io::ReadResult as ReadBytes;
 use glommio::{LocalExecutorBuilder, Placement, PoolPlacement};
-pub(super) use nudge::nudge_until;
+pub(super) use interrupt::interrupt_until;
 pub(super) use socket::{Acceptor, Socket};
 
 use super::executor::ExecutorOptions;
@@ -29,15 +29,15 @@ pub(super) fn run<T>(options: &ExecutorOptions, root: impl Future<Output = T>) -
         .name(&options.name)
         .io_memory(options.io_memory)
         .ring_depth(options.ring_depth)
-        .preempt_timer(keeper::ROUND)
+        .preempt_timer(watchdog::PREEMPT_INTERVAL)
         // Inherits this thread's CPU affinity, so that one shard's blocking calls do not slow
         // another.
         .blocking_thread_pool_placement(PoolPlacement::Unbound(1))
         .make()?;
     Ok(executor.run(async move {
-        let _keeper = glommio::spawn_local(keeper::keep_awake());
+        let _watchdog = glommio::spawn_local(watchdog::keep_awake());
         let output = root.await;
-        blocking::settle().await;
+        blocking::drain().await;
         output
     }))
 }

@@ -10,11 +10,11 @@ use std::io;
 use std::rc::Rc;
 use std::time::Duration;
 
-use super::super::fs::{File, is_short_of_files};
+use super::super::fs::{File, is_out_of_descriptors};
 use super::super::time::{Instant, now, sleep};
 
-const PAUSE: Duration = Duration::from_millis(10);
-const TOLD_EVERY: Duration = Duration::from_secs(10);
+const RETRY_BACKOFF: Duration = Duration::from_millis(10);
+const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
 type Unused = Rc<dyn Fn() -> Vec<File>>;
 
@@ -23,43 +23,46 @@ pub(crate) struct Descriptors {
     /// Returns idle files to close. While it is unset, operations fail at once, because during
     /// startup nothing would release a descriptor.
     unused: RefCell<Option<Unused>>,
-    told: Cell<Option<Instant>>,
+    last_warning: Cell<Option<Instant>>,
 }
 
 impl Descriptors {
-    pub(crate) fn wait_from_now_on(&self, unused: Unused) {
+    pub(crate) fn enable_waiting(&self, unused: Unused) {
         *self.unused.borrow_mut() = Some(unused);
     }
 
     /// Retries `attempt` for as long as it fails for lack of descriptors.
-    pub(crate) async fn patiently<T, F>(&self, mut attempt: impl FnMut() -> F) -> io::Result<T>
+    pub(crate) async fn retry_when_exhausted<T, F>(
+        &self,
+        mut attempt: impl FnMut() -> F,
+    ) -> io::Result<T>
     where
         F: Future<Output = io::Result<T>>,
     {
         loop {
             let error = match attempt().await {
-                Err(error) if is_short_of_files(&error) => error,
+                Err(error) if is_out_of_descriptors(&error) => error,
                 done => return done,
             };
             let unused = self.unused.borrow().clone();
             let Some(unused) = unused else {
                 return Err(error);
             };
-            self.tell(&error);
+            self.warn_rate_limited(&error);
             for file in unused() {
                 if let Err(error) = file.close().await {
                     tracing::warn!("cannot close an idle file: {error}");
                 }
             }
-            sleep(PAUSE).await;
+            sleep(RETRY_BACKOFF).await;
         }
     }
 
-    fn tell(&self, error: &io::Error) {
+    fn warn_rate_limited(&self, error: &io::Error) {
         let now = now();
-        let is_known = |told: Instant| now.duration_since(told) < TOLD_EVERY;
-        if !self.told.get().is_some_and(is_known) {
-            self.told.set(Some(now));
+        let is_known = |last_warning: Instant| now.duration_since(last_warning) < WARNING_INTERVAL;
+        if !self.last_warning.get().is_some_and(is_known) {
+            self.last_warning.set(Some(now));
             tracing::warn!(
                 "no file descriptor is left, so the log waits for one ({error}): raise the limit of \
                  open files (`ulimit -n`, or LimitNOFILE in the unit), or fs.file-max for the machine"

@@ -16,31 +16,31 @@ use rustix::io::Errno;
 use super::super::buffer::BLOCK;
 use super::super::engine::{self, blocking};
 use super::super::fs::{
-    Behind, DirEntry, FileEnd, FreeSpace, OpenMode, Part, PartRead, SmallFile, at,
-    is_short_of_files, temporary, too_late, too_long,
+    DirEntry, FileEnd, FreeSpace, OpenMode, Part, PartRead, SmallFile, TrailingBytes,
+    after_commit_point, at, is_out_of_descriptors, temporary, too_long,
 };
 use super::boot::since;
 use super::descriptors::Descriptors;
+use super::directory_syncs::DirectorySyncs;
 use super::file::DirectFile;
-use super::folder_syncs::FolderSyncs;
+use super::parallel_map::parallel_open;
 use super::retry::retry_transient;
-use super::side_by_side::open_side_by_side;
 
 /// Holds one block of data, which a build with glommio reads before any other.
 const POLLING_PROBE: &str = ".polling-probe";
 /// The statfs(2) magic numbers of ext4, XFS and btrfs. Other file systems, such as FUSE, may ignore
 /// syncfs(2) and report success.
-const SYNCED_WHOLE: [i64; 3] = [0xEF53, 0x5846_5342, 0x9123_683E];
+const SYNCFS_FILE_SYSTEMS: [i64; 3] = [0xEF53, 0x5846_5342, 0x9123_683E];
 /// syncfs(2) is avoided if the dirty pages exceed both this total and this amount per fsync saved.
 /// The broker uses direct I/O, so those pages belong to other programs.
-const LARGEST_UNWRITTEN: u64 = 64 << 20;
-const UNWRITTEN_PER_FILE: u64 = 128 << 10;
+const DIRTY_BYTES_MAX: u64 = 64 << 20;
+const DIRTY_BYTES_PER_FILE: u64 = 128 << 10;
 /// Fewer files get parallel fsyncs instead.
-const WORTH_SYNCING_TOGETHER: usize = 32;
+const SYNCFS_FILES_MIN: usize = 32;
 
 pub(crate) struct Directory {
     root: PathBuf,
-    syncs: FolderSyncs,
+    syncs: DirectorySyncs,
     pub(crate) descriptors: Descriptors,
 }
 
@@ -50,7 +50,7 @@ impl Directory {
             let folder = root.clone();
             blocking(|| fs::create_dir_all(folder)).await?;
             #[cfg(feature = "glommio")]
-            engine::settle_polling(root.join(POLLING_PROBE)).await?;
+            engine::probe_iopoll(root.join(POLLING_PROBE)).await?;
             Ok(())
         };
         opened
@@ -58,7 +58,7 @@ impl Directory {
             .map_err(|error| at("open storage", &root, &error))?;
         Ok(Self {
             root,
-            syncs: FolderSyncs::default(),
+            syncs: DirectorySyncs::default(),
             descriptors: Descriptors::default(),
         })
     }
@@ -98,17 +98,17 @@ impl Directory {
     pub(crate) async fn sync_all(&self, paths: impl IntoIterator<Item = &Path>) -> io::Result<()> {
         let paths: Vec<_> = paths.into_iter().map(|path| self.path(path)).collect();
         blocking(move || {
-            if paths.len() >= WORTH_SYNCING_TOGETHER && sync_file_system(&paths)? {
+            if paths.len() >= SYNCFS_FILES_MIN && sync_file_system(&paths)? {
                 return Ok(());
             }
             // The file system groups concurrent fsyncs into one commit.
-            let synced = open_side_by_side(&paths, |path| {
+            let synced = parallel_open(&paths, |path| {
                 let synced = fs::File::open(path).and_then(|file| file.sync_all());
                 synced.map_err(|error| at("sync", path, &error))
             });
             // A descriptor shortage is retried, so it must not mask a failed fsync.
             let failed = synced.into_iter().filter_map(Result::err);
-            failed.min_by_key(is_short_of_files).map_or(Ok(()), Err)
+            failed.min_by_key(is_out_of_descriptors).map_or(Ok(()), Err)
         })
         .await
     }
@@ -116,13 +116,13 @@ impl Directory {
     pub(crate) async fn write_files(
         &self,
         files: Vec<SmallFile>,
-        behind: Behind,
+        trailing: TrailingBytes,
     ) -> io::Result<()> {
         let root = self.root.clone();
         blocking(move || {
             for (path, bytes) in files {
                 let path = root.join(path);
-                let written = write_in_place(&path, bytes, behind);
+                let written = write_in_place(&path, bytes, trailing);
                 written.map_err(|error| at("write", &path, &error))?;
             }
             Ok(())
@@ -165,16 +165,16 @@ impl Directory {
 
     pub(crate) async fn list(&self, path: &Path) -> io::Result<Vec<DirEntry>> {
         let path = self.path(path);
-        blocking(move || list_folder(&path)).await
+        blocking(move || list_directory(&path)).await
     }
 
     pub(crate) async fn list_folders(
         &self,
         folders: Vec<PathBuf>,
     ) -> Vec<io::Result<Vec<DirEntry>>> {
-        self.look_at(folders, |root, folder| {
+        self.map_blocking(folders, |root, folder| {
             let folder = root.join(folder);
-            list_folder(&folder).map_err(|error| at("list", &folder, &error))
+            list_directory(&folder).map_err(|error| at("list", &folder, &error))
         })
         .await
     }
@@ -185,7 +185,7 @@ impl Directory {
         to: &Path,
     ) -> Vec<io::Result<()>> {
         let to = self.path(to);
-        self.look_at(folders, move |root, folder| {
+        self.map_blocking(folders, move |root, folder| {
             let folder = root.join(folder);
             check_movable(&folder, &to).map_err(|error| at("move", &folder, &error))
         })
@@ -193,7 +193,7 @@ impl Directory {
     }
 
     pub(crate) async fn read_parts(&self, parts: Vec<Part>) -> Vec<PartRead> {
-        self.look_at(parts, |root, (path, position, len)| {
+        self.map_blocking(parts, |root, (path, position, len)| {
             let path = root.join(path);
             read_part(&path, *position, *len).map_err(|error| at("read", &path, &error))
         })
@@ -201,13 +201,13 @@ impl Directory {
     }
 
     /// Runs `look` on all items in parallel, off the executor.
-    async fn look_at<T: Send + Sync + 'static, R: Send + 'static>(
+    async fn map_blocking<T: Send + Sync + 'static, R: Send + 'static>(
         &self,
         items: Vec<T>,
         look: impl Fn(&Path, &T) -> io::Result<R> + Send + Sync + 'static,
     ) -> Vec<io::Result<R>> {
         let root = self.root.clone();
-        let looked = blocking(move || Ok(open_side_by_side(&items, |item| look(&root, item))));
+        let looked = blocking(move || Ok(parallel_open(&items, |item| look(&root, item))));
         looked.await.expect("what went wrong is in the results")
     }
 
@@ -291,7 +291,9 @@ impl Directory {
             file.sync_all()?;
             fs::rename(&temporary, &path)?;
             let parent = path.parent().ok_or(io::ErrorKind::InvalidInput)?;
-            fs::File::open(parent)?.sync_all().map_err(too_late)
+            fs::File::open(parent)?
+                .sync_all()
+                .map_err(after_commit_point)
         })
         .await
     }
@@ -319,7 +321,7 @@ impl Directory {
     }
 }
 
-fn list_folder(path: &Path) -> io::Result<Vec<DirEntry>> {
+fn list_directory(path: &Path) -> io::Result<Vec<DirEntry>> {
     let mut entries = Vec::new();
     for entry in fs::read_dir(path)? {
         let entry = entry?;
@@ -365,7 +367,7 @@ fn read_part(path: &Path, position: u64, len: usize) -> PartRead {
 /// would be slow.
 fn sync_file_system(paths: &[PathBuf]) -> io::Result<bool> {
     // Errors can be ignored here: the per-file fsyncs will report them.
-    let Ok(Some(first)) = file_of_the_same_system(paths) else {
+    let Ok(Some(first)) = syncfs_target(paths) else {
         return Ok(false);
     };
     match rustix::fs::syncfs(&first) {
@@ -380,7 +382,7 @@ fn sync_file_system(paths: &[PathBuf]) -> io::Result<bool> {
 }
 
 /// Overwrites a file from position 0, reusing its blocks so that this works on a full disk.
-fn write_in_place(path: &Path, mut bytes: Vec<u8>, behind: Behind) -> io::Result<()> {
+fn write_in_place(path: &Path, mut bytes: Vec<u8>, trailing: TrailingBytes) -> io::Result<()> {
     let mut options = fs::OpenOptions::new();
     let file = options
         .write(true)
@@ -393,7 +395,7 @@ fn write_in_place(path: &Path, mut bytes: Vec<u8>, behind: Behind) -> io::Result
         bytes.resize(length.next_multiple_of(BLOCK), 0);
     }
     file.write_all_at(&bytes, 0)?;
-    if behind == Behind::Cut && held.max(bytes.len() as u64) > length as u64 {
+    if trailing == TrailingBytes::Cut && held.max(bytes.len() as u64) > length as u64 {
         file.set_len(length as u64)?;
     }
     Ok(())
@@ -412,7 +414,7 @@ fn write_end(path: &Path, position: u64, bytes: &[u8]) -> io::Result<()> {
 
 /// Opens one of the files, provided that syncfs(2) on it covers them all and is expected to be
 /// fast.
-fn file_of_the_same_system(paths: &[PathBuf]) -> io::Result<Option<fs::File>> {
+fn syncfs_target(paths: &[PathBuf]) -> io::Result<Option<fs::File>> {
     let Some(first) = paths.first() else {
         return Ok(None);
     };
@@ -423,14 +425,14 @@ fn file_of_the_same_system(paths: &[PathBuf]) -> io::Result<Option<fs::File>> {
             return Ok(None);
         }
     }
-    let commits_everything = SYNCED_WHOLE.contains(&rustix::fs::fstatfs(&first)?.f_type);
-    let most = LARGEST_UNWRITTEN.max(paths.len() as u64 * UNWRITTEN_PER_FILE);
-    let is_quick = unwritten_bytes()? <= most;
+    let commits_everything = SYNCFS_FILE_SYSTEMS.contains(&rustix::fs::fstatfs(&first)?.f_type);
+    let most = DIRTY_BYTES_MAX.max(paths.len() as u64 * DIRTY_BYTES_PER_FILE);
+    let is_quick = dirty_bytes()? <= most;
     Ok((commits_everything && is_quick).then_some(first))
 }
 
 /// Dirty and writeback bytes in the page cache, across all devices.
-fn unwritten_bytes() -> io::Result<u64> {
+fn dirty_bytes() -> io::Result<u64> {
     let memory = fs::read_to_string("/proc/meminfo")?;
     let kib_of = |name: &str| {
         let line = memory.lines().find_map(|line| line.strip_prefix(name));

@@ -82,7 +82,10 @@ impl DirectFile {
     /// Reads `len` bytes, rounded up to blocks, from an aligned position. A short read that ends on
     /// a block boundary is continued, since it need not mean the end of the file.
     async fn read_blocks(&self, position: u64, len: usize) -> io::Result<ReadBuffer> {
-        debug_assert!(position.is_multiple_of(BLOCK as u64), "a direct read is aligned");
+        debug_assert!(
+            position.is_multiple_of(BLOCK as u64),
+            "a direct read is aligned"
+        );
         let size = len.next_multiple_of(BLOCK).max(BLOCK);
         let read = retry_transient(|| self.file.read(position, size)).await?;
         if read.len() >= len || read.is_empty() || !read.len().is_multiple_of(BLOCK) {

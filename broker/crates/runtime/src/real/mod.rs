@@ -4,11 +4,11 @@
 mod boot;
 mod descriptors;
 mod directory;
+mod directory_syncs;
 mod file;
-mod folder_syncs;
+mod parallel_map;
 mod retry;
 mod shared_flush;
-mod side_by_side;
 mod tcp;
 
 pub(super) use directory::Directory;

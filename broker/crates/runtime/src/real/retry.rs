@@ -10,7 +10,7 @@ use std::time::Duration;
 use super::super::time::sleep;
 
 /// Doubles on each retry, for about a second in total.
-const FIRST_PAUSE: Duration = Duration::from_millis(1);
+const INITIAL_BACKOFF: Duration = Duration::from_millis(1);
 const RETRIES_MAX: u32 = 10;
 
 /// Runs `operation`, with up to `RETRIES_MAX` retries on transient errors.
@@ -24,7 +24,7 @@ where
             Err(error) if retries < RETRIES_MAX && is_transient(&error) => {}
             result => return result,
         }
-        sleep(FIRST_PAUSE * 2_u32.pow(retries)).await;
+        sleep(INITIAL_BACKOFF * 2_u32.pow(retries)).await;
         retries += 1;
     }
 }

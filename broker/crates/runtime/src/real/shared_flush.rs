@@ -21,8 +21,14 @@ use super::boot::name_of;
 const FS_IOC_FIEMAP: u32 = 0xC020_660B;
 const FIEMAP_EXTENT_LAST: u32 = 1;
 const EXTENTS_AT_ONCE: usize = 32;
-const _: () = assert!(std::mem::offset_of!(Map, extents) == 32, "the layout of `struct fiemap`");
-const _: () = assert!(size_of::<Extent>() == 56, "the layout of `struct fiemap_extent`");
+const _: () = assert!(
+    std::mem::offset_of!(Fiemap, extents) == 32,
+    "the layout of `struct fiemap`"
+);
+const _: () = assert!(
+    size_of::<Extent>() == 56,
+    "the layout of `struct fiemap_extent`"
+);
 
 /// The device whose entire cache an fsync of this file flushes, if that is guaranteed and the file
 /// really uses direct I/O.
@@ -50,11 +56,11 @@ pub(super) fn has_no_fast_commits(device: Device) -> bool {
 pub(super) fn is_written_in_place(file: BorrowedFd<'_>, len: u64) -> bool {
     let mut end = 0;
     while end < len {
-        let mut map = Map {
+        let mut map = Fiemap {
             start: end,
             length: len - end,
-            room: EXTENTS_AT_ONCE as u32,
-            ..Map::default()
+            extent_count: EXTENTS_AT_ONCE as u32,
+            ..Fiemap::default()
         };
         // SAFETY: `map` has the layout of `struct fiemap`, followed by `extent_count` extents.
         let answer = unsafe { libc::ioctl(file.as_raw_fd(), FS_IOC_FIEMAP as _, &mut map) };
@@ -73,12 +79,12 @@ pub(super) fn is_written_in_place(file: BorrowedFd<'_>, len: u64) -> bool {
 
 #[repr(C)]
 #[derive(Default)]
-struct Map {
+struct Fiemap {
     start: u64,
     length: u64,
     flags: u32,
     found: u32,
-    room: u32,
+    extent_count: u32,
     reserved: u32,
     extents: [Extent; EXTENTS_AT_ONCE],
 }

@@ -24,10 +24,10 @@ use super::timers::Timers;
 
 /// How long tasks may run before I/O is polled again, so that a busy shard does not leave the disk
 /// idle.
-const TURN: Duration = Duration::from_micros(200);
+const TASK_QUOTA: Duration = Duration::from_micros(200);
 /// Socket calls per poll of a task before it must yield, so that a peer that sends continuously
 /// cannot starve other tasks.
-const CALLS_IN_A_ROW: u32 = 32;
+const SOCKET_CALL_BUDGET: u32 = 32;
 
 thread_local! {
     static CURRENT: RefCell<Option<Rc<Executor>>> = const { RefCell::new(None) };
@@ -52,7 +52,7 @@ struct Inbox {
     tasks: SegQueue<Runnable>,
     is_asleep: AtomicBool,
     /// An eventfd that unparks the executor.
-    bell: Arc<OwnedFd>,
+    wake_fd: Arc<OwnedFd>,
 }
 
 /// Runs a future, and the tasks that it spawns, on this thread until it ends.
@@ -60,9 +60,9 @@ pub(crate) fn run<T: 'static>(
     options: &ExecutorOptions,
     root: impl Future<Output = T> + 'static,
 ) -> io::Result<T> {
-    let bell = Arc::new(eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?);
+    let wake_fd = Arc::new(eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?);
     let executor = Rc::new(Executor {
-        operations: Operations::new(options.ring_depth, options.cpu, Arc::clone(&bell))?,
+        operations: Operations::new(options.ring_depth, options.cpu, Arc::clone(&wake_fd))?,
         timers: Timers::default(),
         blocking: BlockingThread::start()?,
         ready: RefCell::default(),
@@ -71,24 +71,27 @@ pub(crate) fn run<T: 'static>(
         inbox: Arc::new(Inbox {
             tasks: SegQueue::new(),
             is_asleep: AtomicBool::new(false),
-            bell,
+            wake_fd,
         }),
         calls_left: Cell::new(0),
         spin: options.spin_before_park,
     });
-    assert!(CURRENT.with_borrow(Option::is_none), "one executor per thread");
+    assert!(
+        CURRENT.with_borrow(Option::is_none),
+        "one executor per thread"
+    );
     CURRENT.set(Some(Rc::clone(&executor)));
-    let _running = Running(&executor);
+    let _running = ShutdownGuard(&executor);
     let root = spawn(root);
-    let mut last_news = Instant::now();
+    let mut last_activity = Instant::now();
     loop {
         executor.run_tasks();
         if root.is_finished() {
             return Ok(root.now_or_never().expect("it has finished"));
         }
         // Timers do not count as activity, or an idle shard would spin.
-        if executor.kernels_turn(last_news + executor.spin) {
-            last_news = Instant::now();
+        if executor.poll_io(last_activity + executor.spin) {
+            last_activity = Instant::now();
         }
     }
 }
@@ -101,7 +104,7 @@ pub(super) fn current() -> Rc<Executor> {
 
 pub(crate) fn spawn<T: 'static>(future: impl Future<Output = T> + 'static) -> Task<T> {
     let executor = current();
-    let alive = Alive {
+    let alive = TaskRegistration {
         key: executor.alive.borrow().vacant_key(),
         executor: Rc::clone(&executor),
     };
@@ -117,22 +120,22 @@ pub(crate) async fn yield_now() {
     let mut has_yielded = false;
     poll_fn(|context| match mem::replace(&mut has_yielded, true) {
         true => Poll::Ready(()),
-        false => current().give_way(context),
+        false => current().defer(context),
     })
     .await;
 }
 
 impl Executor {
     /// Consumes one unit of the running task's socket budget, or yields if none is left.
-    pub(super) fn poll_call(&self, context: &Context<'_>) -> Poll<()> {
+    pub(super) fn poll_budget(&self, context: &Context<'_>) -> Poll<()> {
         let Some(left) = self.calls_left.get().checked_sub(1) else {
-            return self.give_way(context);
+            return self.defer(context);
         };
         self.calls_left.set(left);
         Poll::Ready(())
     }
 
-    fn give_way(&self, context: &Context<'_>) -> Poll<()> {
+    fn defer(&self, context: &Context<'_>) -> Poll<()> {
         self.yielded.borrow_mut().push(context.waker().clone());
         Poll::Pending
     }
@@ -142,9 +145,9 @@ impl Executor {
     }
 
     fn run_tasks(&self) {
-        let end = Instant::now() + TURN;
+        let end = Instant::now() + TASK_QUOTA;
         while let Some(task) = self.next_ready() {
-            self.calls_left.set(CALLS_IN_A_ROW);
+            self.calls_left.set(SOCKET_CALL_BUDGET);
             task.run();
             if Instant::now() >= end {
                 return;
@@ -154,7 +157,7 @@ impl Executor {
 
     /// Submits queued operations, and wakes tasks for completions and timers. Parks if idle past
     /// `spin_until`. Returns whether an operation completed or another thread woke a task.
-    fn kernels_turn(&self, spin_until: Instant) -> bool {
+    fn poll_io(&self, spin_until: Instant) -> bool {
         let is_idle = self.ready.borrow().is_empty() && self.yielded.borrow().is_empty();
         if !is_idle {
             self.operations.enter(Wait::No);
@@ -165,14 +168,14 @@ impl Executor {
         } else {
             self.sleep();
         }
-        let mut has_news = self.operations.wake_ended();
+        let mut has_activity = self.operations.wake_completed();
         while let Some(task) = self.inbox.tasks.pop() {
             self.ready.borrow_mut().push_back(task);
-            has_news = true;
+            has_activity = true;
         }
         self.timers.wake_due();
         self.yielded.borrow_mut().drain(..).for_each(Waker::wake);
-        has_news
+        has_activity
     }
 
     fn sleep(&self) {
@@ -182,7 +185,7 @@ impl Executor {
         // `is_asleep`.
         fence(Ordering::SeqCst);
         self.operations.enter(match inbox.tasks.is_empty() {
-            true => self.timers.next().map_or(Wait::ForNews, Wait::Until),
+            true => self.timers.next().map_or(Wait::ForCompletion, Wait::Until),
             false => Wait::No,
         });
         inbox.is_asleep.store(false, Ordering::Relaxed);
@@ -203,28 +206,28 @@ impl Inbox {
         self.tasks.push(task);
         fence(Ordering::SeqCst);
         if self.is_asleep.swap(false, Ordering::Relaxed) {
-            let rung = rustix::io::write(&self.bell, &1_u64.to_ne_bytes());
-            rung.expect("the eventfd counter cannot overflow");
+            let signalled = rustix::io::write(&self.wake_fd, &1_u64.to_ne_bytes());
+            signalled.expect("the eventfd counter cannot overflow");
         }
     }
 }
 
 /// Removes a task from `alive` on drop.
-struct Alive {
+struct TaskRegistration {
     executor: Rc<Executor>,
     key: usize,
 }
 
-impl Drop for Alive {
+impl Drop for TaskRegistration {
     fn drop(&mut self) {
         let _waker = self.executor.alive.borrow_mut().remove(self.key);
     }
 }
 
 /// Drops all tasks and drains I/O when the executor exits or panics.
-struct Running<'a>(&'a Executor);
+struct ShutdownGuard<'a>(&'a Executor);
 
-impl Drop for Running<'_> {
+impl Drop for ShutdownGuard<'_> {
     fn drop(&mut self) {
         let executor = self.0;
         // Wake each task to get its `Runnable`, and drop that. Loop, because another thread may be

@@ -18,7 +18,7 @@ use rustix::fs::{OFlags, fcntl_setfl, fstatfs};
 
 use super::super::buffer::BLOCK;
 use super::super::fs::OpenMode;
-use super::operations::{Holds, Operation};
+use super::operations::{Operation, OwnedResources};
 use super::{Buffer, blocking};
 
 pub(crate) struct File(Arc<OwnedFd>);
@@ -35,7 +35,7 @@ impl File {
         let open = opcode::OpenAt::new(Fd(libc::AT_FDCWD), path.as_ptr());
         let open = open.flags(flags | libc::O_CLOEXEC).mode(0o666).build();
         // SAFETY: the entry refers only to the path, which the operation owns.
-        let opened = unsafe { Operation::start(open, Holds::PathToOpen(path)) }.await?;
+        let opened = unsafe { Operation::start(open, OwnedResources::PathToOpen(path)) }.await?;
         // SAFETY: the descriptor is newly opened and has no other owner.
         let file = unsafe { OwnedFd::from_raw_fd(opened as RawFd) };
         match fcntl_setfl(&file, OFlags::DIRECT) {
@@ -55,9 +55,9 @@ impl File {
         assert!(part.end <= buffer.len(), "a part lies within the whole");
         let start = buffer.start().as_ptr().wrapping_add(part.start);
         let write = opcode::Write::new(self.fd(), start, length(part.len())).offset(position);
-        let holds = Holds::FileAndMemory(Arc::clone(&self.0), buffer);
+        let resources = OwnedResources::FileAndMemory(Arc::clone(&self.0), buffer);
         // SAFETY: the entry refers only to the file and the buffer, which the operation owns.
-        unsafe { Operation::start(write.build(), holds) }.await
+        unsafe { Operation::start(write.build(), resources) }.await
     }
 
     /// Reads whole blocks, at least one.
@@ -65,9 +65,9 @@ impl File {
         debug_assert!(len.is_multiple_of(BLOCK), "a direct read has whole blocks");
         let buffer = Rc::new(Buffer::new(len));
         let read = opcode::Read::new(self.fd(), buffer.start().as_ptr(), length(len));
-        let holds = Holds::FileAndMemory(Arc::clone(&self.0), buffer.clone());
+        let resources = OwnedResources::FileAndMemory(Arc::clone(&self.0), buffer.clone());
         // SAFETY: the operation owns the file and the buffer, and nothing else accesses the buffer.
-        let len = unsafe { Operation::start(read.offset(position).build(), holds) }.await?;
+        let len = unsafe { Operation::start(read.offset(position).build(), resources) }.await?;
         Ok(ReadBytes { buffer, len })
     }
 
@@ -101,7 +101,7 @@ impl File {
         };
         let close = opcode::Close::new(Fd(file.into_raw_fd())).build();
         // SAFETY: we were the descriptor's only owner, and ownership passes to the operation.
-        unsafe { Operation::start(close, Holds::Nothing) }
+        unsafe { Operation::start(close, OwnedResources::Nothing) }
             .await
             .map(drop)
     }
@@ -110,7 +110,7 @@ impl File {
     /// `entry` must refer to no memory, and to no descriptor but this file's.
     async unsafe fn change(&self, entry: Entry) -> io::Result<()> {
         // SAFETY: as the caller promises.
-        unsafe { Operation::start(entry, Holds::File(Arc::clone(&self.0))) }
+        unsafe { Operation::start(entry, OwnedResources::File(Arc::clone(&self.0))) }
             .await
             .map(drop)
     }

@@ -22,25 +22,25 @@ use slab::Slab;
 use super::executor::{Executor, current};
 
 /// The `user_data` of completions that belong to no [`Operation`].
-const BELL: u64 = u64::MAX;
+const WAKE_FD: u64 = u64::MAX;
 const CANCEL: u64 = u64::MAX - 1;
 
 /// One `io_uring_enter` posts at most about twenty completions, so after this many there may be
 /// more. `IORING_SQ_TASKRUN` is no substitute, because it can stay set when there are none.
-const MANY_AT_ONCE: usize = 16;
+const COMPLETION_BATCH: usize = 16;
 
 /// How long `io_uring_enter` may block.
 #[derive(Clone, Copy)]
 pub(super) enum Wait {
     No,
     Until(Instant),
-    ForNews,
+    ForCompletion,
 }
 
 /// The resources that an operation keeps alive. They also determine the cleanup if its future is
 /// dropped.
 #[expect(dead_code, reason = "held for the kernel")]
-pub(super) enum Holds {
+pub(super) enum OwnedResources {
     Nothing,
     /// A socket poll may never complete, so it is cancelled.
     Socket(Rc<OwnedFd>),
@@ -54,65 +54,73 @@ pub(super) struct Operations {
     ring: RefCell<IoUring>,
     slots: RefCell<Slab<Slot>>,
     /// Entries not yet in the submission queue, in order.
-    asked: RefCell<VecDeque<Entry>>,
-    bell: Arc<OwnedFd>,
-    hears_bell: Cell<bool>,
+    unsubmitted: RefCell<VecDeque<Entry>>,
+    wake_fd: Arc<OwnedFd>,
+    is_wake_fd_armed: Cell<bool>,
 }
 
 struct Slot {
     state: State,
-    holds: Holds,
+    resources: OwnedResources,
 }
 
 enum State {
-    UnderWay(Waker),
+    InFlight(Waker),
     Abandoned,
-    Ended(i32),
+    Completed(i32),
 }
 
 impl Operations {
     /// Creates a single-issuer ring. Writing to the eventfd `wake_fd` interrupts its waits.
-    pub(super) fn new(entries: usize, cpu: Option<usize>, bell: Arc<OwnedFd>) -> io::Result<Self> {
+    pub(super) fn new(
+        entries: usize,
+        cpu: Option<usize>,
+        wake_fd: Arc<OwnedFd>,
+    ) -> io::Result<Self> {
         let ring = IoUring::builder()
             .setup_single_issuer()
             .setup_defer_taskrun()
             .setup_submit_all()
             .build(u32::try_from(entries).map_err(io::Error::other)?)?;
         if let Some(cpu) = cpu {
-            keep_workers_on(&ring, cpu);
+            pin_io_workers(&ring, cpu);
         }
         Ok(Self {
             ring: RefCell::new(ring),
             slots: RefCell::default(),
-            asked: RefCell::default(),
-            bell,
-            hears_bell: Cell::new(false),
+            unsubmitted: RefCell::default(),
+            wake_fd,
+            is_wake_fd_armed: Cell::new(false),
         })
     }
 
     /// Submits queued entries, and lets the kernel post completions.
     pub(super) fn enter(&self, wait: Wait) {
         let mut ring = self.ring.borrow_mut();
-        let mut asked = self.asked.borrow_mut();
-        if !self.hears_bell.replace(true) {
+        let mut unsubmitted = self.unsubmitted.borrow_mut();
+        if !self.is_wake_fd_armed.replace(true) {
             // A multishot poll fires on every write, so the eventfd is never read.
-            let poll = opcode::PollAdd::new(Fd(self.bell.as_raw_fd()), libc::POLLIN as u32);
-            asked.push_back(poll.multi(true).build().user_data(BELL));
+            let poll = opcode::PollAdd::new(Fd(self.wake_fd.as_raw_fd()), libc::POLLIN as u32);
+            unsubmitted.push_back(poll.multi(true).build().user_data(WAKE_FD));
         }
         let mut queue = ring.submission();
-        while let Some(entry) = asked.front() {
+        while let Some(entry) = unsubmitted.front() {
             // SAFETY: the entry's slot owns its resources until completion; see `Operation::start`.
             if unsafe { queue.push(entry) }.is_err() {
                 break;
             }
-            asked.pop_front();
+            unsubmitted.pop_front();
         }
         let count = queue.len() as u32;
         drop(queue);
         let left;
-        let (least, arguments) = match if asked.is_empty() { wait } else { Wait::No } {
+        let (least, arguments) = match if unsubmitted.is_empty() {
+            wait
+        } else {
+            Wait::No
+        } {
             Wait::No => (0, SubmitArgs::new()),
-            Wait::ForNews => (1, SubmitArgs::new()),
+            Wait::ForCompletion => (1, SubmitArgs::new()),
             Wait::Until(deadline) => {
                 left = Timespec::from(deadline.saturating_duration_since(Instant::now()));
                 (1, SubmitArgs::new().timespec(&left))
@@ -133,11 +141,11 @@ impl Operations {
     }
 
     /// Wakes the tasks of completed operations, and returns whether there were any.
-    pub(super) fn wake_ended(&self) -> bool {
+    pub(super) fn wake_completed(&self) -> bool {
         let mut count = self.take_completions();
         let any = count > 0;
         // This terminates, because no task runs to submit new operations.
-        while count >= MANY_AT_ONCE {
+        while count >= COMPLETION_BATCH {
             self.enter(Wait::No);
             count = self.take_completions();
         }
@@ -148,7 +156,7 @@ impl Operations {
         let mut count = 0;
         for ended in self.ring.borrow_mut().completion() {
             match ended.user_data() {
-                BELL => self.hears_bell.set(cqueue::more(ended.flags())),
+                WAKE_FD => self.is_wake_fd_armed.set(cqueue::more(ended.flags())),
                 CANCEL => {}
                 key => {
                     self.end(key as usize, ended.result());
@@ -162,31 +170,33 @@ impl Operations {
     fn end(&self, key: usize, result: i32) {
         let before = mem::replace(
             &mut self.slots.borrow_mut()[key].state,
-            State::Ended(result),
+            State::Completed(result),
         );
         match before {
-            State::UnderWay(waker) => waker.wake(),
+            State::InFlight(waker) => waker.wake(),
             State::Abandoned => self.abandon(key),
-            State::Ended(_) => unreachable!("an operation ends once"),
+            State::Completed(_) => unreachable!("an operation ends once"),
         }
     }
 
     fn abandon(&self, key: usize) {
         let mut slots = self.slots.borrow_mut();
         let slot = &mut slots[key];
-        if let State::Ended(result) = slot.state {
-            if matches!(slots.remove(key).holds, Holds::PathToOpen(_)) && result >= 0 {
+        if let State::Completed(result) = slot.state {
+            if matches!(slots.remove(key).resources, OwnedResources::PathToOpen(_)) && result >= 0 {
                 // SAFETY: the descriptor is newly opened and has no other owner.
                 drop(unsafe { OwnedFd::from_raw_fd(result) });
             }
             return;
         }
         slot.state = State::Abandoned;
-        if let Holds::Socket(_) = slot.holds {
+        if let OwnedResources::Socket(_) = slot.resources {
             // An operation that reuses this key is submitted after the cancellation, so it is not
             // affected.
             let cancel = opcode::AsyncCancel::new(key as u64).build();
-            self.asked.borrow_mut().push_back(cancel.user_data(CANCEL));
+            self.unsubmitted
+                .borrow_mut()
+                .push_back(cancel.user_data(CANCEL));
         }
     }
 
@@ -194,8 +204,8 @@ impl Operations {
     pub(super) fn finish(&self) {
         let is_abandoned = |(_, slot): (usize, &Slot)| matches!(slot.state, State::Abandoned);
         while self.slots.borrow().iter().any(is_abandoned) {
-            self.enter(Wait::ForNews);
-            self.wake_ended();
+            self.enter(Wait::ForCompletion);
+            self.wake_completed();
         }
     }
 }
@@ -209,7 +219,7 @@ impl Drop for Operations {
 
 /// Pins the ring's io-wq workers, which run its fsyncs, to its own core, so that they never wait
 /// for another busy core.
-fn keep_workers_on(ring: &IoUring, cpu: usize) {
+fn pin_io_workers(ring: &IoUring, cpu: usize) {
     // SAFETY: an all-zero `cpu_set_t` is a valid empty set.
     let mut cpus: libc::cpu_set_t = unsafe { mem::zeroed() };
     // SAFETY: the thread was pinned with a set of this type, so `cpu` is in range.
@@ -231,12 +241,16 @@ impl Operation {
     /// # Safety
     /// `resources` must keep every address and descriptor in `entry` valid. Memory that the kernel
     /// writes must not be accessed until the operation resolves.
-    pub(super) unsafe fn start(entry: Entry, holds: Holds) -> Self {
+    pub(super) unsafe fn start(entry: Entry, resources: OwnedResources) -> Self {
         let executor = current();
-        let Operations { slots, asked, .. } = &executor.operations;
-        let state = State::UnderWay(Waker::noop().clone());
-        let key = slots.borrow_mut().insert(Slot { state, holds });
-        asked.borrow_mut().push_back(entry.user_data(key as u64));
+        let Operations {
+            slots, unsubmitted, ..
+        } = &executor.operations;
+        let state = State::InFlight(Waker::noop().clone());
+        let key = slots.borrow_mut().insert(Slot { state, resources });
+        unsubmitted
+            .borrow_mut()
+            .push_back(entry.user_data(key as u64));
         let key = Some(key);
         Self { executor, key }
     }
@@ -250,11 +264,11 @@ impl Future for Operation {
         let key = this.key.expect("it has not resolved yet");
         let mut slots = this.executor.operations.slots.borrow_mut();
         match slots[key].state {
-            State::UnderWay(ref mut waker) => {
+            State::InFlight(ref mut waker) => {
                 waker.clone_from(context.waker());
                 Poll::Pending
             }
-            State::Ended(result) => {
+            State::Completed(result) => {
                 slots.remove(key);
                 this.key = None;
                 let count = usize::try_from(result);

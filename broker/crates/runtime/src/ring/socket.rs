@@ -20,12 +20,12 @@ use socket2::{Domain, SockRef, Type};
 
 use super::super::real::send_now;
 use super::executor::current;
-use super::operations::{Holds, Operation};
+use super::operations::{Operation, OwnedResources};
 use super::sleep;
 
 /// The retry interval for sending on a full socket that the peer has half-closed. io_uring always
 /// reports POLLRDHUP, so polling for POLLOUT would spin.
-const LOOK_AGAIN: Duration = Duration::from_millis(2);
+const HALF_CLOSED_RETRY: Duration = Duration::from_millis(2);
 
 /// A connection of this executor. One task at a time receives, and one sends.
 pub(crate) struct Socket {
@@ -72,7 +72,7 @@ impl Socket {
             let send = |socket: SockRef<'_>| match send_now(&socket, parts) {
                 Err(error)
                     if error.kind() == io::ErrorKind::WouldBlock
-                        && self.outgoing.peer_has_ended.get() =>
+                        && self.outgoing.is_peer_closed.get() =>
                 {
                     Ok(None)
                 }
@@ -80,7 +80,7 @@ impl Socket {
             };
             match poll_fn(|context| self.outgoing.poll(context, send)).await? {
                 Some(sent) => return Ok(sent),
-                None => sleep(LOOK_AGAIN).await,
+                None => sleep(HALF_CLOSED_RETRY).await,
             }
         }
     }
@@ -112,7 +112,7 @@ struct Direction {
     events: libc::c_short,
     would_block: Cell<bool>,
     /// POLLRDHUP was reported.
-    peer_has_ended: Cell<bool>,
+    is_peer_closed: Cell<bool>,
     /// The pending readiness poll, which outlives the future that started it.
     wait: RefCell<Option<Operation>>,
 }
@@ -123,7 +123,7 @@ impl Direction {
             socket,
             events,
             would_block: Cell::new(false),
-            peer_has_ended: Cell::new(false),
+            is_peer_closed: Cell::new(false),
             wait: RefCell::new(None),
         }
     }
@@ -138,7 +138,7 @@ impl Direction {
             if self.would_block.get() {
                 ready!(self.poll_ready(context))?;
             }
-            ready!(current().poll_call(context));
+            ready!(current().poll_budget(context));
             match call(SockRef::from(&self.socket)) {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                     self.would_block.set(true)
@@ -154,12 +154,17 @@ impl Direction {
         let operation = wait.get_or_insert_with(|| {
             let poll = opcode::PollAdd::new(Fd(self.socket.as_raw_fd()), self.events as u32);
             // SAFETY: the entry refers only to the socket, which the operation owns.
-            unsafe { Operation::start(poll.build(), Holds::Socket(Rc::clone(&self.socket))) }
+            unsafe {
+                Operation::start(
+                    poll.build(),
+                    OwnedResources::Socket(Rc::clone(&self.socket)),
+                )
+            }
         });
         let events = ready!(operation.poll_unpin(context));
         *wait = None;
         self.would_block.set(false);
-        self.peer_has_ended
+        self.is_peer_closed
             .set(events? & libc::POLLRDHUP as usize != 0);
         Poll::Ready(Ok(()))
     }

@@ -13,7 +13,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 
-use crate::testing::launch_small;
+use crate::testing::launch_for_test;
 use crate::{
     BLOCK, BufferPool, Connection, ExecutorOptions, OpenMode, Storage, launch_shard, now,
     pend_once, remote, sleep, spawn, timeout, yield_now,
@@ -33,7 +33,7 @@ fn no_wake_up_from_another_thread_is_lost_while_the_executor_falls_asleep() {
             spin_before_park,
             ..ExecutorOptions::default()
         };
-        let (questions, asked) = std::sync::mpsc::channel();
+        let (questions, unsubmitted) = std::sync::mpsc::channel();
         let shard = launch_shard(options, || async move {
             for round in 0..2_000 {
                 let (reply, answer) = remote::channel();
@@ -41,7 +41,7 @@ fn no_wake_up_from_another_thread_is_lost_while_the_executor_falls_asleep() {
                 assert_eq!(answer.await, Ok(round));
             }
         });
-        for (round, reply) in asked.into_iter().enumerate() {
+        for (round, reply) in unsubmitted.into_iter().enumerate() {
             reply.send(round).unwrap();
         }
         shard.unwrap().join().unwrap();
@@ -50,7 +50,7 @@ fn no_wake_up_from_another_thread_is_lost_while_the_executor_falls_asleep() {
 
 #[test]
 fn a_task_that_is_always_ready_holds_up_neither_timers_nor_sockets() {
-    let shard = launch_small(|| async {
+    let shard = launch_for_test(|| async {
         let _busy = spawn(async {
             loop {
                 pend_once().await;
@@ -67,7 +67,7 @@ fn a_task_that_is_always_ready_holds_up_neither_timers_nor_sockets() {
 
 #[test]
 fn tasks_and_their_sockets_end_with_the_executor() {
-    let shard = launch_small(|| async {
+    let shard = launch_for_test(|| async {
         let (mut connection, peer) = pair().await;
         spawn(async move { connection.read(&mut [0]).await }).detach();
         yield_now().await;
@@ -83,7 +83,7 @@ fn writes_that_nobody_waits_for_end_with_their_own_bytes() {
     const WRITES: u64 = 1_000;
     let folder = tempfile::tempdir().unwrap();
     let root = folder.path().to_owned();
-    let shard = launch_small(|| async {
+    let shard = launch_for_test(|| async {
         let storage = Storage::real(root).await.unwrap();
         let file = storage
             .open(Path::new("file"), OpenMode::CreateNew)
@@ -113,7 +113,7 @@ fn writes_that_nobody_waits_for_end_with_their_own_bytes() {
 
 #[test]
 fn a_peer_that_has_stopped_sending_and_does_not_read_keeps_no_core_busy() {
-    let shard = launch_small(|| async {
+    let shard = launch_for_test(|| async {
         let (mut connection, peer) = pair().await;
         peer.shutdown(Shutdown::Write).unwrap();
         let (bytes, polls, began) = (vec![0; 64 << 20], Rc::new(Cell::new(0)), now());
@@ -130,7 +130,7 @@ fn a_peer_that_has_stopped_sending_and_does_not_read_keeps_no_core_busy() {
 
 #[test]
 fn timers_are_never_early_and_one_may_be_endless() {
-    let shard = launch_small(|| async {
+    let shard = launch_for_test(|| async {
         let began = now();
         let times = [3, 0, 1, 3, 2].map(Duration::from_millis);
         join_all(times.map(|time| async move {

@@ -43,10 +43,10 @@ use super::super::sync::oneshot;
 use super::image::{Change, Image};
 use super::namespace::Namespace;
 
-mod lies;
+mod corruption;
 mod operations;
 
-pub use lies::FolderCopy;
+pub use corruption::DirectorySnapshot;
 pub(crate) use operations::{SimulatedCachedFile, SimulatedFile};
 
 /// Bytes needed to create a directory.
@@ -128,12 +128,12 @@ struct State {
     /// at its submission.
     next_sequence: u64,
     /// Incremented on every crash, which invalidates earlier handles and operations.
-    life: u64,
+    generation: u64,
     /// Incremented on every power loss.
     boot: u32,
     /// Limits on bytes and on inodes.
     capacity: Option<u64>,
-    most_files: Option<u64>,
+    files_max: Option<u64>,
     syncs_together: bool,
     flushes_as_one: bool,
     counters: DiskCounters,
@@ -158,10 +158,10 @@ impl SimulatedDisk {
             in_flight: BTreeMap::new(),
             next_inode: 1,
             next_sequence: 1,
-            life: 0,
+            generation: 0,
             boot: 1,
             capacity: None,
-            most_files: None,
+            files_max: None,
             syncs_together: true,
             flushes_as_one: false,
             counters: DiskCounters::default(),
@@ -212,15 +212,15 @@ impl SimulatedDisk {
     /// Leaves only `bytes` free, as if another program filled the disk. `None` removes the limit.
     pub fn leave_room(&self, bytes: Option<u64>) {
         let mut state = self.0.borrow_mut();
-        state.make_certain();
+        state.make_durable();
         state.capacity = bytes.map(|bytes| state.used() + bytes);
     }
 
     /// Leaves only `files` inodes free. `None` removes the limit.
     pub fn leave_files(&self, files: Option<u64>) {
         let mut state = self.0.borrow_mut();
-        state.make_certain();
-        state.most_files = files.map(|files| state.namespace.kept_files().len() as u64 + files);
+        state.make_durable();
+        state.files_max = files.map(|files| state.namespace.kept_files().len() as u64 + files);
     }
 
     /// Sets whether `sync_together` is supported, as on most file systems.
@@ -349,7 +349,7 @@ impl SimulatedDisk {
             .map(|(_, inode)| inode)
             .collect();
         inodes.retain(|id, _| reachable.contains(id));
-        state.life += 1;
+        state.generation += 1;
         state.boot += 1;
     }
 
@@ -379,7 +379,7 @@ impl SimulatedDisk {
                 ));
             }
         }
-        state.life += 1;
+        state.generation += 1;
     }
 
     pub(crate) fn boot(&self) -> u32 {
@@ -388,7 +388,7 @@ impl SimulatedDisk {
 
     /// Invalidates all open handles.
     pub(super) fn detach_handles(&self) {
-        self.0.borrow_mut().life += 1;
+        self.0.borrow_mut().generation += 1;
     }
 
     fn fault(&self, operation: Operation, path: &Path) -> Option<Fault> {
@@ -427,13 +427,13 @@ impl SimulatedDisk {
             panic!("a simulated disk works only inside a simulation");
         };
         let (sender, completed) = oneshot::channel();
-        let (delay, life) = {
+        let (delay, generation) = {
             let mut state = self.0.borrow_mut();
-            (state.delay(operation), state.life)
+            (state.delay(operation), state.generation)
         };
         let complete = move |disk: &Self| {
             let mut state = disk.0.borrow_mut();
-            if state.life == life {
+            if state.generation == generation {
                 let result = action(&mut state);
                 drop(state);
                 // The caller may have dropped the future.
@@ -473,11 +473,11 @@ impl State {
 
     fn create_inode(&mut self, path: &Path) -> io::Result<u64> {
         let is_full = |state: &Self| {
-            let most = state.most_files;
+            let most = state.files_max;
             most.is_some_and(|most| state.namespace.kept_files().len() as u64 >= most)
         };
         if is_full(self) {
-            self.make_certain();
+            self.make_durable();
             if is_full(self) {
                 return Err(Fault::NoSpace.into());
             }
@@ -494,7 +494,7 @@ impl State {
         let sequence = self.next_sequence();
         let file = &self.inode(id).current;
         let growth = change.space_after(file).saturating_sub(file.space());
-        self.find_room(growth)?;
+        self.ensure_space(growth)?;
         let State { random, inodes, .. } = self;
         let inode = inodes.get_mut(&id).expect("an open file keeps its inode");
         match fault {
@@ -547,12 +547,12 @@ impl State {
     }
 
     /// Fails with ENOSPC unless `bytes` more fit.
-    fn find_room(&mut self, bytes: u64) -> io::Result<()> {
+    fn ensure_space(&mut self, bytes: u64) -> io::Result<()> {
         let Some(capacity) = self.capacity.filter(|_| bytes > 0) else {
             return Ok(());
         };
         if self.used() + bytes > capacity {
-            self.make_certain();
+            self.make_durable();
             if self.used() + bytes > capacity {
                 return Err(Fault::NoSpace.into());
             }
@@ -577,7 +577,7 @@ impl State {
     }
 
     /// Makes all completed changes durable.
-    fn make_certain(&mut self) {
+    fn make_durable(&mut self) {
         self.namespace.commit_all();
         for file in self.inodes.values_mut() {
             for (_, change) in std::mem::take(&mut file.pending) {

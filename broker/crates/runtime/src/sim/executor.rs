@@ -15,7 +15,7 @@ use rand::{RngCore, SeedableRng};
 
 use super::super::backend::{self, Backend};
 use super::super::time::Instant;
-use super::host::{Host, TRUE_RATE};
+use super::host::{Host, NOMINAL_RATE};
 use super::network::Network;
 use super::ready::Ready;
 
@@ -71,7 +71,7 @@ pub(crate) struct Core {
 impl Core {
     /// Starts with one machine. Without an `address`, that machine owns every address.
     pub(super) fn new(seed: u64, address: Option<IpAddr>) -> Self {
-        let host = Rc::new(Host::new(0, address, TRUE_RATE));
+        let host = Rc::new(Host::new(0, address, NOMINAL_RATE));
         Self {
             seed,
             random: RefCell::new(StdRng::seed_from_u64(seed)),
@@ -139,8 +139,8 @@ impl Core {
     }
 
     /// The current machine's monotonic clock.
-    pub(crate) fn shown_now(&self) -> Instant {
-        self.host.borrow().shown_at(self.now())
+    pub(crate) fn local_now(&self) -> Instant {
+        self.host.borrow().to_local_time(self.now())
     }
 
     pub(crate) fn unix_millis(&self) -> i64 {
@@ -172,7 +172,7 @@ impl Core {
 
     /// Sleeps by the current machine's clock.
     pub(crate) async fn sleep(self: &Rc<Self>, duration: Duration) {
-        let deadline = self.host().time_of(self.shown_now() + duration);
+        let deadline = self.host().to_global_time(self.local_now() + duration);
         self.sleep_until(deadline).await;
     }
 

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use super::super::time::Instant;
 
 /// The fixed-point rate of a clock without drift.
-pub(super) const TRUE_RATE: u64 = 1 << 16;
+pub(super) const NOMINAL_RATE: u64 = 1 << 16;
 
 /// Wall clock at the start of every simulation: 2023-11-14T22:13:20Z.
 const START_UNIX_MILLIS: i64 = 1_700_000_000_000;
@@ -20,7 +20,7 @@ pub(super) struct Host {
     /// Milliseconds that its wall clock is ahead.
     pub(super) skew: Cell<i64>,
     /// Incremented on every crash.
-    pub(super) life: Cell<u64>,
+    pub(super) generation: Cell<u64>,
     pub(super) has_power: Cell<bool>,
     /// While it is paused: the tasks that were woken meanwhile.
     pub(super) held: RefCell<Option<Vec<u64>>>,
@@ -33,30 +33,31 @@ impl Host {
             address,
             rate,
             skew: Cell::new(0),
-            life: Cell::new(0),
+            generation: Cell::new(0),
             has_power: Cell::new(true),
             held: RefCell::new(None),
         }
     }
 
     /// Converts global time to this machine's monotonic clock.
-    pub(super) fn shown_at(&self, time: Instant) -> Instant {
-        let nanos = u128::from(time.as_nanos()) * u128::from(self.rate) / u128::from(TRUE_RATE);
+    pub(super) fn to_local_time(&self, time: Instant) -> Instant {
+        let nanos = u128::from(time.as_nanos()) * u128::from(self.rate) / u128::from(NOMINAL_RATE);
         Instant::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX))
     }
 
     /// The earliest global time at which this machine's monotonic clock reaches `shown`.
-    pub(super) fn time_of(&self, shown: Instant) -> Instant {
-        if self.rate == TRUE_RATE {
+    pub(super) fn to_global_time(&self, shown: Instant) -> Instant {
+        if self.rate == NOMINAL_RATE {
             return shown;
         }
         let nanos =
-            (u128::from(shown.as_nanos()) * u128::from(TRUE_RATE)).div_ceil(self.rate.into());
+            (u128::from(shown.as_nanos()) * u128::from(NOMINAL_RATE)).div_ceil(self.rate.into());
         Instant::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX))
     }
 
     pub(super) fn unix_millis_at(&self, time: Instant) -> i64 {
-        let since = i64::try_from(self.shown_at(time).as_nanos() / 1_000_000).unwrap_or(i64::MAX);
+        let since =
+            i64::try_from(self.to_local_time(time).as_nanos() / 1_000_000).unwrap_or(i64::MAX);
         (START_UNIX_MILLIS + self.skew.get()).saturating_add(since)
     }
 }

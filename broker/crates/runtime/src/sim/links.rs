@@ -2,7 +2,7 @@
 //!
 //! Each direction between two machines has a *route*, which may be delayed or cut. If the route is
 //! cut or the destination has no power, a packet is retransmitted, and later ones queue behind it.
-//! After [`PATIENCE`] the sending end fails, and the other end is not notified. A packet that
+//! After [`RETRANSMIT_TIMEOUT`] the sending end fails, and the other end is not notified. A packet that
 //! reaches a closed end triggers a reset over the reverse route. Connecting needs both directions.
 //!
 //! Not modelled: a one-way cut also blocks the other direction's ACKs, and so eventually its data.
@@ -20,7 +20,7 @@ use super::executor::Core;
 use super::host::Host;
 
 /// How long a connect or a packet is retried. Linux takes minutes; this fits in a short scenario.
-pub(super) const PATIENCE: Duration = Duration::from_secs(10);
+pub(super) const RETRANSMIT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The longest interval between retries.
 const RETRY: Duration = Duration::from_millis(200);
 /// Idle periods before keepalive gives up: the initial one and three probes.
@@ -84,7 +84,7 @@ impl Routes {
         let is_there = |host: &&Rc<Host>| host.address == Some(address);
         let to = self.hosts.borrow().iter().find(is_there).cloned();
         let to = to.ok_or(io::ErrorKind::HostUnreachable)?;
-        let give_up = core.now() + PATIENCE;
+        let give_up = core.now() + RETRANSMIT_TIMEOUT;
         while core.now() < give_up {
             let both_ways = self.route(from, &to).delay + self.route(&to, from).delay;
             core.sleep_until(core.now() + both_ways).await;
@@ -104,7 +104,7 @@ fn next_try(core: &Core) -> Instant {
     core.now() + RETRY / 4 * (1 + core.random_below(4) as u32)
 }
 
-pub(super) enum Piece {
+pub(super) enum Packet {
     Bytes(Vec<u8>),
     /// FIN.
     End,
@@ -120,7 +120,7 @@ pub(super) struct Pipe {
     /// Bytes written but not yet read, including those in flight.
     pub(super) taken: usize,
     /// Packets awaiting retransmission.
-    waiting: Vec<Piece>,
+    waiting: Vec<Packet>,
     /// Later packets must not arrive before this time.
     last_arrival: Option<Instant>,
     /// The writer has sent FIN.
@@ -234,8 +234,8 @@ impl Link {
             && !routes.route(&self.hosts[0], &self.hosts[1]).is_port_closed
     }
 
-    pub(super) fn send(self: &Rc<Self>, from: usize, piece: Piece) {
-        if matches!(piece, Piece::End) && self.ends[from].get() != End::Open {
+    pub(super) fn send(self: &Rc<Self>, from: usize, packet: Packet) {
+        if matches!(packet, Packet::End) && self.ends[from].get() != End::Open {
             return;
         }
         let (core, link) = (self.core(), Rc::clone(self));
@@ -243,11 +243,11 @@ impl Link {
             let core = link.core();
             let is_first = link.pipes[from].borrow().waiting.is_empty();
             if is_first && link.passes(&core, from) {
-                return link.arrive(from, piece);
+                return link.arrive(from, packet);
             }
-            link.pipes[from].borrow_mut().waiting.push(piece);
+            link.pipes[from].borrow_mut().waiting.push(packet);
             if is_first {
-                link.try_again(from, core.now() + PATIENCE);
+                link.try_again(from, core.now() + RETRANSMIT_TIMEOUT);
             }
         });
     }
@@ -265,27 +265,29 @@ impl Link {
                 return self.fail(from, io::ErrorKind::TimedOut);
             }
             let is_forgotten = self.ends[from].get() == End::Forgotten;
-            for piece in waited {
-                if !is_forgotten || matches!(piece, Piece::Reset) {
-                    self.arrive(from, piece);
+            for packet in waited {
+                if !is_forgotten || matches!(packet, Packet::Reset) {
+                    self.arrive(from, packet);
                 }
             }
         });
     }
 
-    fn arrive(self: &Rc<Self>, from: usize, piece: Piece) {
+    fn arrive(self: &Rc<Self>, from: usize, packet: Packet) {
         let to = 1 - from;
         // Once the sender has timed out, delivering later bytes would leave a gap in the stream.
         let has_given_up = matches!(self.ends[from].get(), End::Failed(_));
-        match (piece, self.ends[to].get()) {
+        match (packet, self.ends[to].get()) {
             _ if self.state.get() != State::Up => {}
-            (Piece::Reset, _) => self.fail(to, io::ErrorKind::ConnectionReset),
+            (Packet::Reset, _) => self.fail(to, io::ErrorKind::ConnectionReset),
             _ if has_given_up => {}
-            (Piece::Bytes(bytes), End::Open) => self.pipes[from].borrow_mut().arrived.extend(bytes),
-            (Piece::End, End::Open | End::Closed) => {
+            (Packet::Bytes(bytes), End::Open) => {
+                self.pipes[from].borrow_mut().arrived.extend(bytes)
+            }
+            (Packet::End, End::Open | End::Closed) => {
                 self.pipes[from].borrow_mut().end_arrived = true
             }
-            _ => self.send(to, Piece::Reset),
+            _ => self.send(to, Packet::Reset),
         }
         let reader = self.pipes[from].borrow_mut().reader.take();
         if let Some(reader) = reader {

@@ -22,12 +22,12 @@ mod ready;
 mod simulator;
 mod world;
 
-pub use disk::{DiskCounters, Fault, FolderCopy, Operation, SimulatedDisk};
+pub use disk::{DirectorySnapshot, DiskCounters, Fault, Operation, SimulatedDisk};
 pub(super) use disk::{SimulatedCachedFile, SimulatedFile};
 pub(super) use executor::{Core, Task};
 pub use heap::MeteredAllocator;
 pub use heap::unmetered;
-pub use network::{SimulatedNetwork, Weather};
+pub use network::{NetworkFaults, SimulatedNetwork};
 pub(super) use network::{SimulatedSocket, SimulatedStream};
 pub(super) use ports::{SimulatedListener, SimulatedPort};
 pub use simulator::Simulator;

@@ -2,7 +2,7 @@
 //!
 //! The seed decides on short writes, packet sizes, delays and short reads, so a frame may be split
 //! at any byte. Each direction buffers one window of unread bytes, and then blocks the writer.
-//! Depending on [`Weather`], a connection may at any time
+//! Depending on [`NetworkFaults`], a connection may at any time
 //! - be reset: both ends get an error, and data in flight is lost;
 //! - go silent: further data is dropped without an error, as if the peer had lost power. Keepalive
 //!   detects this, if enabled.
@@ -23,14 +23,14 @@ use bytes::BufMut;
 use super::super::backend::{self, Backend};
 use super::executor::Core;
 use super::host::Host;
-use super::links::{End, Link, Piece, Pipe, Routes, State};
+use super::links::{End, Link, Packet, Pipe, Routes, State};
 use super::ports::Ports;
 
-const LARGEST_PIECE: u64 = 32 << 10;
+const PACKET_BYTES_MAX: u64 = 32 << 10;
 
 /// The faults to inject into new connections.
 #[derive(Debug, Clone, Copy)]
-pub struct Weather {
+pub struct NetworkFaults {
     /// The maximum delay of a packet.
     pub delay: Duration,
     /// The maximum of unread bytes per direction. Each connection gets a random window up to this.
@@ -43,9 +43,9 @@ pub struct Weather {
     pub life: Duration,
 }
 
-impl Weather {
+impl NetworkFaults {
     /// Small delays, and nothing goes wrong.
-    pub const FAIR: Weather = Weather {
+    pub const FAIR: NetworkFaults = NetworkFaults {
         delay: Duration::from_micros(50),
         window: 256 << 10,
         cut_percent: 0,
@@ -59,13 +59,13 @@ impl Weather {
 pub struct SimulatedNetwork(pub(super) Rc<Core>);
 
 impl SimulatedNetwork {
-    pub fn set_weather(&self, weather: Weather) {
-        self.0.network().weather.set(weather);
+    pub fn set_weather(&self, faults: NetworkFaults) {
+        self.0.network().faults.set(faults);
     }
 }
 
 pub(super) struct Network {
-    weather: Cell<Weather>,
+    faults: Cell<NetworkFaults>,
     pub(super) routes: Routes,
     pub(super) ports: Ports,
     /// Connections that currently belong to no executor.
@@ -76,7 +76,7 @@ pub(super) struct Network {
 impl Network {
     pub(super) fn new(first: Rc<Host>) -> Self {
         Self {
-            weather: Cell::new(Weather::FAIR),
+            faults: Cell::new(NetworkFaults::FAIR),
             routes: Routes::new(first),
             ports: Ports::default(),
             accepted: RefCell::default(),
@@ -143,8 +143,8 @@ impl std::fmt::Debug for SimulatedStream {
 impl SimulatedStream {
     pub(crate) async fn connect(core: &Rc<Core>, address: SocketAddr) -> io::Result<Self> {
         let network = core.network();
-        let weather = network.weather.get();
-        let delay = core.random_below(weather.delay.as_micros() as u64 + 1);
+        let faults = network.faults.get();
+        let delay = core.random_below(faults.delay.as_micros() as u64 + 1);
         core.sleep_until(core.now() + Duration::from_micros(delay))
             .await;
         let from = core.host();
@@ -152,9 +152,9 @@ impl SimulatedStream {
         let backlog = network.ports.find(&to, address);
         let backlog = backlog.ok_or(io::ErrorKind::ConnectionRefused)?;
         let source = from.address.filter(|_| !address.ip().is_loopback());
-        let window = 1 + core.random_below(weather.window as u64) as usize;
-        let link = Rc::new(Link::new(core, [from, to], window, weather.delay));
-        decide_fate(core, &link, weather);
+        let window = 1 + core.random_below(faults.window as u64) as usize;
+        let link = Rc::new(Link::new(core, [from, to], window, faults.delay));
+        schedule_fault(core, &link, faults);
         let here = SocketAddr::new(source.unwrap_or(address.ip()), network.ports.fresh_port());
         let end = |end, local_addr, peer_addr| Self {
             core: Rc::clone(core),
@@ -247,27 +247,30 @@ impl SimulatedStream {
             bytes.extend_from_slice(&part[..taken]);
         }
         pipe.taken += count;
-        debug_assert!(pipe.taken <= self.link.window, "unread bytes fit in the window");
+        debug_assert!(
+            pipe.taken <= self.link.window,
+            "unread bytes fit in the window"
+        );
         drop(pipe);
         self.core.note_bytes(self.peer_addr.port().into(), &bytes);
         let mut rest = &bytes[..];
         while !rest.is_empty() {
-            let most = LARGEST_PIECE.min(rest.len() as u64) as usize;
-            let (piece, behind) = rest.split_at(self.part_of(most));
-            super::unmetered(|| self.link.send(self.end, Piece::Bytes(piece.to_vec())));
+            let most = PACKET_BYTES_MAX.min(rest.len() as u64) as usize;
+            let (packet, behind) = rest.split_at(self.part_of(most));
+            super::unmetered(|| self.link.send(self.end, Packet::Bytes(packet.to_vec())));
             rest = behind;
         }
         Poll::Ready(Ok(count))
     }
 
-    pub(in crate) fn bytes_unread_by_peer(&self) -> usize {
+    pub(crate) fn bytes_unread_by_peer(&self) -> usize {
         self.outgoing().borrow().taken
     }
 
     pub(crate) fn shutdown_write(&self) {
         let had_ended = std::mem::replace(&mut self.outgoing().borrow_mut().ended, true);
         if !had_ended {
-            self.link.send(self.end, Piece::End);
+            self.link.send(self.end, Packet::End);
         }
     }
 
@@ -306,7 +309,7 @@ impl Drop for SimulatedStream {
         if self.link.leaves_the_machine() {
             // Data still in flight triggers its own reset on arrival.
             if has_arrived {
-                self.link.send(self.end, Piece::Reset);
+                self.link.send(self.end, Packet::Reset);
             }
             if self.link.ends[self.end].get() == End::Open {
                 self.link.ends[self.end].set(End::Closed);
@@ -323,14 +326,14 @@ impl Drop for SimulatedStream {
     }
 }
 
-fn decide_fate(core: &Rc<Core>, link: &Rc<Link>, weather: Weather) {
+fn schedule_fault(core: &Rc<Core>, link: &Rc<Link>, faults: NetworkFaults) {
     let fate = core.random_below(100);
     let state = match fate {
-        _ if fate < weather.cut_percent => State::Cut,
-        _ if fate < weather.cut_percent + weather.silent_percent => State::Silent,
+        _ if fate < faults.cut_percent => State::Cut,
+        _ if fate < faults.cut_percent + faults.silent_percent => State::Silent,
         _ => return,
     };
-    let life = u64::try_from(weather.life.as_nanos()).unwrap_or(u64::MAX - 1);
+    let life = u64::try_from(faults.life.as_nanos()).unwrap_or(u64::MAX - 1);
     let at = core.now() + Duration::from_nanos(core.random_below(life + 1));
     let link = Rc::clone(link);
     core.run_at(at, move || match state {

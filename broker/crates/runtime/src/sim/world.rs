@@ -15,12 +15,12 @@ use super::super::sync::oneshot;
 use super::super::time::Instant;
 use super::disk::SimulatedDisk;
 use super::executor::{Core, Limit};
-use super::host::{Host, TRUE_RATE};
-use super::network::{SimulatedNetwork, Weather};
+use super::host::{Host, NOMINAL_RATE};
+use super::network::{NetworkFaults, SimulatedNetwork};
 
-const ADDRESS_OF_THE_TEST: Ipv4Addr = Ipv4Addr::new(10, 0, 1, 1);
+const TEST_HOST_ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 0, 1, 1);
 /// The maximum initial wall clock skew.
-const LARGEST_SKEW: u64 = 2_000;
+const SKEW_MS_MAX: u64 = 2_000;
 
 /// A clone is the same world.
 ///
@@ -44,12 +44,12 @@ impl World {
     ///
     /// # Panics
     /// On deadlock, when no task is ready and no timer is set. The message includes the seed.
-    pub fn run<T>(seed: u64, story: impl AsyncFnOnce(World) -> T) -> T {
-        let ending = Ending(Rc::new(Core::new(seed, Some(ADDRESS_OF_THE_TEST.into()))));
+    pub fn run<T>(seed: u64, scenario: impl AsyncFnOnce(World) -> T) -> T {
+        let ending = ClearOnDrop(Rc::new(Core::new(seed, Some(TEST_HOST_ADDRESS.into()))));
         let core = Rc::clone(&ending.0);
         let output = ending
             .0
-            .run(Limit::Never, async { story(Self { core }).await });
+            .run(Limit::Never, async { scenario(Self { core }).await });
         output.expect("a run without a limit ends with its root")
     }
 
@@ -58,11 +58,11 @@ impl World {
         let core = &self.core;
         let mut hosts = core.network().routes.hosts.borrow_mut();
         let last = u8::try_from(hosts.len()).expect("a world has 255 machines at most");
-        let drift = TRUE_RATE / 20;
-        let rate = TRUE_RATE - drift + core.random_below(2 * drift + 1);
+        let drift = NOMINAL_RATE / 20;
+        let rate = NOMINAL_RATE - drift + core.random_below(2 * drift + 1);
         let address = Ipv4Addr::new(10, 0, 0, last).into();
         let host = Rc::new(Host::new(hosts.len(), Some(address), rate));
-        let skew = core.random_below(2 * LARGEST_SKEW + 1) as i64 - LARGEST_SKEW as i64;
+        let skew = core.random_below(2 * SKEW_MS_MAX + 1) as i64 - SKEW_MS_MAX as i64;
         host.skew.set(skew);
         hosts.push(Rc::clone(&host));
         Machine {
@@ -106,8 +106,8 @@ impl World {
     }
 
     /// Sets the faults for connections made from now on.
-    pub fn set_weather(&self, weather: Weather) {
-        SimulatedNetwork(Rc::clone(&self.core)).set_weather(weather);
+    pub fn set_weather(&self, faults: NetworkFaults) {
+        SimulatedNetwork(Rc::clone(&self.core)).set_weather(faults);
     }
 
     /// Partitions two machines in both directions. Data and connection attempts time out after ten
@@ -150,9 +150,9 @@ impl World {
 }
 
 /// Breaks the reference cycle between the core and its tasks, even after a panic.
-struct Ending(Rc<Core>);
+struct ClearOnDrop(Rc<Core>);
 
-impl Drop for Ending {
+impl Drop for ClearOnDrop {
     fn drop(&mut self) {
         self.0.clear();
     }

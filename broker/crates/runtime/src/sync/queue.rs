@@ -16,7 +16,7 @@ struct State<T> {
     receiver_gone: Cell<bool>,
     receiver_waker: RefCell<Option<Waker>>,
     /// One permit per free slot.
-    room: Semaphore,
+    free_slots: Semaphore,
 }
 
 /// The queue is full, or the receiver was dropped. Contains the unsent item.
@@ -43,7 +43,7 @@ pub fn bounded<T>(capacity: usize) -> (Sender<T>, Receiver<T>) {
         senders: Cell::new(1),
         receiver_gone: Cell::new(false),
         receiver_waker: RefCell::new(None),
-        room: Semaphore::new(capacity),
+        free_slots: Semaphore::new(capacity),
     });
     (Sender(Rc::clone(&state)), Receiver(state))
 }
@@ -57,14 +57,17 @@ impl<T> State<T> {
     }
 
     fn push(&self, item: T) {
-        debug_assert!(self.items.borrow().len() < self.capacity, "the sender has acquired a slot");
+        debug_assert!(
+            self.items.borrow().len() < self.capacity,
+            "the sender has acquired a slot"
+        );
         self.items.borrow_mut().push_back(item);
         self.wake_receiver();
     }
 
     fn take(&self) -> Option<T> {
         let item = self.items.borrow_mut().pop_front()?;
-        self.room.add_permits(1);
+        self.free_slots.add_permits(1);
         Some(item)
     }
 }
@@ -77,8 +80,8 @@ impl<T> Sender<T> {
         if self.0.receiver_gone.get() {
             return Err(TrySendError::Closed(item));
         }
-        match self.0.room.try_acquire(1) {
-            Some(place) => place.forget(),
+        match self.0.free_slots.try_acquire(1) {
+            Some(slot) => slot.forget(),
             None => return Err(TrySendError::Full(item)),
         }
         self.0.push(item);
@@ -87,11 +90,11 @@ impl<T> Sender<T> {
 
     /// Sends, waiting for capacity in FIFO order.
     pub async fn send(&self, item: T) -> Result<(), Closed> {
-        let place = self.0.room.acquire(1).await;
+        let slot = self.0.free_slots.acquire(1).await;
         if self.0.receiver_gone.get() {
             return Err(Closed);
         }
-        place.forget();
+        slot.forget();
         self.0.push(item);
         Ok(())
     }
@@ -167,6 +170,6 @@ impl<T> Drop for Receiver<T> {
         let unread = std::mem::take(&mut *self.0.items.borrow_mut());
         drop(unread);
         // Wake all waiting senders, so that they see the queue closed.
-        self.0.room.add_permits(Semaphore::MAX_PERMITS / 2);
+        self.0.free_slots.add_permits(Semaphore::MAX_PERMITS / 2);
     }
 }

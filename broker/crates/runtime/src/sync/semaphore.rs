@@ -17,7 +17,7 @@ pub struct Semaphore(Rc<State>);
 #[derive(Debug)]
 struct State {
     available: Cell<usize>,
-    line: RefCell<VecDeque<Rc<Request>>>,
+    waiters: RefCell<VecDeque<Rc<Request>>>,
     released: Notify,
 }
 
@@ -35,7 +35,7 @@ impl Semaphore {
         assert!(permits <= Self::MAX_PERMITS, "too many permits");
         Self(Rc::new(State {
             available: Cell::new(permits),
-            line: RefCell::new(VecDeque::new()),
+            waiters: RefCell::new(VecDeque::new()),
             released: Notify::new(),
         }))
     }
@@ -49,13 +49,13 @@ impl Semaphore {
     /// Whether any task is waiting for permits.
     #[inline]
     pub fn has_line(&self) -> bool {
-        !self.0.line.borrow().is_empty()
+        !self.0.waiters.borrow().is_empty()
     }
 
     /// Acquires permits if they are available and no task is waiting.
     #[inline]
     pub fn try_acquire(&self, permits: usize) -> Option<Permit> {
-        if !self.0.line.borrow().is_empty() {
+        if !self.0.waiters.borrow().is_empty() {
             return None;
         }
         let left = self.0.available.get().checked_sub(permits)?;
@@ -99,9 +99,9 @@ impl State {
     fn grant(&self) {
         loop {
             let request = {
-                let mut line = self.line.borrow_mut();
-                match line.front() {
-                    Some(head) if head.permits <= self.available.get() => line.pop_front(),
+                let mut waiters = self.waiters.borrow_mut();
+                match waiters.front() {
+                    Some(head) if head.permits <= self.available.get() => waiters.pop_front(),
                     _ => None,
                 }
             };
@@ -135,7 +135,8 @@ impl Future for Acquire {
                 return Poll::Pending;
             }
             self.request = None;
-        } else if self.state.line.borrow().is_empty() && self.state.available.get() >= self.permits
+        } else if self.state.waiters.borrow().is_empty()
+            && self.state.available.get() >= self.permits
         {
             self.state
                 .available
@@ -146,7 +147,10 @@ impl Future for Acquire {
                 granted: Cell::new(false),
                 waker: RefCell::new(Some(context.waker().clone())),
             });
-            self.state.line.borrow_mut().push_back(Rc::clone(&request));
+            self.state
+                .waiters
+                .borrow_mut()
+                .push_back(Rc::clone(&request));
             self.request = Some(request);
             return Poll::Pending;
         }
@@ -166,7 +170,7 @@ impl Drop for Acquire {
             self.state.release(request.permits);
         } else {
             self.state
-                .line
+                .waiters
                 .borrow_mut()
                 .retain(|waiting| !Rc::ptr_eq(waiting, &request));
             // This request may have been blocking smaller ones after it.

@@ -10,14 +10,14 @@ use std::time::Duration;
 use futures_util::future::poll_immediate;
 
 use super::*;
-use crate::testing::launch_small;
+use crate::testing::launch_for_test;
 use crate::{Simulator, Task, sleep, spawn, timeout, yield_now};
 
 fn on_both<Fut: Future<Output = ()> + 'static>(test: fn() -> Fut) {
     for seed in 0..20 {
         Simulator::new(seed).run(test());
     }
-    launch_small(test).join().unwrap();
+    launch_for_test(test).join().unwrap();
 }
 
 type Seen = Rc<RefCell<Vec<u64>>>;

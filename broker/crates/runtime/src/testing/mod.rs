@@ -7,7 +7,7 @@ pub use seeds::{seeds, seeds_for_steps};
 use crate::{ExecutorOptions, ShardThread, launch_shard};
 
 /// An executor thread for a test: on any core, with little memory.
-pub fn launch_small<F, Fut, T>(init: F) -> ShardThread<T>
+pub fn launch_for_test<F, Fut, T>(init: F) -> ShardThread<T>
 where
     F: FnOnce() -> Fut + Send + 'static,
     Fut: Future<Output = T> + 'static,

@@ -7,7 +7,7 @@ use corelog_telemetry::metrics::ShardMetrics;
 
 /// The coordinator's gauges.
 #[derive(Debug, Default)]
-pub(crate) struct Present {
+pub(crate) struct CoordinatorStats {
     pub(crate) groups: Cell<usize>,
     /// Parked (long-polling) heartbeats.
     pub(crate) waiting_heartbeats: Cell<usize>,
@@ -16,7 +16,7 @@ pub(crate) struct Present {
 /// Whether records result from a request or from a timer.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Cause {
-    Somebody,
+    Client,
     Time,
 }
 

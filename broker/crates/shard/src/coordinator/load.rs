@@ -4,14 +4,14 @@ use corelog_coordinator::group::coordinator::Coordinator;
 use corelog_protocol::kafka::{DecodedGroupRecord, GroupRecord, GroupRecordError};
 use corelog_runtime::now;
 
-use super::Environment;
-use crate::ledger::{Entry, LoadError, read_back};
+use super::CoordinatorContext;
+use crate::coordinator_log::{Entry, LoadError, replay};
 
-pub(super) async fn load(environment: &Environment) -> Result<Coordinator, LoadError> {
+pub(super) async fn load(environment: &CoordinatorContext) -> Result<Coordinator, LoadError> {
     let started = now();
     let mut machine = Coordinator::new(environment.config.clone());
     let (id, partition) = (environment.id, &environment.partition);
-    let records = read_back(id, partition, |entry| apply(entry, &mut machine)).await?;
+    let records = replay(id, partition, |entry| apply(entry, &mut machine)).await?;
     machine.loaded(now());
     environment.metrics.group_loads.increment();
     environment.present.groups.set(machine.groups());

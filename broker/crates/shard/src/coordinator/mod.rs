@@ -16,11 +16,11 @@
 //! | `counts` | metrics |
 
 mod counts;
-mod late;
 mod load;
 mod parked;
 mod request;
 mod serve;
+mod stale_connections;
 #[cfg(test)]
 mod tests;
 mod transactions;
@@ -30,29 +30,29 @@ use std::rc::{Rc, Weak};
 use std::time::Duration;
 
 use corelog_coordinator::group::coordinator::{
-    AllCommitted, Answer, Command, CoordinatorConfig, ListedGroup,
+    AllCommitted, Command, CoordinatorConfig, ListedGroup, Response,
 };
 use corelog_protocol::LeaderEpoch;
 use corelog_replica::partition::Partition;
 use corelog_telemetry::metrics::ShardMetrics;
-use corelog_types::{GroupId, Marker, Refusal, TopicPartition};
+use corelog_types::{ApiError, GroupId, Marker, TopicPartition};
 
-pub(super) use counts::Present;
+pub(super) use counts::CoordinatorStats;
 
-use super::ledger::{Line, not_certain};
+use super::coordinator_log::{EventQueue, no_lease};
 use super::state::ShardState;
-use late::NewestConnections;
 use request::Request;
+use stale_connections::NewestConnections;
 
 /// The handle to a group coordinator's task.
 pub(super) struct GroupCoordinator {
-    line: Line<Request>,
+    event_queue: EventQueue<Request>,
     partition: Rc<Partition>,
-    present: Rc<Present>,
+    present: Rc<CoordinatorStats>,
 }
 
 /// The task's dependencies, which survive reloads.
-struct Environment {
+struct CoordinatorContext {
     /// Weak, because the shard owns the task.
     shard: Weak<ShardState>,
     id: TopicPartition,
@@ -61,7 +61,7 @@ struct Environment {
     partition: Rc<Partition>,
     config: CoordinatorConfig,
     metrics: Rc<ShardMetrics>,
-    present: Rc<Present>,
+    present: Rc<CoordinatorStats>,
     connections: RefCell<NewestConnections>,
 }
 
@@ -74,8 +74,8 @@ impl GroupCoordinator {
         partition: Rc<Partition>,
         config: CoordinatorConfig,
     ) -> Self {
-        let present = Rc::new(Present::default());
-        let environment = Environment {
+        let present = Rc::new(CoordinatorStats::default());
+        let environment = CoordinatorContext {
             shard: Rc::downgrade(shard),
             id,
             epoch,
@@ -86,7 +86,7 @@ impl GroupCoordinator {
             present: Rc::clone(&present),
         };
         Self {
-            line: Line::start(|requests| serve::run(environment, requests)),
+            event_queue: EventQueue::start(|requests| serve::run(environment, requests)),
             partition,
             present,
         }
@@ -98,14 +98,14 @@ impl GroupCoordinator {
         &self,
         group_id: GroupId,
         command: Command,
-        patience: Duration,
-    ) -> Result<Answer, Refusal> {
-        self.partition.certain().await.map_err(not_certain)?;
-        self.line
+        max_wait: Duration,
+    ) -> Result<Response, ApiError> {
+        self.partition.wait_for_lease().await.map_err(no_lease)?;
+        self.event_queue
             .ask(|reply| Request::Command {
                 group_id,
                 command,
-                patience,
+                max_wait,
                 reply,
             })
             .await
@@ -113,28 +113,28 @@ impl GroupCoordinator {
 
     /// Writes a transaction marker. Responds once it is durable and the transaction's offsets are
     /// applied or discarded.
-    pub(super) async fn end_transaction(&self, marker: Marker) -> Result<(), Refusal> {
-        self.line
+    pub(super) async fn end_transaction(&self, marker: Marker) -> Result<(), ApiError> {
+        self.event_queue
             .ask(|reply| Request::EndTransaction { marker, reply })
             .await
     }
 
-    pub(super) fn present(&self) -> &Present {
+    pub(super) fn present(&self) -> &CoordinatorStats {
         &self.present
     }
 
-    pub(super) async fn list(&self) -> Result<Vec<ListedGroup>, Refusal> {
-        self.line.ask(|reply| Request::List { reply }).await
+    pub(super) async fn list(&self) -> Result<Vec<ListedGroup>, ApiError> {
+        self.event_queue.ask(|reply| Request::List { reply }).await
     }
 
-    pub(super) async fn committed(&self, most: usize) -> Result<AllCommitted, Refusal> {
-        self.line
+    pub(super) async fn committed(&self, most: usize) -> Result<AllCommitted, ApiError> {
+        self.event_queue
             .ask(|reply| Request::Committed { most, reply })
             .await
     }
 
     /// Stops accepting requests and waits for the processed ones to complete.
     pub(super) async fn close(&self) {
-        self.line.close().await;
+        self.event_queue.close().await;
     }
 }

@@ -4,17 +4,17 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use corelog_coordinator::group::consumer::{Heartbeat, HeartbeatReply};
-use corelog_coordinator::group::coordinator::Answer;
+use corelog_coordinator::group::coordinator::Response;
 use corelog_runtime::{Instant, oneshot};
-use corelog_types::{GroupId, MemberId, Refusal};
+use corelog_types::{ApiError, GroupId, MemberId};
 
 /// At most one heartbeat of each member.
 #[derive(Default)]
-pub(super) struct Parked {
+pub(super) struct ParkedHeartbeats {
     groups: BTreeMap<GroupId, BTreeMap<MemberId, ParkedHeartbeat>>,
     ends: BTreeSet<(Instant, GroupId, MemberId)>,
     /// Groups that changed since their members were last checked for updates.
-    disturbed: BTreeSet<GroupId>,
+    changed_groups: BTreeSet<GroupId>,
     /// Members still to be checked.
     queue: VecDeque<(GroupId, MemberId)>,
 }
@@ -22,12 +22,12 @@ pub(super) struct Parked {
 pub(super) struct ParkedHeartbeat {
     pub(super) heartbeat: Heartbeat,
     /// The response if the wait ends without an update.
-    pub(super) answer: HeartbeatReply,
+    pub(super) response: HeartbeatReply,
     pub(super) until: Instant,
-    pub(super) reply: oneshot::Sender<Result<Answer, Refusal>>,
+    pub(super) reply: oneshot::Sender<Result<Response, ApiError>>,
 }
 
-impl Parked {
+impl ParkedHeartbeats {
     pub(super) fn park(&mut self, group_id: &GroupId, parked: ParkedHeartbeat) {
         let member_id = parked.heartbeat.member_id.clone();
         let end = (parked.until, group_id.clone(), member_id.clone());
@@ -76,32 +76,32 @@ impl Parked {
     }
 
     /// Schedules the group's parked members to be checked for updates.
-    pub(super) fn disturb(&mut self, group_id: &GroupId) {
+    pub(super) fn mark_changed(&mut self, group_id: &GroupId) {
         if self.groups.contains_key(group_id) {
-            self.disturbed.insert(group_id.clone());
+            self.changed_groups.insert(group_id.clone());
         }
     }
 
     /// Whether any members remain to be checked.
-    pub(super) fn has_disturbed(&self) -> bool {
-        !self.disturbed.is_empty() || !self.queue.is_empty()
+    pub(super) fn has_changed_groups(&self) -> bool {
+        !self.changed_groups.is_empty() || !self.queue.is_empty()
     }
 
     /// Removes and returns the next heartbeat whose member has an update, so that it can be
     /// processed again.
-    pub(super) fn take_with_news(
+    pub(super) fn take_with_update(
         &mut self,
-        has_news: impl Fn(&GroupId, &MemberId) -> bool,
+        has_update: impl Fn(&GroupId, &MemberId) -> bool,
     ) -> Option<(GroupId, ParkedHeartbeat)> {
         loop {
             while let Some((group_id, member_id)) = self.queue.pop_front() {
-                if has_news(&group_id, &member_id)
+                if has_update(&group_id, &member_id)
                     && let Some(parked) = self.take(&group_id, &member_id)
                 {
                     return Some((group_id, parked));
                 }
             }
-            let group_id = self.disturbed.pop_first()?;
+            let group_id = self.changed_groups.pop_first()?;
             let members = self.groups.get(&group_id).into_iter().flatten();
             let members = members.map(|(member_id, _)| (group_id.clone(), member_id.clone()));
             self.queue.extend(members);

@@ -3,15 +3,15 @@
 use std::time::Duration;
 
 use corelog_coordinator::group::coordinator::{
-    AllCommitted, Answer, Command, CoordinatorError, ListedGroup,
+    AllCommitted, Command, CoordinatorError, ListedGroup, Response,
 };
 use corelog_runtime::oneshot;
-use corelog_types::{GroupId, Marker, Refusal};
+use corelog_types::{ApiError, GroupId, Marker};
 
 use super::parked::ParkedHeartbeat;
-use crate::ledger::{HeldAnswer, Refusable};
+use crate::coordinator_log::{Deferred, Rejectable};
 
-pub(super) type Reply<T> = oneshot::Sender<Result<T, Refusal>>;
+pub(super) type Reply<T> = oneshot::Sender<Result<T, ApiError>>;
 
 #[expect(
     clippy::large_enum_variant,
@@ -22,8 +22,8 @@ pub(super) enum Request {
         group_id: GroupId,
         command: Command,
         /// How long a heartbeat may be parked.
-        patience: Duration,
-        reply: Reply<Answer>,
+        max_wait: Duration,
+        reply: Reply<Response>,
     },
     EndTransaction {
         marker: Marker,
@@ -49,37 +49,38 @@ impl Request {
     }
 }
 
-impl Refusable for Request {
-    fn refuse(self, refusal: &Refusal) {
-        let refusal = refusal.clone();
+impl Rejectable for Request {
+    fn reject(self, rejection: &ApiError) {
+        let rejection = rejection.clone();
         match self {
-            Self::Command { reply, .. } => drop(reply.send(Err(refusal))),
-            Self::EndTransaction { reply, .. } => drop(reply.send(Err(refusal))),
-            Self::List { reply } => drop(reply.send(Err(refusal))),
-            Self::Committed { reply, .. } => drop(reply.send(Err(refusal))),
+            Self::Command { reply, .. } => drop(reply.send(Err(rejection))),
+            Self::EndTransaction { reply, .. } => drop(reply.send(Err(rejection))),
+            Self::List { reply } => drop(reply.send(Err(rejection))),
+            Self::Committed { reply, .. } => drop(reply.send(Err(rejection))),
         }
     }
 }
 
 /// A response that is withheld until the current batch is durable.
-pub(super) enum Held {
-    Command(Reply<Answer>, Result<Answer, CoordinatorError>),
+pub(super) enum DeferredResponse {
+    Command(Reply<Response>, Result<Response, CoordinatorError>),
     List(Reply<Vec<ListedGroup>>, Vec<ListedGroup>),
     Committed(Reply<AllCommitted>, AllCommitted),
 }
 
-impl From<ParkedHeartbeat> for Held {
+impl From<ParkedHeartbeat> for DeferredResponse {
     fn from(parked: ParkedHeartbeat) -> Self {
-        Self::Command(parked.reply, Ok(Answer::Heartbeat(parked.answer)))
+        Self::Command(parked.reply, Ok(Response::Heartbeat(parked.response)))
     }
 }
 
-impl HeldAnswer for Held {
+impl Deferred for DeferredResponse {
     fn release(self) {
         match self {
             Self::Command(reply, result) => {
-                let answer = result.map_err(|error| Refusal::new(error.code(), error.to_string()));
-                let _ = reply.send(answer);
+                let response =
+                    result.map_err(|error| ApiError::new(error.code(), error.to_string()));
+                let _ = reply.send(response);
             }
             Self::List(reply, groups) => drop(reply.send(Ok(groups))),
             Self::Committed(reply, offsets) => drop(reply.send(Ok(offsets))),
@@ -87,13 +88,13 @@ impl HeldAnswer for Held {
     }
 }
 
-impl Refusable for Held {
-    fn refuse(self, refusal: &Refusal) {
-        let refusal = refusal.clone();
+impl Rejectable for DeferredResponse {
+    fn reject(self, rejection: &ApiError) {
+        let rejection = rejection.clone();
         match self {
-            Self::Command(reply, _) => drop(reply.send(Err(refusal))),
-            Self::List(reply, _) => drop(reply.send(Err(refusal))),
-            Self::Committed(reply, _) => drop(reply.send(Err(refusal))),
+            Self::Command(reply, _) => drop(reply.send(Err(rejection))),
+            Self::List(reply, _) => drop(reply.send(Err(rejection))),
+            Self::Committed(reply, _) => drop(reply.send(Err(rejection))),
         }
     }
 }

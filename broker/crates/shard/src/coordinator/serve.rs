@@ -10,19 +10,21 @@ use std::task::Poll;
 use corelog_coordinator::group::classic::Token;
 use corelog_coordinator::group::consumer::{Heartbeat, HeartbeatEpoch, HeartbeatReply, Topics};
 use corelog_coordinator::group::coordinator::{
-    Answer, Command, Coordinator, Decision, Moment, group_of,
+    Command, Coordinator, Decision, RequestContext, Response, group_of,
 };
 use corelog_protocol::kafka::GroupRecord;
 use corelog_runtime::{Alarm, Instant, now, unix_millis};
-use corelog_types::{GroupId, Refusal};
+use corelog_types::{ApiError, GroupId};
 
-use super::Environment;
+use super::CoordinatorContext;
 use super::counts::{Cause, count};
 use super::load::load;
-use super::parked::{Parked, ParkedHeartbeat};
-use super::request::{Held, Reply, Request};
-use super::transactions::Transactions;
-use crate::ledger::{End, Ledger, Refusable, Requests, unavailable, unwritable};
+use super::parked::{ParkedHeartbeat, ParkedHeartbeats};
+use super::request::{DeferredResponse, Reply, Request};
+use super::transactions::TransactionAppends;
+use crate::coordinator_log::{
+    CoordinatorWriter, EventReceiver, Rejectable, ServeExit, unavailable, unwritable,
+};
 
 #[allow(
     clippy::large_enum_variant,
@@ -35,16 +37,16 @@ enum Event {
     Closed,
 }
 
-struct Serving<'a> {
-    environment: &'a Environment,
+struct EventLoop<'a> {
+    environment: &'a CoordinatorContext,
     machine: Coordinator,
-    ledger: Ledger<Held>,
+    coordinator_log: CoordinatorWriter<DeferredResponse>,
     /// Transactional requests, which are processed last in each iteration.
     last: VecDeque<Request>,
-    transactions: Transactions,
-    parked: Parked,
+    transactions: TransactionAppends,
+    parked: ParkedHeartbeats,
     /// Classic-protocol JoinGroup and SyncGroup requests that wait for other members.
-    waiting: BTreeMap<Token, Reply<Answer>>,
+    waiting: BTreeMap<Token, Reply<Response>>,
     /// The topic metadata used in the last iteration.
     topics: Rc<Topics>,
     alarm: Alarm,
@@ -53,20 +55,20 @@ struct Serving<'a> {
 }
 
 /// Runs until the coordinator is closed. Later requests fail with NOT_COORDINATOR.
-pub(super) async fn run(environment: Environment, requests: Requests<Request>) {
+pub(super) async fn run(environment: CoordinatorContext, requests: EventReceiver<Request>) {
     let environment = &environment;
-    let serve = async |machine, requests: &mut Requests<Request>| {
-        let serving = Serving {
+    let serve = async |machine, requests: &mut EventReceiver<Request>| {
+        let serving = EventLoop {
             environment,
             machine,
-            ledger: Ledger::new(
+            coordinator_log: CoordinatorWriter::new(
                 environment.id,
                 environment.epoch,
                 Rc::clone(&environment.partition),
             ),
             last: VecDeque::new(),
-            transactions: Transactions::new(),
-            parked: Parked::default(),
+            transactions: TransactionAppends::new(),
+            parked: ParkedHeartbeats::default(),
             waiting: BTreeMap::new(),
             topics: Rc::default(),
             alarm: Alarm::default(),
@@ -78,39 +80,39 @@ pub(super) async fn run(environment: Environment, requests: Requests<Request>) {
     requests.serve(environment.id, "groups", load, serve).await;
 }
 
-impl Serving<'_> {
-    async fn serve(mut self, requests: &mut Requests<Request>) -> End {
+impl EventLoop<'_> {
+    async fn serve(mut self, requests: &mut EventReceiver<Request>) -> ServeExit {
         loop {
             let event = self.next(requests).await;
             self.requests_first = matches!(event, Event::Time);
             let decided = match event {
                 Event::Request(request) => self.turn(request, requests),
                 Event::Time => self.tick(),
-                Event::Closed => return End::Closed,
+                Event::Closed => return ServeExit::Closed,
             };
             let recorded = match decided {
                 Ok(()) => self.record().await,
-                Err(refusal) => Err(refusal),
+                Err(rejection) => Err(rejection),
             };
-            if let Err(refusal) = recorded {
-                self.give_up(&refusal);
-                return End::Broken;
+            if let Err(rejection) = recorded {
+                self.give_up(&rejection);
+                return ServeExit::NeedsReload;
             }
         }
     }
 
-    async fn next(&mut self, requests: &mut Requests<Request>) -> Event {
+    async fn next(&mut self, requests: &mut EventReceiver<Request>) -> Event {
         if requests.is_closed() {
             return Event::Closed;
         }
         let alarm = &mut self.alarm;
         let requests_first = self.requests_first;
-        let has_disturbed = self.parked.has_disturbed();
+        let has_changed_groups = self.parked.has_changed_groups();
         let deadlines = [self.machine.next_deadline(), self.parked.next_end()];
         let deadline = deadlines.into_iter().flatten().min();
         let mut request = pin!(requests.next());
         poll_fn(|context| {
-            let is_time = has_disturbed || alarm.poll_until(context, deadline).is_ready();
+            let is_time = has_changed_groups || alarm.poll_until(context, deadline).is_ready();
             if is_time && !requests_first {
                 return Poll::Ready(Event::Time);
             }
@@ -124,13 +126,13 @@ impl Serving<'_> {
     }
 
     /// Returns the current topic metadata, and informs the state machine of deleted topics.
-    fn topics(&mut self) -> Result<Rc<Topics>, Refusal> {
+    fn topics(&mut self) -> Result<Rc<Topics>, ApiError> {
         let Some(topics) = self.environment.topics() else {
             return Err(unavailable("the shard is gone"));
         };
         if topics.version() != self.topics.version() {
-            if topics.lack_some_of(&self.topics) {
-                self.machine.topics_gone(now());
+            if topics.has_deletions_since(&self.topics) {
+                self.machine.topics_deleted(now());
             }
             self.topics = Rc::clone(&topics);
         }
@@ -138,7 +140,11 @@ impl Serving<'_> {
     }
 
     /// Processes `first` and the requests queued behind it, until the batch is full.
-    fn turn(&mut self, first: Request, requests: &mut Requests<Request>) -> Result<(), Refusal> {
+    fn turn(
+        &mut self,
+        first: Request,
+        requests: &mut EventReceiver<Request>,
+    ) -> Result<(), ApiError> {
         let topics = self.topics()?;
         let mut next = Some(first);
         while let Some(request) = next {
@@ -146,49 +152,52 @@ impl Serving<'_> {
                 true => self.last.push_back(request),
                 false => self.take(request, &topics)?,
             }
-            next = match self.ledger.is_full() {
+            next = match self.coordinator_log.is_full() {
                 true => None,
                 false => requests.try_next(),
             };
         }
-        self.tell(&topics)?;
+        self.complete_heartbeats(&topics)?;
         while let Some(request) = self.last.pop_front() {
             self.take(request, &topics)?;
         }
         Ok(())
     }
 
-    fn take(&mut self, request: Request, topics: &Topics) -> Result<(), Refusal> {
+    fn take(&mut self, request: Request, topics: &Topics) -> Result<(), ApiError> {
         match request {
             Request::Command {
                 group_id,
                 command: Command::Heartbeat(heartbeat),
-                patience,
+                max_wait,
                 reply,
             } => {
                 self.environment.metrics.group_heartbeats.increment();
                 // A new heartbeat completes the member's parked one.
                 let before = self.parked.take(&group_id, &heartbeat.member_id);
                 if let Some(before) = before {
-                    self.ledger.hold(before.into());
+                    self.coordinator_log.hold(before.into());
                 }
-                let until = now() + patience;
+                let until = now() + max_wait;
                 self.heartbeat(&group_id, heartbeat, until, reply, topics)?;
             }
             Request::Command {
                 group_id,
                 command,
-                patience: _,
+                max_wait: _,
                 reply,
             } => self.command(&group_id, command, reply, topics)?,
             Request::EndTransaction { marker, reply } => {
                 self.transactions
                     .add_marker(marker, reply, &self.machine, self.environment)
             }
-            Request::List { reply } => self.ledger.hold(Held::List(reply, self.machine.list())),
+            Request::List { reply } => self
+                .coordinator_log
+                .hold(DeferredResponse::List(reply, self.machine.list())),
             Request::Committed { most, reply } => {
                 let committed = self.machine.all_committed(topics, most);
-                self.ledger.hold(Held::Committed(reply, committed));
+                self.coordinator_log
+                    .hold(DeferredResponse::Committed(reply, committed));
             }
         }
         Ok(())
@@ -199,40 +208,43 @@ impl Serving<'_> {
         &mut self,
         group_id: &GroupId,
         command: Command,
-        reply: Reply<Answer>,
+        reply: Reply<Response>,
         topics: &Topics,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ApiError> {
         if let Command::CommitInTransaction {
             producer, sender, ..
         } = &command
-            && let Err(refusal) = self.transactions.admit(*producer, sender, self.environment)
+            && let Err(rejection) = self.transactions.admit(*producer, sender, self.environment)
         {
-            let _ = reply.send(Err(refusal));
+            let _ = reply.send(Err(rejection));
             return Ok(());
         }
-        let (moves_members, producer) = (command.moves_members(), command.producer());
+        let (changes_membership, producer) = (command.changes_membership(), command.producer());
         let decision = self.machine.handle(group_id, command, &moment(topics));
-        if moves_members && !decision.records.is_empty() {
-            self.parked.disturb(group_id);
+        if changes_membership && !decision.records.is_empty() {
+            self.parked.mark_changed(group_id);
         }
         let offsets = &decision.in_transaction;
         match (decision.result, producer) {
             (_, Some(producer)) if !offsets.is_empty() => {
-                count(offsets, Cause::Somebody, &self.environment.metrics);
+                count(offsets, Cause::Client, &self.environment.metrics);
                 self.transactions.add_offsets(producer, offsets, reply)?;
             }
-            (Ok(Answer::Later(token)), _) => drop(self.waiting.insert(token, reply)),
-            (result, _) => self.ledger.hold(Held::Command(reply, result)),
+            (Ok(Response::Deferred(token)), _) => drop(self.waiting.insert(token, reply)),
+            (result, _) => self
+                .coordinator_log
+                .hold(DeferredResponse::Command(reply, result)),
         }
         self.hold_released();
-        self.stage(&decision.records, Cause::Somebody)
+        self.stage(&decision.records, Cause::Client)
     }
 
     /// Adds the JoinGroup and SyncGroup responses that became ready to this iteration's responses.
     fn hold_released(&mut self) {
         for (token, result) in self.machine.take_released() {
             if let Some(reply) = self.waiting.remove(&token) {
-                self.ledger.hold(Held::Command(reply, result));
+                self.coordinator_log
+                    .hold(DeferredResponse::Command(reply, result));
             }
         }
     }
@@ -243,39 +255,41 @@ impl Serving<'_> {
         group_id: &GroupId,
         heartbeat: Heartbeat,
         until: Instant,
-        reply: Reply<Answer>,
+        reply: Reply<Response>,
         topics: &Topics,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ApiError> {
         let moment = moment(topics);
         let command = Command::Heartbeat(heartbeat.clone());
         let decision = self.machine.handle(group_id, command, &moment);
         self.hold_released();
         if !decision.records.is_empty() {
-            self.parked.disturb(group_id);
+            self.parked.mark_changed(group_id);
         }
-        match nothing_to_tell(&heartbeat, &decision) {
-            Some(answer) if until > moment.now => {
+        match unchanged_response(&heartbeat, &decision) {
+            Some(response) if until > moment.now => {
                 // Parking it any longer would risk a session timeout.
-                let longest = moment.now + answer.heartbeat_interval;
+                let longest = moment.now + response.heartbeat_interval;
                 let parked = ParkedHeartbeat {
-                    answer: answer.clone(),
+                    response: response.clone(),
                     heartbeat,
                     until: until.min(longest),
                     reply,
                 };
                 self.parked.park(group_id, parked);
             }
-            _ => self.ledger.hold(Held::Command(reply, decision.result)),
+            _ => self
+                .coordinator_log
+                .hold(DeferredResponse::Command(reply, decision.result)),
         }
-        self.stage(&decision.records, Cause::Somebody)
+        self.stage(&decision.records, Cause::Client)
     }
 
     /// Reprocesses the parked heartbeats whose members have an update.
-    fn tell(&mut self, topics: &Topics) -> Result<(), Refusal> {
-        while !self.ledger.is_full() {
+    fn complete_heartbeats(&mut self, topics: &Topics) -> Result<(), ApiError> {
+        while !self.coordinator_log.is_full() {
             let machine = &self.machine;
-            let has_news = |group: &GroupId, member: &_| machine.has_news(group, member);
-            let Some((group_id, parked)) = self.parked.take_with_news(has_news) else {
+            let has_update = |group: &GroupId, member: &_| machine.has_update(group, member);
+            let Some((group_id, parked)) = self.parked.take_with_update(has_update) else {
                 break;
             };
             // A heartbeat from a closed connection must not renew the session.
@@ -292,69 +306,69 @@ impl Serving<'_> {
         Ok(())
     }
 
-    fn tick(&mut self) -> Result<(), Refusal> {
+    fn tick(&mut self) -> Result<(), ApiError> {
         let topics = self.topics()?;
         let moment = moment(&topics);
         while let Some(ended) = self.parked.take_ended(moment.now) {
-            self.ledger.hold(Held::from(ended));
+            self.coordinator_log.hold(DeferredResponse::from(ended));
         }
         let records = self.machine.tick(&moment);
         self.hold_released();
         for group_id in records.iter().filter_map(group_of) {
-            self.parked.disturb(&group_id);
+            self.parked.mark_changed(&group_id);
         }
         self.stage(&records, Cause::Time)?;
-        self.tell(&topics)
+        self.complete_heartbeats(&topics)
     }
 
-    fn stage(&mut self, records: &[GroupRecord], cause: Cause) -> Result<(), Refusal> {
+    fn stage(&mut self, records: &[GroupRecord], cause: Cause) -> Result<(), ApiError> {
         count(records, cause, &self.environment.metrics);
         for record in records {
             let (key, value) = record.encode().map_err(unwritable)?;
-            self.ledger.write(&key, value.as_deref())?;
+            self.coordinator_log.write(&key, value.as_deref())?;
         }
         Ok(())
     }
 
     /// Appends this iteration's records, and responds once they are durable.
-    async fn record(&mut self) -> Result<(), Refusal> {
+    async fn record(&mut self) -> Result<(), ApiError> {
         let present = &self.environment.present;
         present.groups.set(self.machine.groups());
         present.waiting_heartbeats.set(self.parked.len());
-        let batch = self.ledger.submit();
-        let under_way = self.transactions.submit(self.environment);
-        under_way.finish(batch, &mut self.machine).await?;
+        let batch = self.coordinator_log.submit();
+        let in_flight = self.transactions.submit(self.environment);
+        in_flight.finish(batch, &mut self.machine).await?;
         // A marker may have removed the last state of a group.
         present.groups.set(self.machine.groups());
         Ok(())
     }
 
     /// Fails all pending requests, since their results may never become durable.
-    fn give_up(self, cause: &Refusal) {
-        let refusal = self.ledger.give_up(cause);
-        self.transactions.refuse(&refusal);
+    fn give_up(self, cause: &ApiError) {
+        let rejection = self.coordinator_log.give_up(cause);
+        self.transactions.reject(&rejection);
         for request in self.last {
-            request.refuse(&refusal);
+            request.reject(&rejection);
         }
         for reply in self.waiting.into_values() {
-            let _ = reply.send(Err(refusal.clone()));
+            let _ = reply.send(Err(rejection.clone()));
         }
     }
 }
 
-impl Environment {
+impl CoordinatorContext {
     fn topics(&self) -> Option<Rc<Topics>> {
         Some(self.shard.upgrade()?.topics())
     }
 }
 
 /// Returns the heartbeat's response if it changes nothing for the member.
-fn nothing_to_tell<'a>(
+fn unchanged_response<'a>(
     heartbeat: &Heartbeat,
     decision: &'a Decision,
 ) -> Option<&'a HeartbeatReply> {
     match &decision.result {
-        Ok(Answer::Heartbeat(reply)) => {
+        Ok(Response::Heartbeat(reply)) => {
             let goes_on = heartbeat.epoch == HeartbeatEpoch::At(reply.member_epoch);
             let is_told = reply.assignment.is_some() || !decision.records.is_empty();
             (goes_on && !is_told).then_some(reply)
@@ -363,8 +377,8 @@ fn nothing_to_tell<'a>(
     }
 }
 
-fn moment(topics: &Topics) -> Moment<'_> {
-    Moment {
+fn moment(topics: &Topics) -> RequestContext<'_> {
+    RequestContext {
         now: now(),
         unix_millis: unix_millis(),
         topics,

@@ -14,7 +14,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use corelog_config::BrokerConfig;
-use corelog_coordinator::group::coordinator::{Answer, Claim, Command, Commit, CoordinatorConfig};
+use corelog_coordinator::group::coordinator::{
+    Command, Commit, CoordinatorConfig, MemberIdentity, Response,
+};
 use corelog_log::{JournalOptions, LogOptions, ShardLog, recover};
 use corelog_metadata::{BrokerDefaults, OFFSETS_TOPIC};
 use corelog_protocol::{ErrorCode, PartitionIndex, ShardId, TopicId};
@@ -22,7 +24,7 @@ use corelog_runtime::sim::{Fault, Operation};
 use corelog_runtime::testing::seeds;
 use corelog_runtime::{BufferPool, Mesh, Progress, Simulator, Storage, now, sleep};
 use corelog_telemetry::metrics::ShardMetrics;
-use corelog_types::{GroupId, Refusal};
+use corelog_types::{ApiError, GroupId};
 use futures_util::future::join_all;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -102,7 +104,7 @@ fn group(number: usize) -> GroupId {
     GroupId::new(format!("group-{number}"))
 }
 
-async fn commit(router: &Router, number: usize, offset: i64) -> Result<(), Refusal> {
+async fn commit(router: &Router, number: usize, offset: i64) -> Result<(), ApiError> {
     let commit = Commit {
         // The only topic there is.
         topic: OFFSETS_TOPIC.to_owned(),
@@ -114,30 +116,30 @@ async fn commit(router: &Router, number: usize, offset: i64) -> Result<(), Refus
         metadata: "so far".repeat(600),
     };
     let command = Command::CommitOffsets {
-        by: Claim::default(),
+        by: MemberIdentity::default(),
         commits: vec![commit],
     };
-    let answer = router
+    let response = router
         .group(group(number), command, Duration::ZERO)
         .await
         .result?;
-    assert_eq!(answer, Answer::OffsetsCommitted);
+    assert_eq!(response, Response::OffsetsCommitted);
     Ok(())
 }
 
 /// The group's offset; 0 where none was committed.
-async fn committed(router: &Router, number: usize) -> Result<i64, Refusal> {
+async fn committed(router: &Router, number: usize) -> Result<i64, ApiError> {
     let command = Command::FetchOffsets {
-        by: Claim::default(),
+        by: MemberIdentity::default(),
         require_stable: false,
         topics: None,
     };
-    let answer = router
+    let response = router
         .group(group(number), command, Duration::ZERO)
         .await
         .result?;
-    let Answer::Offsets(topics) = answer else {
-        panic!("offsets were asked for, and it says {answer:?}");
+    let Response::Offsets(topics) = response else {
+        panic!("offsets were asked for, and it says {response:?}");
     };
     let found = topics
         .first()
@@ -237,7 +239,7 @@ fn no_power_cut_takes_a_commit_that_was_acknowledged_or_seen() {
 }
 
 #[test]
-fn a_commit_that_meets_a_full_disk_is_refused_and_forgotten() {
+fn a_commit_that_meets_a_full_disk_is_rejected_and_forgotten() {
     let mut simulator = Simulator::new(7);
     let disk = simulator.disk();
     let storage = Storage::simulated(disk.clone());
@@ -248,20 +250,20 @@ fn a_commit_that_meets_a_full_disk_is_refused_and_forgotten() {
         let used: u64 = disk.files().iter().map(|(_, len)| len).sum();
         disk.set_capacity(Some(used));
         let mut acknowledged = 1;
-        let refused = loop {
+        let rejected = loop {
             match commit(&router, 0, acknowledged + 1).await {
                 Ok(()) => acknowledged += 1,
-                Err(refusal) => break refusal,
+                Err(rejection) => break rejection,
             }
             assert!(acknowledged < 5_000, "the disk never fills up");
         };
-        assert_eq!(refused.code, ErrorCode::CoordinatorNotAvailable);
+        assert_eq!(rejected.code, ErrorCode::CoordinatorNotAvailable);
         let refused_at = now();
         // The coordinator reloads without the rejected commit.
         let known = loop {
             match committed(&router, 0).await {
                 Ok(known) => break known,
-                Err(refusal) => assert_eq!(refusal.code, ErrorCode::CoordinatorNotAvailable),
+                Err(rejection) => assert_eq!(rejection.code, ErrorCode::CoordinatorNotAvailable),
             }
             sleep(Duration::from_millis(10)).await;
             assert!(now() - refused_at < Duration::from_secs(1));
@@ -285,8 +287,8 @@ fn a_partition_that_could_not_be_opened_is_once_there_is_room() {
         });
         let broker = Broker::start(storage).await.unwrap();
         let router = broker.router();
-        let refused = committed(&router, 0).await.unwrap_err();
-        assert_eq!(refused.code, ErrorCode::CoordinatorNotAvailable);
+        let rejected = committed(&router, 0).await.unwrap_err();
+        assert_eq!(rejected.code, ErrorCode::CoordinatorNotAvailable);
         disk.clear_faults();
         while committed(&router, 0).await.is_err() {
             sleep(Duration::from_millis(100)).await;
@@ -306,13 +308,13 @@ fn the_offsets_of_the_first_groups_are_told_and_the_others_counted() {
         }
         // They are spread over two coordinators.
         for most in [0, 1, 3, GROUPS] {
-            let figures = broker.shard.0.figures(most).await;
-            let told = figures.committed.iter().map(|it| it.group.clone());
+            let stats = broker.shard.0.stats(most).await;
+            let told = stats.committed.iter().map(|it| it.group.clone());
             let first: Vec<_> = (0..most).map(|number| group(number).to_string()).collect();
             assert_eq!(told.collect::<Vec<_>>(), first);
             // With a limit of zero the coordinators are not queried.
             let left_out = if most == 0 { 0 } else { GROUPS - most };
-            assert_eq!(figures.committed_left_out, left_out);
+            assert_eq!(stats.committed_left_out, left_out);
         }
     });
 }

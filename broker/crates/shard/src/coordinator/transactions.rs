@@ -9,35 +9,35 @@ use std::collections::BTreeSet;
 use std::future::Future;
 
 use bytes::Bytes;
-use corelog_coordinator::group::coordinator::{Answer, Coordinator};
+use corelog_coordinator::group::coordinator::{Coordinator, Response};
 use corelog_protocol::kafka::GroupRecord;
 use corelog_protocol::record::coordinator_batch;
 use corelog_protocol::{ErrorCode, ProducerId, TransactionOutcome};
 use corelog_replica::partition::SubmittedProduce;
 use corelog_runtime::now;
-use corelog_types::{Identity, Marker, Protocol, Refusal, Sender};
+use corelog_types::{ApiError, Marker, ProducerIdAndEpoch, Protocol, Sender};
 
-use super::Environment;
+use super::CoordinatorContext;
 use super::request::Reply;
-use crate::ledger::{Batch, append_of, not_recorded, unwritable};
+use crate::coordinator_log::{Batch, append_of, not_recorded, unwritable};
 
 /// The current iteration's transactional offsets and markers, in order.
-pub(super) struct Transactions {
+pub(super) struct TransactionAppends {
     batch: Batch,
-    steps: Vec<Step>,
+    steps: Vec<TransactionAppend>,
     /// The producers that have a marker in `steps`.
     ending: BTreeSet<ProducerId>,
 }
 
-enum Step {
-    Offsets(Bytes, Reply<Answer>),
+enum TransactionAppend {
+    Offsets(Bytes, Reply<Response>),
     Marker(Marker, Reply<()>),
 }
 
 /// An iteration's submitted transactional appends.
-pub(super) struct UnderWay(Vec<(Step, SubmittedProduce)>);
+pub(super) struct InFlightAppends(Vec<(TransactionAppend, SubmittedProduce)>);
 
-impl Transactions {
+impl TransactionAppends {
     pub(super) fn new() -> Self {
         Self {
             batch: Batch::new(),
@@ -50,13 +50,13 @@ impl Transactions {
     /// was queued, but a marker may have been processed since.
     pub(super) fn admit(
         &self,
-        producer: Identity,
+        producer: ProducerIdAndEpoch,
         sender: &Sender,
-        environment: &Environment,
-    ) -> Result<(), Refusal> {
-        if self.ending.contains(&producer.id) || !environment.partition.is_enlisted(producer) {
+        environment: &CoordinatorContext,
+    ) -> Result<(), ApiError> {
+        if self.ending.contains(&producer.id) || !environment.partition.is_verified(producer) {
             // The retry is verified again, and gets the transaction coordinator's result.
-            return Err(Refusal::new(
+            return Err(ApiError::new(
                 ErrorCode::CoordinatorLoadInProgress,
                 format!("a transaction of {producer} has just ended: try again"),
             ));
@@ -74,10 +74,10 @@ impl Transactions {
     /// machine is ahead of the log.
     pub(super) fn add_offsets(
         &mut self,
-        producer: Identity,
+        producer: ProducerIdAndEpoch,
         records: &[GroupRecord],
-        reply: Reply<Answer>,
-    ) -> Result<(), Refusal> {
+        reply: Reply<Response>,
+    ) -> Result<(), ApiError> {
         assert!(!records.is_empty(), "a commit has at least one record");
         for record in records {
             let (key, value) = record.encode().map_err(unwritable)?;
@@ -85,7 +85,7 @@ impl Transactions {
         }
         let batch = self.batch.take().expect("there was a record");
         let batch = coordinator_batch(&batch, producer.id, producer.epoch);
-        self.steps.push(Step::Offsets(batch, reply));
+        self.steps.push(TransactionAppend::Offsets(batch, reply));
         Ok(())
     }
 
@@ -94,7 +94,7 @@ impl Transactions {
         marker: Marker,
         reply: Reply<()>,
         machine: &Coordinator,
-        environment: &Environment,
+        environment: &CoordinatorContext,
     ) {
         // The transaction's offsets may still be in flight, and the next one has the same epoch.
         if marker.outcome == TransactionOutcome::Abort
@@ -102,58 +102,58 @@ impl Transactions {
             && !machine.has_offsets_of(marker.producer)
         {
             let mut connections = environment.connections.borrow_mut();
-            connections.outdate(marker.producer, now());
+            connections.fence_older_connections(marker.producer, now());
         }
         self.ending.insert(marker.producer.id);
-        self.steps.push(Step::Marker(marker, reply));
+        self.steps.push(TransactionAppend::Marker(marker, reply));
     }
 
     /// Submits the appends to the partition, in order.
-    pub(super) fn submit(&mut self, environment: &Environment) -> UnderWay {
+    pub(super) fn submit(&mut self, environment: &CoordinatorContext) -> InFlightAppends {
         self.ending.clear();
         let partition = &environment.partition;
         let steps = self.steps.drain(..).map(|step| {
             let append = match &step {
-                Step::Offsets(batch, _) => {
+                TransactionAppend::Offsets(batch, _) => {
                     let append = append_of(environment.id, Some(environment.epoch), batch.clone());
                     partition.produce_as_coordinator(append)
                 }
-                Step::Marker(marker, _) => partition.end_transaction(*marker),
+                TransactionAppend::Marker(marker, _) => partition.end_transaction(*marker),
             };
             (step, append)
         });
-        UnderWay(steps.collect())
+        InFlightAppends(steps.collect())
     }
 
     /// Fails the requests that were not submitted.
-    pub(super) fn refuse(self, refusal: &Refusal) {
+    pub(super) fn reject(self, rejection: &ApiError) {
         for step in self.steps {
             match step {
-                Step::Offsets(_, reply) => drop(reply.send(Err(refusal.clone()))),
-                Step::Marker(_, reply) => drop(reply.send(Err(refusal.clone()))),
+                TransactionAppend::Offsets(_, reply) => drop(reply.send(Err(rejection.clone()))),
+                TransactionAppend::Marker(_, reply) => drop(reply.send(Err(rejection.clone()))),
             }
         }
     }
 }
 
-impl UnderWay {
+impl InFlightAppends {
     /// Waits for the main batch, then for each append, and responds to it. Nothing is in flight
     /// afterwards, even on error. An error means that the state machine no longer matches the log.
     pub(super) async fn finish(
         self,
-        batch: impl Future<Output = Result<(), Refusal>>,
+        batch: impl Future<Output = Result<(), ApiError>>,
         machine: &mut Coordinator,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ApiError> {
         let mut recorded = batch.await;
         for (step, append) in self.0 {
             let appended = append.await.result.map(drop);
             match step {
-                Step::Offsets(_, reply) => {
+                TransactionAppend::Offsets(_, reply) => {
                     recorded = recorded.and(appended);
-                    let answer = recorded.as_ref().map(|()| Answer::OffsetsCommitted);
-                    let _ = reply.send(answer.map_err(not_recorded));
+                    let response = recorded.as_ref().map(|()| Response::OffsetsCommitted);
+                    let _ = reply.send(response.map_err(not_recorded));
                 }
-                Step::Marker(marker, reply) => {
+                TransactionAppend::Marker(marker, reply) => {
                     match &appended {
                         Ok(()) => machine.end_transaction(&marker),
                         Err(it) if it.code == ErrorCode::NotEnoughReplicasAfterAppend => {

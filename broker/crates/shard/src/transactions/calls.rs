@@ -4,10 +4,10 @@
 //!
 //! | call | when delayed |
 //! |---|---|
-//! | `Verify`, [`OpenIn`] | read-only |
-//! | `Enlist` | V2 only, where EndTxn bumps the epoch: joins its own transaction or is fenced |
+//! | `Verify`, [`ListOpenTransactions`] | read-only |
+//! | `AddPartitions` | V2 only, where EndTxn bumps the epoch: joins its own transaction or is fenced |
 //! | `Abort` | aborts a whole transaction and fences the producer, like a timeout |
-//! | [`WriteMarkers`] | could end the next V1 transaction, so it is fenced by its [`Round`] |
+//! | [`WriteMarkers`] | could end the next V1 transaction, so it is fenced by its [`MarkerRound`] |
 
 use std::pin::pin;
 use std::time::Duration;
@@ -17,40 +17,42 @@ use corelog_metadata::MetadataImage;
 use corelog_peer::{Call, LinkError, Reply, Request};
 use corelog_protocol::{ErrorCode, RouteHint};
 use corelog_runtime::now;
-use corelog_types::{Identity, Marker, Protocol, Refusal, TopicPartition, TransactionalId};
+use corelog_types::{
+    ApiError, Marker, ProducerIdAndEpoch, Protocol, TopicPartition, TransactionalId,
+};
 use futures_util::future::{Either, select};
 use serde::{Deserialize, Serialize};
 
-use super::rounds::{Round, state_of};
+use super::rounds::{MarkerRound, state_of};
 use crate::Router;
-use crate::ledger::unavailable;
+use crate::coordinator_log::unavailable;
 
 /// Long enough for an fsync on a busy disk, and well below a client's produce timeout.
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// An operation that a partition leader requests of a transaction coordinator.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) enum Wish {
+pub(super) enum CoordinatorOperation {
     /// Adds partitions to the transaction (V2).
     #[serde(rename = "Enlist")]
-    Enlist(Vec<TopicPartition>),
+    AddPartitions(Vec<TopicPartition>),
     Verify(TopicPartition),
     Abort,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct AskCoordinator {
+pub(super) struct CoordinatorRequest {
     #[serde(rename = "ledger")]
-    pub(super) ledger: TopicPartition,
+    pub(super) coordinator_log: TopicPartition,
     pub(super) id: TransactionalId,
-    pub(super) producer: Identity,
+    pub(super) producer: ProducerIdAndEpoch,
     #[serde(rename = "wish")]
-    pub(super) wish: Wish,
+    pub(super) operation: CoordinatorOperation,
 }
 
-impl Call for AskCoordinator {
+impl Call for CoordinatorRequest {
     const KIND: u16 = 40;
-    type Answer = Result<(), Refused>;
+    type Answer = Result<(), RemoteError>;
 }
 
 /// Like Kafka's WriteTxnMarkers: sent by the coordinator of `coordinator_log` to the shard that
@@ -58,20 +60,20 @@ impl Call for AskCoordinator {
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct WriteMarkers {
     #[serde(rename = "ledger")]
-    pub(super) ledger: TopicPartition,
-    pub(super) round: Round,
+    pub(super) coordinator_log: TopicPartition,
+    pub(super) round: MarkerRound,
     pub(super) markers: Vec<(TopicPartition, Marker)>,
 }
 
 impl Call for WriteMarkers {
     const KIND: u16 = 41;
     /// One result per marker, or one error for all.
-    type Answer = Result<Vec<Result<(), Refused>>, Refused>;
+    type Answer = Result<Vec<Result<(), RemoteError>>, RemoteError>;
 }
 
 /// Lists the unfinished transactions of a shard's coordinators that include `partition`.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct OpenIn {
+pub(super) struct ListOpenTransactions {
     pub(super) partition: TopicPartition,
 }
 
@@ -81,40 +83,40 @@ pub(super) struct Open {
     pub(super) ids: Vec<Description>,
     /// The `__transaction_state` partitions whose coordinators responded.
     #[serde(rename = "ledgers")]
-    pub(super) ledgers: Vec<TopicPartition>,
+    pub(super) coordinator_logs: Vec<TopicPartition>,
 }
 
-impl Call for OpenIn {
+impl Call for ListOpenTransactions {
     const KIND: u16 = 42;
     type Answer = Open;
 }
 
-/// The wire form of an [`Refusal`].
+/// The wire form of an [`ApiError`].
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Refused {
+pub(super) struct RemoteError {
     code: ErrorCode,
     message: String,
 }
 
-impl From<Refusal> for Refused {
-    fn from(refusal: Refusal) -> Self {
+impl From<ApiError> for RemoteError {
+    fn from(rejection: ApiError) -> Self {
         Self {
-            code: refusal.code,
-            message: refusal.message.into_owned(),
+            code: rejection.code,
+            message: rejection.message.into_owned(),
         }
     }
 }
 
-impl From<Refused> for Refusal {
-    fn from(refused: Refused) -> Self {
-        Self::new(refused.code, refused.message)
+impl From<RemoteError> for ApiError {
+    fn from(rejected: RemoteError) -> Self {
+        Self::new(rejected.code, rejected.message)
     }
 }
 
-impl Wish {
-    fn command(self, producer: Identity) -> Command {
+impl CoordinatorOperation {
+    fn command(self, producer: ProducerIdAndEpoch) -> Command {
         match self {
-            Self::Enlist(partitions) => Command::Enlist {
+            Self::AddPartitions(partitions) => Command::AddPartitions {
                 producer,
                 partitions,
                 protocol: Protocol::V2,
@@ -135,24 +137,27 @@ impl Router {
     pub(super) async fn ask_coordinator(
         &self,
         id: TransactionalId,
-        producer: Identity,
-        wish: Wish,
-    ) -> Result<(), Refusal> {
-        let place = self.transaction_coordinator(&id).await?;
-        if place.broker == self.broker_id() {
-            let reply = self.transaction_at(place, id, wish.command(producer)).await;
+        producer: ProducerIdAndEpoch,
+        operation: CoordinatorOperation,
+    ) -> Result<(), ApiError> {
+        let location = self.transaction_coordinator(&id).await?;
+        if location.broker == self.broker_id() {
+            let reply = self
+                .transaction_at(location, id, operation.command(producer))
+                .await;
             return reply.result.map(drop);
         }
-        let call = AskCoordinator {
-            ledger: place.partition,
+        let call = CoordinatorRequest {
+            coordinator_log: location.partition,
             id,
             producer,
-            wish,
+            operation,
         };
         // Boxed, so that the remote call does not enlarge every verification's future.
-        let answer = Box::pin(self.call_leader(place.route(), &[call.ledger], &call)).await;
-        let answer = answer.map_err(|error| unreached(place.route(), &error))?;
-        answer.map_err(Refusal::from)
+        let answer =
+            Box::pin(self.call_leader(location.route(), &[call.coordinator_log], &call)).await;
+        let answer = answer.map_err(|error| unreachable_broker(location.route(), &error))?;
+        answer.map_err(ApiError::from)
     }
 
     /// Calls the leader of `partitions`. Stops waiting once the metadata shows that it leads none
@@ -168,7 +173,7 @@ impl Router {
             states.all(|state| state.is_some_and(|it| it.leader != Some(to.broker)))
         };
         let answer = pin!(self.shard.call(to, call, CALL_TIMEOUT));
-        let replaced = pin!(self.image_in_which(is_replaced));
+        let replaced = pin!(self.wait_for_image(is_replaced));
         match select(answer, replaced).await {
             Either::Left((answer, _)) => answer,
             Either::Right(_) => Err(LinkError::Closed("it is no longer the leader".to_owned())),
@@ -180,45 +185,45 @@ impl Router {
         &self,
         to: RouteHint,
         call: &C,
-    ) -> Result<C::Answer, Refusal> {
+    ) -> Result<C::Answer, ApiError> {
         let answer = self.shard.call(to, call, CALL_TIMEOUT).await;
-        answer.map_err(|error| unreached(to, &error))
+        answer.map_err(|error| unreachable_broker(to, &error))
     }
 }
 
-fn unreached(to: RouteHint, error: &LinkError) -> Refusal {
+fn unreachable_broker(to: RouteHint, error: &LinkError) -> ApiError {
     unavailable(&format!("broker {} cannot be reached: {error}", to.broker))
 }
 
 /// Handles a call from another broker's shard.
-pub(crate) async fn answer_call(router: Router, request: Request) -> Reply {
+pub(crate) async fn handle_call(router: Router, request: Request) -> Reply {
     let shard = &router.shard;
     match request.kind {
-        AskCoordinator::KIND => {
-            let answer = async |call: AskCoordinator| {
-                let command = call.wish.command(call.producer);
-                let answer = shard.coordinate_transaction(call.ledger, call.id, command);
-                answer.await.map(drop).map_err(Refused::from)
+        CoordinatorRequest::KIND => {
+            let answer = async |call: CoordinatorRequest| {
+                let command = call.operation.command(call.producer);
+                let answer = shard.coordinate_transaction(call.coordinator_log, call.id, command);
+                answer.await.map(drop).map_err(RemoteError::from)
             };
             request.answer(answer).await
         }
         WriteMarkers::KIND => {
             let answer = async |call: WriteMarkers| {
                 let rounds = &shard.transactions.rounds;
-                let _writing = rounds.admit(call.ledger, call.round, &shard.image())?;
+                let _writing = rounds.admit(call.coordinator_log, call.round, &shard.image())?;
                 let written = shard.write_markers(call.markers).await.into_iter();
-                Ok(written.map(|it| it.map_err(Refused::from)).collect())
+                Ok(written.map(|it| it.map_err(RemoteError::from)).collect())
             };
             request.answer(answer).await
         }
-        OpenIn::KIND => {
-            let answer = async |call: OpenIn| {
+        ListOpenTransactions::KIND => {
+            let answer = async |call: ListOpenTransactions| {
                 let mut listing = shard.list_transactions(Scope::Open).await;
                 let ids = &mut listing.ids;
                 ids.retain_mut(|it| std::mem::take(&mut it.partitions).contains(&call.partition));
                 Open {
                     ids: listing.ids,
-                    ledgers: listing.ledgers,
+                    coordinator_logs: listing.coordinator_logs,
                 }
             };
             request.answer(answer).await
@@ -249,13 +254,14 @@ mod tests {
     fn calls_and_answers_keep_their_names() {
         let partition = json!({"topic_id": [1, 2], "partition": 3});
         let producer = json!({"id": 4, "epoch": 5});
-        for wish in [
+        for operation in [
             json!({"Enlist": [partition]}),
             json!({"Verify": partition}),
             json!("Abort"),
         ] {
-            let call = json!({"ledger": partition, "id": "a", "producer": producer, "wish": wish});
-            assert_kept::<AskCoordinator>(call);
+            let call =
+                json!({"ledger": partition, "id": "a", "producer": producer, "wish": operation});
+            assert_kept::<CoordinatorRequest>(call);
         }
         let marker =
             json!({"producer": producer, "epoch_after": 6, "outcome": 1, "coordinator_epoch": 7});
@@ -267,9 +273,9 @@ mod tests {
         assert_kept::<WriteMarkers>(
             json!({"ledger": partition, "round": round, "markers": [[partition, marker]]}),
         );
-        let refused = json!({"Err": {"code": 6, "message": "words"}});
-        assert_kept::<<WriteMarkers as Call>::Answer>(json!({"Ok": [{"Ok": null}, refused]}));
-        assert_kept::<OpenIn>(json!({"partition": partition}));
+        let rejected = json!({"Err": {"code": 6, "message": "words"}});
+        assert_kept::<<WriteMarkers as Call>::Answer>(json!({"Ok": [{"Ok": null}, rejected]}));
+        assert_kept::<ListOpenTransactions>(json!({"partition": partition}));
         let open = json!({
             "transactional_id": "a", "producer": producer, "state": 1,
             "timeout_ms": 9, "started_ms": 10, "partitions": []

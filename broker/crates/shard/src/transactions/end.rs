@@ -4,11 +4,11 @@ use std::fmt;
 
 use corelog_peer::LinkError;
 use corelog_protocol::{ErrorCode, LeaderEpoch, RouteHint, ShardId};
-use corelog_types::{Marker, Refusal, TopicPartition};
+use corelog_types::{ApiError, Marker, TopicPartition};
 use futures_util::future::join_all;
 
 use super::calls::WriteMarkers;
-use super::rounds::Round;
+use super::rounds::MarkerRound;
 use crate::message::ShardMessage;
 use crate::router::Router;
 use crate::serve::local;
@@ -21,7 +21,7 @@ impl Router {
         &self,
         shard: ShardId,
         markers: Vec<(TopicPartition, Marker)>,
-    ) -> Vec<Result<(), Refusal>> {
+    ) -> Vec<Result<(), ApiError>> {
         self.end_transactions_in(None, shard, markers).await
     }
 
@@ -29,24 +29,24 @@ impl Router {
     /// to another broker.
     pub(super) async fn end_transactions_in(
         &self,
-        round: Option<(TopicPartition, Round)>,
+        round: Option<(TopicPartition, MarkerRound)>,
         shard: ShardId,
         markers: Vec<(TopicPartition, Marker)>,
-    ) -> Vec<Result<(), Refusal>> {
+    ) -> Vec<Result<(), ApiError>> {
         if shard == self.shard_id() {
             return self.shard.write_markers_in(round, markers).await;
         }
         let count = markers.len();
         // Unbounded, because produces that wait for these markers may hold all the regular slots.
-        let forwarder = self.shard.waiting_forwarder(shard);
-        let answer = forwarder.send(|reply| ShardMessage::EndTransactions {
+        let forwarder = self.shard.unbounded_forwarder(shard);
+        let response = forwarder.send(|reply| ShardMessage::EndTransactions {
             round,
             markers,
             reply,
         });
-        answer.await.unwrap_or_else(|| {
+        response.await.unwrap_or_else(|| {
             let gone = "the shard that owns the partition is stopping";
-            vec![Err(Refusal::new(ErrorCode::NotLeaderOrFollower, gone)); count]
+            vec![Err(ApiError::new(ErrorCode::NotLeaderOrFollower, gone)); count]
         })
     }
 
@@ -56,28 +56,28 @@ impl Router {
     pub(super) async fn end_transactions_at(
         &self,
         to: RouteHint,
-        (ledger, epoch): (TopicPartition, LeaderEpoch),
+        (coordinator_log, epoch): (TopicPartition, LeaderEpoch),
         markers: Vec<(TopicPartition, Marker)>,
-    ) -> Result<Vec<Result<(), Refusal>>, Refusal> {
-        let refusal = |what: &dyn fmt::Display| {
-            let words = format!("broker {} has not confirmed it: {what}", to.broker);
-            Refusal::new(ErrorCode::NetworkException, words)
+    ) -> Result<Vec<Result<(), ApiError>>, ApiError> {
+        let rejection = |what: &dyn fmt::Display| {
+            let text = format!("broker {} has not confirmed it: {what}", to.broker);
+            ApiError::new(ErrorCode::NetworkException, text)
         };
         let rounds = &self.shard.transactions.rounds;
         let call = WriteMarkers {
-            ledger,
+            coordinator_log,
             round: rounds.present(epoch),
             markers,
         };
         let partitions: Vec<_> = call.markers.iter().map(|(id, _)| *id).collect();
-        let answer = self.call_leader(to, &partitions, &call).await;
-        if answer.as_ref().is_err_and(LinkError::may_have_arrived) {
+        let response = self.call_leader(to, &partitions, &call).await;
+        if response.as_ref().is_err_and(LinkError::may_have_arrived) {
             rounds.begin_next();
         }
-        let written = answer.map_err(|error| refusal(&error))??.into_iter();
+        let written = response.map_err(|error| rejection(&error))??.into_iter();
         match written.len() == call.markers.len() {
-            true => Ok(written.map(|it| it.map_err(Refusal::from)).collect()),
-            false => Err(refusal(
+            true => Ok(written.map(|it| it.map_err(ApiError::from)).collect()),
+            false => Err(rejection(
                 &"its response does not match the markers that were sent",
             )),
         }
@@ -87,13 +87,17 @@ impl Router {
 impl ShardState {
     pub(crate) async fn write_markers_in(
         &self,
-        round: Option<(TopicPartition, Round)>,
+        round: Option<(TopicPartition, MarkerRound)>,
         markers: Vec<(TopicPartition, Marker)>,
-    ) -> Vec<Result<(), Refusal>> {
-        let admit = |(ledger, round)| self.transactions.rounds.admit(ledger, round, &self.image());
+    ) -> Vec<Result<(), ApiError>> {
+        let admit = |(coordinator_log, round)| {
+            self.transactions
+                .rounds
+                .admit(coordinator_log, round, &self.image())
+        };
         match round.map(admit).transpose() {
             Ok(_writing) => self.write_markers(markers).await,
-            Err(refusal) => vec![Err(refusal); markers.len()],
+            Err(rejection) => vec![Err(rejection); markers.len()],
         }
     }
 
@@ -101,34 +105,34 @@ impl ShardState {
     pub(super) async fn write_markers(
         &self,
         markers: Vec<(TopicPartition, Marker)>,
-    ) -> Vec<Result<(), Refusal>> {
+    ) -> Vec<Result<(), ApiError>> {
         let write = |(partition, marker)| self.write_marker(partition, marker);
         join_all(markers.into_iter().map(write)).await
     }
 
-    async fn write_marker(&self, id: TopicPartition, marker: Marker) -> Result<(), Refusal> {
+    async fn write_marker(&self, id: TopicPartition, marker: Marker) -> Result<(), ApiError> {
         let written = match local(self, id) {
             // Go through the group coordinator, which must see the marker in order with its offset
             // commits.
             Ok(_) if self.groups.is_offsets_topic(id.topic_id) => match self.groups.get(id) {
                 Some(coordinator) => coordinator.end_transaction(marker).await,
-                None => Err(Refusal::new(
+                None => Err(ApiError::new(
                     ErrorCode::CoordinatorNotAvailable,
                     "the coordinator of the partition's groups is starting",
                 )),
             },
             Ok(partition) => partition.end_transaction(marker).await.result.map(drop),
-            Err(refusal) => Err(refusal),
+            Err(rejection) => Err(rejection),
         };
         match written {
-            Err(_) if self.has_no_trace_of(id) => Ok(()),
+            Err(_) if self.is_unknown_partition(id) => Ok(()),
             written => written,
         }
     }
 
     /// Whether the topic was deleted, or is too new to have any records here. A new partition opens
     /// shortly before the image lists it, so both are checked.
-    fn has_no_trace_of(&self, id: TopicPartition) -> bool {
+    fn is_unknown_partition(&self, id: TopicPartition) -> bool {
         self.partitions.get(id).is_none() && self.image().topic_by_id(id.topic_id).is_none()
     }
 }

@@ -12,16 +12,16 @@ use corelog_metadata::shard_of;
 use corelog_protocol::{ErrorCode, Offset, TransactionOutcome, TransactionState};
 use corelog_replica::partition::Partition;
 use corelog_runtime::unix_millis;
-use corelog_types::{Identity, Marker, Refusal, TopicPartition};
+use corelog_types::{ApiError, Marker, ProducerIdAndEpoch, TopicPartition};
 use futures_util::future::LocalBoxFuture;
 
-use super::Listing;
-use super::calls::Wish;
+use super::TransactionListing;
+use super::calls::CoordinatorOperation;
 use crate::router::Router;
 
 /// Time beyond the maximum transaction timeout before a transaction is suspected, as for Kafka's
 /// late transactions.
-const PATIENCE: Duration = Duration::from_secs(5 * 60);
+const GRACE_PERIOD: Duration = Duration::from_secs(5 * 60);
 
 impl Router {
     /// Aborts a producer's open transaction in a partition, at an operator's request. If its
@@ -29,8 +29,8 @@ impl Router {
     pub fn abort_transaction(
         &self,
         partition: TopicPartition,
-        producer: Identity,
-    ) -> LocalBoxFuture<'_, Result<(), Refusal>> {
+        producer: ProducerIdAndEpoch,
+    ) -> LocalBoxFuture<'_, Result<(), ApiError>> {
         Box::pin(async move {
             let since = self.open_since(partition, producer).await?;
             let known = self.open_in(partition).await;
@@ -38,9 +38,10 @@ impl Router {
                 None => self.abort_hanging(partition, producer, since).await,
                 Some(owner) if owner.state == TransactionState::Ongoing => {
                     let id = owner.transactional_id.clone();
-                    self.ask_coordinator(id, producer, Wish::Abort).await
+                    self.ask_coordinator(id, producer, CoordinatorOperation::Abort)
+                        .await
                 }
-                Some(owner) => Err(Refusal::new(
+                Some(owner) => Err(ApiError::new(
                     ErrorCode::ConcurrentTransactions,
                     format!(
                         "the transaction of {} is decided ({}), and its coordinator is writing the \
@@ -58,8 +59,8 @@ impl Router {
         &self,
         id: TopicPartition,
         partition: &Partition,
-    ) -> Result<(), Refusal> {
-        let age = self.shard.transactions.config.max_timeout + PATIENCE;
+    ) -> Result<(), ApiError> {
+        let age = self.shard.transactions.config.max_timeout + GRACE_PERIOD;
         let before_ms = unix_millis().saturating_sub_unsigned(age.as_millis() as u64);
         let idle = partition.transactions_idle_since(before_ms);
         if idle.is_empty() {
@@ -79,9 +80,9 @@ impl Router {
     async fn abort_hanging(
         &self,
         partition: TopicPartition,
-        producer: Identity,
+        producer: ProducerIdAndEpoch,
         since: Offset,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ApiError> {
         // Recheck: it may have ended normally meanwhile, and the next transaction may have the same
         // epoch.
         if self.open_since(partition, producer).await? != since {
@@ -110,13 +111,13 @@ impl Router {
     async fn open_since(
         &self,
         partition: TopicPartition,
-        producer: Identity,
-    ) -> Result<Offset, Refusal> {
+        producer: ProducerIdAndEpoch,
+    ) -> Result<Offset, ApiError> {
         let producers = self.describe_producers(partition).await.result?;
         let known = producers.iter().find(|known| known.id == producer.id);
         match known.and_then(|known| Some((known.epoch, known.open_since?))) {
             Some((epoch, since)) if epoch == producer.epoch => Ok(since),
-            Some((epoch, _)) => Err(Refusal::new(
+            Some((epoch, _)) => Err(ApiError::new(
                 ErrorCode::InvalidProducerEpoch,
                 format!(
                     "the open transaction of producer {} has epoch {epoch}, not {}",
@@ -130,20 +131,23 @@ impl Router {
 
 /// Finds the transactional id that owns the producer's open transaction. Returns `None` only if all
 /// coordinators responded.
-fn owner(known: &Listing, producer: Identity) -> Result<Option<&Description>, Refusal> {
+fn owner(
+    known: &TransactionListing,
+    producer: ProducerIdAndEpoch,
+) -> Result<Option<&Description>, ApiError> {
     let found = known.ids.iter().find(|it| match it.state {
         TransactionState::Ongoing => it.producer == producer,
         // Preparing the commit or abort may have bumped the epoch.
         _ => it.producer.id == producer.id,
     });
     match (found, &known.gap) {
-        (None, Some(refusal)) => Err(refusal.clone()),
+        (None, Some(rejection)) => Err(rejection.clone()),
         _ => Ok(found),
     }
 }
 
-fn not_open(producer: Identity) -> Refusal {
-    Refusal::new(
+fn not_open(producer: ProducerIdAndEpoch) -> ApiError {
+    ApiError::new(
         ErrorCode::InvalidTxnState,
         format!(
             "{producer} has no such transaction open in the partition: it has ended, or never was"

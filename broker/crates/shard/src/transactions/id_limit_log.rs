@@ -13,7 +13,7 @@ const INTERVAL: Duration = Duration::from_secs(60);
 #[derive(Default)]
 pub(super) struct IdLimitLog {
     evicted: Unlogged,
-    refused: Unlogged,
+    rejected: Unlogged,
 }
 
 #[derive(Default)]
@@ -23,7 +23,7 @@ struct Unlogged {
 }
 
 impl IdLimitLog {
-    pub(super) fn note(&self, evicted: u64, refused: u64) {
+    pub(super) fn note(&self, evicted: u64, rejected: u64) {
         let now = now();
         if let Some(count) = self.evicted.add(evicted, now) {
             tracing::warn!(
@@ -32,7 +32,7 @@ impl IdLimitLog {
                  more, raise shard.memory.bytes or transaction.coordinator.ids.max"
             );
         }
-        if let Some(count) = self.refused.add(refused, now) {
+        if let Some(count) = self.rejected.add(rejected, now) {
             tracing::warn!(
                 count,
                 "new transactional ids are refused, because their coordinator is full of ids in a \

@@ -2,36 +2,36 @@
 
 use std::collections::BTreeMap;
 
-use corelog_coordinator::transaction::Load;
+use corelog_coordinator::transaction::LoadedState;
 use corelog_protocol::ErrorCode;
 use corelog_protocol::kafka::{TransactionRecord, TransactionValue};
 use corelog_runtime::now;
-use corelog_types::{Refusal, TransactionalId};
+use corelog_types::{ApiError, TransactionalId};
 
 use super::serve::Machine;
-use super::{Environment, moment};
-use crate::ledger::{Entry, LoadError, read_back};
+use super::{CoordinatorContext, moment};
+use crate::coordinator_log::{Entry, LoadError, replay};
 
 /// `has_served` is true for a reload after a failed append in the same leader epoch.
 pub(super) async fn load(
-    environment: &Environment,
+    environment: &CoordinatorContext,
     has_served: bool,
 ) -> Result<Machine, LoadError> {
     let started = now();
     let id = environment.id;
     let mut values = BTreeMap::new();
-    let records = read_back(id, &environment.partition, |entry| {
+    let records = replay(id, &environment.partition, |entry| {
         apply(entry, &mut values)
     })
     .await?;
 
-    let gone = || Refusal::new(ErrorCode::NotCoordinator, "the partition is gone");
+    let gone = || ApiError::new(ErrorCode::NotCoordinator, "the partition is gone");
     let shard = environment.shard.upgrade();
     let shard = shard.ok_or_else(|| LoadError::Read(gone()))?;
     let image = shard.image();
     let coordinators = shard.most_transaction_coordinators(&image);
-    let load = Load {
-        config: shard.transactions.config.for_one_of(coordinators),
+    let load = LoadedState {
+        config: shard.transactions.config.per_coordinator(coordinators),
         epoch: environment.epoch,
         values,
         is_reload: has_served || environment.follows_another,
@@ -68,7 +68,7 @@ fn apply(
         return Ok(());
     };
     let id = TransactionalId::try_from(record.transactional_id.as_str());
-    let id = id.map_err(|refusal| refusal.message)?;
+    let id = id.map_err(|rejection| rejection.message)?;
     match record.value {
         Some(value) => values.insert(id, value),
         None => values.remove(&id),

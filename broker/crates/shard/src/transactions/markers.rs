@@ -10,11 +10,11 @@ use std::collections::{BTreeMap, VecDeque};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use corelog_coordinator::transaction::Ending;
+use corelog_coordinator::transaction::DecidedTransaction;
 use corelog_metadata::{MetadataImage, shard_of};
 use corelog_protocol::{BrokerId, ErrorCode, LeaderEpoch, RouteHint, ShardId};
 use corelog_runtime::{Instant, Task, now, spawn};
-use corelog_types::{Marker, Refusal, TopicPartition, TransactionalId};
+use corelog_types::{ApiError, Marker, TopicPartition, TransactionalId};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 
@@ -23,29 +23,29 @@ use crate::Router;
 use crate::state::ShardState;
 
 /// Backoff after the first failure. It doubles with each further one.
-const FIRST_PAUSE: Duration = Duration::from_millis(100);
-const LONGEST_PAUSE: Duration = Duration::from_secs(5);
+const INITIAL_BACKOFF: Duration = Duration::from_millis(100);
+const MAX_BACKOFF: Duration = Duration::from_secs(5);
 /// Shortens the backoff while leaders or coordinators move or replicas are down. Producers are
 /// waiting, retries are cheap, and the condition is brief.
-const HASTE_OF_A_MOVE: u32 = 25;
+const FAILOVER_BACKOFF_DIVISOR: u32 = 25;
 /// A warning is logged once a marker's total backoff reaches this.
 const LONG_WAIT: Duration = Duration::from_secs(3);
 /// Limits a call to about a megabyte, however many markers a load finds pending.
 const MARKERS_PER_CALL: usize = 8192;
 
 /// One coordinator's pending markers: at most one per partition of each transaction.
-pub(super) struct Markers {
+pub(super) struct MarkerSender {
     /// The coordinator's partition and epoch.
-    ledger: (TopicPartition, LeaderEpoch),
-    under_way: FuturesUnordered<Task<Vec<Attempt>>>,
+    coordinator_log: (TopicPartition, LeaderEpoch),
+    in_flight: FuturesUnordered<Task<Vec<Attempt>>>,
     /// Failed markers, by retry time.
-    refused: BTreeMap<Instant, Vec<Errand>>,
+    rejected: BTreeMap<Instant, Vec<PendingMarker>>,
     /// Written markers not yet reported to the state machine.
     written: VecDeque<(TransactionalId, TopicPartition)>,
 }
 
 /// One marker for one partition.
-struct Errand {
+struct PendingMarker {
     id: TransactionalId,
     partition: TopicPartition,
     marker: Marker,
@@ -55,79 +55,80 @@ struct Errand {
     waited: Option<Duration>,
 }
 
-type Attempt = (Errand, Result<(), Refusal>);
+type Attempt = (PendingMarker, Result<(), ApiError>);
 
 /// Where a marker goes.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Destination {
-    Here(ShardId),
-    There(BrokerId, ShardId),
+    Local(ShardId),
+    Remote(BrokerId, ShardId),
     /// Its partition has no leader.
-    Nowhere,
+    Unavailable,
 }
 
-impl Markers {
-    pub(super) fn new(ledger: (TopicPartition, LeaderEpoch), shard: &ShardState) -> Self {
+impl MarkerSender {
+    pub(super) fn new(coordinator_log: (TopicPartition, LeaderEpoch), shard: &ShardState) -> Self {
         // The previous coordinator may still have calls in flight.
         shard.transactions.rounds.begin_next();
         Self {
-            ledger,
-            under_way: FuturesUnordered::new(),
-            refused: BTreeMap::new(),
+            coordinator_log,
+            in_flight: FuturesUnordered::new(),
+            rejected: BTreeMap::new(),
             written: VecDeque::new(),
         }
     }
 
     /// Sends the markers of newly decided transactions, and the retries that are due.
-    pub(super) fn send(&mut self, endings: Vec<Ending>, router: &Router) {
+    pub(super) fn send(&mut self, decided_transactions: Vec<DecidedTransaction>, router: &Router) {
         let image = router.image();
-        let mut together = BTreeMap::<Destination, Vec<Errand>>::new();
-        let mut add = |mut errand: Errand| {
-            let state = state_of(errand.partition, &image);
+        let mut together = BTreeMap::<Destination, Vec<PendingMarker>>::new();
+        let mut add = |mut pending: PendingMarker| {
+            let state = state_of(pending.partition, &image);
             let can_move = state.filter(|it| it.replicas.len() > 1);
-            errand.marker.leader_epoch = can_move.map(|it| it.leader_epoch);
-            let to = destination(errand.partition, &image, &router.shard);
-            together.entry(to).or_default().push(errand);
+            pending.marker.leader_epoch = can_move.map(|it| it.leader_epoch);
+            let to = destination(pending.partition, &image, &router.shard);
+            together.entry(to).or_default().push(pending);
         };
-        for ending in endings {
+        for ending in decided_transactions {
             for partition in ending.partitions {
-                add(Errand {
+                add(PendingMarker {
                     id: ending.id.clone(),
                     partition,
                     marker: ending.marker,
-                    pause: FIRST_PAUSE,
+                    pause: INITIAL_BACKOFF,
                     waited: Some(Duration::ZERO),
                 });
             }
         }
-        while let Some(due) = self.refused.first_entry().filter(|it| *it.key() <= now()) {
+        while let Some(due) = self.rejected.first_entry().filter(|it| *it.key() <= now()) {
             due.remove().into_iter().for_each(&mut add);
         }
-        for (to, mut errands) in together {
-            let begin = |errands| {
-                let attempt = attempt(router.clone(), self.ledger, to, errands);
-                self.under_way.push(spawn(attempt));
+        for (to, mut pending_markers) in together {
+            let begin = |pending_markers| {
+                let attempt = attempt(router.clone(), self.coordinator_log, to, pending_markers);
+                self.in_flight.push(spawn(attempt));
             };
-            while matches!(to, Destination::There(..)) && errands.len() > MARKERS_PER_CALL {
-                begin(errands.split_off(errands.len() - MARKERS_PER_CALL));
+            while matches!(to, Destination::Remote(..)) && pending_markers.len() > MARKERS_PER_CALL
+            {
+                begin(pending_markers.split_off(pending_markers.len() - MARKERS_PER_CALL));
             }
-            begin(errands);
+            begin(pending_markers);
         }
     }
 
     /// When the next retry is due.
     pub(super) fn next_retry(&self) -> Option<Instant> {
-        self.refused.first_key_value().map(|(due, _)| *due)
+        self.rejected.first_key_value().map(|(due, _)| *due)
     }
 
     /// Collects completed attempts. Ready if any marker has been written.
     pub(super) fn poll_written(&mut self, context: &mut Context<'_>) -> Poll<()> {
-        while let Poll::Ready(Some(attempts)) = self.under_way.poll_next_unpin(context) {
+        while let Poll::Ready(Some(attempts)) = self.in_flight.poll_next_unpin(context) {
             let now = now();
-            for (errand, result) in attempts {
+            for (pending, result) in attempts {
                 match result {
-                    Ok(()) => self.written.push_back((errand.id, errand.partition)),
-                    Err(refusal) => self.postpone(errand, &refusal, now),
+                    Ok(()) => self.written.push_back((pending.id, pending.partition)),
+                    Err(rejection) => self.postpone(pending, &rejection, now),
                 }
             }
         }
@@ -143,23 +144,23 @@ impl Markers {
 
     /// Waits until no attempt is in flight on this broker.
     pub(super) async fn settle(mut self) {
-        while self.under_way.next().await.is_some() {}
+        while self.in_flight.next().await.is_some() {}
     }
 
-    fn postpone(&mut self, mut errand: Errand, refusal: &Refusal, now: Instant) {
-        let pause = errand.pause;
-        errand.pause = (pause * 2).min(LONGEST_PAUSE);
+    fn postpone(&mut self, mut pending: PendingMarker, rejection: &ApiError, now: Instant) {
+        let pause = pending.pause;
+        pending.pause = (pause * 2).min(MAX_BACKOFF);
         // Warn once, and only if the failure persists for a few seconds.
-        if errand.waited.take_if(|it| *it >= LONG_WAIT).is_some() {
+        if pending.waited.take_if(|it| *it >= LONG_WAIT).is_some() {
             tracing::warn!(
-                transactional_id = %errand.id,
-                partition = %errand.partition,
+                transactional_id = %pending.id,
+                partition = %pending.partition,
                 "a transaction cannot end, and its producer waits, until the partition takes its \
                  marker or its topic is deleted: {}",
-                refusal.message
+                rejection.message
             );
         }
-        let pause = match refusal.code {
+        let pause = match rejection.code {
             ErrorCode::NotLeaderOrFollower
             | ErrorCode::FencedLeaderEpoch
             | ErrorCode::UnknownLeaderEpoch
@@ -171,50 +172,57 @@ impl Markers {
             | ErrorCode::ConcurrentTransactions
             | ErrorCode::TransactionCoordinatorFenced
             | ErrorCode::UnknownTopicId
-            | ErrorCode::NetworkException => pause / HASTE_OF_A_MOVE,
+            | ErrorCode::NetworkException => pause / FAILOVER_BACKOFF_DIVISOR,
             _ => pause,
         };
-        errand.waited = errand.waited.map(|it| it + pause);
-        self.refused.entry(now + pause).or_default().push(errand);
+        pending.waited = pending.waited.map(|it| it + pause);
+        self.rejected.entry(now + pause).or_default().push(pending);
     }
 }
 
 fn destination(id: TopicPartition, image: &MetadataImage, from: &ShardState) -> Destination {
     match from.leader_of(image, id) {
-        Some(to) if to.broker == from.broker_id => Destination::Here(to.shard),
-        Some(to) => Destination::There(to.broker, to.shard),
-        None if image.topic_by_id(id.topic_id).is_some() => Destination::Nowhere,
+        Some(to) if to.broker == from.broker_id => Destination::Local(to.shard),
+        Some(to) => Destination::Remote(to.broker, to.shard),
+        None if image.topic_by_id(id.topic_id).is_some() => Destination::Unavailable,
         // The topic was deleted. The local shard may still have the partition open, and reports
         // success once it is gone.
-        None => Destination::Here(shard_of(id.topic_id, id.partition, from.shards)),
+        None => Destination::Local(shard_of(id.topic_id, id.partition, from.shards)),
     }
 }
 
 async fn attempt(
     router: Router,
-    ledger: (TopicPartition, LeaderEpoch),
+    coordinator_log: (TopicPartition, LeaderEpoch),
     to: Destination,
-    errands: Vec<Errand>,
+    pending_markers: Vec<PendingMarker>,
 ) -> Vec<Attempt> {
-    let markers = errands.iter().map(|it| (it.partition, it.marker)).collect();
+    let markers = pending_markers
+        .iter()
+        .map(|it| (it.partition, it.marker))
+        .collect();
     let results = match to {
-        Destination::Here(shard) => {
-            let (id, epoch) = ledger;
+        Destination::Local(shard) => {
+            let (id, epoch) = coordinator_log;
             let can_move = state_of(id, &router.image()).is_some_and(|it| it.replicas.len() > 1);
             let round = can_move.then(|| (id, router.shard.transactions.rounds.present(epoch)));
             Ok(router.end_transactions_in(round, shard, markers).await)
         }
-        Destination::There(broker, shard) => {
+        Destination::Remote(broker, shard) => {
             let to = RouteHint { broker, shard };
             // Boxed, so that the remote call does not enlarge every attempt's future.
-            Box::pin(router.end_transactions_at(to, ledger, markers)).await
+            Box::pin(router.end_transactions_at(to, coordinator_log, markers)).await
         }
-        Destination::Nowhere => Err(Refusal::new(
+        Destination::Unavailable => Err(ApiError::new(
             ErrorCode::LeaderNotAvailable,
             "the partition has no leader: start the broker that holds it",
         )),
     };
-    let results = results.unwrap_or_else(|refusal| vec![Err(refusal); errands.len()]);
-    assert_eq!(results.len(), errands.len(), "each marker has an answer");
-    errands.into_iter().zip(results).collect()
+    let results = results.unwrap_or_else(|rejection| vec![Err(rejection); pending_markers.len()]);
+    assert_eq!(
+        results.len(),
+        pending_markers.len(),
+        "each marker has an answer"
+    );
+    pending_markers.into_iter().zip(results).collect()
 }

@@ -17,9 +17,9 @@
 //! | `list` | ListTransactions |
 //! | `hanging` | aborts hanging transactions |
 
+mod add_to_transaction;
 mod calls;
 mod end;
-mod enlist;
 mod hanging;
 mod id_limit_log;
 mod list;
@@ -34,30 +34,32 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::{Rc, Weak};
 
-use corelog_coordinator::transaction::{Answer, Command, Moment, TransactionConfig};
+use corelog_coordinator::transaction::{Command, RequestContext, Response, TransactionConfig};
 use corelog_metadata::command::NewTopic;
 use corelog_metadata::{MetadataImage, TRANSACTIONS_TOPIC};
 use corelog_protocol::{LeaderEpoch, RouteHint, TopicId};
 use corelog_replica::partition::Partition;
 use corelog_runtime::{Instant, Semaphore, now, unix_millis};
-use corelog_types::{Refusal, TopicPartition, TransactionalId};
+use corelog_types::{ApiError, TopicPartition, TransactionalId};
 use futures_util::future::LocalBoxFuture;
 
-pub(super) use calls::answer_call;
-pub(super) use enlist::answer_questions;
-pub(super) use list::Listing;
-pub(super) use rounds::Round;
+pub(super) use add_to_transaction::serve_verifications;
+pub(super) use calls::handle_call;
+pub(super) use list::TransactionListing;
+pub(super) use rounds::MarkerRound;
 
-use super::ledger::{CoordinatorPlace, Line, Spread, compacted_topic, not_certain, unavailable};
+use super::coordinator_log::{
+    CoordinatorLocation, EventQueue, KeyPartitioning, compacted_topic, no_lease, unavailable,
+};
 use super::message::ShardMessage;
 use super::router::Router;
 use super::state::ShardState;
 use id_limit_log::IdLimitLog;
-use rounds::Rounds;
+use rounds::MarkerRounds;
 use serve::Request;
 
 /// The transaction coordinators of one shard.
-pub(super) struct Transactions {
+pub(super) struct TransactionCoordinators {
     pub(super) config: TransactionConfig,
     /// The id of `__transaction_state`, once it exists.
     topic: Cell<Option<TopicId>>,
@@ -66,21 +68,21 @@ pub(super) struct Transactions {
     shard_started: Instant,
     /// Allows one listing at a time, because each copies the ids of whole shards.
     listing: Semaphore,
-    rounds: Rounds,
+    rounds: MarkerRounds,
     id_limit_log: IdLimitLog,
 }
 
 /// The response to a transaction command.
 #[derive(Debug)]
 pub struct TransactionReply {
-    pub result: Result<Answer, Refusal>,
+    pub result: Result<Response, ApiError>,
     /// Where to send the next command for this id: set when this one reached the wrong shard or broker.
     pub hint: Option<RouteHint>,
 }
 
 /// The coordinators' gauges.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Present {
+pub(super) struct CoordinatorStats {
     pub(super) ids: u64,
     pub(super) open: u64,
     /// When the oldest transaction that still awaits markers was decided.
@@ -89,13 +91,13 @@ pub(super) struct Present {
 
 /// The handle to a transaction coordinator's task.
 struct TransactionCoordinator {
-    line: Line<Request>,
+    event_queue: EventQueue<Request>,
     partition: Rc<Partition>,
-    present: Rc<Cell<Present>>,
+    present: Rc<Cell<CoordinatorStats>>,
 }
 
 /// The task's dependencies, which survive reloads.
-struct Environment {
+struct CoordinatorContext {
     /// Weak, because the shard owns the task.
     shard: Weak<ShardState>,
     id: TopicPartition,
@@ -105,10 +107,10 @@ struct Environment {
     /// flight.
     follows_another: bool,
     partition: Rc<Partition>,
-    present: Rc<Cell<Present>>,
+    present: Rc<Cell<CoordinatorStats>>,
 }
 
-impl Transactions {
+impl TransactionCoordinators {
     pub(super) fn new(config: TransactionConfig) -> Self {
         Self {
             config,
@@ -117,20 +119,20 @@ impl Transactions {
             has_ended_one: Cell::new(false),
             shard_started: now(),
             listing: Semaphore::new(1),
-            rounds: Rounds::default(),
+            rounds: MarkerRounds::default(),
             id_limit_log: IdLimitLog::default(),
         }
     }
 
     /// Whether this is `__transaction_state`, which only coordinators may write to.
-    pub(super) fn is_their_topic(&self, topic: TopicId) -> bool {
+    pub(super) fn is_transaction_state_topic(&self, topic: TopicId) -> bool {
         self.topic.get() == Some(topic)
     }
 
-    pub(super) fn present(&self) -> Present {
+    pub(super) fn present(&self) -> CoordinatorStats {
         let coordinators = self.coordinators.borrow();
         let each = coordinators.values().map(|it| it.present.get());
-        each.fold(Present::default(), |all, one| Present {
+        each.fold(CoordinatorStats::default(), |all, one| CoordinatorStats {
             ids: all.ids + one.ids,
             open: all.open + one.open,
             ending_since: all.ending_since.into_iter().chain(one.ending_since).min(),
@@ -143,14 +145,14 @@ impl Transactions {
         let coordinator = self.coordinators.borrow_mut().remove(&id);
         if let Some(coordinator) = coordinator {
             self.has_ended_one.set(true);
-            coordinator.line.close().await;
+            coordinator.event_queue.close().await;
         }
     }
 
     /// Stops all coordinators, before their partitions close.
     pub(super) async fn close(&self) {
         let all: Vec<_> = self.coordinators.borrow().values().cloned().collect();
-        futures_util::future::join_all(all.iter().map(|it| it.line.close())).await;
+        futures_util::future::join_all(all.iter().map(|it| it.event_queue.close())).await;
     }
 
     fn new_topic(&self) -> NewTopic {
@@ -172,14 +174,14 @@ impl ShardState {
         let image = self.image();
         let topic = image.topic(TRANSACTIONS_TOPIC).filter(|it| it.internal);
         self.transactions.topic.set(topic.map(|topic| topic.id));
-        for id in self.transaction_ledgers(&image) {
+        for id in self.transaction_log_partitions(&image) {
             let Some((partition, epoch)) = self.partitions.led(id) else {
                 continue;
             };
             let mut coordinators = self.transactions.coordinators.borrow_mut();
             coordinators.entry(id).or_insert_with(|| {
                 let present = Rc::default();
-                let environment = Environment {
+                let environment = CoordinatorContext {
                     shard: Rc::downgrade(self),
                     id,
                     epoch,
@@ -187,9 +189,9 @@ impl ShardState {
                     partition: Rc::clone(&partition),
                     present: Rc::clone(&present),
                 };
-                let line = Line::start(|requests| serve::run(environment, requests));
+                let event_queue = EventQueue::start(|requests| serve::run(environment, requests));
                 Rc::new(TransactionCoordinator {
-                    line,
+                    event_queue,
                     partition,
                     present,
                 })
@@ -200,14 +202,18 @@ impl ShardState {
     /// Executes a command for a transactional id that this shard coordinates.
     pub(super) async fn coordinate_transaction(
         &self,
-        ledger: TopicPartition,
+        coordinator_log: TopicPartition,
         id: TransactionalId,
         command: Command,
-    ) -> Result<Answer, Refusal> {
-        let coordinator = self.transaction_coordinator(ledger)?;
-        coordinator.partition.certain().await.map_err(not_certain)?;
+    ) -> Result<Response, ApiError> {
+        let coordinator = self.transaction_coordinator(coordinator_log)?;
+        coordinator
+            .partition
+            .wait_for_lease()
+            .await
+            .map_err(no_lease)?;
         let request = |reply| Request::Command(id, command, reply);
-        coordinator.line.ask(request).await
+        coordinator.event_queue.ask(request).await
     }
 
     /// The number of coordinators on this shard if its broker led every `__transaction_state`
@@ -221,7 +227,7 @@ impl ShardState {
 
     /// This shard's `__transaction_state` partitions that no other broker leads, including unusable
     /// ones.
-    fn transaction_ledgers(&self, image: &MetadataImage) -> Vec<TopicPartition> {
+    fn transaction_log_partitions(&self, image: &MetadataImage) -> Vec<TopicPartition> {
         let topic = image.topic(TRANSACTIONS_TOPIC).filter(|it| it.internal);
         let owned = topic.into_iter().flat_map(|it| self.owner().partitions(it));
         let here = owned.filter(|it| it.state().leader.is_none_or(|it| it == self.broker_id));
@@ -230,15 +236,15 @@ impl ShardState {
 
     fn transaction_coordinator(
         &self,
-        ledger: TopicPartition,
-    ) -> Result<Rc<TransactionCoordinator>, Refusal> {
+        coordinator_log: TopicPartition,
+    ) -> Result<Rc<TransactionCoordinator>, ApiError> {
         let found = self
             .transactions
             .coordinators
             .borrow()
-            .get(&ledger)
+            .get(&coordinator_log)
             .cloned();
-        found.ok_or_else(|| self.no_coordinator(ledger))
+        found.ok_or_else(|| self.no_coordinator(coordinator_log))
     }
 }
 
@@ -251,14 +257,14 @@ impl Router {
         command: Command,
     ) -> LocalBoxFuture<'_, TransactionReply> {
         Box::pin(async move {
-            let (refusal, hint) = match self.transaction_coordinator(&id).await {
-                Ok(place) if place.broker == self.broker_id() => {
-                    return self.transaction_at(place, id, command).await;
+            let (rejection, hint) = match self.transaction_coordinator(&id).await {
+                Ok(location) if location.broker == self.broker_id() => {
+                    return self.transaction_at(location, id, command).await;
                 }
-                Ok(place) => (place.not_here(), Some(place.route())),
-                Err(refusal) => (refusal, None),
+                Ok(location) => (location.not_here(), Some(location.route())),
+                Err(rejection) => (rejection, None),
             };
-            let result = Err(refusal);
+            let result = Err(rejection);
             TransactionReply { result, hint }
         })
     }
@@ -266,30 +272,34 @@ impl Router {
     /// `location` must be on this broker.
     async fn transaction_at(
         &self,
-        place: CoordinatorPlace,
+        location: CoordinatorLocation,
         id: TransactionalId,
         command: Command,
     ) -> TransactionReply {
         assert!(
-            place.broker == self.broker_id(),
+            location.broker == self.broker_id(),
             "the coordinator is on this broker"
         );
         let here = |result| TransactionReply { result, hint: None };
-        let ledger = place.partition;
-        if place.shard == self.shard_id() {
-            return here(self.shard.coordinate_transaction(ledger, id, command).await);
+        let coordinator_log = location.partition;
+        if location.shard == self.shard_id() {
+            return here(
+                self.shard
+                    .coordinate_transaction(coordinator_log, id, command)
+                    .await,
+            );
         }
         // Unbounded, because produces that wait for this response may hold all the regular slots.
-        let forwarder = self.shard.waiting_forwarder(place.shard);
-        let answer = self.forward(forwarder, |reply| ShardMessage::Transaction {
-            ledger,
+        let forwarder = self.shard.unbounded_forwarder(location.shard);
+        let response = self.forward(forwarder, |reply| ShardMessage::Transaction {
+            coordinator_log,
             id,
             command: Box::new(command),
             reply,
         });
         TransactionReply {
-            result: answer.await.unwrap_or_else(|| Err(stopping())),
-            hint: Some(self.hint(place.shard)),
+            result: response.await.unwrap_or_else(|| Err(stopping())),
+            hint: Some(self.hint(location.shard)),
         }
     }
 
@@ -297,18 +307,19 @@ impl Router {
     pub fn transaction_coordinator<'a>(
         &'a self,
         id: &'a TransactionalId,
-    ) -> LocalBoxFuture<'a, Result<CoordinatorPlace, Refusal>> {
+    ) -> LocalBoxFuture<'a, Result<CoordinatorLocation, ApiError>> {
         Box::pin(self.transaction_coordinator_unboxed(id))
     }
 
     async fn transaction_coordinator_unboxed(
         &self,
         id: &TransactionalId,
-    ) -> Result<CoordinatorPlace, Refusal> {
+    ) -> Result<CoordinatorLocation, ApiError> {
         let transactions = &self.shard.transactions;
         if transactions.topic.get().is_none() {
             // Boxed, so that this rare path does not enlarge every command's future.
-            Box::pin(self.make_ledgers(TRANSACTIONS_TOPIC, || transactions.new_topic())).await?;
+            Box::pin(self.ensure_internal_topic(TRANSACTIONS_TOPIC, || transactions.new_topic()))
+                .await?;
             let image = self.image();
             if image
                 .topic(TRANSACTIONS_TOPIC)
@@ -322,18 +333,18 @@ impl Router {
         }
         let key = id.as_str();
         self.shard
-            .ledger_of(TRANSACTIONS_TOPIC, key, Spread::AsInKafka)
+            .locate_coordinator(TRANSACTIONS_TOPIC, key, KeyPartitioning::Absolute)
     }
 }
 
-fn moment(image: &MetadataImage) -> Moment<'_> {
-    Moment {
+fn moment(image: &MetadataImage) -> RequestContext<'_> {
+    RequestContext {
         now: now(),
         unix_millis: unix_millis(),
         image,
     }
 }
 
-fn stopping() -> Refusal {
+fn stopping() -> ApiError {
     unavailable("the broker is stopping")
 }

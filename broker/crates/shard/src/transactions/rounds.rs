@@ -21,12 +21,12 @@ use std::rc::Rc;
 use corelog_coordinator::transaction::canary::{Canary, is_planted};
 use corelog_metadata::{MetadataImage, PartitionImage};
 use corelog_protocol::{ErrorCode, LeaderEpoch};
-use corelog_types::{Refusal, TopicPartition};
+use corelog_types::{ApiError, TopicPartition};
 use serde::{Deserialize, Serialize};
 
 /// A fencing token for markers, ordered by epoch and then by number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Round {
+pub struct MarkerRound {
     /// The coordinator epoch.
     epoch: LeaderEpoch,
     number: u64,
@@ -34,24 +34,24 @@ pub struct Round {
 
 /// The rounds of one shard.
 #[derive(Default)]
-pub(super) struct Rounds {
+pub(super) struct MarkerRounds {
     /// The round in which this shard's coordinators send.
     number: Cell<u64>,
     /// The latest round received, at most one per `__transaction_state` partition.
-    seen: RefCell<BTreeMap<TopicPartition, Seen>>,
+    seen: RefCell<BTreeMap<TopicPartition, ReceivedRounds>>,
 }
 
-struct Seen {
-    latest: Round,
+struct ReceivedRounds {
+    latest: MarkerRound,
     /// The round being written. Each call in progress holds a clone.
-    writing: Rc<Round>,
+    writing: Rc<MarkerRound>,
 }
 
-impl Rounds {
+impl MarkerRounds {
     /// The current round for a coordinator in `epoch`.
-    pub(super) fn present(&self, epoch: LeaderEpoch) -> Round {
+    pub(super) fn present(&self, epoch: LeaderEpoch) -> MarkerRound {
         let number = self.number.get();
-        Round { epoch, number }
+        MarkerRound { epoch, number }
     }
 
     /// Must be called before resending a marker whose outcome is unknown.
@@ -62,41 +62,47 @@ impl Rounds {
     /// Admits a call's markers. The caller must hold the returned guard until they are written.
     pub(super) fn admit(
         &self,
-        ledger: TopicPartition,
-        round: Round,
+        coordinator_log: TopicPartition,
+        round: MarkerRound,
         image: &MetadataImage,
-    ) -> Result<Rc<Round>, Refusal> {
-        let refuse = |code, words| Err(Refusal::new(code, words));
+    ) -> Result<Rc<MarkerRound>, ApiError> {
+        let reject = |code, text| Err(ApiError::new(code, text));
         // A lagging image is harmless: it is never older than any coordinator epoch that this
         // broker saw before a restart.
-        match state_of(ledger, image).map(|it| it.leader_epoch) {
-            Some(epoch) if epoch <= round.epoch => self.admit_in_order(ledger, round),
-            Some(_) => refuse(
+        match state_of(coordinator_log, image).map(|it| it.leader_epoch) {
+            Some(epoch) if epoch <= round.epoch => self.admit_in_order(coordinator_log, round),
+            Some(_) => reject(
                 ErrorCode::TransactionCoordinatorFenced,
                 "the coordinator has a later epoch by now",
             ),
-            None => refuse(
+            None => reject(
                 ErrorCode::UnknownTopicId,
                 "the partition's broker does not know the coordinator yet",
             ),
         }
     }
 
-    fn admit_in_order(&self, ledger: TopicPartition, round: Round) -> Result<Rc<Round>, Refusal> {
+    fn admit_in_order(
+        &self,
+        coordinator_log: TopicPartition,
+        round: MarkerRound,
+    ) -> Result<Rc<MarkerRound>, ApiError> {
         let mut seen = self.seen.borrow_mut();
-        let seen = seen.entry(ledger).or_insert_with(|| Seen {
-            latest: round,
-            writing: Rc::new(round),
-        });
+        let seen = seen
+            .entry(coordinator_log)
+            .or_insert_with(|| ReceivedRounds {
+                latest: round,
+                writing: Rc::new(round),
+            });
         if round < seen.latest && !is_planted(Canary::LateMarkerTaken) {
             let late = "the coordinator has sent later markers meanwhile";
-            return Err(Refusal::new(ErrorCode::TransactionCoordinatorFenced, late));
+            return Err(ApiError::new(ErrorCode::TransactionCoordinatorFenced, late));
         }
         seen.latest = round;
         if *seen.writing != round {
             if Rc::strong_count(&seen.writing) > 1 {
                 let busy = "the partition's broker still writes markers that were sent before";
-                return Err(Refusal::new(ErrorCode::ConcurrentTransactions, busy));
+                return Err(ApiError::new(ErrorCode::ConcurrentTransactions, busy));
             }
             seen.writing = Rc::new(round);
         }
@@ -115,24 +121,24 @@ mod tests {
     use super::*;
 
     fn admit(
-        rounds: &Rounds,
-        ledger: i32,
+        rounds: &MarkerRounds,
+        coordinator_log: i32,
         (epoch, number): (i32, u64),
-    ) -> Result<Rc<Round>, ErrorCode> {
-        let ledger = TopicPartition {
+    ) -> Result<Rc<MarkerRound>, ErrorCode> {
+        let coordinator_log = TopicPartition {
             topic_id: TopicId::ZERO,
-            partition: PartitionIndex::new(ledger),
+            partition: PartitionIndex::new(coordinator_log),
         };
         let epoch = LeaderEpoch::new(epoch);
-        let admitted = rounds.admit_in_order(ledger, Round { epoch, number });
-        admitted.map_err(|refusal| refusal.code)
+        let admitted = rounds.admit_in_order(coordinator_log, MarkerRound { epoch, number });
+        admitted.map_err(|rejection| rejection.code)
     }
 
-    const LATE: Result<Rc<Round>, ErrorCode> = Err(ErrorCode::TransactionCoordinatorFenced);
+    const LATE: Result<Rc<MarkerRound>, ErrorCode> = Err(ErrorCode::TransactionCoordinatorFenced);
 
     #[test]
-    fn an_earlier_round_of_the_same_coordinator_is_refused() {
-        let rounds = Rounds::default();
+    fn an_earlier_round_of_the_same_coordinator_is_rejected() {
+        let rounds = MarkerRounds::default();
         assert!(admit(&rounds, 0, (3, 8)).is_ok());
         assert_eq!(admit(&rounds, 0, (3, 7)), LATE);
         assert!(admit(&rounds, 1, (3, 7)).is_ok(), "another coordinator");
@@ -142,7 +148,7 @@ mod tests {
 
     #[test]
     fn a_later_round_closes_the_earlier_and_begins_when_that_is_written() {
-        let rounds = Rounds::default();
+        let rounds = MarkerRounds::default();
         let writing = [admit(&rounds, 0, (0, 1)), admit(&rounds, 0, (0, 1))];
         assert!(writing.iter().all(Result::is_ok));
         assert_eq!(

@@ -9,37 +9,40 @@ use std::time::Duration;
 
 use corelog_coordinator::transaction::canary::{Canary, is_planted};
 use corelog_coordinator::transaction::{
-    Answer, Command, Coordinator, Description, Moment, Scope, Tally, TransactionError,
+    Command, Coordinator, Description, RequestContext, Response, Scope, TransactionError,
+    TransactionStats,
 };
 use corelog_protocol::ProducerId;
 use corelog_protocol::kafka::TransactionRecord;
 use corelog_runtime::{Alarm, Task, now, oneshot, sleep, spawn};
-use corelog_types::{Refusal, TransactionalId};
+use corelog_types::{ApiError, TransactionalId};
 use futures_util::future::{Either, select};
 
 use super::load::load;
-use super::markers::Markers;
-use super::{Environment, Present, moment};
+use super::markers::MarkerSender;
+use super::{CoordinatorContext, CoordinatorStats, moment};
 use crate::Router;
-use crate::ledger::{End, HeldAnswer, Ledger, Refusable, Requests, unwritable};
+use crate::coordinator_log::{
+    CoordinatorWriter, Deferred, EventReceiver, Rejectable, ServeExit, unwritable,
+};
 use crate::state::ShardState;
 
 /// Backoff after a failed request for producer ids.
 const PRODUCER_ID_BACKOFF: Duration = Duration::from_secs(1);
 
-type Reply<T> = oneshot::Sender<Result<T, Refusal>>;
+type Reply<T> = oneshot::Sender<Result<T, ApiError>>;
 
-pub(super) type Machine = Coordinator<Reply<Answer>>;
+pub(super) type Machine = Coordinator<Reply<Response>>;
 
 /// A request to the coordinator's task.
 pub(super) enum Request {
-    Command(TransactionalId, Command, Reply<Answer>),
+    Command(TransactionalId, Command, Reply<Response>),
     List(Scope, Reply<Vec<Description>>),
 }
 
 /// A response that is withheld until the current batch is durable.
-enum Held {
-    Command(Reply<Answer>, Result<Answer, TransactionError>),
+enum DeferredResponse {
+    Command(Reply<Response>, Result<Response, TransactionError>),
     List(Reply<Vec<Description>>, Vec<Description>),
 }
 
@@ -53,33 +56,33 @@ enum Event {
     Closed,
 }
 
-struct Serving<'a> {
-    environment: &'a Environment,
+struct EventLoop<'a> {
+    environment: &'a CoordinatorContext,
     machine: Machine,
-    ledger: Ledger<Held>,
-    markers: Markers,
+    coordinator_log: CoordinatorWriter<DeferredResponse>,
+    markers: MarkerSender,
     /// The request in flight for a producer id, after the shard's block ran out.
     asking_for_id: Option<Task<Option<ProducerId>>>,
     alarm: Alarm,
 }
 
 /// Runs until the coordinator is closed.
-pub(super) async fn run(environment: Environment, requests: Requests<Request>) {
+pub(super) async fn run(environment: CoordinatorContext, requests: EventReceiver<Request>) {
     let has_served = std::cell::Cell::new(false);
     let load = async || load(&environment, has_served.get()).await;
-    let serve = async |machine, requests: &mut Requests<Request>| {
+    let serve = async |machine, requests: &mut EventReceiver<Request>| {
         has_served.set(true);
-        let (shard, ledger) = (
+        let (shard, coordinator_log) = (
             environment.shard.upgrade(),
             (environment.id, environment.epoch),
         );
-        let Some(markers) = shard.map(|shard| Markers::new(ledger, &shard)) else {
-            return End::Closed;
+        let Some(markers) = shard.map(|shard| MarkerSender::new(coordinator_log, &shard)) else {
+            return ServeExit::Closed;
         };
-        let serving = Serving {
+        let serving = EventLoop {
             environment: &environment,
             machine,
-            ledger: Ledger::new(
+            coordinator_log: CoordinatorWriter::new(
                 environment.id,
                 environment.epoch,
                 Rc::clone(&environment.partition),
@@ -94,31 +97,31 @@ pub(super) async fn run(environment: Environment, requests: Requests<Request>) {
     requests.serve(environment.id, what, load, serve).await;
 }
 
-impl Serving<'_> {
-    async fn serve(mut self, requests: &mut Requests<Request>) -> End {
+impl EventLoop<'_> {
+    async fn serve(mut self, requests: &mut EventReceiver<Request>) -> ServeExit {
         // Decisions found by the load are already durable. Send their markers now, since the next
         // append may fail.
         if let Some(shard) = self.environment.shard.upgrade() {
             self.markers
-                .send(self.machine.take_endings(), &Router { shard });
+                .send(self.machine.take_decided_transactions(), &Router { shard });
         }
         let mut event = Event::Progress;
         loop {
             let Some(shard) = self.environment.shard.upgrade() else {
-                return End::Closed;
+                return ServeExit::Closed;
             };
             if matches!(event, Event::Closed) {
                 self.close().await;
-                return End::Closed;
+                return ServeExit::Closed;
             }
-            if let Err(refusal) = self.turn(event, requests, Router { shard }).await {
-                return self.give_up(&refusal, requests).await;
+            if let Err(rejection) = self.turn(event, requests, Router { shard }).await {
+                return self.give_up(&rejection, requests).await;
             }
             event = self.next(requests).await;
         }
     }
 
-    async fn next(&mut self, requests: &mut Requests<Request>) -> Event {
+    async fn next(&mut self, requests: &mut EventReceiver<Request>) -> Event {
         let mut request = pin!(requests.next());
         poll_fn(|context| {
             // Always collect written markers, whichever event starts the iteration.
@@ -147,46 +150,54 @@ impl Serving<'_> {
     async fn turn(
         &mut self,
         event: Event,
-        requests: &mut Requests<Request>,
+        requests: &mut EventReceiver<Request>,
         router: Router,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ApiError> {
         self.decide(event, requests, &router.shard);
-        for (reply, result) in self.machine.take_answers() {
-            self.ledger.hold(Held::Command(reply, result));
+        for (reply, result) in self.machine.take_responses() {
+            self.coordinator_log
+                .hold(DeferredResponse::Command(reply, result));
         }
         let records = self.machine.take_records(now());
         self.write(&records)?;
         if is_planted(Canary::MarkersBeforePrepareIsDurable) {
-            self.markers.send(self.machine.take_endings(), &router);
+            self.markers
+                .send(self.machine.take_decided_transactions(), &router);
             // Let the markers overtake the append, as they would on a slow disk.
             sleep(Duration::from_millis(1)).await;
         }
-        self.ledger.submit().await?;
-        self.markers.send(self.machine.take_endings(), &router);
+        self.coordinator_log.submit().await?;
+        self.markers
+            .send(self.machine.take_decided_transactions(), &router);
         self.count(&router.shard);
         Ok(())
     }
 
-    fn decide(&mut self, event: Event, requests: &mut Requests<Request>, shard: &Rc<ShardState>) {
+    fn decide(
+        &mut self,
+        event: Event,
+        requests: &mut EventReceiver<Request>,
+        shard: &Rc<ShardState>,
+    ) {
         let image = shard.image();
         let moment = moment(&image);
         // Markers first, so that requests waiting for them run before new ones.
         while !self.machine.is_full()
             && let Some((id, partition)) = self.markers.take_written()
         {
-            self.machine.marked(&id, partition, moment);
+            self.machine.marker_written(&id, partition, moment);
         }
         self.machine.tick(moment);
         match event {
             Event::Request(request) => self.take(request, moment),
-            Event::ProducerId(Some(id)) => self.machine.supply(id, moment),
+            Event::ProducerId(Some(id)) => self.machine.supply_producer_id(id, moment),
             Event::ProducerId(None) | Event::Progress | Event::Closed => {}
         }
         while !self.machine.is_full() {
             if self.machine.wants_producer_id()
                 && let Some(id) = shard.producer_ids.take()
             {
-                self.machine.supply(id, moment);
+                self.machine.supply_producer_id(id, moment);
             } else if let Some(request) = requests.try_next() {
                 self.take(request, moment);
             } else {
@@ -198,41 +209,41 @@ impl Serving<'_> {
         }
     }
 
-    fn take(&mut self, request: Request, moment: Moment<'_>) {
+    fn take(&mut self, request: Request, moment: RequestContext<'_>) {
         match request {
             Request::Command(id, command, reply) => self.machine.handle(id, command, reply, moment),
             Request::List(scope, reply) => self
-                .ledger
-                .hold(Held::List(reply, self.machine.list(scope))),
+                .coordinator_log
+                .hold(DeferredResponse::List(reply, self.machine.list(scope))),
         }
     }
 
-    fn write(&mut self, records: &[TransactionRecord]) -> Result<(), Refusal> {
+    fn write(&mut self, records: &[TransactionRecord]) -> Result<(), ApiError> {
         records.iter().try_for_each(|record| {
             let (key, value) = record.encode().map_err(unwritable)?;
-            self.ledger.write(&key, value.as_deref())
+            self.coordinator_log.write(&key, value.as_deref())
         })
     }
 
     fn count(&mut self, shard: &ShardState) {
-        let Tally {
+        let TransactionStats {
             commits,
             aborts,
             timeouts,
             fenced,
             evicted_ids,
-            refused_ids,
-        } = self.machine.take_tally();
+            rejected_ids,
+        } = self.machine.take_stats();
         shard
             .transactions
             .id_limit_log
-            .note(evicted_ids, refused_ids);
+            .note(evicted_ids, rejected_ids);
         let metrics = &shard.metrics;
         metrics.transactions_committed.add(commits);
         metrics.transactions_aborted.add(aborts);
         metrics.transactions_timed_out.add(timeouts);
         metrics.transactions_fenced.add(fenced);
-        self.environment.present.set(Present {
+        self.environment.present.set(CoordinatorStats {
             ids: self.machine.ids() as u64,
             open: self.machine.open_transactions() as u64,
             ending_since: self.machine.ending_since(),
@@ -244,24 +255,24 @@ impl Serving<'_> {
         let records = self.machine.take_last_records(now());
         if self.write(&records).is_ok() {
             // Best effort: on failure the markers are merely resent.
-            let _ = self.ledger.submit().await;
+            let _ = self.coordinator_log.submit().await;
         }
     }
 
     /// Fails all pending requests, and delays the reload until no marker is in flight.
-    async fn give_up(self, cause: &Refusal, requests: &mut Requests<Request>) -> End {
-        let refusal = self.ledger.give_up(cause);
+    async fn give_up(self, cause: &ApiError, requests: &mut EventReceiver<Request>) -> ServeExit {
+        let rejection = self.coordinator_log.give_up(cause);
         for reply in self.machine.into_replies() {
-            let _ = reply.send(Err(refusal.clone()));
+            let _ = reply.send(Err(rejection.clone()));
         }
-        let refuse_all = async {
+        let reject_all = async {
             while let Some(request) = requests.next().await {
-                request.refuse(&refusal);
+                request.reject(&rejection);
             }
         };
-        match select(pin!(self.markers.settle()), pin!(refuse_all)).await {
-            Either::Left(_) => End::Broken,
-            Either::Right(_) => End::Closed,
+        match select(pin!(self.markers.settle()), pin!(reject_all)).await {
+            Either::Left(_) => ServeExit::NeedsReload,
+            Either::Right(_) => ServeExit::Closed,
         }
     }
 }
@@ -269,8 +280,8 @@ impl Serving<'_> {
 async fn ask_for_producer_id(shard: Rc<ShardState>) -> Option<ProducerId> {
     match shard.next_producer_id().await {
         Ok(id) => Some(id),
-        Err(refusal) => {
-            let reason = refusal.message;
+        Err(rejection) => {
+            let reason = rejection.message;
             tracing::warn!("a transactional id waits for a new producer id: {reason}");
             sleep(PRODUCER_ID_BACKOFF).await;
             None
@@ -278,29 +289,29 @@ async fn ask_for_producer_id(shard: Rc<ShardState>) -> Option<ProducerId> {
     }
 }
 
-impl HeldAnswer for Held {
+impl Deferred for DeferredResponse {
     fn release(self) {
         match self {
-            Self::Command(reply, result) => drop(reply.send(result.map_err(Refusal::from))),
+            Self::Command(reply, result) => drop(reply.send(result.map_err(ApiError::from))),
             Self::List(reply, ids) => drop(reply.send(Ok(ids))),
         }
     }
 }
 
-impl Refusable for Held {
-    fn refuse(self, refusal: &Refusal) {
+impl Rejectable for DeferredResponse {
+    fn reject(self, rejection: &ApiError) {
         match self {
-            Self::Command(reply, _) => drop(reply.send(Err(refusal.clone()))),
-            Self::List(reply, _) => drop(reply.send(Err(refusal.clone()))),
+            Self::Command(reply, _) => drop(reply.send(Err(rejection.clone()))),
+            Self::List(reply, _) => drop(reply.send(Err(rejection.clone()))),
         }
     }
 }
 
-impl Refusable for Request {
-    fn refuse(self, refusal: &Refusal) {
+impl Rejectable for Request {
+    fn reject(self, rejection: &ApiError) {
         match self {
-            Self::Command(.., reply) => drop(reply.send(Err(refusal.clone()))),
-            Self::List(_, reply) => drop(reply.send(Err(refusal.clone()))),
+            Self::Command(.., reply) => drop(reply.send(Err(rejection.clone()))),
+            Self::List(_, reply) => drop(reply.send(Err(rejection.clone()))),
         }
     }
 }

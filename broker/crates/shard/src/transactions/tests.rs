@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use corelog_config::BrokerConfig;
 use corelog_coordinator::transaction::canary::{Canary, plant};
-use corelog_coordinator::transaction::{Answer, Command, Description, TransactionConfig};
+use corelog_coordinator::transaction::{Command, Description, Response, TransactionConfig};
 use corelog_log::{JournalOptions, KnownTopics, LogOptions, ShardLog, recover};
 use corelog_metadata::command::ProducerIdBlock;
 use corelog_metadata::{BrokerDefaults, MetadataImage, MetadataRecord, TRANSACTIONS_TOPIC};
@@ -33,12 +33,14 @@ use corelog_runtime::testing::seeds;
 use corelog_runtime::{
     BufferPool, Mesh, Progress, SimulatedDisk, Simulator, Storage, now, sleep, unix_millis,
 };
-use corelog_types::{Identity, Protocol, Refusal, Sender, TopicPartition, TransactionalId};
+use corelog_types::{
+    ApiError, ProducerIdAndEpoch, Protocol, Sender, TopicPartition, TransactionalId,
+};
 use futures_util::future::join_all;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use crate::ledger::{Entry, append_of, read_back};
+use crate::coordinator_log::{Entry, append_of, replay};
 use crate::serve::local;
 use crate::testing::one_topic::{BROKER, INCARNATION, OneTopic};
 use crate::{OffsetsTopicOptions, Router, Shard, ShardParts};
@@ -55,7 +57,7 @@ const DATA: OneTopic = OneTopic {
     partitions: 2,
     configs: &[("segment.bytes", "1048576")],
 };
-const LEDGER: TopicPartition = partition_of(&STATE, 0);
+const COORDINATOR_LOG: TopicPartition = partition_of(&STATE, 0);
 const BOTH: [TopicPartition; 2] = [partition_of(&DATA, 0), partition_of(&DATA, 1)];
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -158,19 +160,23 @@ impl Broker {
         Self { shard, router }
     }
 
-    async fn ask(&self, id: &str, command: Command) -> Result<Answer, Refusal> {
+    async fn ask(&self, id: &str, command: Command) -> Result<Response, ApiError> {
         let id = id.try_into().unwrap();
         self.router.transaction(id, command).await.result
     }
 
-    async fn ask_for_producer(&self, id: &str, command: Command) -> Result<Identity, Refusal> {
+    async fn ask_for_producer(
+        &self,
+        id: &str,
+        command: Command,
+    ) -> Result<ProducerIdAndEpoch, ApiError> {
         match self.ask(id, command).await? {
-            Answer::Producer(producer) => Ok(producer),
+            Response::Producer(producer) => Ok(producer),
             other => panic!("a producer was asked for: {other:?}"),
         }
     }
 
-    async fn init(&self, id: &str) -> Result<Identity, Refusal> {
+    async fn init(&self, id: &str) -> Result<ProducerIdAndEpoch, ApiError> {
         let init = Command::Init {
             current: None,
             timeout_ms: TIMEOUT.as_millis() as i32,
@@ -179,18 +185,22 @@ impl Broker {
         self.ask_for_producer(id, init).await
     }
 
-    async fn enlist(&self, id: &str, producer: Identity) -> Result<Answer, Refusal> {
-        let enlist = Command::Enlist {
+    async fn add_to_transaction(
+        &self,
+        id: &str,
+        producer: ProducerIdAndEpoch,
+    ) -> Result<Response, ApiError> {
+        let add_to_transaction = Command::AddPartitions {
             producer,
             partitions: BOTH.to_vec(),
             protocol: Protocol::V2,
             connected: now(),
         };
-        self.ask(id, enlist).await
+        self.ask(id, add_to_transaction).await
     }
 
     /// Writes a record with that key to both partitions.
-    async fn write(&self, id: &str, producer: Identity, key: &str) {
+    async fn write(&self, id: &str, producer: ProducerIdAndEpoch, key: &str) {
         let produces = BOTH.map(|partition| {
             let sender = Sender {
                 transactional_id: TransactionalId::try_from(id).unwrap(),
@@ -208,9 +218,9 @@ impl Broker {
     async fn end(
         &self,
         id: &str,
-        producer: Identity,
+        producer: ProducerIdAndEpoch,
         outcome: TransactionOutcome,
-    ) -> Result<Identity, Refusal> {
+    ) -> Result<ProducerIdAndEpoch, ApiError> {
         let end = Command::End {
             producer,
             outcome,
@@ -238,7 +248,7 @@ impl Broker {
         let mut open = BTreeMap::<ProducerId, Vec<String>>::new();
         let mut committed = BTreeSet::new();
         let partition = local(&self.shard.0, id).unwrap();
-        let read = read_back(id, &partition, |entry| {
+        let read = replay(id, &partition, |entry| {
             match entry {
                 Entry::Record {
                     key, transaction, ..
@@ -259,8 +269,8 @@ impl Broker {
     }
 
     fn records_in_ledger(&self) -> i64 {
-        let ledger = local(&self.shard.0, LEDGER).unwrap();
-        ledger.marks().high_watermark.get()
+        let coordinator_log = local(&self.shard.0, COORDINATOR_LOG).unwrap();
+        coordinator_log.marks().high_watermark.get()
     }
 
     fn gauge(&self, name: &str) -> u64 {
@@ -269,11 +279,15 @@ impl Broker {
     }
 }
 
-fn batch_of(key: &str, producer: Option<Identity>) -> bytes::Bytes {
+fn batch_of(key: &str, producer: Option<ProducerIdAndEpoch>) -> bytes::Bytes {
     batch_at(key, producer, Sequence::ZERO)
 }
 
-fn batch_at(key: &str, producer: Option<Identity>, base_sequence: Sequence) -> bytes::Bytes {
+fn batch_at(
+    key: &str,
+    producer: Option<ProducerIdAndEpoch>,
+    base_sequence: Sequence,
+) -> bytes::Bytes {
     let mut batch = BatchBuilder::new(Compression::None, 128);
     let timestamp = Timestamp::new(unix_millis());
     let appended = batch.append(timestamp, Some(key.as_bytes()), None, &[]);
@@ -348,7 +362,7 @@ fn no_power_cut_tears_a_transaction_or_changes_what_its_producer_was_told() {
 }
 
 #[test]
-fn the_next_transaction_is_not_refused_and_costs_two_records() {
+fn the_next_transaction_is_not_rejected_and_costs_two_records() {
     simulate(async |disk| {
         let broker = Broker::start(&disk, 0).await;
         let mut producer = broker.init("a").await.unwrap();
@@ -401,10 +415,10 @@ fn a_partition_that_is_not_served_holds_its_transaction_until_it_is_or_is_delete
             keep_closed(&disk, "orders-1");
             let broker = Broker::start(&disk, 0).await;
             let producer = broker.init("a").await.unwrap();
-            broker.enlist("a", producer).await.unwrap();
+            broker.add_to_transaction("a", producer).await.unwrap();
             let producer = broker.end("a", producer, Commit).await.unwrap();
-            let refused = broker.enlist("a", producer).await.unwrap_err();
-            assert_eq!(refused.code, ErrorCode::ConcurrentTransactions);
+            let rejected = broker.add_to_transaction("a", producer).await.unwrap_err();
+            assert_eq!(rejected.code, ErrorCode::ConcurrentTransactions);
             sleep(Duration::from_secs(60)).await;
             assert_eq!(broker.gauge("transaction_ending_max_seconds"), 60);
             let held = broker.reaches(TransactionState::PrepareCommit).await;
@@ -424,21 +438,21 @@ fn a_partition_that_is_not_served_holds_its_transaction_until_it_is_or_is_delete
 }
 
 #[test]
-fn a_decision_that_meets_a_full_disk_is_refused_and_forgotten() {
+fn a_decision_that_meets_a_full_disk_is_rejected_and_forgotten() {
     simulate(async |disk| {
         let broker = Broker::start(&disk, 0).await;
         let id = "long".repeat(250);
         let mut producer = broker.init(&id).await.unwrap();
         let used: u64 = disk.files().iter().map(|(_, len)| len).sum();
         disk.set_capacity(Some(used));
-        let refused = loop {
+        let rejected = loop {
             match broker.end(&id, producer, Abort).await {
                 Ok(next) => producer = next,
-                Err(refusal) => break refusal,
+                Err(rejection) => break rejection,
             }
             assert!(producer.epoch.get() < 20_000, "the disk never fills up");
         };
-        assert_eq!(refused.code, ErrorCode::CoordinatorNotAvailable);
+        assert_eq!(rejected.code, ErrorCode::CoordinatorNotAvailable);
         let loaded = broker.reaches(TransactionState::CompleteAbort).await;
         assert_eq!(loaded.producer, producer);
         assert_eq!(broker.router.metrics().transaction_loads.get(), 2);
@@ -459,7 +473,7 @@ fn ids_that_expire_on_a_full_disk_hold_up_neither_the_coordinator_nor_its_marker
         };
         let broker = Broker::start_with(&disk, 0, &STATE, config).await;
         let decided = broker.init("a").await.unwrap();
-        broker.enlist("a", decided).await.unwrap();
+        broker.add_to_transaction("a", decided).await.unwrap();
         broker.end("a", decided, Commit).await.unwrap();
         // The disk will be too full for both tombstones.
         let (idle, busy) = ("idle".repeat(250), "busy".repeat(250));
@@ -512,8 +526,8 @@ fn without_one_of_its_coordinators_the_broker_lists_nothing() {
         assert_eq!(broker.init("a").await.unwrap_err().code, unavailable);
         disk.clear_faults();
         let until = now() + TIMEOUT;
-        while let Err(refusal) = broker.init("a").await {
-            assert!(now() < until, "{refusal:?}");
+        while let Err(rejection) = broker.init("a").await {
+            assert!(now() < until, "{rejection:?}");
             sleep(Duration::from_millis(100)).await;
         }
         broker.reaches(TransactionState::Empty).await;
@@ -526,9 +540,9 @@ fn only_coordinators_write_to_their_topic() {
         let broker = Broker::start(&disk, 0).await;
         let produced = broker
             .router
-            .produce(append_of(LEDGER, None, batch_of("a", None)), None);
-        let refused = produced.await.result.unwrap_err();
-        assert_eq!(refused.code, ErrorCode::InvalidTopicException);
+            .produce(append_of(COORDINATOR_LOG, None, batch_of("a", None)), None);
+        let rejected = produced.await.result.unwrap_err();
+        assert_eq!(rejected.code, ErrorCode::InvalidTopicException);
     });
 }
 
@@ -548,8 +562,11 @@ fn a_clients_topic_of_the_same_name_is_left_to_the_client() {
         });
         let image = DATA.image().apply(&records).unwrap();
         broker.shard.0.apply(Arc::new(image), None).await;
-        let refused = broker.init("a").await.unwrap_err();
-        assert!(refused.message.contains("delete that topic"), "{refused:?}");
+        let rejected = broker.init("a").await.unwrap_err();
+        assert!(
+            rejected.message.contains("delete that topic"),
+            "{rejected:?}"
+        );
         let produce = append_of(partition_of(&clients, 0), None, batch_of("a", None));
         broker.router.produce(produce, None).await.result.unwrap();
     });

@@ -1,4 +1,4 @@
-//! The scenario for [silent disk corruption](super::lies).
+//! The scenario for [silent disk corruption](super::disk_corruption).
 //!
 //! All topics have `sync` durability and three replicas. In each round, disks are corrupted while
 //! their brokers run. Then those brokers, or all, stop or crash; the disks are corrupted again; and
@@ -14,15 +14,15 @@ use corelog_protocol::PartitionIndex;
 use corelog_runtime::{spawn, timeout};
 use futures_util::future::join_all;
 
-use super::chance::{any, draw, once_in, pause, pick, shuffled};
-use super::clients::client::{Client, FOR_EVER};
-use super::clients::inspector::whole_image;
+use super::clients::client::{Client, UNLIMITED_TRIES};
+use super::clients::inspector::healthy_image;
 use super::clients::{self, admin, moves};
 use super::cluster::Cluster;
-use super::lies::{BadDisk, Reach};
-use super::model::Ending;
+use super::disk_corruption::{BadDisk, CorruptionScope};
+use super::model::ExitKind;
 use super::plan::Node;
-use super::story::PATIENCE;
+use super::random::{any, draw, once_in, pause, pick, shuffled};
+use super::runner::SETTLE_TIMEOUT;
 
 /// A service manager kills a broker that takes longer to stop.
 const STOP_TIMEOUT: Duration = Duration::from_secs(1);
@@ -33,9 +33,9 @@ pub(super) async fn tell(cluster: &Rc<Cluster>) {
     if once_in(4) {
         topics.push(admin::topic("compacted", 1, 3, &admin::COMPACTED));
     }
-    admin::create(&mut Client::new(cluster), FOR_EVER, topics).await;
+    admin::create(&mut Client::new(cluster), UNLIMITED_TRIES, topics).await;
     let mut tasks = clients::start_strict(cluster);
-    if timeout(PATIENCE, until_ready(cluster)).await.is_err() {
+    if timeout(SETTLE_TIMEOUT, until_ready(cluster)).await.is_err() {
         return cluster.fail("the internal topics are not made".to_owned());
     }
     tasks.push(spawn(change_metadata(Rc::clone(cluster))));
@@ -65,7 +65,8 @@ pub(super) async fn tell(cluster: &Rc<Cluster>) {
 /// Waits until the internal topics exist and every ISR is full.
 async fn until_ready(cluster: &Cluster) {
     let internal = [OFFSETS_TOPIC, TRANSACTIONS_TOPIC];
-    while !whole_image(cluster).is_ok_and(|it| internal.iter().all(|name| it.topic(name).is_some()))
+    while !healthy_image(cluster)
+        .is_ok_and(|it| internal.iter().all(|name| it.topic(name).is_some()))
     {
         pause(5..10).await;
     }
@@ -76,11 +77,11 @@ fn choose_disks(cluster: &Rc<Cluster>) -> Vec<BadDisk> {
     let nodes = shuffled(cluster.nodes())
         .into_iter()
         .take(cluster.plan.bad_disks);
-    let reaches = [Reach::Everything].into_iter();
-    let reaches = reaches.chain(std::iter::repeat(Reach::Partition(partition)));
-    let disks = nodes.zip(reaches);
+    let scopes = [CorruptionScope::Everything].into_iter();
+    let scopes = scopes.chain(std::iter::repeat(CorruptionScope::Partition(partition)));
+    let disks = nodes.zip(scopes);
     disks
-        .map(|(node, reach)| BadDisk::new(cluster, node, reach))
+        .map(|(node, scope)| BadDisk::new(cluster, node, scope))
         .collect()
 }
 
@@ -90,19 +91,19 @@ async fn change_metadata(cluster: Rc<Cluster>) {
     pause(1..400).await;
     if cluster.plan.nodes > 3 {
         let image = cluster.model().metadata.newest().unwrap();
-        let place = (image.topic(TOPIC).unwrap().id, PartitionIndex::new(0));
+        let partition_id = (image.topic(TOPIC).unwrap().id, PartitionIndex::new(0));
         let replicas = shuffled(0..cluster.plan.nodes)[..3].to_vec();
-        moves::reassign(&mut client, place, Some(replicas)).await;
+        moves::reassign(&mut client, partition_id, Some(replicas)).await;
     }
     if once_in(2) {
         let topic = admin::topic("lasting-late", 1, 3, &[]);
-        admin::create(&mut client, FOR_EVER, vec![topic]).await;
+        admin::create(&mut client, UNLIMITED_TRIES, vec![topic]).await;
     }
 }
 
 async fn round(cluster: &Rc<Cluster>, disks: &mut [BadDisk]) {
     for _ in 0..2 {
-        disks.iter_mut().for_each(BadDisk::remember);
+        disks.iter_mut().for_each(BadDisk::take_snapshot);
         pause(1..pick(&[30, 300])).await;
     }
     let bad: Vec<Node> = disks.iter().map(|it| it.node).collect();
@@ -115,16 +116,16 @@ async fn round(cluster: &Rc<Cluster>, disks: &mut [BadDisk]) {
 
     for disk in disks.iter() {
         match draw(0..4) {
-            0 => disk.lie_while_running(),
+            0 => disk.corrupt_while_running(),
             1 => drop(timeout(Duration::from_millis(200), disk.lose_a_write().wait()).await),
             _ => {}
         }
     }
     pause(0..pick(&[3, 200])).await;
 
-    let has_lied = cluster.model().bad_disks.has_lied(bad[0]);
+    let is_corrupted = cluster.model().bad_disks.is_corrupted(bad[0]);
     let dying: Vec<Node> = match draw(0..6) {
-        0 if has_lied => Vec::new(),
+        0 if is_corrupted => Vec::new(),
         0..3 => cluster.nodes().filter(|it| bad.contains(it)).collect(),
         _ => {
             cluster.model().count("deaths of all brokers");
@@ -134,10 +135,10 @@ async fn round(cluster: &Rc<Cluster>, disks: &mut [BadDisk]) {
     take_down(cluster, &dying).await;
     down.extend(dying);
     for disk in disks.iter_mut().filter(|it| down.contains(&it.node)) {
-        for _ in 0..pick(&[u8::from(!has_lied), 1, 1, 2]) {
-            disk.lie_while_down();
+        for _ in 0..pick(&[u8::from(!is_corrupted), 1, 1, 2]) {
+            disk.corrupt_while_down();
         }
-        disk.remember();
+        disk.take_snapshot();
         if once_in(8) {
             // Lose a write during startup.
             disk.lose_a_write();
@@ -155,29 +156,29 @@ async fn round(cluster: &Rc<Cluster>, disks: &mut [BadDisk]) {
 /// Stops or crashes the nodes concurrently, mostly in the same way. They stay down until
 /// [started](start).
 async fn take_down(cluster: &Rc<Cluster>, nodes: &[Node]) {
-    let endings = [
-        Ending::Stop,
-        Ending::Kill,
-        Ending::Kill,
-        Ending::PowerCut,
-        Ending::PowerCut,
+    let exit_kinds = [
+        ExitKind::Stop,
+        ExitKind::Kill,
+        ExitKind::Kill,
+        ExitKind::PowerCut,
+        ExitKind::PowerCut,
     ];
-    let usual = pick(&endings);
+    let usual = pick(&exit_kinds);
     let ends = nodes.iter().map(async |&node| {
-        let ending = if once_in(5) { pick(&endings) } else { usual };
+        let exit_kind = if once_in(5) { pick(&exit_kinds) } else { usual };
         cluster.servers[node].is_in_service.set(false);
-        if ending != Ending::Stop {
-            return cluster.end(node, ending);
+        if exit_kind != ExitKind::Stop {
+            return cluster.end(node, exit_kind);
         }
         cluster.ask_to_stop(node);
         let stopping = async {
             while cluster.is_running(node) {
-                cluster.hang_up(node);
+                cluster.close_idle_connections(node);
                 pause(1..5).await;
             }
         };
         if timeout(STOP_TIMEOUT, stopping).await.is_err() {
-            cluster.end(node, Ending::Kill);
+            cluster.end(node, ExitKind::Kill);
         }
     });
     join_all(ends).await;

@@ -10,14 +10,14 @@ use corelog_metadata::{DirectoryId, Incarnation, PartitionImage};
 use corelog_runtime::sim::{Machine, World};
 use corelog_runtime::{Event, Notify, spawn};
 
-use super::chance::{once_in, pause, pick};
-use super::clients::client::Wires;
-use super::diary::Diary;
+use super::clients::client::ConnectionPool;
+use super::event_log::EventLog;
 use super::load::Load;
-use super::model::{Ending, Model, Place};
+use super::model::{ExitKind, Model, PartitionId};
 use super::plan::{Node, PORT, Plan, id_of};
 use super::process::Process;
-use crate::witness::Sight;
+use super::random::{once_in, pause, pick};
+use crate::observer::ObservedEvent;
 
 const FAILED_STARTS_MAX: u32 = 5;
 
@@ -28,9 +28,9 @@ pub(super) struct Cluster {
     /// Set where progress and memory are checked.
     pub(super) load: Cell<Option<Load>>,
     model: RefCell<Model>,
-    pub(super) diary: Diary,
+    pub(super) event_log: EventLog,
     /// The connection pools of all clients.
-    pub(super) wires: RefCell<Vec<Weak<Wires>>>,
+    pub(super) idle_connections: RefCell<Vec<Weak<ConnectionPool>>>,
     fault: RefCell<Option<String>>,
     has_failed: Event,
     /// The node that emitted the latest notable event, and the waiters for the next.
@@ -58,7 +58,7 @@ pub(super) struct Server {
 }
 
 impl Cluster {
-    pub(super) fn new(world: World, plan: Plan, diary: Diary) -> Rc<Self> {
+    pub(super) fn new(world: World, plan: Plan, event_log: EventLog) -> Rc<Self> {
         let server = |node| Server {
             machine: world.add_machine(),
             shards: Cell::new(0),
@@ -71,7 +71,7 @@ impl Cluster {
             stop: RefCell::new(None),
         };
         let mut model = Model::default();
-        model.records.are_moves_planned = plan.is_gentle;
+        model.records.are_moves_planned = plan.is_planned_only;
         model.metadata.drops_old_images = plan.checks_progress;
         Rc::new(Self {
             servers: (0..plan.nodes).map(server).collect(),
@@ -79,8 +79,8 @@ impl Cluster {
             load: Cell::new(None),
             world,
             plan,
-            diary,
-            wires: RefCell::default(),
+            event_log,
+            idle_connections: RefCell::default(),
             fault: RefCell::default(),
             has_failed: Event::new(),
             last_seen: Cell::new(0),
@@ -114,11 +114,12 @@ impl Cluster {
     }
 
     pub(super) fn have_all_started(&self) -> bool {
-        self.nodes().all(|node| self.model().lives.serves(node))
+        self.nodes()
+            .all(|node| self.model().process_runs.serves(node))
     }
 
     /// The partition's state in the newest image.
-    pub(super) fn state(&self, (topic, index): Place) -> Option<PartitionImage> {
+    pub(super) fn state(&self, (topic, index): PartitionId) -> Option<PartitionImage> {
         let image = self.model().metadata.newest()?;
         Some(image.partition(topic, index)?.1.clone())
     }
@@ -132,7 +133,7 @@ impl Cluster {
         let stop = Rc::new(Event::new());
         server.stop.replace(Some(Rc::clone(&stop)));
         let incarnation = Incarnation::draw();
-        self.model().lives.begin(node, incarnation);
+        self.model().process_runs.begin(node, incarnation);
         let shards = pick(&[1, 1, 2]);
         server.shards.set(shards);
         server.machine.reset_heap_meter();
@@ -152,10 +153,10 @@ impl Cluster {
         let cluster = Rc::clone(self);
         let process = async move { process.run(|| cluster.has_started(node), &stop).await };
         let process = server.machine.run(process);
-        let (cluster, life) = (Rc::clone(self), self.model().lives.now(node));
+        let (cluster, process_run) = (Rc::clone(self), self.model().process_runs.now(node));
         spawn(async move {
             let Some(result) = process.await else { return };
-            if cluster.is_running(node) && cluster.model().lives.now(node) == life {
+            if cluster.is_running(node) && cluster.model().process_runs.now(node) == process_run {
                 cluster.has_ended(node, result);
                 pause(1..500).await;
                 if !cluster.has_given_up_on(node) {
@@ -179,7 +180,7 @@ impl Cluster {
 
     fn has_started(&self, node: Node) {
         self.tell(node, "serves");
-        self.model().lives.has_started(node);
+        self.model().process_runs.has_started(node);
         self.model().count("starts");
         let (server, image) = (&self.servers[node], self.model().metadata.newest());
         server.failed_starts.set(0);
@@ -193,13 +194,13 @@ impl Cluster {
     /// Whether restarts have been abandoned, because the disk is corrupted and startup keeps
     /// failing.
     pub(super) fn has_given_up_on(&self, node: Node) -> bool {
-        self.model().bad_disks.has_lied(node)
+        self.model().bad_disks.is_corrupted(node)
             && self.servers[node].failed_starts.get() >= FAILED_STARTS_MAX
     }
 
     fn has_ended(&self, node: Node, result: Result<(), String>) {
         match result {
-            Ok(()) => self.end(node, Ending::Stop),
+            Ok(()) => self.end(node, ExitKind::Stop),
             Err(error) => {
                 self.tell(node, format_args!("fails: {error}"));
                 let server = &self.servers[node];
@@ -208,7 +209,7 @@ impl Cluster {
                 if !server.may_fail.get() || needs_an_operator {
                     self.fail(format!("node {} has failed: {error}", id_of(node)));
                 }
-                self.end(node, Ending::Kill);
+                self.end(node, ExitKind::Kill);
             }
         }
     }
@@ -223,31 +224,36 @@ impl Cluster {
 
     /// Closes all clients' idle connections to the node. Its shutdown would otherwise wait two
     /// seconds for them.
-    pub(super) fn hang_up(&self, node: Node) {
-        for wires in self.wires.borrow().iter().filter_map(Weak::upgrade) {
-            wires.borrow_mut().remove(&node);
+    pub(super) fn close_idle_connections(&self, node: Node) {
+        for idle_connections in self
+            .idle_connections
+            .borrow()
+            .iter()
+            .filter_map(Weak::upgrade)
+        {
+            idle_connections.borrow_mut().remove(&node);
         }
     }
 
     /// Terminates the node's process. It stays down until started.
-    pub(super) fn end(&self, node: Node, ending: Ending) {
+    pub(super) fn end(&self, node: Node, exit_kind: ExitKind) {
         let server = &self.servers[node];
-        let (told, counted) = match ending {
-            Ending::Stop => ("has stopped", "clean stops"),
-            Ending::Kill => ("is killed", "kills"),
-            Ending::PowerCut => ("loses power", "power cuts"),
+        let (told, counted) = match exit_kind {
+            ExitKind::Stop => ("has stopped", "clean stops"),
+            ExitKind::Kill => ("is killed", "kills"),
+            ExitKind::PowerCut => ("loses power", "power cuts"),
         };
         self.check_memory(node);
         self.tell(node, told);
         self.model().count(counted);
-        self.model().end(node, ending);
-        if ending == Ending::Kill && server.will_lose_power.get() {
-            self.model().lives.is_killed_on_a_failing_disk(node);
+        self.model().end(node, exit_kind);
+        if exit_kind == ExitKind::Kill && server.will_lose_power.get() {
+            self.model().process_runs.is_killed_on_a_failing_disk(node);
         }
         server.stop.take();
-        match ending {
-            Ending::Stop | Ending::Kill => server.machine.kill(),
-            Ending::PowerCut => server.machine.cut_power(),
+        match exit_kind {
+            ExitKind::Stop | ExitKind::Kill => server.machine.kill(),
+            ExitKind::PowerCut => server.machine.cut_power(),
         }
     }
 
@@ -268,11 +274,11 @@ impl Cluster {
     }
 
     /// Passes an event from the current machine to the model.
-    pub(super) fn see(&self, sight: Sight) {
+    pub(super) fn observe(&self, event: ObservedEvent) {
         let (_, address) = World::here().unwrap();
         let is_here = |it: &Server| it.machine.address() == address;
         let node = self.servers.iter().position(is_here).unwrap();
-        let checked = self.model().see(node, sight);
+        let checked = self.model().observe(node, event);
         if checked == Ok(true) {
             self.last_seen.set(node);
             self.seen.notify_waiters();
@@ -293,11 +299,11 @@ impl Cluster {
 
     pub(super) fn note(&self, what: impl Display) {
         tracing::info!("{what}");
-        self.diary.note(what);
+        self.event_log.note(what);
     }
 
     /// Runs a model check, and fails the run on a violation.
-    pub(super) fn judge(&self, tell: impl FnOnce(&mut Model) -> Result<(), String>) {
+    pub(super) fn verify(&self, tell: impl FnOnce(&mut Model) -> Result<(), String>) {
         let checked = tell(&mut self.model());
         self.check(checked);
     }
@@ -310,9 +316,9 @@ impl Cluster {
     pub(super) fn fail(&self, fault: String) {
         if !self.has_failed.is_set() {
             self.note("the violation is detected");
-            let (plan, diary) = (&self.plan, self.diary.text());
+            let (plan, event_log) = (&self.plan, self.event_log.text());
             self.fault
-                .replace(Some(format!("{fault}\n{plan:?}\n{diary}")));
+                .replace(Some(format!("{fault}\n{plan:?}\n{event_log}")));
             self.has_failed.set();
         }
     }

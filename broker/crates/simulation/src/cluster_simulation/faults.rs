@@ -4,23 +4,23 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use corelog_metadata::DirectoryId;
-use corelog_runtime::sim::{Fault, Operation, Weather};
+use corelog_runtime::sim::{Fault, NetworkFaults, Operation};
 use corelog_runtime::{Task, sleep, spawn, timeout};
 
-use super::chance::{any, draw, once_in, pause, pick};
 use super::clients::operator;
 use super::cluster::Cluster;
-use super::model::Ending;
+use super::model::ExitKind;
 use super::plan::{Node, id_of, node_of};
+use super::random::{any, draw, once_in, pause, pick};
 
 /// Injects faults for the plan's duration.
-pub(super) async fn do_harm(cluster: &Rc<Cluster>) {
+pub(super) async fn inject_faults(cluster: &Rc<Cluster>) {
     let mut under_way: Vec<Task<()>> = Vec::new();
     if cluster.plan.grows {
         let joiners = 1..cluster.plan.nodes;
         under_way.extend(joiners.map(|node| spawn(join_later(Rc::clone(cluster), node))));
     }
-    cluster.world.set_weather(weather());
+    cluster.world.set_weather(network_faults());
     let harm = async {
         loop {
             pause(20..pick(&[100, 600, 1_200])).await;
@@ -31,23 +31,23 @@ pub(super) async fn do_harm(cluster: &Rc<Cluster>) {
     let _ = timeout(cluster.plan.length, harm).await;
 }
 
-fn weather() -> Weather {
-    Weather {
+fn network_faults() -> NetworkFaults {
+    NetworkFaults {
         delay: Duration::from_micros(pick(&[50, 300, 3_000])),
         cut_percent: pick(&[0, 0, 20]),
         silent_percent: pick(&[0, 0, 0, 5]),
         life: Duration::from_secs(2),
-        ..Weather::FAIR
+        ..NetworkFaults::FAIR
     }
 }
 
 /// Ends all faults, and starts every node.
 pub(super) fn heal(cluster: &Rc<Cluster>) {
     cluster.note("everything heals");
-    cluster.world.set_weather(Weather::FAIR);
+    cluster.world.set_weather(NetworkFaults::FAIR);
     cluster.world.heal_all();
     for (node, server) in cluster.servers.iter().enumerate() {
-        if cluster.model().lives.has_never_run(node) {
+        if cluster.model().process_runs.has_never_run(node) {
             server.is_in_service.set(true);
         }
         server.machine.resume();
@@ -100,8 +100,8 @@ async fn one_fault(cluster: Rc<Cluster>, node: Node) {
         return lose_the_disk(cluster, node).await;
     }
     match draw(0..if is_alone { 10 } else { 19 }) {
-        0..3 => take_down(cluster, &[node], Ending::PowerCut).await,
-        3..6 => take_down(cluster, &[node], Ending::Kill).await,
+        0..3 => take_down(cluster, &[node], ExitKind::PowerCut).await,
+        3..6 => take_down(cluster, &[node], ExitKind::Kill).await,
         6 => cluster.ask_to_stop(node),
         7 => {
             cluster.tell(node, "has a stalled disk");
@@ -120,7 +120,7 @@ async fn one_fault(cluster: Rc<Cluster>, node: Node) {
         }
         10 => {
             let all: Vec<Node> = cluster.nodes().collect();
-            take_down(cluster, &all, Ending::PowerCut).await;
+            take_down(cluster, &all, ExitKind::PowerCut).await;
         }
         11..13 => {
             cluster.tell(node, "is paused");
@@ -131,7 +131,7 @@ async fn one_fault(cluster: Rc<Cluster>, node: Node) {
             machine.resume();
         }
         13 => die_ahead_of_the_followers(cluster, node).await,
-        _ => harm_routes(cluster, node).await,
+        _ => inject_network_fault(cluster, node).await,
     }
 }
 
@@ -148,14 +148,14 @@ async fn die_ahead_of_the_followers(cluster: &Rc<Cluster>, node: Node) {
     cluster.tell(node, "cannot send to any node");
     others().for_each(|there| world.cut_one_way(here, there));
     pause(50..400).await;
-    cluster.end(node, Ending::Kill);
+    cluster.end(node, ExitKind::Kill);
     pause(1..600).await;
     others().for_each(|there| world.heal(here, there));
     cluster.start(node);
 }
 
-async fn take_down(cluster: &Rc<Cluster>, nodes: &[Node], ending: Ending) {
-    nodes.iter().for_each(|node| cluster.end(*node, ending));
+async fn take_down(cluster: &Rc<Cluster>, nodes: &[Node], exit_kind: ExitKind) {
+    nodes.iter().for_each(|node| cluster.end(*node, exit_kind));
     for node in nodes {
         pause(1..pick(&[20, 300, 1_500]) / nodes.len() as u64).await;
         cluster.start(*node);
@@ -163,7 +163,7 @@ async fn take_down(cluster: &Rc<Cluster>, nodes: &[Node], ending: Ending) {
 }
 
 /// Cuts or delays the routes between this node and some or all others.
-async fn harm_routes(cluster: &Cluster, node: Node) {
+async fn inject_network_fault(cluster: &Cluster, node: Node) {
     let (world, here) = (&cluster.world, cluster.machine(node));
     let is_all = once_in(2);
     let others = (0..cluster.plan.nodes).filter(|it| *it != node && (is_all || once_in(2)));
@@ -210,7 +210,7 @@ async fn fail_the_disk(cluster: Rc<Cluster>, node: Node) {
     pause(50..800).await;
     server.will_lose_power.set(false);
     disk.clear_faults();
-    cluster.end(node, Ending::PowerCut);
+    cluster.end(node, ExitKind::PowerCut);
     server
         .may_fail
         .set(cluster.model().metadata.is_given_up(node));
@@ -237,7 +237,7 @@ async fn lose_the_disk(cluster: &Rc<Cluster>, node: Node) {
 /// Installs an empty disk. The node stays down until started.
 pub(super) fn replace_the_disk(cluster: &Cluster, node: Node) {
     let server = &cluster.servers[node];
-    cluster.end(node, Ending::PowerCut);
+    cluster.end(node, ExitKind::PowerCut);
     cluster.tell(node, "loses its disk");
     cluster.model().count("lost disks");
     cluster.model().metadata.loses_its_disk(node);

@@ -1,7 +1,7 @@
 //! The load under which progress is checked, and the memory that a broker may use for it.
 
-use super::chance::{draw, pick};
 use super::plan::Plan;
+use super::random::{draw, pick};
 use corelog_config::BrokerConfig;
 
 /// An upper bound for the bytes of a batch beside the value of its one record.

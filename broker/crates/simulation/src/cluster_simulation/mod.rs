@@ -13,19 +13,19 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod bad_disks;
-mod chance;
 mod clients;
 mod cluster;
-mod diary;
+mod disk_corruption;
+mod event_log;
 mod faults;
-mod lies;
 mod load;
 mod model;
 mod plan;
 mod process;
 mod progress;
+mod random;
+mod runner;
 mod scenes;
-mod story;
 
 use std::fmt::Debug;
 
@@ -34,17 +34,17 @@ use corelog_runtime::testing::seeds;
 
 use model::Counts;
 use plan::Plan;
-use story::Told;
+use runner::RunReport;
 
 /// A run of at least this many seeds must cover every expected event.
-const SEEDS_THAT_MUST_SEE_ALL: usize = 100;
+const COVERAGE_SEEDS_MIN: usize = 100;
 /// The run is extended up to this many seeds to reach coverage. The rarest events occur in about
 /// one seed in thirty, so 100 can miss them.
-const SEEDS_TO_SEE_ALL_MAX: usize = 500;
+const COVERAGE_SEEDS_MAX: usize = 500;
 /// Each canary must be caught within this many seeds.
-const SEEDS_OF_A_CANARY: u64 = 200;
+const CANARY_SEEDS: u64 = 200;
 
-const OF_EVERY_BROKER: &[&str] = &[
+const BROKER_COVERAGE: &[&str] = &[
     "clean stops",
     "commands answered",
     "commits acknowledged",
@@ -59,7 +59,7 @@ const OF_EVERY_BROKER: &[&str] = &[
     "transactions aborted",
     "transactions committed",
 ];
-const OF_A_CLUSTER: &[&str] = &[
+const CLUSTER_COVERAGE: &[&str] = &[
     "brokers removed",
     "changes of voters",
     "elections",
@@ -69,7 +69,7 @@ const OF_A_CLUSTER: &[&str] = &[
     "records lost at acks=1",
     "snapshots installed",
 ];
-const OF_MOVES: &[&str] = &[
+const MOVES_COVERAGE: &[&str] = &[
     "clean stops",
     "drains begun or ended",
     "elections by hand",
@@ -77,7 +77,7 @@ const OF_MOVES: &[&str] = &[
     "reassignments",
     "records acknowledged at acks=1",
 ];
-const OF_BAD_DISKS: &[&str] = &[
+const BAD_DISK_COVERAGE: &[&str] = &[
     "batches sent ahead",
     "clean stops",
     "deaths of all brokers",
@@ -100,7 +100,7 @@ fn a_cluster_keeps_its_promises() {
         6,
         Plan::cluster,
         1,
-        &[OF_EVERY_BROKER, OF_A_CLUSTER, OF_MOVES].concat(),
+        &[BROKER_COVERAGE, CLUSTER_COVERAGE, MOVES_COVERAGE].concat(),
     );
 }
 
@@ -110,23 +110,23 @@ fn every_seed_leaves_one_trace_twice() {
         3,
         Plan::cluster,
         2,
-        &[OF_EVERY_BROKER, OF_A_CLUSTER, OF_MOVES].concat(),
+        &[BROKER_COVERAGE, CLUSTER_COVERAGE, MOVES_COVERAGE].concat(),
     );
 }
 
 #[test]
 fn planned_moves_lose_nothing_at_any_acks() {
-    run_seeds(2, Plan::gentle, 1, OF_MOVES);
+    run_seeds(2, Plan::planned_only, 1, MOVES_COVERAGE);
 }
 
 #[test]
 fn a_single_broker_is_killed_again_and_again() {
-    run_seeds(4, Plan::single_broker, 2, OF_EVERY_BROKER);
+    run_seeds(4, Plan::single_broker, 2, BROKER_COVERAGE);
 }
 
 #[test]
 fn one_bad_disk_loses_nothing() {
-    run_seeds(4, Plan::one_bad_disk, 1, OF_BAD_DISKS);
+    run_seeds(4, Plan::one_bad_disk, 1, BAD_DISK_COVERAGE);
 }
 
 #[test]
@@ -137,7 +137,7 @@ fn a_broker_that_loses_files_while_it_runs_heals_by_itself() {
 
 #[test]
 fn what_several_bad_disks_lose_is_reported() {
-    let expected = [OF_BAD_DISKS, &["losses reported"]].concat();
+    let expected = [BAD_DISK_COVERAGE, &["losses reported"]].concat();
     run_seeds(2, Plan::several_bad_disks, 1, &expected);
 }
 
@@ -160,12 +160,12 @@ fn run_seeds(usual: u64, plan: fn() -> Plan, times: usize, expected: &[&str]) {
     let mut totals = Counts::new();
     let missing = |totals: &Counts| expected.iter().find(|what| !totals.contains_key(*what));
     let mut seeds = seeds(usual);
-    let must_see_all = seeds.len() >= SEEDS_THAT_MUST_SEE_ALL;
+    let must_see_all = seeds.len() >= COVERAGE_SEEDS_MIN;
     let mut count = seeds.len();
     let goes_on = std::env::var_os("CORELOG_TEST_KEEP_GOING").is_some();
     let mut failed = Vec::new();
     while let Some(seed) = seeds.next() {
-        let first = match story::run(seed, plan) {
+        let first = match runner::run(seed, plan) {
             Ok(told) => told,
             Err(fault) if goes_on => {
                 println!("seed {seed}: {fault}");
@@ -175,14 +175,18 @@ fn run_seeds(usual: u64, plan: fn() -> Plan, times: usize, expected: &[&str]) {
             Err(fault) => panic!("seed {seed}: {fault}"),
         };
         for _ in 1..times {
-            let again = story::run(seed, plan);
-            assert_eq!(again.as_ref(), Ok(&first), "seed {seed} is not deterministic");
+            let again = runner::run(seed, plan);
+            assert_eq!(
+                again.as_ref(),
+                Ok(&first),
+                "seed {seed} is not deterministic"
+            );
         }
         for (what, times) in first.counts {
             *totals.entry(what).or_default() += times;
         }
         let is_short = must_see_all && seeds.len() == 0 && missing(&totals).is_some();
-        if is_short && count < SEEDS_TO_SEE_ALL_MAX {
+        if is_short && count < COVERAGE_SEEDS_MAX {
             seeds.add_one();
             count += 1;
         }
@@ -199,7 +203,7 @@ fn catch<C: Copy + Debug>(
     (plant, canary): (impl Fn(Option<C>), C),
     words: &str,
     seeds: u64,
-    run: impl Fn(u64) -> Result<Told, String>,
+    run: impl Fn(u64) -> Result<RunReport, String>,
 ) {
     plant(Some(canary));
     let faults = (0..seeds).filter_map(|seed| Some((seed, run(seed).err()?)));
@@ -219,7 +223,7 @@ macro_rules! caught {
         #[test]
         fn $name() {
             let bug = ($module::canary::plant, $module::canary::Canary::$canary);
-            catch(bug, "", SEEDS_OF_A_CANARY, |seed| story::run(seed, Plan::cluster));
+            catch(bug, "", CANARY_SEEDS, |seed| runner::run(seed, Plan::cluster));
         }
     )+};
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use corelog_config::{BrokerConfig, ByteSize, ConfigLayers};
 use corelog_protocol::BrokerId;
 
-use super::chance::{draw, once_in, pick};
+use super::random::{draw, once_in, pick};
 
 pub(super) const PORT: u16 = 9190;
 
@@ -34,14 +34,14 @@ pub(super) struct Plan {
     /// The dedicated controllers.
     pub(super) dedicated: Range<Node>,
     /// No faults: brokers are only drained and restarted, one after the other.
-    pub(super) is_gentle: bool,
+    pub(super) is_planned_only: bool,
     /// An operator moves replicas and leaders.
     pub(super) has_moves: bool,
     /// Faults begin before the cluster has formed.
     pub(super) has_early_faults: bool,
     /// One disk may be lost. At least three voters are kept, so that the quorum survives it.
     pub(super) loses_a_disk: bool,
-    /// The number of disks to [corrupt](super::lies). If not zero, the run uses
+    /// The number of disks to [corrupt](super::disk_corruption). If not zero, the run uses
     /// [`super::bad_disks`].
     pub(super) bad_disks: usize,
     /// Rounds of corruption. With zero, a running broker loses files and the test does not restart
@@ -59,9 +59,9 @@ pub(super) struct Plan {
     /// How long a starting voter waits for absent ones. With a bad disk, it must exceed every
     /// outage.
     restart_ms: u64,
-    ledgers_of_groups: u32,
+    offsets_partitions: u32,
     has_racks: bool,
-    returns_leaders: bool,
+    rebalances_leaders: bool,
     snapshot_interval: ByteSize,
 }
 
@@ -73,7 +73,7 @@ impl Plan {
             nodes: pick(&[3, 3, 3, 4, 4, 5]),
             grows,
             dedicated: controller..controller + usize::from(once_in(5)),
-            is_gentle: false,
+            is_planned_only: false,
             has_moves: once_in(2),
             has_early_faults: once_in(5),
             loses_a_disk: once_in(3),
@@ -87,19 +87,19 @@ impl Plan {
             session_ms: pick(&[1_000, 1_000, 3_000]),
             lag_ms: pick(&[300, 300, 1_500]),
             restart_ms: pick(&[0, 300, 300, 2_000]),
-            ledgers_of_groups: pick(&[1, 3]),
+            offsets_partitions: pick(&[1, 3]),
             has_racks: once_in(3),
-            returns_leaders: once_in(3),
+            rebalances_leaders: once_in(3),
             snapshot_interval: ByteSize::kib(pick(&[16, 64, 1_024])),
         }
     }
 
-    pub(super) fn gentle() -> Self {
+    pub(super) fn planned_only() -> Self {
         Self {
             nodes: pick(&[3, 4]),
             grows: false,
             dedicated: 0..0,
-            is_gentle: true,
+            is_planned_only: true,
             has_moves: true,
             has_early_faults: false,
             loses_a_disk: false,
@@ -111,27 +111,27 @@ impl Plan {
 
     /// For scripted scenarios: three brokers, and three dedicated controllers that broker faults do
     /// not affect.
-    pub(super) fn apart() -> Self {
+    pub(super) fn dedicated_controllers() -> Self {
         Self {
             nodes: 6,
             dedicated: 0..3,
-            ..Self::together()
+            ..Self::combined_nodes()
         }
     }
 
     /// For scripted scenarios: three brokers that are also the voters.
-    pub(super) fn together() -> Self {
+    pub(super) fn combined_nodes() -> Self {
         Self {
             nodes: 3,
-            is_gentle: false,
+            is_planned_only: false,
             has_moves: false,
             session_ms: 1_000,
             lag_ms: 300,
             restart_ms: 300,
-            ledgers_of_groups: 1,
+            offsets_partitions: 1,
             has_racks: false,
-            returns_leaders: false,
-            ..Self::gentle()
+            rebalances_leaders: false,
+            ..Self::planned_only()
         }
     }
 
@@ -143,8 +143,8 @@ impl Plan {
             restart_ms: 10_000,
             // For reads from followers.
             has_racks: true,
-            returns_leaders: once_in(2),
-            ..Self::together()
+            rebalances_leaders: once_in(2),
+            ..Self::combined_nodes()
         }
     }
 
@@ -170,8 +170,8 @@ impl Plan {
             memory: ByteSize::mib(pick(&[16, 16, 16, 24, 256, 1 << 20])),
             session_ms: 3_000,
             lag_ms: 5_000,
-            returns_leaders: once_in(2),
-            ..Self::together()
+            rebalances_leaders: once_in(2),
+            ..Self::combined_nodes()
         }
     }
 
@@ -215,7 +215,7 @@ impl Plan {
             ),
             (
                 "auto.leader.rebalance.enable",
-                self.returns_leaders.to_string(),
+                self.rebalances_leaders.to_string(),
             ),
         ];
         if self.has_racks {
@@ -251,7 +251,7 @@ impl Plan {
             // deadlock.
             config.journal_checkpoint_bytes = ByteSize::mib(64);
         }
-        config.offsets_topic_num_partitions = self.ledgers_of_groups;
+        config.offsets_topic_num_partitions = self.offsets_partitions;
         config.transaction_state_log_num_partitions = 1;
         // Short timeouts, so that they expire during a run.
         config.replica_lag_time_max = Duration::from_millis(self.lag_ms);

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::pin::pin;
 use std::sync::Arc;
 
-use corelog_broker::broker::node::Parts;
+use corelog_broker::broker::node::NodeParts;
 use corelog_broker::broker::resources::Files;
 use corelog_broker::broker::{metadata_thread, shard_thread};
 use corelog_config::BrokerConfig;
@@ -30,14 +30,14 @@ impl Process {
     /// Runs until `stop` is set, the start fails, or the node asks for a restart. To be run on the machine.
     pub(super) async fn run(self, has_started: impl FnOnce(), stop: &Event) -> Result<(), String> {
         let machine = self.machine;
-        let parts = Parts {
+        let parts = NodeParts {
             shards: if self.config.is_broker() {
                 self.shards
             } else {
                 0
             },
             config: Arc::new(self.config),
-            files: Files::plenty(),
+            files: Files::unlimited(),
             data_dir: PathBuf::from("simulated"),
             directory: self.directory,
             cluster_id: self.cluster_id,
@@ -53,18 +53,18 @@ impl Process {
         for shard in node.shards {
             machine.spawn_thread(shard_thread::run(shard, storage()));
         }
-        let started = node.conductor.start(stop.wait()).await;
+        let started = node.lifecycle.start(stop.wait()).await;
         let mut restart = None;
         if let Ok(true) = started {
             has_started();
-            let restart_needed = node.conductor.restart_needed();
+            let restart_needed = node.lifecycle.restart_needed();
             if let Either::Right((reason, _)) =
                 select(pin!(stop.wait()), pin!(restart_needed)).await
             {
                 restart = Some(format!("it restarts itself: {reason}"));
             }
         }
-        let errors = node.conductor.stop(drop).await;
+        let errors = node.lifecycle.stop(drop).await;
         started.map_err(|error| error.to_string())?;
         restart.or(errors.into_iter().next()).map_or(Ok(()), Err)
     }

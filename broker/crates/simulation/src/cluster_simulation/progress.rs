@@ -14,13 +14,13 @@ use corelog_protocol::{Acks, PartitionIndex, TopicId};
 use corelog_runtime::{BLOCK, timeout};
 use futures_util::future::join_all;
 
-use super::chance::{any, draw, once_in, pause, pick};
-use super::clients::client::{Client, FOR_EVER, Target};
+use super::clients::client::{Client, Target, UNLIMITED_TRIES};
 use super::clients::producer::{self, Batch, Sequences};
 use super::clients::{admin, inspector};
 use super::cluster::Cluster;
 use super::load::{BATCH_OVERHEAD, Load};
 use super::plan::{Node, id_of};
+use super::random::{any, draw, once_in, pause, pick};
 use super::scenes::within;
 
 const TOPIC: &str = "lasting-sync";
@@ -147,8 +147,8 @@ impl Producers {
             ["segment.bytes", "max.message.bytes"].map(|key| (key.into(), bytes.to_string()));
         topic.configs = configs.into();
         let producers = within(cluster, "a topic and its producers", async {
-            admin::create(&mut Client::new(cluster), FOR_EVER, vec![topic]).await;
-            while inspector::whole_image(cluster).is_err()
+            admin::create(&mut Client::new(cluster), UNLIMITED_TRIES, vec![topic]).await;
+            while inspector::healthy_image(cluster).is_err()
                 || cluster.model().metadata.voters().len() < 3
             {
                 pause(5..10).await;
@@ -156,7 +156,7 @@ impl Producers {
             let producers = (0..load.connections).map(async |_| {
                 let mut client = Client::new(cluster);
                 let sequences = producer::new_producer(&mut client).await;
-                (client.timeout_ms, client.insists_on_answers) = (1_500, true);
+                (client.timeout_ms, client.requires_responses) = (1_500, true);
                 (client, sequences)
             });
             join_all(producers).await
@@ -165,7 +165,7 @@ impl Producers {
         let image = cluster.model().metadata.newest().unwrap();
         let bystander = |_| {
             let mut client = Client::new(cluster);
-            client.insists_on_answers = true;
+            client.requires_responses = true;
             client
         };
         let mut started = Self {
@@ -226,11 +226,23 @@ impl Producers {
         let sending = producers.map(async |(first, (client, sequences))| {
             for number in (first..batches).step_by(load.connections) {
                 let index = PartitionIndex::new((number % load.partitions) as i32);
-                let place = (topic, index);
-                let batch =
-                    Batch::of_sizes(client, place, Some(sequences), None, [load.value_bytes]);
+                let partition_id = (topic, index);
+                let batch = Batch::of_sizes(
+                    client,
+                    partition_id,
+                    Some(sequences),
+                    None,
+                    [load.value_bytes],
+                );
                 pending.borrow_mut().insert((index, number));
-                if producer::send(client, FOR_EVER, Target::Leader(place), &batch, Acks::All).await
+                if producer::send(
+                    client,
+                    UNLIMITED_TRIES,
+                    Target::Leader(partition_id),
+                    &batch,
+                    Acks::All,
+                )
+                .await
                 {
                     pending.borrow_mut().remove(&(index, number));
                 }

@@ -6,13 +6,13 @@ use std::rc::Rc;
 
 use corelog_coordinator::group::coordinator::Commit;
 use corelog_protocol::{IsolationLevel, PartitionIndex};
-use corelog_types::Refusal;
+use corelog_types::ApiError;
 
+use super::connection::ClientConnection;
 use super::member::{Member, group};
-use super::model::Number;
+use super::model::TransactionNumber;
 use super::producer::Producer;
-use super::readers::{Read, offset_of_the_group, read};
-use super::wire::Wire;
+use super::readers::{Read, group_offset, read};
 use super::world::{Topic, World};
 
 pub(super) const JOBS: u32 = 3;
@@ -27,25 +27,34 @@ pub(super) async fn run(world: &Rc<World>, number: u32) {
     }
 }
 
-async fn run_once(world: &Rc<World>, number: u32) -> Result<(), Refusal> {
+async fn run_once(world: &Rc<World>, number: u32) -> Result<(), ApiError> {
     let mut producer = Producer::new(world, &format!("job-{number}")).await?;
-    let (mut member, wire) = (Member::new(world), Wire::new(world));
+    let (mut member, connection) = (Member::new(world), ClientConnection::new(world));
     let mut positions: BTreeMap<i32, i64> = BTreeMap::new();
     loop {
-        if member.keep_up().await {
+        if member.poll_membership().await {
             positions.clear();
         }
         let mut is_idle = true;
         for &partition in member.owned() {
             let position = match positions.remove(&partition) {
                 Some(position) => Some(position),
-                None => offset_of_the_group(world, &wire, partition, true).await?,
+                None => group_offset(world, &connection, partition, true).await?,
             };
             let Some(position) = position else {
                 continue;
             };
             let (place, isolation) = ((Topic::Input, partition), IsolationLevel::ReadCommitted);
-            let found = read(world, &wire, place, position, isolation, READ_BYTES, false).await?;
+            let found = read(
+                world,
+                &connection,
+                place,
+                position,
+                isolation,
+                READ_BYTES,
+                false,
+            )
+            .await?;
             if found.records.is_empty() {
                 positions.insert(partition, found.next);
                 continue;
@@ -68,13 +77,13 @@ async fn process(
     world: &World,
     producer: &Producer,
     member: &Member,
-    transaction: Number,
+    transaction: TransactionNumber,
     partition: i32,
     found: &Read,
-) -> Result<(), Refusal> {
+) -> Result<(), ApiError> {
     // Become a zombie: sleep long enough to lose the partitions in a rebalance.
     let fall_asleep = async || {
-        if world.mishap(20) {
+        if world.should_inject_fault(20) {
             world.pause(15_000..50_000).await;
         }
     };
@@ -84,7 +93,9 @@ async fn process(
         here.map(|offset| Some((partition, offset)))
             .collect::<Vec<_>>()
     };
-    let writes = Topic::Output.places().map(|place| (place, inputs(place.1)));
+    let writes = Topic::Output
+        .partition_ids()
+        .map(|place| (place, inputs(place.1)));
     let writes = writes.filter(|(_, inputs)| !inputs.is_empty());
     producer.write(transaction, writes.collect()).await?;
     fall_asleep().await;

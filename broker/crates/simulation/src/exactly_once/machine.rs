@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use corelog_broker::broker::metadata_thread::answer_shards;
+use corelog_broker::broker::metadata_thread::serve_shard_requests;
 use corelog_broker::broker::shard_thread::known_topics;
 use corelog_config::BrokerConfig;
 use corelog_controller::testing::alone;
@@ -18,7 +18,7 @@ use corelog_metadata::command::{Command, NewTopic};
 use corelog_metadata::{BrokerDefaults, OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use corelog_protocol::{BrokerId, ProducerEpoch, ShardId};
 use corelog_runtime::{BufferPool, Mesh, Progress, Storage, latest, spawn};
-use corelog_shard::{OffsetsTopicOptions, Router, Shard, ShardParts, metadata_seat};
+use corelog_shard::{OffsetsTopicOptions, Router, Shard, ShardParts, metadata_mesh_index};
 use futures_util::future::join_all;
 
 use super::member::SESSION;
@@ -43,7 +43,7 @@ impl Broker {
                 .model()
                 .fail(format!("a partition is suspect: {suspect:?}"));
         }
-        let mut meshes = Mesh::new(metadata_seat(SHARDS) + 1, 16);
+        let mut meshes = Mesh::new(metadata_mesh_index(SHARDS) + 1, 16);
         let metadata_port = meshes.pop().unwrap();
         let meshes = (0..SHARDS).map(ShardId::new).zip(meshes);
         let (config, image, recovered) = (&config, &image, &recovered);
@@ -90,7 +90,7 @@ impl Broker {
             shard.follow(publisher.subscribe());
         }
         controller.publish(move |image| publisher.publish(image));
-        spawn(async move { answer_shards(&node, &metadata_port).await }).detach();
+        spawn(async move { serve_shard_requests(&node, &metadata_port).await }).detach();
         Some(Self { shards })
     }
 

@@ -9,12 +9,12 @@ use corelog_coordinator::group::classic::{
     self, Assignment, HeartbeatRequest, JoinRequest, SyncRequest,
 };
 use corelog_coordinator::group::consumer::{Heartbeat, HeartbeatEpoch, Partitions, TopicPartition};
-use corelog_coordinator::group::coordinator::{Answer, Claim, Command};
+use corelog_coordinator::group::coordinator::{Command, MemberIdentity, Response};
 use corelog_protocol::{ErrorCode, PartitionIndex};
-use corelog_types::{GroupId, MemberId, Refusal};
+use corelog_types::{ApiError, GroupId, MemberId};
 use uuid::Uuid;
 
-use super::wire::Wire;
+use super::connection::ClientConnection;
 use super::world::{PARTITIONS, Topic, World};
 
 /// Shorter than some pauses of a job.
@@ -25,10 +25,10 @@ pub(super) fn group() -> GroupId {
 }
 
 pub(super) async fn ask_group(
-    wire: &Wire,
+    connection: &ClientConnection,
     command: impl Fn() -> Command,
-) -> Result<Answer, Refusal> {
-    let answer = wire.ask(|router, _| {
+) -> Result<Response, ApiError> {
+    let answer = connection.ask(|router, _| {
         let command = command();
         async move { router.group(group(), command, Duration::ZERO).await.result }
     });
@@ -37,7 +37,7 @@ pub(super) async fn ask_group(
 
 pub(super) struct Member {
     world: Rc<World>,
-    wire: Wire,
+    connection: ClientConnection,
     /// Its id, and its epoch or generation.
     joined: Option<(MemberId, i32)>,
     /// Partitions of `input`.
@@ -48,7 +48,7 @@ impl Member {
     pub(super) fn new(world: &Rc<World>) -> Self {
         Self {
             world: Rc::clone(world),
-            wire: Wire::new(world),
+            connection: ClientConnection::new(world),
             joined: None,
             owned: BTreeSet::new(),
         }
@@ -58,8 +58,8 @@ impl Member {
         &self.owned
     }
 
-    pub(super) fn claim(&self) -> Claim {
-        Claim {
+    pub(super) fn claim(&self) -> MemberIdentity {
+        MemberIdentity {
             member_id: self.joined.as_ref().map(|(id, _)| id.clone()),
             instance_id: None,
             epoch: self.joined.as_ref().map(|(_, epoch)| *epoch),
@@ -68,9 +68,9 @@ impl Member {
 
     /// Call between transactions. Returns true if another member may have owned its partitions
     /// since the last call.
-    pub(super) async fn keep_up(&mut self) -> bool {
+    pub(super) async fn poll_membership(&mut self) -> bool {
         let changed = match self.world.is_classic {
-            true => self.keep_up_classic().await,
+            true => self.poll_classic_membership().await,
             false => self.heartbeat().await,
         };
         self.world.model().counts.rebalances += u64::from(changed == Ok(true));
@@ -83,7 +83,7 @@ impl Member {
         })
     }
 
-    async fn heartbeat(&mut self) -> Result<bool, Refusal> {
+    async fn heartbeat(&mut self) -> Result<bool, ApiError> {
         let input = self.world.id((Topic::Input, 0)).topic_id;
         let (member_id, epoch) = match self.joined.clone() {
             Some((id, epoch)) => (id, HeartbeatEpoch::At(epoch)),
@@ -107,8 +107,8 @@ impl Member {
             owned: Some(owned.collect::<Partitions>()),
             classic: None,
         };
-        let Answer::Heartbeat(reply) =
-            ask_group(&self.wire, || Command::Heartbeat(heartbeat.clone())).await?
+        let Response::Heartbeat(reply) =
+            ask_group(&self.connection, || Command::Heartbeat(heartbeat.clone())).await?
         else {
             panic!("a heartbeat has another answer");
         };
@@ -120,14 +120,18 @@ impl Member {
         Ok(std::mem::replace(&mut self.owned, assigned) != self.owned)
     }
 
-    async fn keep_up_classic(&mut self) -> Result<bool, Refusal> {
+    async fn poll_classic_membership(&mut self) -> Result<bool, ApiError> {
         if let Some((member_id, generation)) = self.joined.clone() {
             let heartbeat = HeartbeatRequest {
                 member_id,
                 instance_id: None,
                 generation,
             };
-            match ask_group(&self.wire, || Command::ClassicHeartbeat(heartbeat.clone())).await {
+            match ask_group(&self.connection, || {
+                Command::ClassicHeartbeat(heartbeat.clone())
+            })
+            .await
+            {
                 Err(refusal) if refusal.code == ErrorCode::RebalanceInProgress => {}
                 answer => return answer.map(|_| false),
             }
@@ -144,12 +148,14 @@ impl Member {
                 name: "in turn".to_owned(),
                 metadata: Bytes::new(),
             }],
-            takes_member_id_first: false,
-            knows_skip_assignment: false,
+            requires_known_member_id: false,
+            supports_skip_assignment: false,
             reason: None,
         };
-        let Answer::Joined(joined) =
-            ask_group(&self.wire, || Command::Join(join.clone(), self.uuid())).await?
+        let Response::Joined(joined) = ask_group(&self.connection, || {
+            Command::Join(join.clone(), self.uuid())
+        })
+        .await?
         else {
             panic!("a join has another answer");
         };
@@ -171,7 +177,8 @@ impl Member {
             protocol_type: None,
             protocol: None,
         };
-        let Answer::Synced(synced) = ask_group(&self.wire, || Command::Sync(sync.clone())).await?
+        let Response::Synced(synced) =
+            ask_group(&self.connection, || Command::Sync(sync.clone())).await?
         else {
             panic!("a sync has another answer");
         };

@@ -12,13 +12,13 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod connection;
 mod job;
 mod machine;
 mod member;
 mod model;
 mod producer;
 mod readers;
-mod wire;
 mod world;
 
 use std::pin::pin;
@@ -38,13 +38,13 @@ use world::World;
 
 const SEEDS: u64 = 10;
 /// A run of at least this many seeds must cover every event that the model counts.
-const SEEDS_THAT_SEE_ALL: u64 = 100;
+const COVERAGE_SEEDS_MIN: u64 = 100;
 /// Each canary must be caught within this many seeds.
-const SEEDS_OF_A_CANARY: u64 = 200;
+const CANARY_SEEDS: u64 = 200;
 /// Three transactions before the producer epoch is exhausted.
 const LATE_EPOCH: i16 = 32_764;
 /// In virtual time. Ample for everything except a hanging transaction.
-const PATIENCE: Duration = Duration::from_secs(60);
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[test]
 fn every_transaction_is_whole_and_every_input_has_one_output() {
@@ -67,7 +67,7 @@ fn run_seeds(first_epoch: i16) {
     println!("{count} seeds: {seen:?}");
     assert_eq!(seen.new_ids > 0, first_epoch == LATE_EPOCH);
     assert!(
-        count < SEEDS_THAT_SEE_ALL || seen.has_all(),
+        count < COVERAGE_SEEDS_MIN || seen.has_all(),
         "too little happened: {seen:?}"
     );
 }
@@ -82,7 +82,7 @@ macro_rules! caught {
         #[test]
         fn $name() {
             $($module)::+::canary::plant(Some($($module)::+::canary::Canary::$canary));
-            let caught = (0..SEEDS_OF_A_CANARY).find_map(|seed| Some((seed, run_seed(seed, 0).err()?)));
+            let caught = (0..CANARY_SEEDS).find_map(|seed| Some((seed, run_seed(seed, 0).err()?)));
             $($module)::+::canary::plant(None);
             let (seed, fault) = caught.expect("no seed caught it");
             println!("{}: seed {seed}: {fault}", stringify!($canary));
@@ -93,15 +93,15 @@ macro_rules! caught {
 
 caught! {
     markers_before_the_decision_is_durable_are_caught: transaction, MarkersBeforePrepareIsDurable;
-    a_batch_that_is_not_enlisted_is_caught: partition, EnlistingSkipped;
+    a_batch_that_is_not_enlisted_is_caught: partition, VerificationSkipped;
     a_stable_offset_past_an_unflushed_marker_is_caught: corelog_log, StablePastUnflushedMarker;
-    an_aborted_list_lost_at_a_checkpoint_is_caught: corelog_log, AbortedListLostAtCheckpoint;
+    an_aborted_list_lost_at_a_checkpoint_is_caught: corelog_log, TxnIndexLostAtCheckpoint;
     an_open_transaction_lost_at_a_replay_is_caught: corelog_log, OpenTransactionLostAtReplay;
     pending_offsets_that_are_shown_are_caught: group::coordinator, PendingOffsetsShown;
     a_late_end_that_is_taken_is_caught: transaction, LateEndTaken;
     an_epoch_that_is_not_raised_is_caught: transaction, EpochNotRaised;
     a_marker_compacted_before_its_records_is_caught: corelog_log, MarkerCompactedBeforeItsRecords;
-    an_old_list_with_a_new_segment_is_caught: corelog_log, OldListWithNewSegment;
+    an_old_list_with_a_new_segment_is_caught: corelog_log, StaleTxnIndexKept;
 }
 
 fn run_seed(seed: u64, first_epoch: i16) -> Result<model::Counts, String> {
@@ -128,16 +128,16 @@ fn run_seed(seed: u64, first_epoch: i16) -> Result<model::Counts, String> {
     for _ in 0..world.draw(2..4) {
         let longest = Duration::from_millis(world.draw(20..250));
         simulator.run_until(longest, async {
-            let trouble = plant_trouble(&world, &disk);
+            let disk_fault = inject_disk_fault(&world, &disk);
             if let Some(broker) = Broker::start(&storage, &world).await {
                 // Only after startup, which would take an unreadable partition offline.
-                if trouble == Some(Operation::Read) {
+                if disk_fault == Some(Operation::Read) {
                     disk.fail_nth(Operation::Read, world.draw(1..100), Fault::Device);
                 }
                 broker.compact(Duration::from_millis(5));
                 world.serve(broker.routers());
                 select(&mut clients, pin!(world.moment_to_stop())).await;
-            } else if trouble.is_none_or(|it| it == Operation::Read) {
+            } else if disk_fault.is_none_or(|it| it == Operation::Read) {
                 world
                     .model()
                     .fail("the broker does not start on a sound disk".to_owned());
@@ -147,8 +147,8 @@ fn run_seed(seed: u64, first_epoch: i16) -> Result<model::Counts, String> {
     }
     drop(clients);
 
-    world.calm_down();
-    let settled = simulator.run_until(PATIENCE, async {
+    world.disable_faults();
+    let settled = simulator.run_until(SETTLE_TIMEOUT, async {
         let broker = Broker::start(&storage, &world).await.unwrap();
         broker.compact(Duration::from_secs(2));
         world.serve(broker.routers());
@@ -157,26 +157,26 @@ fn run_seed(seed: u64, first_epoch: i16) -> Result<model::Counts, String> {
         select(jobs, pin!(readers::all_inputs_are_taken(&world))).await;
         readers::all_are_stable(&world).await;
     });
-    let stood = world.model().where_it_stands();
+    let stood = world.model().describe_offsets();
     stop(&mut simulator, &world)?;
     settled.ok_or(format!(
         "a transaction stays open, or the jobs make no progress: {stood}"
     ))?;
 
-    let read = simulator.run_until(PATIENCE, async {
+    let read = simulator.run_until(SETTLE_TIMEOUT, async {
         let broker = Broker::start(&storage, &world).await.unwrap();
         world.serve(broker.routers());
         readers::all_are_stable(&world).await;
         readers::read_everything(&world).await
     });
     let read = read.ok_or("a transaction that had ended is open again")?;
-    let mut counts = world.model().check_the_end(&read)?;
+    let mut counts = world.model().check_final_state(&read)?;
     counts.trace = simulator.trace();
     Ok(counts)
 }
 
 /// May schedule a disk fault for this run of the broker. The caller must inject read faults itself.
-fn plant_trouble(world: &Rc<World>, disk: &SimulatedDisk) -> Option<Operation> {
+fn inject_disk_fault(world: &Rc<World>, disk: &SimulatedDisk) -> Option<Operation> {
     use Operation::{Allocate, Read, SyncData, Write};
     let operation = *[SyncData, Write, Read, Allocate].get(world.draw(0..12) as usize)?;
     match operation {

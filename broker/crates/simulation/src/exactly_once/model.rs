@@ -10,18 +10,18 @@ use std::ops::Range;
 
 use corelog_protocol::{ErrorCode, TransactionOutcome};
 
-use super::world::{Place, Topic};
+use super::world::{PartitionId, Topic};
 
-pub(super) type Number = usize;
+pub(super) type TransactionNumber = usize;
 /// A record of `input`: its partition and its offset.
 pub(super) type Input = (i32, i64);
 /// Each partition's records under `read_committed`.
-pub(super) type Everything = BTreeMap<Place, Vec<(i64, Value)>>;
+pub(super) type CommittedRecords = BTreeMap<PartitionId, Vec<(i64, Value)>>;
 
 /// A record's payload: its transaction, and its index in that transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Value {
-    pub(super) transaction: Number,
+    pub(super) transaction: TransactionNumber,
     index: usize,
 }
 
@@ -53,7 +53,7 @@ struct Transaction {
 
 #[derive(Debug)]
 struct Record {
-    place: Place,
+    partition_id: PartitionId,
     key: u8,
     /// The input that this record was derived from.
     input: Option<Input>,
@@ -126,10 +126,10 @@ impl Counts {
 pub(super) struct Model {
     transactions: Vec<Transaction>,
     /// The highest last stable offset observed, and the broker incarnation that reported it.
-    stable: BTreeMap<Place, (i64, u32)>,
-    offsets_of_the_group: BTreeMap<i32, i64>,
+    stable: BTreeMap<PartitionId, (i64, u32)>,
+    group_offsets: BTreeMap<i32, i64>,
     /// How many committed records readers found between two offsets.
-    spans: Vec<(Place, Range<i64>, usize)>,
+    spans: Vec<(PartitionId, Range<i64>, usize)>,
     /// The first violation.
     fault: Option<String>,
     pub(super) counts: Counts,
@@ -144,28 +144,25 @@ impl Model {
         self.fault.clone().map_or(Ok(()), Err)
     }
 
-    pub(super) fn where_it_stands(&self) -> String {
-        format!(
-            "stable {:?}, group {:?}",
-            self.stable, self.offsets_of_the_group
-        )
+    pub(super) fn describe_offsets(&self) -> String {
+        format!("stable {:?}, group {:?}", self.stable, self.group_offsets)
     }
 
-    pub(super) fn begin(&mut self) -> Number {
+    pub(super) fn begin(&mut self) -> TransactionNumber {
         self.transactions.push(Transaction::default());
         self.transactions.len() - 1
     }
 
     pub(super) fn write(
         &mut self,
-        transaction: Number,
-        place: Place,
+        transaction: TransactionNumber,
+        partition_id: PartitionId,
         key: u8,
         input: Option<Input>,
     ) -> Value {
         let records = &mut self.transactions[transaction].records;
         records.push(Record {
-            place,
+            partition_id,
             key,
             input,
             offset: None,
@@ -184,20 +181,24 @@ impl Model {
         self.transactions[value.transaction].records[value.index].offset = Some(offset);
     }
 
-    pub(super) fn commit_sent(&mut self, transaction: Number) {
+    pub(super) fn commit_sent(&mut self, transaction: TransactionNumber) {
         self.transactions[transaction].is_commit_sent = true;
         self.counts.unanswered += 1;
     }
 
     /// Records the outcome that the producer received.
-    pub(super) fn told(&mut self, transaction: Number, outcome: TransactionOutcome) {
+    pub(super) fn end_acknowledged(
+        &mut self,
+        transaction: TransactionNumber,
+        outcome: TransactionOutcome,
+    ) {
         self.counts.unanswered -= u64::from(self.transactions[transaction].is_commit_sent);
-        self.shown(transaction, outcome, || "its producer".to_owned());
+        self.observed(transaction, outcome, || "its producer".to_owned());
     }
 
-    pub(super) fn shown(
+    pub(super) fn observed(
         &mut self,
-        number: Number,
+        number: TransactionNumber,
         outcome: TransactionOutcome,
         by: impl Fn() -> String,
     ) {
@@ -215,71 +216,84 @@ impl Model {
         ));
     }
 
-    pub(super) fn shown_at(&mut self, value: Value, place: Place, offset: i64) {
+    pub(super) fn observe_record(&mut self, value: Value, partition_id: PartitionId, offset: i64) {
         let record = self.record(value);
-        if record.place != place || record.offset.is_some_and(|it| it != offset) {
-            self.fail(format!("{value:?} is in {place:?} at {offset}: {record:?}"));
+        if record.partition_id != partition_id || record.offset.is_some_and(|it| it != offset) {
+            self.fail(format!(
+                "{value:?} is in {partition_id:?} at {offset}: {record:?}"
+            ));
         }
     }
 
-    pub(super) fn shown_all(&mut self, place: Place, offsets: Range<i64>, records: usize) {
-        self.spans.push((place, offsets, records));
+    pub(super) fn observe_range(
+        &mut self,
+        partition_id: PartitionId,
+        offsets: Range<i64>,
+        records: usize,
+    ) {
+        self.spans.push((partition_id, offsets, records));
     }
 
     /// A lower bound on the last stable offset. For `output` it resets on restart, because
     /// non-transactional records may be lost.
-    pub(super) fn stable(&self, place: Place, life: u32) -> i64 {
-        let known = self.stable.get(&place);
-        let known = known.filter(|(_, then)| place.0 != Topic::Output || *then == life);
+    pub(super) fn stable(&self, partition_id: PartitionId, incarnation: u32) -> i64 {
+        let known = self.stable.get(&partition_id);
+        let known =
+            known.filter(|(_, then)| partition_id.0 != Topic::Output || *then == incarnation);
         known.map_or(0, |(stable, _)| *stable)
     }
 
     /// `least` was the lower bound when the request was sent, in incarnation `asked`.
-    pub(super) fn shown_stable(
+    pub(super) fn observe_stable_offset(
         &mut self,
-        place: Place,
+        partition_id: PartitionId,
         stable: i64,
         least: i64,
         asked: u32,
-        life: u32,
+        incarnation: u32,
     ) {
-        if stable < least && (place.0 != Topic::Output || asked == life) {
+        if stable < least && (partition_id.0 != Topic::Output || asked == incarnation) {
             self.fail(format!(
-                "the last stable offset of {place:?} went back from {least} to {stable}"
+                "the last stable offset of {partition_id:?} went back from {least} to {stable}"
             ));
         }
-        if asked == life {
-            self.stable
-                .insert(place, (stable.max(self.stable(place, life)), life));
+        if asked == incarnation {
+            self.stable.insert(
+                partition_id,
+                (
+                    stable.max(self.stable(partition_id, incarnation)),
+                    incarnation,
+                ),
+            );
         }
     }
 
-    pub(super) fn offset_of_the_group(&self, partition: i32) -> i64 {
-        self.offsets_of_the_group
-            .get(&partition)
-            .copied()
-            .unwrap_or(0)
+    pub(super) fn group_offset(&self, partition: i32) -> i64 {
+        self.group_offsets.get(&partition).copied().unwrap_or(0)
     }
 
     /// `least` was the known offset when the request was sent.
-    pub(super) fn shown_offset_of_the_group(&mut self, partition: i32, offset: i64, least: i64) {
+    pub(super) fn observe_group_offset(&mut self, partition: i32, offset: i64, least: i64) {
         if offset < least {
             self.fail(format!(
                 "the group went back in partition {partition} from {least} to {offset}"
             ));
         }
-        let known = self.offsets_of_the_group.entry(partition).or_default();
+        let known = self.group_offsets.entry(partition).or_default();
         *known = offset.max(*known);
     }
 
-    pub(super) fn check_the_end(&mut self, everything: &Everything) -> Result<Counts, String> {
+    pub(super) fn check_final_state(
+        &mut self,
+        everything: &CommittedRecords,
+    ) -> Result<Counts, String> {
         self.fault()?;
-        for (place, offsets, shown) in &self.spans {
-            let below = |end| everything[place].partition_point(|(offset, _)| *offset < end);
+        for (partition_id, offsets, observed) in &self.spans {
+            let below = |end| everything[partition_id].partition_point(|(offset, _)| *offset < end);
             let held = below(offsets.end) - below(offsets.start);
-            if held != *shown {
+            if held != *observed {
                 return Err(format!(
-                    "{place:?} holds {held} records at {offsets:?}, and showed {shown}"
+                    "{partition_id:?} holds {held} records at {offsets:?}, and showed {observed}"
                 ));
             }
         }
@@ -290,7 +304,7 @@ impl Model {
             .map(|(_, value)| *value)
             .collect();
         // Compaction only has to keep the last committed record of each key.
-        let mut last: BTreeMap<(Place, u8), (Option<i64>, Value)> = BTreeMap::new();
+        let mut last: BTreeMap<(PartitionId, u8), (Option<i64>, Value)> = BTreeMap::new();
         for (number, transaction) in self.transactions.iter().enumerate() {
             if !matches!(transaction.outcome, Some((TransactionOutcome::Commit, _))) {
                 counts.aborted += u64::from(transaction.outcome.is_some());
@@ -302,10 +316,10 @@ impl Model {
                     transaction: number,
                     index,
                 };
-                if record.place.0 == Topic::Table {
+                if record.partition_id.0 == Topic::Table {
                     counts.compacted_away += u64::from(!found.contains(&value));
                     let known = last
-                        .entry((record.place, record.key))
+                        .entry((record.partition_id, record.key))
                         .or_insert((None, value));
                     *known = (record.offset, value).max(*known);
                 } else if !found.contains(&value) {
@@ -318,9 +332,14 @@ impl Model {
             return Err(format!("{value:?} is the last of {key:?} and missing"));
         }
 
-        let of = |topic| everything.iter().filter(move |(place, _)| place.0 == topic);
-        let inputs = of(Topic::Input)
-            .flat_map(|(place, records)| records.iter().map(|(offset, _)| (place.1, *offset)));
+        let of = |topic| {
+            everything
+                .iter()
+                .filter(move |(partition_id, _)| partition_id.0 == topic)
+        };
+        let inputs = of(Topic::Input).flat_map(|(partition_id, records)| {
+            records.iter().map(|(offset, _)| (partition_id.1, *offset))
+        });
         let outputs = of(Topic::Output).flat_map(|(_, records)| records);
         let mut outputs: Vec<Input> = outputs
             .map(|(_, value)| self.record(*value).input.unwrap())

@@ -6,20 +6,20 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use corelog_coordinator::group::coordinator::{self, Claim, Commit};
-use corelog_coordinator::transaction::{Answer, Command};
+use corelog_coordinator::group::coordinator::{self, Commit, MemberIdentity};
+use corelog_coordinator::transaction::{Command, Response};
 use corelog_protocol::record::{BatchBuilder, ProducerStamp};
 use corelog_protocol::{Acks, Compression, ErrorCode, Sequence, Timestamp, TransactionOutcome};
 use corelog_replica::partition::ProduceCommand;
 use corelog_runtime::{Instant, now, unix_millis};
 use corelog_types::{
-    GroupId, Identity, Protocol, Refusal, Sender, TopicPartition, TransactionalId,
+    ApiError, GroupId, ProducerIdAndEpoch, Protocol, Sender, TopicPartition, TransactionalId,
 };
 use futures_util::future::join_all;
 
-use super::model::{Input, Number, Value};
-use super::wire::{GAVE_UP, Wire};
-use super::world::{Place, Topic, World};
+use super::connection::{ClientConnection, GAVE_UP};
+use super::model::{Input, TransactionNumber, Value};
+use super::world::{PartitionId, Topic, World};
 
 /// The errors that a well-behaved producer may receive.
 const EXPECTED: &[ErrorCode] = &[
@@ -60,16 +60,20 @@ pub(super) async fn run(world: &Rc<World>, number: u32) {
 async fn write_some(
     world: &World,
     producer: &Producer,
-    transaction: Number,
-) -> Result<(), Refusal> {
-    let inputs = Topic::Input.places().collect::<Vec<_>>();
+    transaction: TransactionNumber,
+) -> Result<(), ApiError> {
+    let inputs = Topic::Input.partition_ids().collect::<Vec<_>>();
     let first = world.pick(&inputs);
     for round in 0..world.draw(1..3) {
-        let places = Topic::Input.places().chain(Topic::Table.places());
-        let places = places.filter(|place| (round == 0 && *place == first) || world.chance(1, 2));
-        let writes = places.map(|place| (place, vec![None; world.draw(1..3) as usize]));
+        let partition_ids = Topic::Input
+            .partition_ids()
+            .chain(Topic::Table.partition_ids());
+        let partition_ids = partition_ids
+            .filter(|partition_id| (round == 0 && *partition_id == first) || world.chance(1, 2));
+        let writes =
+            partition_ids.map(|partition_id| (partition_id, vec![None; world.draw(1..3) as usize]));
         producer.write(transaction, writes.collect()).await?;
-        if world.mishap(15) {
+        if world.should_inject_fault(15) {
             // Let the transaction span several segments, or time out.
             world.pause(5_000..60_000).await;
         }
@@ -79,15 +83,15 @@ async fn write_some(
 
 /// Writes non-transactional records to `output`. They may be lost as the topic's durability allows.
 pub(super) async fn run_without_transactions(world: &Rc<World>) {
-    let wire = Wire::new(world);
-    let places = Topic::Output.places().collect::<Vec<_>>();
+    let connection = ClientConnection::new(world);
+    let partition_ids = Topic::Output.partition_ids().collect::<Vec<_>>();
     loop {
         let mut batch = BatchBuilder::new(Compression::None, 128);
         batch
             .append(Timestamp::new(unix_millis()), None, None, &[])
             .unwrap();
-        let (id, batch) = (world.id(world.pick(&places)), batch.finish(None));
-        let sent = wire.ask(|router, _| {
+        let (id, batch) = (world.id(world.pick(&partition_ids)), batch.finish(None));
+        let sent = connection.ask(|router, _| {
             let command = produce(id, batch.clone());
             async move { router.produce(command, None).await.result }
         });
@@ -98,31 +102,35 @@ pub(super) async fn run_without_transactions(world: &Rc<World>) {
 
 pub(super) struct Producer {
     world: Rc<World>,
-    wire: Wire,
+    connection: ClientConnection,
     id: TransactionalId,
     protocol: Protocol,
     timeout_ms: i32,
-    identity: Identity,
-    sequences: RefCell<BTreeMap<Place, Sequence>>,
+    identity: ProducerIdAndEpoch,
+    sequences: RefCell<BTreeMap<PartitionId, Sequence>>,
 }
 
 impl Producer {
     /// Initialises the transactional id, which fences its previous owner.
-    pub(super) async fn new(world: &Rc<World>, id: &str) -> Result<Self, Refusal> {
-        let (wire, id) = (
-            Wire::with_late_requests(world),
+    pub(super) async fn new(world: &Rc<World>, id: &str) -> Result<Self, ApiError> {
+        let (connection, id) = (
+            ClientConnection::with_late_requests(world),
             TransactionalId::try_from(id)?,
         );
-        let timeout_ms = if world.mishap(2) { 30 } else { 500 };
+        let timeout_ms = if world.should_inject_fault(2) {
+            30
+        } else {
+            500
+        };
         let init = |connected| Command::Init {
             current: None,
             timeout_ms,
             connected,
         };
-        let answer = ask(world, &wire, &id, init).await?;
+        let answer = ask(world, &connection, &id, init).await?;
         Ok(Self {
             world: Rc::clone(world),
-            wire,
+            connection,
             id,
             protocol: world.pick(&[Protocol::V1, Protocol::V2]),
             timeout_ms,
@@ -134,28 +142,31 @@ impl Producer {
     /// Writes one batch to each partition concurrently, with one record per list entry.
     pub(super) async fn write(
         &self,
-        transaction: Number,
-        writes: Vec<(Place, Vec<Option<Input>>)>,
-    ) -> Result<(), Refusal> {
-        let partitions = writes.iter().map(|(place, _)| self.world.id(*place));
+        transaction: TransactionNumber,
+        writes: Vec<(PartitionId, Vec<Option<Input>>)>,
+    ) -> Result<(), ApiError> {
+        let partitions = writes
+            .iter()
+            .map(|(partition_id, _)| self.world.id(*partition_id));
         self.enlist(partitions.collect()).await?;
         let batches = writes.into_iter();
-        let batches = batches.map(|(place, inputs)| self.write_batch(transaction, place, inputs));
+        let batches = batches
+            .map(|(partition_id, inputs)| self.write_batch(transaction, partition_id, inputs));
         join_all(batches).await.into_iter().collect()
     }
 
     async fn write_batch(
         &self,
-        transaction: Number,
-        place: Place,
+        transaction: TransactionNumber,
+        partition_id: PartitionId,
         inputs: Vec<Option<Input>>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ApiError> {
         let world = &self.world;
         let mut batch = BatchBuilder::new(Compression::None, 256);
         let mut values: Vec<Value> = Vec::new();
         for input in inputs {
             let key = world.draw(0..6) as u8;
-            let value = world.model().write(transaction, place, key, input);
+            let value = world.model().write(transaction, partition_id, key, input);
             let padding = world.pick(&[0, 0, 0, 0, 100, 1_000, 1_000, 9_000]);
             let time = Timestamp::new(unix_millis());
             let padding = padding / (values.len() + 1).pow(2);
@@ -166,7 +177,7 @@ impl Producer {
         }
         let base_sequence = {
             let mut sequences = self.sequences.borrow_mut();
-            let next = sequences.entry(place).or_insert(Sequence::ZERO);
+            let next = sequences.entry(partition_id).or_insert(Sequence::ZERO);
             std::mem::replace(next, next.advance(values.len() as i32))
         };
         let batch = batch.finish(Some(ProducerStamp {
@@ -175,9 +186,9 @@ impl Producer {
             base_sequence,
             transactional: true,
         }));
-        let sent = self.wire.ask(|router, connected| {
+        let sent = self.connection.ask(|router, connected| {
             let (command, sender) = (
-                produce(world.id(place), batch.clone()),
+                produce(world.id(partition_id), batch.clone()),
                 self.sender(connected),
             );
             async move { router.produce(command, Some(sender)).await.result }
@@ -192,12 +203,12 @@ impl Producer {
     pub(super) async fn commit_offsets(
         &self,
         group: &GroupId,
-        by: Claim,
+        by: MemberIdentity,
         commits: Vec<Commit>,
-    ) -> Result<(), Refusal> {
-        let place = self.world.router().coordinator(group).await?;
-        self.enlist(vec![place.partition]).await?;
-        let sent = self.wire.ask(|router, connected| {
+    ) -> Result<(), ApiError> {
+        let partition_id = self.world.router().coordinator(group).await?;
+        self.enlist(vec![partition_id.partition]).await?;
+        let sent = self.connection.ask(|router, connected| {
             let command = coordinator::Command::CommitInTransaction {
                 by: by.clone(),
                 commits: commits.clone(),
@@ -214,22 +225,24 @@ impl Producer {
     /// After an error, discard the producer.
     pub(super) async fn end(
         &mut self,
-        transaction: Number,
-        written: Result<(), Refusal>,
-    ) -> Result<bool, Refusal> {
+        transaction: TransactionNumber,
+        written: Result<(), ApiError>,
+    ) -> Result<bool, ApiError> {
         let world = Rc::clone(&self.world);
         if let Err(refusal) = &written
-            && world.mishap(3)
+            && world.should_inject_fault(3)
         {
             return Err(refusal.clone());
         }
-        world.note_an_end();
+        world.notify_transaction_end();
         let mut is_sound = written.is_ok();
-        if is_sound && !world.mishap(4) {
+        if is_sound && !world.should_inject_fault(4) {
             world.model().commit_sent(transaction);
             match self.send_end(TransactionOutcome::Commit).await {
                 Ok(()) => {
-                    world.model().told(transaction, TransactionOutcome::Commit);
+                    world
+                        .model()
+                        .end_acknowledged(transaction, TransactionOutcome::Commit);
                     return Ok(true);
                 }
                 Err(refusal) if refusal.code == ErrorCode::TransactionAbortable => is_sound = false,
@@ -245,45 +258,47 @@ impl Producer {
                 timeout_ms: self.timeout_ms,
                 connected,
             };
-            let answer = ask(&world, &self.wire, &self.id, init).await?;
-            self.go_on_as(identity(answer));
+            let answer = ask(&world, &self.connection, &self.id, init).await?;
+            self.continue_as(identity(answer));
         }
-        world.model().told(transaction, TransactionOutcome::Abort);
+        world
+            .model()
+            .end_acknowledged(transaction, TransactionOutcome::Abort);
         Ok(false)
     }
 
-    async fn send_end(&mut self, outcome: TransactionOutcome) -> Result<(), Refusal> {
+    async fn send_end(&mut self, outcome: TransactionOutcome) -> Result<(), ApiError> {
         let end = |connected| Command::End {
             producer: self.identity,
             outcome,
             protocol: self.protocol,
             connected,
         };
-        let answer = ask(&self.world, &self.wire, &self.id, end).await?;
+        let answer = ask(&self.world, &self.connection, &self.id, end).await?;
         if self.protocol == Protocol::V2 {
-            self.go_on_as(identity(answer));
+            self.continue_as(identity(answer));
         }
         Ok(())
     }
 
-    fn go_on_as(&mut self, identity: Identity) {
+    fn continue_as(&mut self, identity: ProducerIdAndEpoch) {
         self.world.model().counts.new_ids += u64::from(identity.id != self.identity.id);
         self.identity = identity;
         self.sequences.take();
     }
 
     /// AddPartitionsToTxn, which only V1 producers send.
-    async fn enlist(&self, partitions: Vec<TopicPartition>) -> Result<(), Refusal> {
+    async fn enlist(&self, partitions: Vec<TopicPartition>) -> Result<(), ApiError> {
         if self.protocol == Protocol::V2 || partitions.is_empty() {
             return Ok(());
         }
-        let enlist = |connected| Command::Enlist {
+        let enlist = |connected| Command::AddPartitions {
             producer: self.identity,
             partitions: partitions.clone(),
             protocol: Protocol::V1,
             connected,
         };
-        ask(&self.world, &self.wire, &self.id, enlist)
+        ask(&self.world, &self.connection, &self.id, enlist)
             .await
             .map(drop)
     }
@@ -299,18 +314,18 @@ impl Producer {
 
 async fn ask(
     world: &World,
-    wire: &Wire,
+    connection: &ClientConnection,
     id: &TransactionalId,
     command: impl Fn(Instant) -> Command,
-) -> Result<Answer, Refusal> {
-    let answer = wire.ask(|router, connected| {
+) -> Result<Response, ApiError> {
+    let answer = connection.ask(|router, connected| {
         let (id, command) = (id.clone(), command(connected));
         async move { router.transaction(id, command).await.result }
     });
     expected(world, "a command", answer.await)
 }
 
-fn expected<T>(world: &World, what: &str, answer: Result<T, Refusal>) -> Result<T, Refusal> {
+fn expected<T>(world: &World, what: &str, answer: Result<T, ApiError>) -> Result<T, ApiError> {
     match &answer {
         Err(refusal) if !EXPECTED.contains(&refusal.code) => {
             world.model().fail(format!(
@@ -323,9 +338,9 @@ fn expected<T>(world: &World, what: &str, answer: Result<T, Refusal>) -> Result<
     answer
 }
 
-fn identity(answer: Answer) -> Identity {
+fn identity(answer: Response) -> ProducerIdAndEpoch {
     match answer {
-        Answer::Producer(identity) => identity,
+        Response::Producer(identity) => identity,
         other => panic!("a producer was asked for, and it says {other:?}"),
     }
 }

@@ -4,26 +4,26 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
-use corelog_coordinator::group::coordinator::{Answer, Claim, Command};
-use corelog_log::Room;
+use corelog_coordinator::group::coordinator::{Command, MemberIdentity, Response};
+use corelog_log::MemoryWait;
 use corelog_protocol::record::{EndMarker, split_batches};
 use corelog_protocol::{
     ErrorCode, IsolationLevel, Offset, PartitionIndex, ProducerId, TransactionOutcome,
 };
-use corelog_replica::partition::{FetchCommand, Marks};
+use corelog_replica::partition::{FetchCommand, PartitionOffsets};
 use corelog_runtime::now;
-use corelog_types::Refusal;
+use corelog_types::ApiError;
 use futures_util::future::{join, join_all, join4};
 
+use super::connection::ClientConnection;
 use super::member::ask_group;
-use super::model::{Everything, Value};
-use super::wire::Wire;
-use super::world::{PARTITIONS, Place, Topic, World, all_places};
+use super::model::{CommittedRecords, Value};
+use super::world::{PARTITIONS, PartitionId, Topic, World, all_partitions};
 
 use IsolationLevel::{ReadCommitted, ReadUncommitted};
 
 /// Replaces any unjustified fetch error. It is not retriable, so it ends the retries.
-const WRONGLY_REFUSED: ErrorCode = ErrorCode::UnknownServerError;
+const WRONGLY_REJECTED: ErrorCode = ErrorCode::UnknownServerError;
 
 /// The result of one fetch.
 pub(super) struct Read {
@@ -32,30 +32,58 @@ pub(super) struct Read {
     /// In log order: `true` for each transactional record, `false` for each marker.
     opens: Vec<(ProducerId, bool)>,
     pub(super) next: i64,
-    marks: Marks,
+    marks: PartitionOffsets,
 }
 
 pub(super) async fn run(world: &Rc<World>) {
-    let followers = join_all(all_places().map(|place| follow(world, place)));
-    let tables = join_all(Topic::Table.places().map(|place| read_again(world, place)));
-    join4(followers, tables, rove(world), watch_offsets(world)).await;
+    let followers = join_all(all_partitions().map(|partition_id| follow(world, partition_id)));
+    let tables = join_all(
+        Topic::Table
+            .partition_ids()
+            .map(|partition_id| read_again(world, partition_id)),
+    );
+    join4(
+        followers,
+        tables,
+        read_randomly(world),
+        watch_offsets(world),
+    )
+    .await;
 }
 
 /// Tails a partition with `read_committed`.
-async fn follow(world: &Rc<World>, place: Place) {
-    let (wire, mut next) = (Wire::new(world), 0);
+async fn follow(world: &Rc<World>, partition_id: PartitionId) {
+    let (connection, mut next) = (ClientConnection::new(world), 0);
     loop {
-        let found = read(world, &wire, place, next, ReadCommitted, 1 << 20, true).await;
+        let found = read(
+            world,
+            &connection,
+            partition_id,
+            next,
+            ReadCommitted,
+            1 << 20,
+            true,
+        )
+        .await;
         // A power loss may have dropped non-transactional records, so restart on errors.
         next = found.map_or(0, |found| found.next);
     }
 }
 
 /// Rereads a compacted partition from the start, repeatedly.
-async fn read_again(world: &Rc<World>, place: Place) {
-    let (wire, mut next) = (Wire::new(world), 0);
+async fn read_again(world: &Rc<World>, partition_id: PartitionId) {
+    let (connection, mut next) = (ClientConnection::new(world), 0);
     loop {
-        let found = read(world, &wire, place, next, ReadCommitted, 20_000, false).await;
+        let found = read(
+            world,
+            &connection,
+            partition_id,
+            next,
+            ReadCommitted,
+            20_000,
+            false,
+        )
+        .await;
         next = found
             .ok()
             .map(|it| it.next)
@@ -66,24 +94,36 @@ async fn read_again(world: &Rc<World>, place: Place) {
 }
 
 /// Fetches with a random size, isolation level and offset, up to just past the last stable offset.
-async fn rove(world: &Rc<World>) {
-    let (wire, places) = (Wire::new(world), all_places().collect::<Vec<_>>());
+async fn read_randomly(world: &Rc<World>) {
+    let (connection, partition_ids) = (
+        ClientConnection::new(world),
+        all_partitions().collect::<Vec<_>>(),
+    );
     loop {
-        let place = world.pick(&places);
-        let stable = world.model().stable(place, world.life());
+        let partition_id = world.pick(&partition_ids);
+        let stable = world.model().stable(partition_id, world.incarnation());
         let from = world.draw(0..stable as u64 + 4) as i64;
         let isolation = world.pick(&[ReadCommitted, ReadCommitted, ReadUncommitted]);
         let bytes = 1 << world.draw(0..15);
-        let _ = read(world, &wire, place, from, isolation, bytes, false).await;
+        let _ = read(
+            world,
+            &connection,
+            partition_id,
+            from,
+            isolation,
+            bytes,
+            false,
+        )
+        .await;
         world.pause(1..4_000).await;
     }
 }
 
 async fn watch_offsets(world: &Rc<World>) {
-    let wire = Wire::new(world);
+    let connection = ClientConnection::new(world);
     loop {
         let partition = world.draw(0..PARTITIONS as u64) as i32;
-        let _ = offset_of_the_group(world, &wire, partition, world.chance(1, 2)).await;
+        let _ = group_offset(world, &connection, partition, world.chance(1, 2)).await;
         world.pause(1..5_000).await;
     }
 }
@@ -91,17 +131,20 @@ async fn watch_offsets(world: &Rc<World>) {
 /// Fetches once, and filters aborted records as a Kafka consumer does.
 pub(super) async fn read(
     world: &World,
-    wire: &Wire,
-    place: Place,
+    connection: &ClientConnection,
+    partition_id: PartitionId,
     from: i64,
     isolation: IsolationLevel,
     max_bytes: usize,
     waits: bool,
-) -> Result<Read, Refusal> {
-    let (life, least) = (world.life(), world.model().stable(place, world.life()));
-    let answer = wire.ask(|router, _| {
+) -> Result<Read, ApiError> {
+    let (incarnation, least) = (
+        world.incarnation(),
+        world.model().stable(partition_id, world.incarnation()),
+    );
+    let answer = connection.ask(|router, _| {
         let command = FetchCommand {
-            topic_partition: world.id(place),
+            topic_partition: world.id(partition_id),
             leader_epoch: None,
             last_fetched_epoch: None,
             fetch_offset: Offset::new(from),
@@ -110,7 +153,7 @@ pub(super) async fn read(
             min_bytes: 1,
             deadline: now() + Duration::from_secs(waits.into()),
             isolation,
-            room: Room::Awaited,
+            room: MemoryWait::Awaited,
         };
         async move {
             let outcome = router.fetch(command).await;
@@ -125,7 +168,7 @@ pub(super) async fn read(
                     code => !code.is_retriable(),
                 };
                 if is_wrong {
-                    return Err(Refusal::new(WRONGLY_REFUSED, format!("{refusal:?}")));
+                    return Err(ApiError::new(WRONGLY_REJECTED, format!("{refusal:?}")));
                 }
             }
             let fetched = outcome
@@ -135,15 +178,21 @@ pub(super) async fn read(
         }
     });
     let (fetched, marks) = answer.await.inspect_err(|refusal| {
-        if refusal.code == WRONGLY_REFUSED {
+        if refusal.code == WRONGLY_REJECTED {
             world
                 .model()
-                .fail(format!("{place:?} at {from}: {}", refusal.message));
+                .fail(format!("{partition_id:?} at {from}: {}", refusal.message));
         }
     })?;
     let mut model = world.model();
     let stable = marks.last_stable_offset.get();
-    model.shown_stable(place, stable, least, life, world.life());
+    model.observe_stable_offset(
+        partition_id,
+        stable,
+        least,
+        incarnation,
+        world.incarnation(),
+    );
     let mut found = Read {
         records: Vec::new(),
         opens: Vec::new(),
@@ -157,7 +206,7 @@ pub(super) async fn read(
         found.next = batch.next_offset().get();
         if isolation == ReadCommitted && found.next > stable {
             model.fail(format!(
-                "{place:?} is read up to {}, beyond {stable}",
+                "{partition_id:?} is read up to {}, beyond {stable}",
                 found.next
             ));
         }
@@ -187,10 +236,10 @@ pub(super) async fn read(
         {
             let (offset, value) = (record.offset.get(), Value::decode(record.value.unwrap()));
             found.opens.push((producer, true));
-            model.shown_at(value, place, offset);
+            model.observe_record(value, partition_id, offset);
             if isolation == ReadCommitted {
-                model.shown(value.transaction, outcome, || {
-                    format!("{place:?} at {offset}")
+                model.observed(value.transaction, outcome, || {
+                    format!("{partition_id:?} at {offset}")
                 });
             }
             if offset >= from && outcome == TransactionOutcome::Commit {
@@ -198,27 +247,27 @@ pub(super) async fn read(
             }
         }
     }
-    if isolation == ReadCommitted && place.0 != Topic::Table && lasting > from {
-        model.shown_all(place, from..lasting, found.records.len());
+    if isolation == ReadCommitted && partition_id.0 != Topic::Table && lasting > from {
+        model.observe_range(partition_id, from..lasting, found.records.len());
     }
     Ok(found)
 }
 
 /// The group's committed offset for a partition of `input`; `None` while it is unstable.
-pub(super) async fn offset_of_the_group(
+pub(super) async fn group_offset(
     world: &World,
-    wire: &Wire,
+    connection: &ClientConnection,
     partition: i32,
     require_stable: bool,
-) -> Result<Option<i64>, Refusal> {
-    let least = world.model().offset_of_the_group(partition);
+) -> Result<Option<i64>, ApiError> {
+    let least = world.model().group_offset(partition);
     let index = PartitionIndex::new(partition);
     let command = Command::FetchOffsets {
-        by: Claim::default(),
+        by: MemberIdentity::default(),
         topics: Some(vec![(Topic::Input.name().to_owned(), vec![index])]),
         require_stable,
     };
-    let Answer::Offsets(topics) = ask_group(wire, || command.clone()).await? else {
+    let Response::Offsets(topics) = ask_group(connection, || command.clone()).await? else {
         panic!("offsets were asked for");
     };
     if topics[0].unstable.contains(&index) {
@@ -228,26 +277,26 @@ pub(super) async fn offset_of_the_group(
     let mut model = world.model();
     if let Some(committed) = committed {
         let transaction = committed.metadata.parse().unwrap();
-        model.shown(transaction, TransactionOutcome::Commit, || {
+        model.observed(transaction, TransactionOutcome::Commit, || {
             "the group's offset".to_owned()
         });
     }
     let offset = committed.map_or(0, |committed| committed.offset);
-    model.shown_offset_of_the_group(partition, offset, least);
+    model.observe_group_offset(partition, offset, least);
     Ok(Some(offset))
 }
 
 /// Returns when no transaction is open anywhere.
 pub(super) async fn all_are_stable(world: &Rc<World>) {
-    let wire = Wire::new(world);
+    let connection = ClientConnection::new(world);
     let mut backoff = 1_000;
     let mut back_off = async || {
         world.pause(backoff..backoff + 1).await;
         backoff = (backoff * 2).min(4_000_000);
     };
-    for place in all_places() {
+    for partition_id in all_partitions() {
         loop {
-            let marks = read(world, &wire, place, 0, ReadCommitted, 0, false)
+            let marks = read(world, &connection, partition_id, 0, ReadCommitted, 0, false)
                 .await
                 .unwrap()
                 .marks;
@@ -258,7 +307,7 @@ pub(super) async fn all_are_stable(world: &Rc<World>) {
         }
     }
     for partition in 0..PARTITIONS {
-        while offset_of_the_group(world, &wire, partition, true)
+        while group_offset(world, &connection, partition, true)
             .await
             .unwrap()
             .is_none()
@@ -270,12 +319,12 @@ pub(super) async fn all_are_stable(world: &Rc<World>) {
 
 /// Waits until the group has committed offsets past all inputs.
 pub(super) async fn all_inputs_are_taken(world: &Rc<World>) {
-    let wire = Wire::new(world);
-    for place in Topic::Input.places() {
-        let (records, _) = read_all(world, place, ReadCommitted).await;
+    let connection = ClientConnection::new(world);
+    for partition_id in Topic::Input.partition_ids() {
+        let (records, _) = read_all(world, partition_id, ReadCommitted).await;
         let last = records.last().map(|(offset, _)| *offset);
         while last.is_some()
-            && offset_of_the_group(world, &wire, place.1, true)
+            && group_offset(world, &connection, partition_id.1, true)
                 .await
                 .unwrap()
                 <= last
@@ -285,20 +334,20 @@ pub(super) async fn all_inputs_are_taken(world: &Rc<World>) {
     }
 }
 
-pub(super) async fn read_everything(world: &Rc<World>) -> Everything {
-    let mut everything = Everything::new();
-    for place in all_places() {
+pub(super) async fn read_everything(world: &Rc<World>) -> CommittedRecords {
+    let mut everything = CommittedRecords::new();
+    for partition_id in all_partitions() {
         let both = join(
-            read_all(world, place, ReadCommitted),
-            read_all(world, place, ReadUncommitted),
+            read_all(world, partition_id, ReadCommitted),
+            read_all(world, partition_id, ReadUncommitted),
         );
         let ((committed, _), (_, open)) = both.await;
         if let Some(producer) = open {
             world.model().fail(format!(
-                "no marker follows the records of producer {producer} in {place:?}"
+                "no marker follows the records of producer {producer} in {partition_id:?}"
             ));
         }
-        everything.insert(place, committed);
+        everything.insert(partition_id, committed);
     }
     everything
 }
@@ -306,15 +355,23 @@ pub(super) async fn read_everything(world: &Rc<World>) -> Everything {
 /// Returns all records of a partition, and a producer with an open transaction, if any.
 async fn read_all(
     world: &Rc<World>,
-    place: Place,
+    partition_id: PartitionId,
     isolation: IsolationLevel,
 ) -> (Vec<(i64, Value)>, Option<ProducerId>) {
-    let (wire, mut next) = (Wire::new(world), 0);
+    let (connection, mut next) = (ClientConnection::new(world), 0);
     let (mut records, mut opens) = (Vec::new(), BTreeMap::new());
     loop {
-        let found = read(world, &wire, place, next, isolation, 1 << 20, false)
-            .await
-            .unwrap();
+        let found = read(
+            world,
+            &connection,
+            partition_id,
+            next,
+            isolation,
+            1 << 20,
+            false,
+        )
+        .await
+        .unwrap();
         if found.next == next {
             let open = opens.into_iter().find(|(_, is_open)| *is_open);
             return (records, open.map(|(producer, _)| producer));

@@ -27,7 +27,7 @@ pub(super) enum Topic {
 }
 
 /// A topic's partition.
-pub(super) type Place = (Topic, i32);
+pub(super) type PartitionId = (Topic, i32);
 
 impl Topic {
     pub(super) const ALL: [Self; 3] = [Self::Input, Self::Table, Self::Output];
@@ -36,13 +36,13 @@ impl Topic {
         ["input", "table", "output"][self as usize]
     }
 
-    pub(super) fn places(self) -> impl Iterator<Item = Place> {
+    pub(super) fn partition_ids(self) -> impl Iterator<Item = PartitionId> {
         (0..PARTITIONS).map(move |partition| (self, partition))
     }
 }
 
-pub(super) fn all_places() -> impl Iterator<Item = Place> {
-    Topic::ALL.into_iter().flat_map(Topic::places)
+pub(super) fn all_partitions() -> impl Iterator<Item = PartitionId> {
+    Topic::ALL.into_iter().flat_map(Topic::partition_ids)
 }
 
 pub(super) struct World {
@@ -55,8 +55,8 @@ pub(super) struct World {
     /// Owned by a simulated task, so that a crash drops them.
     routers: RefCell<Weak<Vec<Router>>>,
     /// Counts the broker's starts.
-    life: Cell<u32>,
-    is_calm: Cell<bool>,
+    incarnation: Cell<u32>,
+    are_faults_disabled: Cell<bool>,
     end_sent: Notify,
 }
 
@@ -70,8 +70,8 @@ impl World {
             first_epoch,
             topic_ids: OnceCell::new(),
             routers: RefCell::default(),
-            life: Cell::new(0),
-            is_calm: Cell::new(false),
+            incarnation: Cell::new(0),
+            are_faults_disabled: Cell::new(false),
             end_sent: Notify::new(),
         }
     }
@@ -93,22 +93,22 @@ impl World {
     }
 
     /// True with probability `1 / once_in`, until faults are disabled.
-    pub(super) fn mishap(&self, once_in: u64) -> bool {
-        !self.is_calm.get() && self.chance(1, once_in)
+    pub(super) fn should_inject_fault(&self, once_in: u64) -> bool {
+        !self.are_faults_disabled.get() && self.chance(1, once_in)
     }
 
-    pub(super) fn calm_down(&self) {
-        self.is_calm.set(true);
+    pub(super) fn disable_faults(&self) {
+        self.are_faults_disabled.set(true);
     }
 
-    pub(super) fn life(&self) -> u32 {
-        self.life.get()
+    pub(super) fn incarnation(&self) -> u32 {
+        self.incarnation.get()
     }
 
     pub(super) fn serve(&self, routers: Vec<Router>) {
         let routers = Rc::new(routers);
         self.routers.replace(Rc::downgrade(&routers));
-        self.life.set(self.life.get() + 1);
+        self.incarnation.set(self.incarnation.get() + 1);
         spawn(async move {
             let _held = routers;
             std::future::pending::<()>().await;
@@ -122,7 +122,7 @@ impl World {
         routers[self.draw(0..routers.len() as u64) as usize].clone()
     }
 
-    pub(super) fn id(&self, (topic, partition): Place) -> TopicPartition {
+    pub(super) fn id(&self, (topic, partition): PartitionId) -> TopicPartition {
         TopicPartition {
             topic_id: self.topic_ids.get().unwrap()[topic as usize],
             partition: PartitionIndex::new(partition),
@@ -141,7 +141,7 @@ impl World {
         let _ = woken.await;
     }
 
-    pub(super) fn note_an_end(&self) {
+    pub(super) fn notify_transaction_end(&self) {
         self.end_sent.notify_waiters();
     }
 

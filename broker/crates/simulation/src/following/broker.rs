@@ -10,12 +10,12 @@ use corelog_log::{
     recover,
 };
 use corelog_protocol::{BrokerId, ShardId};
-use corelog_replica::partition::{Partition, Questions};
+use corelog_replica::partition::{Partition, VerificationQueue};
 use corelog_runtime::{BufferPool, Storage, queue, sleep, spawn};
 use futures_util::future::join4;
 
 use super::controller::Metadata;
-use super::stream::{self, Wire};
+use super::stream::{self, FollowerStream};
 use super::{Cluster, draw, one_in, pick, wait_up_to};
 use crate::following::ID;
 
@@ -23,18 +23,18 @@ const FOLDER: &str = "topic-0";
 /// `replica.lag.time.max.ms`
 const LAG_MAX: Duration = Duration::from_millis(40);
 
-pub(super) struct Life {
+pub(super) struct BrokerProcess {
     pub(super) id: BrokerId,
     pub(super) broker_epoch: i64,
     pub(super) partition: Partition,
     pub(super) log: Rc<PartitionLog>,
-    pub(super) questions: Rc<Questions>,
+    pub(super) verification_queue: Rc<VerificationQueue>,
     /// The latest metadata it received from the controller.
     pub(super) metadata: RefCell<Metadata>,
     /// Accepts follower connections.
-    pub(super) door: queue::Sender<Wire>,
+    pub(super) door: queue::Sender<FollowerStream>,
     /// It may still delete or compact records.
-    pub(super) keeps_house: Cell<bool>,
+    pub(super) runs_housekeeping: Cell<bool>,
     shard_log: ShardLog,
 }
 
@@ -54,15 +54,15 @@ pub(super) async fn live(cluster: Rc<Cluster>, id: BrokerId) {
         16,
     );
     let (door, mut dials) = queue::bounded(4);
-    let life = Rc::new(Life {
+    let life = Rc::new(BrokerProcess {
         id,
         broker_epoch: cluster.control(|it| it.register(id)),
         partition,
         log,
-        questions: Rc::default(),
+        verification_queue: Rc::default(),
         metadata: RefCell::new(metadata),
         door,
-        keeps_house: Cell::new(true),
+        runs_housekeeping: Cell::new(true),
         shard_log,
     });
     cluster.broker(id).life.replace(Some(Rc::clone(&life)));
@@ -72,10 +72,10 @@ pub(super) async fn live(cluster: Rc<Cluster>, id: BrokerId) {
             spawn(stream::feed(Rc::clone(cluster), Rc::clone(life), wire)).detach();
         }
     };
-    let enlist = async {
+    let add_to_transaction = async {
         loop {
-            for question in life.questions.take().await {
-                question.answer(&Ok(()));
+            for request in life.verification_queue.take().await {
+                request.answer(&Ok(()));
             }
         }
     };
@@ -83,8 +83,8 @@ pub(super) async fn live(cluster: Rc<Cluster>, id: BrokerId) {
         join4(
             hear_controller(cluster, life),
             review(cluster, life),
-            keep_house(cluster, life),
-            enlist,
+            run_housekeeping(cluster, life),
+            add_to_transaction,
         ),
         stream::follow(cluster, life),
         feed,
@@ -138,12 +138,12 @@ async fn open(
 }
 
 /// Applies metadata changes with a delay, skipping some.
-async fn hear_controller(cluster: &Cluster, life: &Life) {
+async fn hear_controller(cluster: &Cluster, life: &BrokerProcess) {
     loop {
         let changed = cluster.metadata_changed.notified();
         let metadata = cluster.metadata.borrow().clone();
         wait_up_to(if one_in(8) { 30 } else { 3 }).await;
-        if cluster.broker(life.id).is_deaf.get() {
+        if cluster.broker(life.id).is_metadata_stalled.get() {
             continue;
         }
         let assignment = metadata.assignment(life.id, Some(life.broker_epoch));
@@ -154,7 +154,7 @@ async fn hear_controller(cluster: &Cluster, life: &Life) {
 }
 
 /// Sends the leader's ISR changes to the controller, dropping some.
-async fn review(cluster: &Cluster, life: &Life) {
+async fn review(cluster: &Cluster, life: &BrokerProcess) {
     loop {
         sleep(LAG_MAX / 5).await;
         let is_live = |broker, epoch| life.metadata.borrow().is_live(broker, epoch);
@@ -162,18 +162,18 @@ async fn review(cluster: &Cluster, life: &Life) {
             continue;
         };
         wait_up_to(10).await;
-        let is_lost = cluster.broker(life.id).is_deaf.get() || one_in(4);
+        let is_lost = cluster.broker(life.id).is_metadata_stalled.get() || one_in(4);
         if !is_lost && !cluster.control(|it| it.change(&change)) {
             life.partition.in_sync_change_refused(&change);
         }
     }
 }
 
-async fn keep_house(cluster: &Cluster, life: &Life) {
+async fn run_housekeeping(cluster: &Cluster, life: &BrokerProcess) {
     while !cluster.is_healing.get() {
         wait_up_to(50).await;
-        if let Err(refusal) = life.partition.enforce_retention().await {
-            cluster.fail(format!("retention on broker {}: {refusal:?}", life.id));
+        if let Err(rejection) = life.partition.enforce_retention().await {
+            cluster.fail(format!("retention on broker {}: {rejection:?}", life.id));
         }
         if cluster.plan.compacts && !cluster.is_healing.get() {
             let readable = |_| Some(life.partition.marks().last_stable_offset);
@@ -182,5 +182,5 @@ async fn keep_house(cluster: &Cluster, life: &Life) {
             }
         }
     }
-    life.keeps_house.set(false);
+    life.runs_housekeeping.set(false);
 }

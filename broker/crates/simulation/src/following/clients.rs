@@ -11,20 +11,20 @@ use corelog_protocol::{
     Timestamp, TransactionOutcome,
 };
 use corelog_replica::partition::{
-    Batches, Claim, DeleteRecordsCommand, Origin, ProduceCommand, ProduceOutcome,
+    Batches, DeleteRecordsCommand, Origin, ProduceCommand, ProduceOutcome, TransactionContext,
 };
 use corelog_runtime::{now, unix_millis};
-use corelog_types::{Identity, Marker, Protocol, Sender};
+use corelog_types::{Marker, ProducerIdAndEpoch, Protocol, Sender};
 
-use super::broker::Life;
-use super::model::{Record, Seen};
+use super::broker::BrokerProcess;
+use super::model::{Coverage, Record};
 use super::{Cluster, draw, one_in, pick, wait_up_to};
 use crate::following::ID;
 
 /// Produces without retries, at a random `acks`.
 pub(super) async fn produce_plainly(cluster: &Cluster) {
     while !cluster.is_healing.get() {
-        let records = cluster.make_up(Kind::Plain);
+        let records = cluster.generate_records(Kind::Plain);
         let acks = pick(&[Acks::None, Acks::Leader, Acks::Leader, Acks::All]);
         let outcome = attempt(cluster, batch_of(&records, None), acks, false).await;
         if let (Some(outcome), Acks::All) = (outcome, acks) {
@@ -53,7 +53,7 @@ pub(super) async fn produce_in_transactions(cluster: &Cluster) {
             deliver(cluster, Kind::Transactional(outcome), &mut stamp).await;
         }
         let marker = Marker {
-            producer: Identity {
+            producer: ProducerIdAndEpoch {
                 id: stamp.id,
                 epoch: stamp.epoch,
             },
@@ -62,7 +62,7 @@ pub(super) async fn produce_in_transactions(cluster: &Cluster) {
             coordinator_epoch: None,
             leader_epoch: None,
         };
-        let end = move |life: Rc<Life>| life.partition.end_transaction(marker);
+        let end = move |life: Rc<BrokerProcess>| life.partition.end_transaction(marker);
         while ask(cluster, end).await.is_none_or(|it| it.result.is_err()) && !cluster.has_failed() {
             wait_up_to(10).await;
         }
@@ -72,7 +72,7 @@ pub(super) async fn produce_in_transactions(cluster: &Cluster) {
 
 pub(super) async fn delete_records(cluster: &Cluster) {
     while cluster.plan.deletes && !cluster.is_healing.get() {
-        let delete = async |life: Rc<Life>| {
+        let delete = async |life: Rc<BrokerProcess>| {
             let end = life.partition.marks().high_watermark.get();
             let below = Offset::new((end - draw(0..30) as i64).max(0));
             let command = DeleteRecordsCommand {
@@ -101,7 +101,7 @@ enum Kind {
 /// Sends a batch until it is acknowledged. False if the leader has lost the one before, as it may after an
 /// unclean election.
 async fn deliver(cluster: &Cluster, kind: Kind, stamp: &mut ProducerStamp) -> bool {
-    let records = cluster.make_up(kind);
+    let records = cluster.generate_records(kind);
     let batch = batch_of(&records, Some(*stamp));
     let mut has_timed_out = false;
     while !cluster.has_failed() {
@@ -127,7 +127,7 @@ async fn deliver(cluster: &Cluster, kind: Kind, stamp: &mut ProducerStamp) -> bo
         wait_up_to(10).await;
     }
     if has_timed_out {
-        cluster.saw(Seen::Retry);
+        cluster.saw(Coverage::Retry);
     }
     stamp.base_sequence = stamp.base_sequence.advance(records.len() as i32);
     true
@@ -139,7 +139,7 @@ async fn attempt(
     acks: Acks,
     is_transactional: bool,
 ) -> Option<ProduceOutcome> {
-    let produce = move |life: Rc<Life>| {
+    let produce = move |life: Rc<BrokerProcess>| {
         let command = ProduceCommand {
             topic_partition: ID,
             leader_epoch: None,
@@ -152,9 +152,12 @@ async fn attempt(
             protocol: Protocol::V1,
             connected: now(),
         };
-        let questions = Rc::clone(&life.questions);
+        let verification_queue = Rc::clone(&life.verification_queue);
         let origin = match is_transactional {
-            true => Origin::Transaction(Box::new(Claim { sender, questions })),
+            true => Origin::Transaction(Box::new(TransactionContext {
+                sender,
+                verification_queue,
+            })),
             false => Origin::Client,
         };
         life.partition.produce_batches(command, origin)
@@ -166,7 +169,7 @@ async fn attempt(
 /// goes down.
 async fn ask<F: Future<Output: 'static> + 'static>(
     cluster: &Cluster,
-    request: impl FnOnce(Rc<Life>) -> F + 'static,
+    request: impl FnOnce(Rc<BrokerProcess>) -> F + 'static,
 ) -> Option<F::Output> {
     let (any, leader) = (cluster.any_broker(), cluster.metadata.borrow().leader);
     let claims_to_lead = cluster
@@ -183,7 +186,7 @@ async fn ask<F: Future<Output: 'static> + 'static>(
 impl Cluster {
     /// Generates new records. Each key is reused for a while, so that compaction has work, and then
     /// retired, so that its tombstone can be dropped.
-    fn make_up(&self, kind: Kind) -> Vec<Record> {
+    fn generate_records(&self, kind: Kind) -> Vec<Record> {
         let record = |_| {
             let number = self.model.borrow_mut().next_number();
             Record {

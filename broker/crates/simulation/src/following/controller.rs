@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use corelog_protocol::{BrokerId, LeaderEpoch, RouteHint, ShardId};
-use corelog_replica::partition::{Assignment, InSyncChange, Leader};
+use corelog_replica::partition::{Assignment, IsrChange, Leader};
 
 use super::pick;
 
@@ -68,7 +68,7 @@ impl Metadata {
     }
 
     /// The ISR and the ELR.
-    pub(super) fn holders(&self) -> impl Iterator<Item = BrokerId> {
+    pub(super) fn complete_replicas(&self) -> impl Iterator<Item = BrokerId> {
         self.in_sync.iter().chain(&self.eligible).copied()
     }
 
@@ -126,7 +126,7 @@ impl Metadata {
     }
 
     /// Applies an ISR change. Returns false if it is rejected although its epochs are current.
-    pub(super) fn change(&mut self, change: &InSyncChange) -> bool {
+    pub(super) fn change(&mut self, change: &IsrChange) -> bool {
         if (change.leader_epoch, change.partition_epoch)
             != (self.leader_epoch, self.partition_epoch)
         {

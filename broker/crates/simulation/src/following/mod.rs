@@ -10,7 +10,7 @@ mod broker;
 mod clients;
 mod controller;
 mod model;
-mod story;
+mod scenario;
 mod stream;
 
 use std::cell::{Cell, RefCell};
@@ -27,9 +27,9 @@ use corelog_runtime::testing::seeds;
 use corelog_runtime::{Notify, random_u64, sleep};
 use corelog_types::TopicPartition;
 
-use broker::Life;
+use broker::BrokerProcess;
 use controller::Metadata;
-use model::{Model, Seen};
+use model::{Coverage, Model};
 
 const ID: TopicPartition = TopicPartition {
     topic_id: TopicId::from_bytes([7; 16]),
@@ -52,13 +52,13 @@ struct Broker {
     id: BrokerId,
     machine: Machine,
     /// Absent while it is down or starting.
-    life: RefCell<Option<Rc<Life>>>,
+    life: RefCell<Option<Rc<BrokerProcess>>>,
     /// An injected fault has not healed yet.
-    is_harmed: Cell<bool>,
+    has_fault: Cell<bool>,
     /// Its replication streams are blocked.
     is_cut_off: Cell<bool>,
     /// It receives no metadata updates.
-    is_deaf: Cell<bool>,
+    is_metadata_stalled: Cell<bool>,
 }
 
 /// The configuration drawn from a seed.
@@ -114,9 +114,9 @@ impl Cluster {
             id: BrokerId::new(id),
             machine: world.add_machine(),
             life: RefCell::default(),
-            is_harmed: Cell::new(false),
+            has_fault: Cell::new(false),
             is_cut_off: Cell::new(false),
-            is_deaf: Cell::new(false),
+            is_metadata_stalled: Cell::new(false),
         };
         let brokers: Vec<Broker> = (0..plan.replicas).map(broker).collect();
         let replicas = brokers.iter().map(|it| it.id).collect();
@@ -135,7 +135,7 @@ impl Cluster {
         self.brokers.iter().find(|it| it.id == id).unwrap()
     }
 
-    fn life(&self, id: BrokerId) -> Option<Rc<Life>> {
+    fn life(&self, id: BrokerId) -> Option<Rc<BrokerProcess>> {
         self.broker(id).life.borrow().clone()
     }
 
@@ -169,10 +169,10 @@ async fn wait_up_to(milliseconds: u64) {
 }
 
 /// Runs a seed. Returns its trace hash and coverage, or the violation.
-fn run(seed: u64) -> Result<(u64, Vec<Seen>), String> {
+fn run(seed: u64) -> Result<(u64, Vec<Coverage>), String> {
     World::run(seed, async |world| {
         let cluster = Cluster::new(&world);
-        story::tell(&cluster).await;
+        scenario::tell(&cluster).await;
         let Model { failure, seen, .. } = cluster.model.take();
         failure.map_or_else(|| Ok((world.trace(), seen.into_iter().collect())), Err)
     })
@@ -188,8 +188,8 @@ fn logs_follow_each_other_through_cuts_crashes_and_truncations() {
 
 /// A coverage check: runs that never truncate prove nothing about truncation.
 #[test]
-fn the_stories_of_following_reach_every_kind_of_repair() {
-    let mut missing = Seen::ALL.to_vec();
+fn the_scenarios_of_following_reach_every_kind_of_repair() {
+    let mut missing = Coverage::ALL.to_vec();
     let is_complete = (0..200).any(|seed| {
         let (_, seen) = run(seed).unwrap_or_else(|failure| panic!("seed {seed}: {failure}"));
         missing.retain(|it| !seen.contains(it));
@@ -206,7 +206,7 @@ fn bugs_planted_in_leaders_and_followers_are_found() {
         Canary::JoinBelowHighWatermark,
         Canary::TruncationByHighWatermark,
         Canary::EpochsNotCompared,
-        Canary::WaitersNotRefused,
+        Canary::WaitersNotRejected,
         Canary::RetryNotAwaited,
     ] {
         plant(Some(canary));

@@ -21,13 +21,13 @@ use corelog_replica::partition::ProduceOutcome;
 use futures_util::future::join;
 
 use super::Cluster;
-use super::broker::Life;
+use super::broker::BrokerProcess;
 
 #[derive(Default)]
 pub(super) struct Model {
     /// The first violation.
     pub(super) failure: Option<String>,
-    pub(super) seen: BTreeSet<Seen>,
+    pub(super) seen: BTreeSet<Coverage>,
     numbers: u64,
     sent: BTreeMap<u64, Record>,
     /// The number of the record at each offset; none for a marker.
@@ -51,7 +51,7 @@ pub(super) struct Record {
 
 /// Situations that the seeds must cover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Seen {
+pub(super) enum Coverage {
     Agreement,
     Cut,
     SecondCut,
@@ -64,7 +64,7 @@ pub(super) enum Seen {
     HighWatermarkKept,
 }
 
-impl Seen {
+impl Coverage {
     pub(super) const ALL: [Self; 10] = [
         Self::Agreement,
         Self::Cut,
@@ -159,7 +159,7 @@ impl Cluster {
         self.model.borrow().failure.is_some()
     }
 
-    pub(super) fn saw(&self, seen: Seen) {
+    pub(super) fn saw(&self, seen: Coverage) {
         self.model.borrow_mut().seen.insert(seen);
     }
 
@@ -187,10 +187,10 @@ impl Cluster {
     }
 
     /// Checks a replica's offsets, and its newly committed records, on every change.
-    pub(super) async fn watch(&self, life: &Life) {
+    pub(super) async fn watch(&self, life: &BrokerProcess) {
         let partition = &life.partition;
         if partition.marks().high_watermark > life.log.log_start_offset() {
-            self.saw(Seen::HighWatermarkKept);
+            self.saw(Coverage::HighWatermarkKept);
         }
         let look = async {
             loop {
@@ -217,7 +217,7 @@ impl Cluster {
         join(look, read).await;
     }
 
-    pub(super) fn check_marks(&self, life: &Life) {
+    pub(super) fn check_marks(&self, life: &BrokerProcess) {
         let marks = life.partition.marks();
         self.check(|model| {
             let (start, end) = (marks.log_start_offset.get(), marks.high_watermark.get());
@@ -238,7 +238,7 @@ impl Cluster {
 
     pub(super) fn check_holders(&self) {
         let metadata = self.metadata.borrow();
-        for life in metadata.holders().filter_map(|id| self.life(id)) {
+        for life in metadata.complete_replicas().filter_map(|id| self.life(id)) {
             let start = life.log.log_start_offset().get();
             let end = life.log.end_offset_at(self.plan.config.durability).get();
             self.check(|model| match start >= model.deleted_below && end >= model.high_watermark {

@@ -6,33 +6,35 @@ use std::rc::Rc;
 use bytes::Bytes;
 use corelog_protocol::record::split_batches;
 use corelog_protocol::{BrokerId, ErrorCode, LeaderEpoch, Offset};
-use corelog_replica::partition::{Finding, Position, Reached, Share, Step};
+use corelog_replica::partition::{
+    Divergence, FollowerCommand, FollowerOffsets, FollowerPosition, ReplicaBatch,
+};
 use corelog_runtime::queue;
-use corelog_types::Refusal;
+use corelog_types::ApiError;
 use futures_util::future::select;
 
-use super::broker::Life;
-use super::model::Seen;
+use super::broker::BrokerProcess;
+use super::model::Coverage;
 use super::{Cluster, one_in, pick, wait_up_to};
 
 /// Messages in flight in each direction.
 const CREDIT: usize = 4;
 
 /// The leader's end.
-pub(super) struct Wire {
+pub(super) struct FollowerStream {
     follower: BrokerId,
     broker_epoch: i64,
-    heard: queue::Receiver<Word>,
-    steps: queue::Sender<Step>,
+    heard: queue::Receiver<FollowerMessage>,
+    steps: queue::Sender<FollowerCommand>,
 }
 
-enum Word {
-    Position(Position),
-    Reached(Reached),
+enum FollowerMessage {
+    FollowerPosition(FollowerPosition),
+    FollowerOffsets(FollowerOffsets),
 }
 
 /// Follows the current leader, reconnecting whenever the stream ends.
-pub(super) async fn follow(cluster: &Cluster, life: &Life) {
+pub(super) async fn follow(cluster: &Cluster, life: &BrokerProcess) {
     loop {
         let (leader, epoch) = {
             let metadata = life.metadata.borrow();
@@ -45,12 +47,17 @@ pub(super) async fn follow(cluster: &Cluster, life: &Life) {
     }
 }
 
-async fn copy(cluster: &Cluster, life: &Life, leader: BrokerId, epoch: LeaderEpoch) -> Option<()> {
+async fn copy(
+    cluster: &Cluster,
+    life: &BrokerProcess,
+    leader: BrokerId,
+    epoch: LeaderEpoch,
+) -> Option<()> {
     let partition = &life.partition;
     let (words, heard) = queue::bounded(CREDIT);
     let (steps, mut asked) = queue::bounded(CREDIT);
     let (follower, broker_epoch) = (life.id, life.broker_epoch);
-    let wire = Wire {
+    let wire = FollowerStream {
         follower,
         broker_epoch,
         heard,
@@ -58,24 +65,27 @@ async fn copy(cluster: &Cluster, life: &Life, leader: BrokerId, epoch: LeaderEpo
     };
     cluster.life(leader)?.door.try_send(wire).ok()?;
     let take = async |step| taken(cluster, life, partition.follow(step).await);
-    let mut position = take(Step::Begin(epoch)).await?;
+    let mut position = take(FollowerCommand::Begin(epoch)).await?;
     let mut has_cut = false;
     while partition.reached().is_none() {
-        words.send(Word::Position(position)).await.ok()?;
+        words
+            .send(FollowerMessage::FollowerPosition(position))
+            .await
+            .ok()?;
         let step = receive(cluster, &mut asked, [follower, leader]).await?;
-        if let Step::Obey(verdict) = &step {
+        if let FollowerCommand::Obey(verdict) = &step {
             cluster.saw(match verdict.finding {
-                Finding::Agreed => Seen::Agreement,
-                Finding::Diverged { .. } if std::mem::replace(&mut has_cut, true) => {
-                    Seen::SecondCut
+                Divergence::Agreed => Coverage::Agreement,
+                Divergence::Diverged { .. } if std::mem::replace(&mut has_cut, true) => {
+                    Coverage::SecondCut
                 }
-                Finding::Diverged { .. } => Seen::Cut,
-                Finding::Outdated {
+                Divergence::Diverged { .. } => Coverage::Cut,
+                Divergence::Outdated {
                     lacks_tombstones: true,
-                } => Seen::CopyForTombstones,
-                Finding::Outdated {
+                } => Coverage::CopyForTombstones,
+                Divergence::Outdated {
                     lacks_tombstones: false,
-                } => Seen::CopyBehindTheStart,
+                } => Coverage::CopyBehindTheStart,
             });
         }
         position = take(step).await?;
@@ -92,7 +102,10 @@ async fn copy(cluster: &Cluster, life: &Life, leader: BrokerId, epoch: LeaderEpo
             let news = partition.news();
             let reached = partition.reached().filter(|it| it.leader_epoch == epoch)?;
             if told.replace(reached) != Some(reached) {
-                words.send(Word::Reached(reached)).await.ok()?;
+                words
+                    .send(FollowerMessage::FollowerOffsets(reached))
+                    .await
+                    .ok()?;
             }
             news.await;
         }
@@ -101,22 +114,30 @@ async fn copy(cluster: &Cluster, life: &Life, leader: BrokerId, epoch: LeaderEpo
 }
 
 /// A follower may get epoch errors, but must never find that its leader has lost committed records.
-fn taken(cluster: &Cluster, life: &Life, answer: Result<Position, Refusal>) -> Option<Position> {
-    match &answer {
-        Err(refusal) if refusal.code == ErrorCode::KafkaStorageError => {
-            cluster.fail(format!("broker {}: {}", life.id, refusal.message));
+fn taken(
+    cluster: &Cluster,
+    life: &BrokerProcess,
+    response: Result<FollowerPosition, ApiError>,
+) -> Option<FollowerPosition> {
+    match &response {
+        Err(rejection) if rejection.code == ErrorCode::KafkaStorageError => {
+            cluster.fail(format!("broker {}: {}", life.id, rejection.message));
         }
-        Err(refusal) if refusal.code == ErrorCode::CorruptMessage => {
-            cluster.saw(Seen::DamageRefused)
+        Err(rejection) if rejection.code == ErrorCode::CorruptMessage => {
+            cluster.saw(Coverage::DamageRefused)
         }
         _ => {}
     }
-    answer.ok()
+    response.ok()
 }
 
 /// Serves one follower until the stream ends.
-pub(super) async fn feed(cluster: Rc<Cluster>, life: Rc<Life>, wire: Wire) -> Option<()> {
-    let Wire {
+pub(super) async fn feed(
+    cluster: Rc<Cluster>,
+    life: Rc<BrokerProcess>,
+    wire: FollowerStream,
+) -> Option<()> {
+    let FollowerStream {
         follower,
         broker_epoch,
         mut heard,
@@ -124,17 +145,21 @@ pub(super) async fn feed(cluster: Rc<Cluster>, life: Rc<Life>, wire: Wire) -> Op
     } = wire;
     let (partition, ends) = (&life.partition, [follower, life.id]);
     let agreed = loop {
-        let Word::Position(position) = receive(&cluster, &mut heard, ends).await? else {
+        let FollowerMessage::FollowerPosition(position) =
+            receive(&cluster, &mut heard, ends).await?
+        else {
             return None;
         };
         let verdict = partition.judge(follower, broker_epoch, &position).ok()?;
-        steps.send(Step::Obey(verdict)).await.ok()?;
-        if verdict.finding == Finding::Agreed {
+        steps.send(FollowerCommand::Obey(verdict)).await.ok()?;
+        if verdict.finding == Divergence::Agreed {
             break position.reached;
         }
     };
     let hear = async {
-        while let Word::Reached(reached) = receive(&cluster, &mut heard, ends).await? {
+        while let FollowerMessage::FollowerOffsets(reached) =
+            receive(&cluster, &mut heard, ends).await?
+        {
             partition.follower_reached(follower, reached).ok()?;
         }
         Some(())
@@ -150,7 +175,7 @@ pub(super) async fn feed(cluster: Rc<Cluster>, life: Rc<Life>, wire: Wire) -> Op
                 pick(&[1, 2 << 10, 32 << 10]),
             );
             let share = share.await.ok()?.map(|read| read.to_bytes());
-            let marks = Some((share.high_watermark, share.urgent_marks()));
+            let marks = Some((share.high_watermark, share.urgent_fields()));
             if std::mem::replace(&mut told, marks) == marks && share.batches.is_empty() {
                 news.await;
                 continue;
@@ -165,7 +190,7 @@ pub(super) async fn feed(cluster: Rc<Cluster>, life: Rc<Life>, wire: Wire) -> Op
                     batches
                 }
             });
-            steps.send(Step::Take(share)).await.ok()?;
+            steps.send(FollowerCommand::Take(share)).await.ok()?;
         }
     };
     select(pin!(hear), pin!(send)).await.factor_first().0
@@ -182,13 +207,13 @@ async fn receive<T>(
     (!is_cut).then_some(message)
 }
 
-fn end_of(cluster: &Cluster, share: &Share) -> Offset {
+fn end_of(cluster: &Cluster, share: &ReplicaBatch) -> Offset {
     split_batches(&share.batches).fold(share.from, |end, batch| {
         let batch = batch.unwrap();
         match batch.base_offset().cmp(&end) {
-            std::cmp::Ordering::Less => cluster.saw(Seen::StartWithinABatch),
+            std::cmp::Ordering::Less => cluster.saw(Coverage::StartWithinABatch),
             std::cmp::Ordering::Equal => {}
-            std::cmp::Ordering::Greater => cluster.saw(Seen::Gap),
+            std::cmp::Ordering::Greater => cluster.saw(Coverage::Gap),
         }
         batch.next_offset()
     })

@@ -22,7 +22,7 @@ pub struct ClusterSnapshot {
     pub draining_brokers: u64,
     pub feature_level: u16,
     pub partitions: PartitionStates,
-    pub decided: Decided,
+    pub decided: ControllerStats,
 }
 
 /// Partition counts by state. A partition may be in several states.
@@ -37,7 +37,7 @@ pub struct PartitionStates {
 
 /// Counts this node's decisions as the controller since startup.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Decided {
+pub struct ControllerStats {
     pub hand_overs: u64,
     pub clean_elections: u64,
     pub unclean_elections: u64,
@@ -112,7 +112,7 @@ impl PartitionStates {
     }
 }
 
-impl Decided {
+impl ControllerStats {
     fn encode(&self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
         let elections = [
             ("handover", self.hand_overs),

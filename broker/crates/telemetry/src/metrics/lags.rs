@@ -19,9 +19,9 @@ pub struct Lag {
 
 /// Lag by follower: bytes are summed over its partitions, and the time is the maximum.
 #[derive(Clone, Debug, Default)]
-pub struct Lags(pub BTreeMap<BrokerId, Lag>);
+pub struct FollowerLags(pub BTreeMap<BrokerId, Lag>);
 
-impl Lags {
+impl FollowerLags {
     pub fn add(&mut self, follower: BrokerId, lag: Lag) {
         let all = self.0.entry(follower).or_default();
         all.bytes += lag.bytes;
@@ -29,7 +29,7 @@ impl Lags {
     }
 }
 
-impl Collector for Lags {
+impl Collector for FollowerLags {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
         if self.0.is_empty() {
             return Ok(());

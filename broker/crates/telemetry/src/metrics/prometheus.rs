@@ -11,9 +11,11 @@ use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet, text};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::registry::Registry;
 
-use super::by_name::ByName;
+use super::named_series::NamedSeries;
 use super::shard_metrics::LabeledSnapshot;
-use super::{ClusterSnapshot, HistogramSnapshot, Lags, RequestKind, ShardFigures, ShardSnapshot};
+use super::{
+    ClusterSnapshot, FollowerLags, HistogramSnapshot, RequestKind, ShardSnapshot, ShardStats,
+};
 
 const PREFIX: &str = "corelog";
 const VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -32,7 +34,7 @@ pub struct Page {
     /// The last reported values of every shard. Omitting a shard would lower the sums, which looks
     /// like a counter reset.
     pub request_times: Vec<Arc<Times>>,
-    pub figures: Vec<Arc<ShardFigures>>,
+    pub figures: Vec<Arc<ShardStats>>,
     /// `metrics.series.max`
     pub series_max: usize,
 }
@@ -42,7 +44,7 @@ pub struct Page {
 pub fn encode_with_cluster(
     page: Page,
     cluster: Option<ClusterSnapshot>,
-    lags: Lags,
+    lags: FollowerLags,
     revision: &'static str,
 ) -> String {
     let mut registry = Registry::with_prefix(PREFIX);
@@ -59,7 +61,7 @@ pub fn encode_with_cluster(
         silent: page.silent,
         request_times: page.request_times,
     }));
-    registry.register_collector(Box::new(ByName::new(&page.figures, page.series_max)));
+    registry.register_collector(Box::new(NamedSeries::new(&page.figures, page.series_max)));
     let mut text = String::new();
     text::encode(&mut text, &registry).expect("writing to a string does not fail");
     text
@@ -295,7 +297,7 @@ mod tests {
             silent: vec![ShardId::new(2)],
             ..Page::default()
         };
-        let text = encode_with_cluster(page, None, Lags::default(), "debug build");
+        let text = encode_with_cluster(page, None, FollowerLags::default(), "debug build");
 
         for line in [
             "corelog_uptime_seconds 90.0",

@@ -49,8 +49,8 @@ impl Default for RequestTimes {
             (0..=last).map(|_| Times::new()).collect()
         };
         Self {
-            native: places(&mut ApiKey::ALL.iter().map(|api| native_place(*api))),
-            kafka: places(&mut KafkaApi::ALL.iter().map(|api| kafka_place(*api))),
+            native: places(&mut ApiKey::ALL.iter().map(|api| native_index(*api))),
+            kafka: places(&mut KafkaApi::ALL.iter().map(|api| kafka_index(*api))),
         }
     }
 }
@@ -58,8 +58,8 @@ impl Default for RequestTimes {
 impl RequestTimes {
     pub fn observe(&self, kind: RequestKind, duration: Duration) {
         let times = match kind {
-            RequestKind::Native(api) => &self.native[native_place(api)],
-            RequestKind::Kafka(api) => &self.kafka[kafka_place(api)],
+            RequestKind::Native(api) => &self.native[native_index(api)],
+            RequestKind::Kafka(api) => &self.kafka[kafka_index(api)],
         };
         times.get_or_init(Box::default).observe(duration);
     }
@@ -68,9 +68,9 @@ impl RequestTimes {
     pub fn snapshot(&self) -> Vec<(RequestKind, HistogramSnapshot)> {
         let native = ApiKey::ALL.iter();
         let native =
-            native.map(|api| (RequestKind::Native(*api), &self.native[native_place(*api)]));
+            native.map(|api| (RequestKind::Native(*api), &self.native[native_index(*api)]));
         let kafka = KafkaApi::ALL.iter();
-        let kafka = kafka.map(|api| (RequestKind::Kafka(*api), &self.kafka[kafka_place(*api)]));
+        let kafka = kafka.map(|api| (RequestKind::Kafka(*api), &self.kafka[kafka_index(*api)]));
         native
             .chain(kafka)
             .filter_map(|(kind, times)| Some((kind, times.get()?.snapshot())))
@@ -78,11 +78,11 @@ impl RequestTimes {
     }
 }
 
-fn native_place(api: ApiKey) -> usize {
+fn native_index(api: ApiKey) -> usize {
     api.code().into()
 }
 
-fn kafka_place(api: KafkaApi) -> usize {
+fn kafka_index(api: KafkaApi) -> usize {
     usize::from(api.key().unsigned_abs())
 }
 

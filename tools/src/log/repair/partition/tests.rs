@@ -63,8 +63,8 @@ impl Folder {
         Quarantine::new(self.root.path(), "interrupted")
     }
 
-    fn read(&self) -> PartitionFolder {
-        PartitionFolder::read(&self.partition()).unwrap()
+    fn read(&self) -> PartitionDirectory {
+        PartitionDirectory::read(&self.partition()).unwrap()
     }
 
     fn change(&self, path: &Path, change: impl FnOnce(&mut Vec<u8>)) {
@@ -74,12 +74,12 @@ impl Folder {
     }
 
     /// All steps that the directory needs.
-    fn acts(&self, freedom: Freedom) -> Vec<Act> {
+    fn acts(&self, freedom: RepairScope) -> Vec<RepairAction> {
         let log = SettledLog::of(&self.read(), None).unwrap();
         let found = survey(log.segments.iter());
         let segments = log.segments.iter().zip(&found.segments);
         let damaged = segments.filter(|(segment, found)| !found.is_whole(segment.bytes));
-        let acts: Vec<Act> = damaged
+        let acts: Vec<RepairAction> = damaged
             .flat_map(|(segment, found)| mend(segment, found, freedom, Path::new("")).1)
             .collect();
         assert!(acts.len() > 2, "{acts:?}");
@@ -143,7 +143,7 @@ fn assert_nothing_lost(before: &BTreeMap<PathBuf, Vec<u8>>, folder: &Folder, whe
     }
 }
 
-fn assert_survives_interruptions(freedom: Freedom, damage: impl Fn(&Folder)) {
+fn assert_survives_interruptions(freedom: RepairScope, damage: impl Fn(&Folder)) {
     let uninterrupted = Folder::new();
     damage(&uninterrupted);
     let acts = uninterrupted.acts(freedom).len();
@@ -158,7 +158,7 @@ fn assert_survives_interruptions(freedom: Freedom, damage: impl Fn(&Folder)) {
         let before = folder.files("events-0");
         let planned = folder.acts(freedom);
         folder.quarantine().perform(&planned[..done]).unwrap();
-        if let Some(Act::Replace { from, to, .. }) = planned.get(done) {
+        if let Some(RepairAction::Replace { from, to, .. }) = planned.get(done) {
             // Interrupted in the middle of writing.
             let half = &fs::read(from).unwrap()[..5000];
             fs::write(format!("{}.tmp", to.display()), half).unwrap();
@@ -182,7 +182,7 @@ fn assert_survives_interruptions(freedom: Freedom, damage: impl Fn(&Folder)) {
 
 #[test]
 fn a_repair_that_keeps_parts_of_a_segment_may_be_interrupted() {
-    assert_survives_interruptions(Freedom::Full, |folder| {
+    assert_survives_interruptions(RepairScope::Full, |folder| {
         let size = batch(0).len();
         folder.change(&folder.log(0), |bytes| {
             bytes[3 * size + 500] ^= 1;
@@ -193,14 +193,14 @@ fn a_repair_that_keeps_parts_of_a_segment_may_be_interrupted() {
 
 #[test]
 fn a_repair_that_cuts_a_torn_end_may_be_interrupted() {
-    assert_survives_interruptions(Freedom::Full, |folder| {
+    assert_survives_interruptions(RepairScope::Full, |folder| {
         folder.change(&folder.log(100), |bytes| bytes.truncate(bytes.len() - 9));
     });
 }
 
 #[test]
 fn a_repair_that_takes_a_swap_for_the_segment_may_be_interrupted() {
-    assert_survives_interruptions(Freedom::Full, |folder| {
+    assert_survives_interruptions(RepairScope::Full, |folder| {
         let swap = folder.log(0).with_extension("log.swap");
         let third = folder.log(200);
         fs::write(&third, batches(200, 300)).unwrap();
@@ -217,7 +217,7 @@ fn a_repair_that_takes_a_segment_out_may_be_interrupted() {
     let folder = Folder::new();
     folder.change(&folder.log(0), |bytes| bytes.fill(0xee));
     let before = folder.files("events-0");
-    let acts = folder.acts(Freedom::Closed);
+    let acts = folder.acts(RepairScope::Closed);
     for done in 0..acts.len() {
         folder.quarantine().perform(&acts[done..=done]).unwrap();
         assert_nothing_lost(&before, &folder, &format!("after {done}"));

@@ -18,8 +18,8 @@ fn brokers(racks: &[&str]) -> Vec<BrokerStanding> {
     (1..).zip(racks).map(broker).collect()
 }
 
-fn placed<'a>(topic: &'a str, replicas: &[i32], size_bytes: u64) -> Placed<'a> {
-    Placed {
+fn placed<'a>(topic: &'a str, replicas: &[i32], size_bytes: u64) -> PartitionAssignment<'a> {
+    PartitionAssignment {
         topic,
         replicas: ids(replicas),
         in_sync: &[],
@@ -29,7 +29,7 @@ fn placed<'a>(topic: &'a str, replicas: &[i32], size_bytes: u64) -> Placed<'a> {
 }
 
 /// On brokers 1 to 3, each leading a third; the later ones are the larger.
-fn on_three(count: usize) -> Vec<Placed<'static>> {
+fn on_three(count: usize) -> Vec<PartitionAssignment<'static>> {
     let orders = [[1, 2, 3], [2, 3, 1], [3, 1, 2]];
     (0..count)
         .map(|at| placed("orders", &orders[at % 3], at as u64))
@@ -37,7 +37,7 @@ fn on_three(count: usize) -> Vec<Placed<'static>> {
 }
 
 /// How many replicas a broker holds, and how many of them come first.
-fn load(partitions: &[Placed<'_>], broker: i32) -> (usize, usize) {
+fn load(partitions: &[PartitionAssignment<'_>], broker: i32) -> (usize, usize) {
     let broker = BrokerId::new(broker);
     let held = partitions.iter().filter(|it| it.replicas.contains(&broker));
     (
@@ -46,10 +46,10 @@ fn load(partitions: &[Placed<'_>], broker: i32) -> (usize, usize) {
     )
 }
 
-fn balance() -> Wish {
-    Wish {
+fn balance() -> PlacementGoal {
+    PlacementGoal {
         balance: true,
-        ..Wish::default()
+        ..PlacementGoal::default()
     }
 }
 
@@ -112,9 +112,9 @@ fn balance_never_costs_a_partition_one_of_its_racks() {
 fn only_the_replicas_of_a_broker_that_goes_are_moved_and_within_its_rack() {
     let mut partitions = on_three(6);
     partitions.push(placed("audit", &[2, 1], 0));
-    let wish = Wish {
+    let wish = PlacementGoal {
         away_from: ids(&[3]),
-        ..Wish::default()
+        ..PlacementGoal::default()
     };
     place(&mut partitions, &brokers(&["a", "b", "c", "a", "c"]), &wish).unwrap();
     assert_eq!(
@@ -127,13 +127,13 @@ fn only_the_replicas_of_a_broker_that_goes_are_moved_and_within_its_rack() {
 #[test]
 fn a_lower_factor_gives_up_the_replica_that_is_behind() {
     let in_sync = ids(&[1, 3]);
-    let mut partitions = [Placed {
+    let mut partitions = [PartitionAssignment {
         in_sync: &in_sync,
         ..placed("orders", &[1, 2, 3], 0)
     }];
-    let wish = Wish {
+    let wish = PlacementGoal {
         factor: Some(2),
-        ..Wish::default()
+        ..PlacementGoal::default()
     };
     place(&mut partitions, &brokers(&[""; 3]), &wish).unwrap();
     assert_eq!(partitions[0].replicas, in_sync);
@@ -141,9 +141,9 @@ fn a_lower_factor_gives_up_the_replica_that_is_behind() {
 
 #[test]
 fn named_replicas_keep_their_order_for_one_partition_and_share_the_lead_of_several() {
-    let wish = Wish {
+    let wish = PlacementGoal {
         onto: ids(&[4, 2]),
-        ..Wish::default()
+        ..PlacementGoal::default()
     };
     let mut one = on_three(1);
     place(&mut one, &brokers(&[""; 4]), &wish).unwrap();
@@ -162,17 +162,17 @@ fn brokers_that_are_away_drained_or_unknown_get_nothing() {
             .unwrap_err()
             .to_string()
     };
-    let too_few = refusal(Wish {
+    let too_few = refusal(PlacementGoal {
         factor: Some(4),
-        ..Wish::default()
+        ..PlacementGoal::default()
     });
     assert!(
         too_few.contains("only 3 brokers can hold them"),
         "{too_few}"
     );
-    let unknown = refusal(Wish {
+    let unknown = refusal(PlacementGoal {
         onto: ids(&[1, 9]),
-        ..Wish::default()
+        ..PlacementGoal::default()
     });
     assert!(unknown.starts_with("there is no broker 9"), "{unknown}");
 }

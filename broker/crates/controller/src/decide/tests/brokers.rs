@@ -3,7 +3,7 @@ use corelog_metadata::{
 };
 
 use super::*;
-use crate::decide::brokers::{self, RegistrationError, fence, register_alone, unfence};
+use crate::decide::brokers::{self, RegistrationError, fence, register_standalone, unfence};
 
 /// The registration of a broker's incarnation number `start`.
 pub(super) fn started(id: i32, start: u64) -> BrokerRegistration {
@@ -115,7 +115,7 @@ fn a_broker_alone_starts_with_one_small_record() {
         ..topic("orders")
     };
     let (image, _) = create(&image_of_brokers(&[1]), &[many]);
-    let [record] = &register_alone(&image, started(1, 2))[..] else {
+    let [record] = &register_standalone(&image, started(1, 2))[..] else {
         panic!("one record does it");
     };
     let mut bytes = Vec::new();
@@ -129,13 +129,15 @@ fn a_broker_alone_starts_with_one_small_record() {
 #[test]
 fn a_broker_that_is_left_alone_fences_the_others() {
     let image = fenced(&three(), 1);
-    let image = image.apply(&register_alone(&image, started(1, 2))).unwrap();
+    let image = image
+        .apply(&register_standalone(&image, started(1, 2)))
+        .unwrap();
     assert_eq!(leaders(&image), [(1, 2), (-1, 1), (-1, 1)]);
     assert_eq!(image.live_brokers().count(), 1);
 }
 
 #[test]
-fn an_id_that_a_live_broker_uses_is_refused() {
+fn an_id_that_a_live_broker_uses_is_rejected() {
     let refused = register(&three(), on_a_new_disk(2)).unwrap_err();
     assert_eq!(
         refused.to_string(),
@@ -159,7 +161,7 @@ fn an_empty_disk_gets_an_old_id_only_when_its_partitions_were_given_up() {
         "{refused}"
     );
     let (same, outcome) = unregister(&image, 2, false);
-    assert!(refusal(&outcome).1.contains("--abandon-partitions"));
+    assert!(rejection(&outcome).1.contains("--abandon-partitions"));
     assert_eq!(same, image);
 
     let (image, outcome) = unregister(&image, 2, true);
@@ -179,7 +181,7 @@ fn a_broker_that_holds_nothing_may_change_its_disk_or_go() {
     for abandon in [false, true] {
         let outcome = unregister(&image, 4, abandon).1;
         assert_eq!(
-            refusal(&outcome),
+            rejection(&outcome),
             (
                 ErrorCode::InvalidRequest,
                 "broker 4 is running: stop it first"
@@ -191,7 +193,7 @@ fn a_broker_that_holds_nothing_may_change_its_disk_or_go() {
     let (image, outcome) = unregister(&image, 4, false);
     assert_eq!((outcome, image.brokers.len()), (Ok(0), 3));
     let outcome = unregister(&image, 4, false).1;
-    assert_eq!(refusal(&outcome).0, ErrorCode::BrokerIdNotRegistered);
+    assert_eq!(rejection(&outcome).0, ErrorCode::BrokerIdNotRegistered);
 }
 
 #[test]
@@ -200,12 +202,12 @@ fn partitions_are_not_abandoned_while_nobody_could_take_them() {
         .into_iter()
         .fold(three(), |image, id| fenced(&image, id));
     let (same, outcome) = unregister(&image, 1, true);
-    assert!(refusal(&outcome).1.starts_with("no broker is live"));
+    assert!(rejection(&outcome).1.starts_with("no broker is live"));
     assert_eq!(same, image);
 }
 
 #[test]
-fn a_broker_that_does_not_fit_the_others_is_refused() {
+fn a_broker_that_does_not_fit_the_others_is_rejected() {
     let (image, other) = (three(), BrokerId::new(1));
     let as_two_nodes = BrokerRegistration {
         kafka: Some(KafkaPorts {
@@ -257,7 +259,7 @@ fn the_clusters_defaults_are_the_first_brokers_until_all_have_others() {
         (in_force(&there), there.digest()),
         (ByteSize::mib(5), image.digest())
     );
-    assert_eq!(there.overruled_defaults(), ["log.segment.bytes=5242880"]);
+    assert_eq!(there.overridden_defaults(), ["log.segment.bytes=5242880"]);
 
     let image = registered(&image, with_segments(1, 2, 9).0);
     assert_eq!(in_force(&image), ByteSize::mib(5));

@@ -1,24 +1,26 @@
 //! Elections at feature level 3, after crashes on disks that may have lost acknowledged records.
 
-use corelog_metadata::{LogSummary, RunEnd};
+use corelog_metadata::{LogSummary, ShutdownKind};
 use corelog_protocol::Offset;
 
-use super::rig::{Rig, id, ids, log};
+use super::fixture::{Fixture, id, ids, log};
 use super::*;
 
 const MINIMUM_1: &[(&str, &str)] = &[("min.insync.replicas", "1")];
 
 /// All three crash. The controller fences the leader, then 2, then 3.
-fn crashed(configs: &[(&str, &str)]) -> Rig {
-    let mut rig = Rig::on(&[1, 2, 3], configs).comparing();
-    [1, 2, 3].into_iter().for_each(|broker| rig.fence(broker));
-    rig
+fn crashed(configs: &[(&str, &str)]) -> Fixture {
+    let mut fixture = Fixture::on(&[1, 2, 3], configs).comparing();
+    [1, 2, 3]
+        .into_iter()
+        .for_each(|broker| fixture.fence(broker));
+    fixture
 }
 
 /// Restarts the broker after a crash, and reports a log of `end` records in epoch 0.
-fn returns(rig: &mut Rig, broker: i32, end: i64) {
-    rig.restart(broker, RunEnd::Killed);
-    rig.report(broker, Some(log(&[(0, 0)], end)));
+fn returns(fixture: &mut Fixture, broker: i32, end: i64) {
+    fixture.restart(broker, ShutdownKind::Killed);
+    fixture.report(broker, Some(log(&[(0, 0)], end)));
 }
 
 #[test]
@@ -33,11 +35,11 @@ fn a_complete_log_leads_whichever_disk_is_bad_and_whoever_starts_first() {
     ];
     for configs in [&[], MINIMUM_1] {
         for (order, bad) in orders.iter().flat_map(|it| [(it, 1), (it, 2), (it, 3)]) {
-            let mut rig = crashed(configs);
+            let mut fixture = crashed(configs);
             for broker in *order {
-                returns(&mut rig, broker, if broker == bad { 300 } else { 600 });
+                returns(&mut fixture, broker, if broker == bad { 300 } else { 600 });
             }
-            let (it, state) = (rig.partition(), rig.state());
+            let (it, state) = (fixture.partition(), fixture.state());
             assert!(
                 it.leader.is_some_and(|it| it != id(bad)),
                 "{order:?} {bad}: {state}"
@@ -50,50 +52,53 @@ fn a_complete_log_leads_whichever_disk_is_bad_and_whoever_starts_first() {
 
 #[test]
 fn the_election_waits_for_an_absent_eligible_replica_until_the_operator_gives_it_up() {
-    let mut rig = crashed(&[]);
-    returns(&mut rig, 2, 300);
-    returns(&mut rig, 1, 600);
+    let mut fixture = crashed(&[]);
+    returns(&mut fixture, 2, 300);
+    returns(&mut fixture, 1, 600);
     assert_eq!(
-        rig.state(),
+        fixture.state(),
         "nobody leads [1,2,3] eligible [2,3] unverified [2]"
     );
-    assert_eq!(rig.partition().awaited().collect::<Vec<_>>(), ids(&[3]));
+    assert_eq!(fixture.partition().awaited().collect::<Vec<_>>(), ids(&[3]));
 
-    let mut by_setting = rig.clone();
+    let mut by_setting = fixture.clone();
     by_setting.set("unclean.leader.election.enable", Some("true"));
-    let warning = rig.elect(true, None).unwrap().warning.unwrap();
+    let warning = fixture.elect(true, None).unwrap().warning.unwrap();
     assert!(
         warning.contains("if instead broker 3 can be started"),
         "{warning}"
     );
-    assert_eq!(rig.state(), "1 leads [1,2,3] sync [1] recovering");
-    assert_eq!(by_setting.state(), rig.state());
+    assert_eq!(fixture.state(), "1 leads [1,2,3] sync [1] recovering");
+    assert_eq!(by_setting.state(), fixture.state());
 }
 
 #[test]
 fn a_clean_stop_needs_no_comparison_unless_a_crash_came_before_it() {
-    let mut rig = crashed(&[]);
-    rig.restart(2, RunEnd::Killed);
-    rig.restart(2, RunEnd::Stopped);
-    assert_eq!(rig.partition().leader, None);
-    rig.restart(3, RunEnd::Stopped);
+    let mut fixture = crashed(&[]);
+    fixture.restart(2, ShutdownKind::Killed);
+    fixture.restart(2, ShutdownKind::Stopped);
+    assert_eq!(fixture.partition().leader, None);
+    fixture.restart(3, ShutdownKind::Stopped);
     assert_eq!(
-        rig.state(),
+        fixture.state(),
         "3 leads [1,2,3] sync [3] eligible [2] unverified [2]"
     );
-    assert_eq!(rig.partition().compared_since, None);
-    rig.join(2);
-    assert_eq!(rig.state(), "3 leads [1,2,3] sync [3,2]");
+    assert_eq!(fixture.partition().compared_since, None);
+    fixture.join(2);
+    assert_eq!(fixture.state(), "3 leads [1,2,3] sync [3,2]");
 }
 
 #[test]
-fn an_older_folder_is_not_eligible() {
-    let mut rig = crashed(&[]);
-    rig.roll_back(3);
-    rig.report(3, Some(log(&[(0, 0), (1, 90)], 95)));
-    assert_eq!(rig.state(), "nobody leads [1,2,3] eligible [2] last [3]");
-    returns(&mut rig, 2, 100);
-    assert_eq!(rig.partition().leader, Some(id(2)));
+fn an_older_directory_is_not_eligible() {
+    let mut fixture = crashed(&[]);
+    fixture.roll_back(3);
+    fixture.report(3, Some(log(&[(0, 0), (1, 90)], 95)));
+    assert_eq!(
+        fixture.state(),
+        "nobody leads [1,2,3] eligible [2] last [3]"
+    );
+    returns(&mut fixture, 2, 100);
+    assert_eq!(fixture.partition().leader, Some(id(2)));
 }
 
 #[test]
@@ -108,70 +113,75 @@ fn a_replica_that_is_not_eligible_wins_only_by_extending_the_best_log() {
         (log(&[(0, 0)], 100), log(&[(0, 0), (1, 90)], 105), 2),
         (deleted(log(&[(0, 0)], 100)), log(&[(0, 0)], 105), 2),
     ] {
-        let mut rig = crashed(&[]);
+        let mut fixture = crashed(&[]);
         for (broker, log) in [(1, &other), (2, &eligible), (3, &eligible)] {
-            rig.restart(broker, RunEnd::PowerLost);
-            rig.report(broker, Some(log.clone()));
+            fixture.restart(broker, ShutdownKind::PowerLost);
+            fixture.report(broker, Some(log.clone()));
         }
-        assert_eq!(rig.partition().leader, Some(id(leader)), "{other:?}");
+        assert_eq!(fixture.partition().leader, Some(id(leader)), "{other:?}");
     }
 }
 
 #[test]
 fn a_report_is_void_after_a_restart() {
-    let mut rig = crashed(&[]);
-    returns(&mut rig, 2, 600);
-    rig.restart(2, RunEnd::Killed);
-    returns(&mut rig, 3, 500);
-    assert_eq!(rig.partition().leader, None);
-    rig.report(2, Some(log(&[(0, 0)], 300)));
-    assert_eq!(rig.partition().leader, Some(id(3)));
+    let mut fixture = crashed(&[]);
+    returns(&mut fixture, 2, 600);
+    fixture.restart(2, ShutdownKind::Killed);
+    returns(&mut fixture, 3, 500);
+    assert_eq!(fixture.partition().leader, None);
+    fixture.report(2, Some(log(&[(0, 0)], 300)));
+    assert_eq!(fixture.partition().leader, Some(id(3)));
 }
 
 #[test]
 fn after_a_power_cut_below_sync_the_longest_log_leads_and_the_partition_recovers() {
-    let mut rig = crashed(&[("durability", "written")]);
+    let mut fixture = crashed(&[("durability", "written")]);
     for (broker, end) in [(3, 400), (1, 300), (2, 500)] {
-        assert_eq!(rig.partition().leader, None);
-        rig.restart(broker, RunEnd::PowerLost);
-        rig.report(broker, Some(log(&[(0, 0)], end)));
+        assert_eq!(fixture.partition().leader, None);
+        fixture.restart(broker, ShutdownKind::PowerLost);
+        fixture.report(broker, Some(log(&[(0, 0)], end)));
     }
-    assert_eq!(rig.state(), "2 leads [1,2,3] sync [2] recovering");
+    assert_eq!(fixture.state(), "2 leads [1,2,3] sync [2] recovering");
 }
 
 #[test]
 fn a_partition_whose_last_leader_is_damaged_is_offline_until_an_unclean_election() {
-    let mut rig = Rig::on(&[1, 2], &[]).comparing();
-    rig.leave(2);
-    assert_eq!(rig.damage(1), Err(ErrorCode::EligibleLeadersNotAvailable));
-    rig.report(1, None);
-    rig.report(2, Some(log(&[(0, 0)], 600)));
+    let mut fixture = Fixture::on(&[1, 2], &[]).comparing();
+    fixture.leave(2);
     assert_eq!(
-        rig.state(),
+        fixture.damage(1),
+        Err(ErrorCode::EligibleLeadersNotAvailable)
+    );
+    fixture.report(1, None);
+    fixture.report(2, Some(log(&[(0, 0)], 600)));
+    assert_eq!(
+        fixture.state(),
         "nobody leads [1,2] eligible [1] unverified [1] last [2]"
     );
 
-    let mut repaired = rig.clone();
+    let mut repaired = fixture.clone();
     returns(&mut repaired, 1, 590);
     assert_eq!(repaired.state(), "2 leads [1,2] sync [2] last [1]");
 
     assert!(
-        refusal(&rig.elect(true, Some(1)))
+        rejection(&fixture.elect(true, Some(1)))
             .1
             .contains("cannot open its log")
     );
-    rig.elect(true, None).unwrap();
-    assert_eq!(rig.state(), "2 leads [1,2] sync [2] recovering");
+    fixture.elect(true, None).unwrap();
+    assert_eq!(fixture.state(), "2 leads [1,2] sync [2] recovering");
 }
 
 /// The build of level 2 reads partitions up to version 2.
 #[test]
 fn below_level_3_nothing_is_compared() {
-    let mut rig = Rig::on(&[1, 2, 3], MINIMUM_1);
-    [1, 2, 3].into_iter().for_each(|broker| rig.fence(broker));
-    returns(&mut rig, 1, 600);
-    assert_eq!(rig.state(), "nobody leads [1,2,3] eligible [3]");
-    assert_eq!(rig.partition().log_ends, []);
-    rig.restart(3, RunEnd::Killed);
-    assert_eq!(rig.state(), "3 leads [1,2,3] sync [3]");
+    let mut fixture = Fixture::on(&[1, 2, 3], MINIMUM_1);
+    [1, 2, 3]
+        .into_iter()
+        .for_each(|broker| fixture.fence(broker));
+    returns(&mut fixture, 1, 600);
+    assert_eq!(fixture.state(), "nobody leads [1,2,3] eligible [3]");
+    assert_eq!(fixture.partition().log_ends, []);
+    fixture.restart(3, ShutdownKind::Killed);
+    assert_eq!(fixture.state(), "3 leads [1,2,3] sync [3]");
 }

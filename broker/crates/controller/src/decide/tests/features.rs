@@ -2,7 +2,7 @@ use corelog_metadata::command::Reassignment;
 use corelog_metadata::encode_record;
 
 use super::brokers::{cluster_of, fenced, started};
-use super::rig::{Rig, id, ids, t0};
+use super::fixture::{Fixture, id, ids, t0};
 use super::*;
 use crate::decide::brokers::{RegistrationError, fence, register, unfence};
 
@@ -59,9 +59,9 @@ fn at_level_1_nothing_is_written_that_the_build_before_cannot_read() {
 }
 
 #[test]
-fn at_level_1_moves_are_refused_with_the_remedy_where_they_are_asked_for() {
+fn at_level_1_moves_are_rejected_with_the_remedy_where_they_are_asked_for() {
     let (image, _) = create(&cluster_of([upgraded(1, 1), upgraded(2, 1)]), &[topic("t")]);
-    let answer = |command| answer_below_level(&BrokerConfig::default(), &image, command);
+    let answer = |command| outcome_below_feature_level(&BrokerConfig::default(), &image, command);
     let reassign = Command::Reassign {
         partitions: vec![Reassignment {
             partition: t0(),
@@ -76,10 +76,10 @@ fn at_level_1_moves_are_refused_with_the_remedy_where_they_are_asked_for() {
         validate_only: false,
     };
     for command in [&reassign, &drain] {
-        let words = refused(answer(command).unwrap());
+        let summary = refused(answer(command).unwrap());
         assert!(
-            words.contains("`corelog cluster upgrade --finalize`"),
-            "{words}"
+            summary.contains("`corelog cluster upgrade --finalize`"),
+            "{summary}"
         );
     }
     assert_eq!(
@@ -115,7 +115,7 @@ fn the_level_rises_only_when_every_node_knows_it_and_never_falls() {
         1
     );
     assert_eq!(run(&image, &FINALIZE).0, image);
-    for (level, words) in [(1, "cannot go back"), (4, "there is no feature level 4")] {
+    for (level, summary) in [(1, "cannot go back"), (4, "there is no feature level 4")] {
         let (level, validate_only) = (Some(level), false);
         assert!(
             refused(
@@ -128,13 +128,13 @@ fn the_level_rises_only_when_every_node_knows_it_and_never_falls() {
                 )
                 .1
             )
-            .contains(words)
+            .contains(summary)
         );
     }
 }
 
 #[test]
 fn a_broker_of_the_build_before_does_not_register_at_level_2() {
-    let refused = register(&Rig::of(1).image, started(2, 1), None);
+    let refused = register(&Fixture::of(1).image, started(2, 1), None);
     assert_eq!(refused, Err(RegistrationError::LevelUnknown { level: 2 }));
 }

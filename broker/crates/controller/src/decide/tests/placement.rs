@@ -4,7 +4,7 @@ use corelog_config::ConfigLayers;
 use corelog_metadata::{shard_of, topic_defaults_of};
 
 use super::brokers::{cluster_of, fenced, started};
-use super::rig::Rig;
+use super::fixture::Fixture;
 use super::*;
 
 fn of(name: &str, partitions: i32) -> NewTopic {
@@ -63,7 +63,10 @@ fn a_fenced_broker_gets_no_partitions() {
     let (next, _) = create(&image, &[of(OFFSETS_TOPIC, 4)]);
     assert_eq!(homes(&next, OFFSETS_TOPIC), [1, 1, 3, 3]);
     let (_, outcomes) = create(&fenced(&fenced(&image, 1), 3), &[topic("a")]);
-    assert_eq!(refusal(&outcomes[0]).0, ErrorCode::InvalidReplicationFactor);
+    assert_eq!(
+        rejection(&outcomes[0]).0,
+        ErrorCode::InvalidReplicationFactor
+    );
 }
 
 #[test]
@@ -77,7 +80,7 @@ fn partitions_go_where_they_are_assigned() {
     for brokers in impossible {
         let (_, outcomes) = create(&image, &[on(brokers)]);
         assert_eq!(
-            refusal(&outcomes[0]).0,
+            rejection(&outcomes[0]).0,
             ErrorCode::InvalidReplicaAssignment,
             "{brokers:?}"
         );
@@ -102,8 +105,8 @@ fn partitions_go_where_they_are_assigned() {
     assert_eq!(homes(&more(&image, &[("a", 4)]).0, "a"), [3, 3, 1, 1]);
 }
 
-fn replicas(rig: &Rig, name: &str) -> Vec<Vec<i32>> {
-    let partitions = rig.image.topic(name).unwrap().partitions.iter();
+fn replicas(fixture: &Fixture, name: &str) -> Vec<Vec<i32>> {
+    let partitions = fixture.image.topic(name).unwrap().partitions.iter();
     partitions
         .map(|it| it.replicas.iter().map(|it| it.get()).collect())
         .collect()
@@ -112,8 +115,8 @@ fn replicas(rig: &Rig, name: &str) -> Vec<Vec<i32>> {
 #[test]
 fn a_topic_gets_three_replicas_or_as_many_as_there_are_brokers_and_from_three_on_needs_two() {
     for (brokers, factor, minimum) in [(1, 1, 1), (2, 2, 1), (3, 3, 2), (5, 3, 2)] {
-        let mut rig = Rig::of(brokers);
-        let created = rig.create(topic("t")).unwrap();
+        let mut fixture = Fixture::of(brokers);
+        let created = fixture.create(topic("t")).unwrap();
         let described = created
             .configs
             .iter()
@@ -121,7 +124,7 @@ fn a_topic_gets_three_replicas_or_as_many_as_there_are_brokers_and_from_three_on
         assert_eq!(created.replication_factor, factor);
         assert_eq!(described.unwrap().value, minimum.to_string());
         assert_eq!(
-            rig.image.topic("t").unwrap().config.min_insync_replicas,
+            fixture.image.topic("t").unwrap().config.min_insync_replicas,
             minimum
         );
     }
@@ -133,29 +136,32 @@ fn what_somebody_has_set_counts_also_where_it_is_the_built_in_value() {
     layers.flag("min.insync.replicas", "1").unwrap();
     layers.flag("default.replication.factor", "3").unwrap();
     let config = layers.build().unwrap();
-    let mut rig = Rig::of(0);
+    let mut fixture = Fixture::of(0);
     for broker in 1..=3 {
-        let factor = Rules::from(&config).replication_factor_in(&rig.image, "t");
+        let factor = ControllerConfig::from(&config).replication_factor_in(&fixture.image, "t");
         assert_eq!(factor, 3, "and refused until there are three");
-        rig.add(BrokerRegistration {
+        fixture.add(BrokerRegistration {
             topic_defaults: topic_defaults_of(&config),
             ..started(broker, 1)
         });
     }
-    rig.create(topic("t")).unwrap();
-    assert_eq!(rig.image.topic("t").unwrap().config.min_insync_replicas, 1);
+    fixture.create(topic("t")).unwrap();
+    assert_eq!(
+        fixture.image.topic("t").unwrap().config.min_insync_replicas,
+        1
+    );
 }
 
 #[test]
 fn replicas_and_the_load_of_a_failed_broker_spread_evenly() {
     for (brokers, factor) in [(3, 2), (3, 3), (4, 3), (5, 3), (7, 2)] {
-        let mut rig = Rig::of(brokers);
-        let created = rig.create(NewTopic {
+        let mut fixture = Fixture::of(brokers);
+        let created = fixture.create(NewTopic {
             replication_factor: Some(factor),
             ..of("t", brokers * 12)
         });
         created.unwrap();
-        let placed = replicas(&rig, "t");
+        let placed = replicas(&fixture, "t");
         let spread = |count: &dyn Fn(i32) -> usize| {
             let counts = (2..=brokers).map(count);
             counts.clone().max().unwrap() - counts.min().unwrap()
@@ -174,15 +180,15 @@ fn replicas_and_the_load_of_a_failed_broker_spread_evenly() {
 #[test]
 fn the_replicas_of_a_partition_are_in_different_racks() {
     let racks = ["x", "x", "x", "y", "y", "z"];
-    let mut rig = Rig::of(0);
+    let mut fixture = Fixture::of(0);
     for (broker, rack) in (1..).zip(racks) {
-        rig.add(BrokerRegistration {
+        fixture.add(BrokerRegistration {
             rack: Some(rack.to_owned()),
             ..started(broker, 1)
         });
     }
-    rig.create(of("t", 12)).unwrap();
-    for brokers in replicas(&rig, "t") {
+    fixture.create(of("t", 12)).unwrap();
+    for brokers in replicas(&fixture, "t") {
         let its_racks = brokers.iter().map(|it| racks[*it as usize - 1]);
         assert_eq!(its_racks.collect::<BTreeSet<_>>().len(), 3, "{brokers:?}");
     }
@@ -190,27 +196,27 @@ fn the_replicas_of_a_partition_are_in_different_racks() {
 
 #[test]
 fn a_broker_that_is_away_or_drained_gets_replicas_only_where_the_others_are_too_few() {
-    let mut rig = Rig::of(4);
-    rig.fence(1);
-    rig.create(of("a", 3)).unwrap();
-    assert!(!replicas(&rig, "a").concat().contains(&1));
-    rig.drain(2, Drain::Leaders).unwrap();
-    let created = rig.create(NewTopic {
+    let mut fixture = Fixture::of(4);
+    fixture.fence(1);
+    fixture.create(of("a", 3)).unwrap();
+    assert!(!replicas(&fixture, "a").concat().contains(&1));
+    fixture.drain(2, Drain::Leaders).unwrap();
+    let created = fixture.create(NewTopic {
         replication_factor: Some(4),
         ..of("t", 1)
     });
     created.unwrap();
-    assert_eq!(rig.state(), "3 leads [3,4,2,1] sync [3,4,2]");
+    assert_eq!(fixture.state(), "3 leads [3,4,2,1] sync [3,4,2]");
 }
 
 #[test]
 fn all_partitions_of_a_topic_get_the_same_number_of_replicas() {
-    let mut rig = Rig::on(&[1, 2], &[]);
-    rig.image = more(&rig.image, &[("t", 3)]).0;
-    assert_eq!(replicas(&rig, "t").concat().len(), 6);
-    let uneven = rig.create(NewTopic {
+    let mut fixture = Fixture::on(&[1, 2], &[]);
+    fixture.image = more(&fixture.image, &[("t", 3)]).0;
+    assert_eq!(replicas(&fixture, "t").concat().len(), 6);
+    let uneven = fixture.create(NewTopic {
         assignment: assigned(&[&[1, 2], &[3]]),
         ..topic("a")
     });
-    assert!(refusal(&uneven).1.contains("give all the same number"));
+    assert!(rejection(&uneven).1.contains("give all the same number"));
 }

@@ -5,20 +5,20 @@
 //! whenever it may. Every other seed runs at feature level 3, where live replicas report that
 //! number.
 
-use corelog_metadata::{RunEnd, decode_record, encode_record};
+use corelog_metadata::{ShutdownKind, decode_record, encode_record};
 use corelog_runtime::testing::seeds;
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{Rng, SeedableRng};
 
 use super::brokers::started;
-use super::rig::{Rig, id, log};
+use super::fixture::{Fixture, id, log};
 use super::*;
 
 const BROKERS: [i32; 4] = [1, 2, 3, 4];
 
 struct Model {
-    rig: Rig,
+    fixture: Fixture,
     random: StdRng,
     committed: u64,
     has: BTreeMap<BrokerId, u64>,
@@ -32,12 +32,12 @@ impl Model {
     fn new(seed: u64) -> Self {
         let mut random = StdRng::seed_from_u64(seed);
         let durability = *["sync", "written"].choose(&mut random).unwrap();
-        let rig = Rig::on(&some_brokers(&mut random), &[("durability", durability)]);
+        let fixture = Fixture::on(&some_brokers(&mut random), &[("durability", durability)]);
         Self {
-            rig: if seed.is_multiple_of(2) {
-                rig.comparing()
+            fixture: if seed.is_multiple_of(2) {
+                fixture.comparing()
             } else {
-                rig
+                fixture
             },
             random,
             committed: 0,
@@ -49,28 +49,33 @@ impl Model {
 
     fn step(&mut self) {
         let broker = *BROKERS.choose(&mut self.random).unwrap();
-        let rig = &mut self.rig;
-        let is_last = rig.partition().holders().all(|it| it == id(broker));
+        let fixture = &mut self.fixture;
+        let is_last = fixture
+            .partition()
+            .complete_replicas()
+            .all(|it| it == id(broker));
         match self.random.random_range(0..28) {
-            0..=2 => rig.fence(broker),
-            3..=5 => rig.unfence(broker),
-            6 => rig.restart(broker, RunEnd::Killed),
+            0..=2 => fixture.fence(broker),
+            3..=5 => fixture.unfence(broker),
+            6 => fixture.restart(broker, ShutdownKind::Killed),
             7 => {
-                rig.register(broker, Some(RunEnd::PowerLost)).unwrap();
-                if rig.image.topic("t").unwrap().configs["durability"] != "sync" {
+                fixture
+                    .register(broker, Some(ShutdownKind::PowerLost))
+                    .unwrap();
+                if fixture.image.topic("t").unwrap().configs["durability"] != "sync" {
                     self.may_lose |= is_last;
                     self.lose(broker);
                 }
             }
-            8 if rig.register(broker, None).is_ok() => self.lose(broker),
-            9 if rig.damage(broker).is_ok() => self.lose(broker),
+            8 if fixture.register(broker, None).is_ok() => self.lose(broker),
+            9 if fixture.damage(broker).is_ok() => self.lose(broker),
             10..=13 => self.catch_up(broker),
-            14 => _ = rig.propose(rig.proposal(&[], &[broker])),
-            15 | 16 => _ = rig.hand_over_as(rig.seen()),
-            17 => drop(rig.reassign(Some(&some_brokers(&mut self.random)))),
-            18 => drop(rig.reassign(None)),
+            14 => _ = fixture.propose(fixture.proposal(&[], &[broker])),
+            15 | 16 => _ = fixture.hand_over_as(fixture.seen()),
+            17 => drop(fixture.reassign(Some(&some_brokers(&mut self.random)))),
+            18 => drop(fixture.reassign(None)),
             19 => {
-                let start = Drain::ForStop(rig.image.brokers[&id(broker)].incarnation);
+                let start = Drain::ForStop(fixture.image.brokers[&id(broker)].incarnation);
                 let drains = [
                     Drain::Undo,
                     Drain::Undo,
@@ -78,20 +83,22 @@ impl Model {
                     Drain::Replicas,
                     start,
                 ];
-                drop(rig.drain(broker, *drains.choose(&mut self.random).unwrap()));
+                drop(fixture.drain(broker, *drains.choose(&mut self.random).unwrap()));
             }
             20 => {
                 let minimums = [None, Some("1"), Some("2"), Some("3")];
-                rig.set(
+                fixture.set(
                     "min.insync.replicas",
                     *minimums.choose(&mut self.random).unwrap(),
                 );
             }
-            21 if self.random.random_bool(0.3) => self.may_lose |= rig.elect(true, None).is_ok(),
-            21 => drop(rig.elect(false, None)),
+            21 if self.random.random_bool(0.3) => {
+                self.may_lose |= fixture.elect(true, None).is_ok()
+            }
+            21 => drop(fixture.elect(false, None)),
             22 => {
-                if let Ok(abandoned) = rig.remove(broker, self.random.random_bool(0.5)) {
-                    rig.add(started(broker, rig.image.offset as u64));
+                if let Ok(abandoned) = fixture.remove(broker, self.random.random_bool(0.5)) {
+                    fixture.add(started(broker, fixture.image.offset as u64));
                     self.may_lose |= abandoned > 0;
                     self.lose(broker);
                 }
@@ -103,7 +110,8 @@ impl Model {
 
     fn report(&mut self, broker: i32) {
         let has = self.has.get(&id(broker)).copied().unwrap_or(0);
-        self.rig.report(broker, Some(log(&[(0, 0)], has as i64)));
+        self.fixture
+            .report(broker, Some(log(&[(0, 0)], has as i64)));
     }
 
     fn lose(&mut self, broker: i32) {
@@ -111,14 +119,14 @@ impl Model {
     }
 
     fn catch_up(&mut self, broker: i32) {
-        let proposal = self.rig.proposal(&[broker], &[]);
-        if self.rig.propose(proposal).is_ok() {
+        let proposal = self.fixture.proposal(&[broker], &[]);
+        if self.fixture.propose(proposal).is_ok() {
             self.has.insert(id(broker), self.committed);
         }
     }
 
     fn check_and_commit(&mut self) {
-        let partition = self.rig.partition().clone();
+        let partition = self.fixture.partition().clone();
         self.has
             .retain(|broker, _| partition.replicas.contains(broker));
         let is_marked = partition.recovering_since > self.recovered;
@@ -131,13 +139,18 @@ impl Model {
             (self.committed, self.may_lose) = (0, false);
             self.has.clear();
         }
-        let state = self.rig.state();
-        for holder in partition.holders() {
+        let state = self.fixture.state();
+        for holder in partition.complete_replicas() {
             let has = self.has.get(&holder).copied().unwrap_or(0);
             assert_eq!(has, self.committed, "{holder} lacks records: {state}");
         }
-        let minimum = self.rig.image.topic("t").unwrap().min_in_sync(&partition);
-        check_shape(&self.rig, minimum);
+        let minimum = self
+            .fixture
+            .image
+            .topic("t")
+            .unwrap()
+            .min_in_sync(&partition);
+        check_shape(&self.fixture, minimum);
         if partition.leader.is_some() && partition.in_sync_replicas.len() >= minimum {
             self.committed += 1;
             self.has.extend(
@@ -153,9 +166,9 @@ impl Model {
     /// operator.
     fn heal(&mut self) {
         for broker in BROKERS {
-            self.rig.restart(broker, RunEnd::Killed);
+            self.fixture.restart(broker, ShutdownKind::Killed);
             self.check_and_commit();
-            self.rig.drain(broker, Drain::Undo).unwrap();
+            self.fixture.drain(broker, Drain::Undo).unwrap();
         }
         for broker in BROKERS {
             self.report(broker);
@@ -163,16 +176,17 @@ impl Model {
         }
         for broker in BROKERS.into_iter().chain(BROKERS) {
             self.catch_up(broker);
-            self.rig.apply(&rebalance(&self.rig.image, &[]));
-            let _ = self.rig.hand_over_as(self.rig.seen());
+            self.fixture.apply(&rebalance(&self.fixture.image, &[]));
+            let _ = self.fixture.hand_over_as(self.fixture.seen());
             self.check_and_commit();
         }
-        self.rig.apply(&end_lone_recoveries(&self.rig.image));
-        let (it, state) = (self.rig.partition(), self.rig.state());
+        self.fixture
+            .apply(&end_single_replica_recoveries(&self.fixture.image));
+        let (it, state) = (self.fixture.partition(), self.fixture.state());
         assert_eq!(it.leader, Some(it.replicas[0]), "{state}");
         assert_eq!(it.in_sync_replicas.len(), it.replicas.len(), "{state}");
         assert!(
-            !it.is_reassigned() && it.recovering_since.is_none(),
+            !it.is_reassigning() && it.recovering_since.is_none(),
             "{state}"
         );
     }
@@ -185,18 +199,18 @@ fn some_brokers(random: &mut StdRng) -> Vec<i32> {
     brokers
 }
 
-fn check_shape(rig: &Rig, minimum: usize) {
-    let (it, state) = (rig.partition(), rig.state());
-    let holders: Vec<_> = it.holders().collect();
+fn check_shape(fixture: &Fixture, minimum: usize) {
+    let (it, state) = (fixture.partition(), fixture.state());
+    let complete_replicas: Vec<_> = it.complete_replicas().collect();
     let is_electable =
-        |broker: &BrokerId| rig.image.is_live(*broker) && !it.unverified.contains(broker);
+        |broker: &BrokerId| fixture.image.is_live(*broker) && !it.unverified.contains(broker);
     for list in [
         &it.replicas[..],
-        &holders,
+        &complete_replicas,
         &it.adding,
         &it.removing,
         &it.unverified,
-        &[&holders[..], &it.last_known_eligible].concat(),
+        &[&complete_replicas[..], &it.last_known_eligible].concat(),
         it.last_known_leader.as_slice(),
     ] {
         let fits = |at: usize| it.replicas.contains(&list[at]) && !list[..at].contains(&list[at]);
@@ -204,7 +218,7 @@ fn check_shape(rig: &Rig, minimum: usize) {
     }
     for broker in it.leader.iter().chain(&it.successor) {
         assert!(
-            it.in_sync_replicas.contains(broker) && rig.image.is_live(*broker),
+            it.in_sync_replicas.contains(broker) && fixture.image.is_live(*broker),
             "{state}"
         );
     }
@@ -217,23 +231,23 @@ fn check_shape(rig: &Rig, minimum: usize) {
         "{state}"
     );
     assert!(
-        it.leader.is_some() || !holders.iter().any(is_electable),
+        it.leader.is_some() || !complete_replicas.iter().any(is_electable),
         "{state}"
     );
     assert!(
-        !holders.is_empty() || it.last_known_leader.is_some(),
+        !complete_replicas.is_empty() || it.last_known_leader.is_some(),
         "nobody will lead: {state}"
     );
 }
 
 /// A snapshot, read by another broker, gives the same partition.
-fn check_snapshot(rig: &Rig) {
-    let records = rig.image.to_records().into_iter().map(|record| {
+fn check_snapshot(fixture: &Fixture) {
+    let records = fixture.image.to_records().into_iter().map(|record| {
         let mut bytes = Vec::new();
         encode_record(&record, &mut bytes);
         decode_record(&bytes).unwrap().0
     });
-    let (image, records) = (&rig.image, records.collect::<Vec<_>>());
+    let (image, records) = (&fixture.image, records.collect::<Vec<_>>());
     let read = MetadataImage::from_records(
         image.offset,
         image.epoch,
@@ -251,7 +265,7 @@ fn in_sync_and_eligible_replicas_hold_all_that_is_committed() {
             model.check_and_commit();
             model.step();
             if step % 20 == 0 {
-                check_snapshot(&model.rig);
+                check_snapshot(&model.fixture);
             }
         }
         model.check_and_commit();

@@ -8,7 +8,7 @@ use std::rc::{Rc, Weak};
 use corelog_runtime::Notify;
 use openraft::rt::{self, SendError, TryRecvError};
 
-use super::Engine;
+use super::RaftRuntime;
 
 struct Queue<T> {
     items: RefCell<VecDeque<T>>,
@@ -20,13 +20,13 @@ struct Queue<T> {
 }
 
 /// Shared by all senders. Closes the queue when the last one is dropped.
-struct Inlet<T>(Rc<Queue<T>>);
+struct SharedSender<T>(Rc<Queue<T>>);
 
-pub(in crate::quorum) struct Sender<T>(Rc<Inlet<T>>);
-pub(in crate::quorum) struct WeakSender<T>(Weak<Inlet<T>>);
+pub(in crate::quorum) struct Sender<T>(Rc<SharedSender<T>>);
+pub(in crate::quorum) struct WeakSender<T>(Weak<SharedSender<T>>);
 pub(in crate::quorum) struct Receiver<T>(Rc<Queue<T>>);
 
-impl rt::Mpsc for Engine {
+impl rt::Mpsc for RaftRuntime {
     type Sender<T> = Sender<T>;
     type Receiver<T> = Receiver<T>;
     type WeakSender<T> = WeakSender<T>;
@@ -40,11 +40,14 @@ impl rt::Mpsc for Engine {
             filled: Notify::new(),
             drained: Notify::new(),
         });
-        (Sender(Rc::new(Inlet(Rc::clone(&queue)))), Receiver(queue))
+        (
+            Sender(Rc::new(SharedSender(Rc::clone(&queue)))),
+            Receiver(queue),
+        )
     }
 }
 
-impl<T> rt::MpscSender<Engine, T> for Sender<T> {
+impl<T> rt::MpscSender<RaftRuntime, T> for Sender<T> {
     async fn send(&self, item: T) -> Result<(), SendError<T>> {
         let queue = &self.0.0;
         // Dropping the receiver empties the queue, which ends this loop.
@@ -64,7 +67,7 @@ impl<T> rt::MpscSender<Engine, T> for Sender<T> {
     }
 }
 
-impl<T> rt::MpscWeakSender<Engine, T> for WeakSender<T> {
+impl<T> rt::MpscWeakSender<RaftRuntime, T> for WeakSender<T> {
     fn upgrade(&self) -> Option<Sender<T>> {
         self.0.upgrade().map(Sender)
     }
@@ -106,7 +109,7 @@ impl<T> Clone for WeakSender<T> {
     }
 }
 
-impl<T> Drop for Inlet<T> {
+impl<T> Drop for SharedSender<T> {
     fn drop(&mut self) {
         self.0.has_senders.set(false);
         self.0.filled.notify_waiters();

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use corelog_runtime::Notify;
 use openraft::rt::watch::{self, RecvError, SendError};
 
-use super::Engine;
+use super::RaftRuntime;
 
 struct Watched<T> {
     value: RefCell<T>,
@@ -23,7 +23,7 @@ pub(in crate::quorum) struct Receiver<T> {
     seen: u64,
 }
 
-impl watch::Watch for Engine {
+impl watch::Watch for RaftRuntime {
     type Sender<T> = Sender<T>;
     type Receiver<T> = Receiver<T>;
     type Ref<'a, T: 'a> = Ref<'a, T>;
@@ -46,7 +46,7 @@ impl<T> Watched<T> {
     }
 }
 
-impl<T> watch::WatchSender<Engine, T> for Sender<T> {
+impl<T> watch::WatchSender<RaftRuntime, T> for Sender<T> {
     fn send(&self, value: T) -> Result<(), SendError<T>> {
         let has_receivers = Rc::strong_count(&self.0) > self.0.senders.get();
         if !has_receivers {
@@ -77,7 +77,7 @@ impl<T> watch::WatchSender<Engine, T> for Sender<T> {
     }
 }
 
-impl<T> watch::WatchReceiver<Engine, T> for Receiver<T> {
+impl<T> watch::WatchReceiver<RaftRuntime, T> for Receiver<T> {
     async fn changed(&mut self) -> Result<(), RecvError> {
         while self.seen == self.watched.version.get() {
             if self.watched.senders.get() == 0 {

@@ -31,7 +31,7 @@ fn members(count: u64, voters: &[u64]) -> Members {
     }
 }
 
-fn sight(caught_up: &[u64]) -> MemberProgress {
+fn progress(caught_up: &[u64]) -> MemberProgress {
     MemberProgress {
         leader: NodeNumber(1),
         caught_up: nodes(caught_up),
@@ -39,7 +39,7 @@ fn sight(caught_up: &[u64]) -> MemberProgress {
     }
 }
 
-fn words<T: std::fmt::Debug>(refused: Result<T, MembersError>) -> String {
+fn message<T: std::fmt::Debug>(refused: Result<T, MembersError>) -> String {
     refused.unwrap_err().to_string()
 }
 
@@ -47,45 +47,49 @@ fn words<T: std::fmt::Debug>(refused: Result<T, MembersError>) -> String {
 fn a_node_that_asks_again_gets_its_number_until_it_has_used_it() {
     let (members, again) = (members(4, &[1, 2, 3]), member(4, 4, false));
     assert_eq!(
-        admit(&members, &sight(&[1]), again).unwrap(),
+        admit(&members, &progress(&[1]), again).unwrap(),
         (NodeNumber(4), None)
     );
-    assert!(words(admit(&members, &sight(&[1, 4]), again)).contains("metadata is now gone"));
+    assert!(message(admit(&members, &progress(&[1, 4]), again)).contains("metadata is now gone"));
     assert!(
-        words(admit(&members, &sight(&[1]), member(3, 3, true))).contains("metadata is now gone")
+        message(admit(&members, &progress(&[1]), member(3, 3, true)))
+            .contains("metadata is now gone")
     );
 }
 
 #[test]
-fn a_removal_that_comes_after_the_broker_s_new_disk_expels_nobody() {
-    let sight = sight(&[1]);
-    let (_, replaced) = admit(&members(2, &[1]), &sight, member(2, 9, false)).unwrap();
-    let late = expel(&replaced.unwrap(), &sight, member(2, 2, false));
+fn a_removal_that_comes_after_the_broker_s_new_disk_removes_nobody() {
+    let progress = progress(&[1]);
+    let (_, replaced) = admit(&members(2, &[1]), &progress, member(2, 9, false)).unwrap();
+    let late = remove_member(&replaced.unwrap(), &progress, member(2, 2, false));
     assert_eq!(late.unwrap(), None);
 }
 
 #[test]
-fn the_highest_number_is_not_given_again_when_its_node_was_expelled() {
-    let sight = sight(&[1]);
-    let members = expel(&members(2, &[1]), &sight, member(2, 2, false))
+fn the_highest_number_is_not_given_again_when_its_node_was_removed() {
+    let progress = progress(&[1]);
+    let members = remove_member(&members(2, &[1]), &progress, member(2, 2, false))
         .unwrap()
         .unwrap();
     assert!(is_removed(&members, NodeNumber(2)));
-    assert_eq!(expel(&members, &sight, member(2, 2, false)).unwrap(), None);
     assert_eq!(
-        admit(&members, &sight, member(2, 2, false)).unwrap().0,
+        remove_member(&members, &progress, member(2, 2, false)).unwrap(),
+        None
+    );
+    assert_eq!(
+        admit(&members, &progress, member(2, 2, false)).unwrap().0,
         NodeNumber(3)
     );
 }
 
 #[test]
 fn a_second_broker_under_a_used_id_pushes_nobody_out() {
-    let (before, sight) = (members(4, &[1, 2, 3]), sight(&[1, 2, 3, 4]));
-    assert!(words(admit(&before, &sight, member(1, 9, true))).contains("in use"));
+    let (before, progress) = (members(4, &[1, 2, 3]), progress(&[1, 2, 3, 4]));
+    assert!(message(admit(&before, &progress, member(1, 9, true))).contains("in use"));
     for broker in [3, 4] {
         let mut members = before.clone();
         for directory in 10..20 {
-            members = admit(&members, &sight, member(broker, directory, true))
+            members = admit(&members, &progress, member(broker, directory, true))
                 .unwrap()
                 .1
                 .unwrap();
@@ -94,7 +98,7 @@ fn a_second_broker_under_a_used_id_pushes_nobody_out() {
             members.nodes.keys().copied().collect::<Nodes>(),
             nodes(&[1, 2, 3, 4, 14])
         );
-        assert_eq!(next_step(&members, &sight), None);
+        assert_eq!(next_step(&members, &progress), None);
     }
 }
 
@@ -102,24 +106,29 @@ fn a_second_broker_under_a_used_id_pushes_nobody_out() {
 fn a_new_disk_takes_the_old_one_s_vote_in_one_change_once_it_has_caught_up() {
     let admitted = admit(
         &members(3, &[1, 2, 3]),
-        &sight(&[1, 2]),
+        &progress(&[1, 2]),
         member(3, 9, false),
     );
     let members = admitted.unwrap().1.unwrap();
-    assert_eq!(next_step(&members, &sight(&[1, 2])), None);
-    let sight = sight(&[1, 2, 4]);
-    let joint = next_step(&members, &sight).unwrap();
+    assert_eq!(next_step(&members, &progress(&[1, 2])), None);
+    let progress = progress(&[1, 2, 4]);
+    let joint = next_step(&members, &progress).unwrap();
     assert_eq!(joint.voters, [nodes(&[1, 2, 3]), nodes(&[1, 2, 4])]);
-    assert!(are_sound(&joint));
-    let done = next_step(&joint, &sight).unwrap();
+    assert!(are_valid(&joint));
+    let done = next_step(&joint, &progress).unwrap();
     assert_eq!(done.voters, [nodes(&[1, 2, 4])]);
     assert!(is_removed(&done, NodeNumber(3)));
-    assert_eq!(next_step(&done, &sight), None);
+    assert_eq!(next_step(&done, &progress), None);
 }
 
 #[test]
 fn an_operator_may_go_from_one_voter_to_two() {
-    let joint = set_wants_vote(&members(2, &[1]), &sight(&[1, 2]), BrokerId::new(2), true);
+    let joint = set_wants_vote(
+        &members(2, &[1]),
+        &progress(&[1, 2]),
+        BrokerId::new(2),
+        true,
+    );
     assert_eq!(
         joint.unwrap().unwrap().voters,
         [nodes(&[1]), nodes(&[1, 2])]
@@ -127,11 +136,11 @@ fn an_operator_may_go_from_one_voter_to_two() {
 }
 
 #[test]
-fn what_would_cost_the_majority_is_refused_with_its_remedy() {
+fn what_would_cost_the_majority_is_rejected_with_its_remedy() {
     let set = |members: &Members, caught_up: &[u64], broker, wants_vote| {
-        words(set_wants_vote(
+        message(set_wants_vote(
             members,
-            &sight(caught_up),
+            &progress(caught_up),
             BrokerId::new(broker),
             wants_vote,
         ))
@@ -141,11 +150,16 @@ fn what_would_cost_the_majority_is_refused_with_its_remedy() {
     assert!(set(&four, &[1, 2, 3], 4, true).contains("has not caught up"));
     assert!(set(&four, &[1, 2, 3], 5, true).contains("no member"));
     assert!(set(&members(2, &[1]), &[1, 2], 1, false).contains("the only voter"));
-    assert!(words(expel(&four, &sight(&[1]), member(3, 3, true))).contains("voters remove 3"));
+    assert!(
+        message(remove_member(&four, &progress(&[1]), member(3, 3, true)))
+            .contains("voters remove 3")
+    );
 }
 
 #[test]
 fn the_members_have_a_bound() {
     let full = members(MEMBERS_MAX as u64, &[1]);
-    assert!(words(admit(&full, &sight(&[1]), member(5000, 5000, false))).contains("1000 members"));
+    assert!(
+        message(admit(&full, &progress(&[1]), member(5000, 5000, false))).contains("1000 members")
+    );
 }

@@ -59,7 +59,15 @@ fn old_entries_leave_its_memory_and_its_log() {
             cluster.create(1, 1).await.unwrap().unwrap();
         }
         sleep(Duration::from_secs(1)).await;
-        assert_eq!(cluster.quorum(1).unwrap().node.log.surplus(40 << 10), None);
+        assert_eq!(
+            cluster
+                .quorum(1)
+                .unwrap()
+                .node
+                .log
+                .purgeable_index(40 << 10),
+            None
+        );
         let files = cluster.machine(1).disk().files();
         assert!(
             files.iter().all(|(_, length)| *length < 200 << 10),
@@ -119,7 +127,7 @@ fn nothing_is_appended_on_top_of_a_proposal_that_was_given_up() {
 }
 
 #[test]
-fn a_full_disk_refuses_or_delays_a_change_and_stops_nothing() {
+fn a_full_disk_rejects_or_delays_a_change_and_stops_nothing() {
     World::run(6, async |world| {
         let (cluster, term) = alone(&world).await;
         let disk = cluster.machine(1).disk();
@@ -143,7 +151,7 @@ fn a_full_disk_refuses_or_delays_a_change_and_stops_nothing() {
             .until("room", async || cluster.create(1, 1).await?.ok())
             .await;
         assert_eq!(cluster.quorum(1).unwrap().image().topics().len(), 2);
-        assert_eq!(cluster.role(1).await, Some(Role::Leads { term }));
+        assert_eq!(cluster.role(1).await, Some(Role::Leader { term }));
     });
 }
 

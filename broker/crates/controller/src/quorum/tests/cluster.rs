@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use corelog_config::{BrokerConfig, ByteSize, ClusterNodes, ListenAddress};
 use corelog_metadata::{BrokerDefaults, DirectoryId, MetadataRecord, PartitionImage};
-use corelog_peer::{Call, Peers, Request, Seat};
+use corelog_peer::{Call, Endpoint, Peers, Request};
 use corelog_protocol::{BrokerId, TopicId};
 use corelog_runtime::sim::{Machine, World};
 use corelog_runtime::{Listener, Storage};
@@ -175,7 +175,7 @@ impl Cluster {
     ) -> (i32, u64) {
         self.until("a leader", async || {
             for broker in brokers.clone() {
-                if let Some(Role::Leads { term }) = self.role(broker).await {
+                if let Some(Role::Leader { term }) = self.role(broker).await {
                     return Some((broker, term));
                 }
             }
@@ -196,7 +196,7 @@ impl Cluster {
     ) -> impl Future<Output = Option<Result<(), ProposeError>>> + use<> {
         let model = Rc::clone(&self.model);
         self.on(broker, async move |quorum| {
-            let Role::Leads { term } = quorum.role() else {
+            let Role::Leader { term } = quorum.role() else {
                 return Err(ProposeError::NotLeader);
             };
             let number = model.borrow().topics.len();
@@ -228,9 +228,11 @@ impl Cluster {
 
     /// There are at least three voters, and all nodes have published the same entry.
     pub(super) fn is_settled(&self) -> bool {
-        let shown = |broker| self.quorum(broker).and_then(|it| it.committed());
+        let published = |broker| self.quorum(broker).and_then(|it| it.committed());
         self.voters().is_some_and(|voters| voters.len() >= 3)
-            && self.brokers().all(|broker| shown(broker) == shown(1))
+            && self
+                .brokers()
+                .all(|broker| published(broker) == published(1))
     }
 
     pub(super) async fn settle(&self) {
@@ -341,7 +343,7 @@ impl Running {
                 .ids()
                 .filter(|id| *id != join.0.broker)
             {
-                let answer = peers.call(other, Seat::Metadata, &join, Duration::from_secs(1));
+                let answer = peers.call(other, Endpoint::Metadata, &join, Duration::from_secs(1));
                 if let Ok(Some(number)) = answer.await {
                     return empty.join(CLUSTER_ID, number).await.unwrap();
                 }
@@ -352,9 +354,9 @@ impl Running {
 }
 
 async fn serve(listener: Listener, peers: Rc<Peers>, quorum: Quorum) {
-    let (door, mut seats) = corelog_peer::door(0);
-    corelog_runtime::spawn(corelog_peer::accept(listener, door)).detach();
-    while let Some(incoming) = seats.metadata.next().await {
+    let (peer_acceptor, mut endpoints) = corelog_peer::peer_acceptor(0);
+    corelog_runtime::spawn(corelog_peer::accept(listener, peer_acceptor)).detach();
+    while let Some(incoming) = endpoints.metadata.next().await {
         let quorum = quorum.clone();
         let handler = move |request| answer(quorum.clone(), request);
         corelog_runtime::spawn(corelog_peer::serve(Rc::clone(&peers), incoming, handler)).detach();

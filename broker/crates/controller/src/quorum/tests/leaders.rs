@@ -7,7 +7,7 @@ use corelog_runtime::sim::World;
 use corelog_runtime::testing::seeds;
 use corelog_runtime::{sleep, timeout};
 
-use super::super::calls::PIECE_BYTES;
+use super::super::calls::CHUNK_BYTES;
 use super::super::{ProposeError, Role};
 use super::cluster::Cluster;
 
@@ -66,14 +66,14 @@ fn a_leader_without_a_majority_commits_nothing_and_says_so() {
             Some(Err(ProposeError::NotLeader))
         ));
         assert!(world.age() - cut_at < Duration::from_millis(1500));
-        assert_eq!(cluster.role(old).await, Some(Role::Follows(None)));
+        assert_eq!(cluster.role(old).await, Some(Role::Follower(None)));
 
         let (new, _) = cluster.leader_among(others(old)).await;
         cluster.create(new, 1).await.unwrap().unwrap();
         world.heal_all();
         cluster.settle().await;
         assert_eq!(cluster.quorum(old).unwrap().image().topics().len(), 1);
-        let follows = Role::Follows(Some(BrokerId::new(new)));
+        let follows = Role::Follower(Some(BrokerId::new(new)));
         assert_eq!(cluster.role(old).await, Some(follows));
     });
 }
@@ -87,7 +87,7 @@ fn a_leader_that_wakes_from_a_pause_does_not_take_itself_for_one() {
         let first_thought = cluster.on(old, async |quorum| quorum.role());
         cluster.leader_among(others(old)).await;
         cluster.machine(old).resume();
-        assert!(matches!(first_thought.await, Some(Role::Follows(_))));
+        assert!(matches!(first_thought.await, Some(Role::Follower(_))));
     });
 }
 
@@ -113,7 +113,7 @@ fn a_leader_whose_disk_hangs_lets_another_lead() {
 }
 
 #[test]
-fn a_leader_without_room_for_a_change_lets_another_lead() {
+fn a_leader_without_space_for_a_change_lets_another_lead() {
     World::run(11, async |world| {
         let cluster = Cluster::formed(&world, 3).await;
         let (full, _) = cluster.leader().await;
@@ -140,7 +140,7 @@ fn a_voter_that_was_cut_off_comes_back_without_an_election() {
 }
 
 #[test]
-fn a_leader_that_stops_hands_over() {
+fn a_leader_that_stops_transfers_leadership() {
     World::run(6, async |world| {
         let cluster = Cluster::formed(&world, 3).await;
         let (old, term) = cluster.leader().await;
@@ -164,7 +164,7 @@ fn a_member_that_lacks_dropped_entries_gets_a_snapshot_in_pieces() {
         let reached = cluster.quorum(away).unwrap().committed();
         cluster.machine(away).kill();
         let node = cluster.quorum(leader).unwrap().node;
-        while node.machine.shown().encode().len() < PIECE_BYTES {
+        while node.machine.published().encode().len() < CHUNK_BYTES {
             cluster.create(leader, 25_000).await.unwrap().unwrap();
         }
         let has_dropped = async || (node.report().purged.map(Into::into) > reached).then_some(());

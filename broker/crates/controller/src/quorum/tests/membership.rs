@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
-use corelog_peer::{Peers, Seat};
+use corelog_peer::{Endpoint, Peers};
 use corelog_protocol::BrokerId;
 use corelog_runtime::sim::World;
 use corelog_runtime::sleep;
 use corelog_runtime::testing::seeds;
 
-use super::super::calls::{Append, AskVote, Envelope, Refusal};
+use super::super::calls::{AppendEntries, Envelope, RequestVote, RpcError};
 use super::cluster::{CLUSTER_ID, Cluster};
-use super::expel;
+use super::remove_member;
 use crate::store::{Entry, EntryId, EntryKind, NodeNumber, Vote};
 
 async fn set_wants_vote(cluster: &Cluster, broker: i32, wants_vote: bool) {
@@ -95,8 +95,8 @@ fn a_voter_that_has_just_stopped_is_not_counted_on_when_another_is_removed() {
         let removal = cluster.on(leader, async move |it| {
             it.set_wants_vote(BrokerId::new(other), false).await
         });
-        let words = removal.await.unwrap().unwrap_err().to_string();
-        assert!(words.contains("majority"), "{words}");
+        let message = removal.await.unwrap().unwrap_err().to_string();
+        assert!(message.contains("majority"), "{message}");
         cluster.create(leader, 1).await.unwrap().unwrap();
     });
 }
@@ -113,7 +113,9 @@ fn a_cluster_shrinks_to_one_node_which_then_sleeps() {
         set_wants_vote(&cluster, second, false).await;
         cluster.leader_among(last..=last).await;
         for gone in [first, second] {
-            let expelled = cluster.on(last, async move |it| expel(&it, BrokerId::new(gone)).await);
+            let expelled = cluster.on(last, async move |it| {
+                remove_member(&it, BrokerId::new(gone)).await
+            });
             expelled.await.unwrap().unwrap();
             cluster.machine(gone).kill();
         }
@@ -138,7 +140,9 @@ fn calls_of_strangers_and_calls_that_do_not_fit_change_nothing() {
         let cluster = Cluster::formed(&world, 4).await;
         let before = cluster.leader().await;
         let (leader, term) = before;
-        let expelled = cluster.on(leader, async |it| expel(&it, BrokerId::new(4)).await);
+        let expelled = cluster.on(leader, async |it| {
+            remove_member(&it, BrokerId::new(4)).await
+        });
         expelled.await.unwrap().unwrap();
         let number = |broker| cluster.quorum(broker).unwrap().node();
         let (to, member, removed) = (number(leader), number(leader % 3 + 1), number(4));
@@ -157,7 +161,7 @@ fn calls_of_strangers_and_calls_that_do_not_fit_change_nothing() {
             leader: member,
             index,
         };
-        let append = move |envelope: Envelope, entries| Append {
+        let append = move |envelope: Envelope, entries| AppendEntries {
             vote: vote(envelope.from, true),
             envelope,
             after: None,
@@ -172,19 +176,19 @@ fn calls_of_strangers_and_calls_that_do_not_fit_change_nothing() {
             id: id(0),
             kind: EntryKind::Members(Default::default()),
         }];
-        let malformed = |words: &str| Refusal::Malformed(words.to_owned());
+        let malformed = |message: &str| RpcError::Malformed(message.to_owned());
         let calls = [
             (
                 envelope("other", member, to),
                 vec![],
-                Refusal::OtherCluster(CLUSTER_ID.to_owned()),
+                RpcError::OtherCluster(CLUSTER_ID.to_owned()),
             ),
             (
                 envelope(CLUSTER_ID, member, NodeNumber(9)),
                 vec![],
-                Refusal::OtherNode(to),
+                RpcError::OtherNode(to),
             ),
-            (envelope(CLUSTER_ID, removed, to), vec![], Refusal::Removed),
+            (envelope(CLUSTER_ID, removed, to), vec![], RpcError::Removed),
             (
                 envelope(CLUSTER_ID, to, to),
                 vec![],
@@ -201,22 +205,26 @@ fn calls_of_strangers_and_calls_that_do_not_fit_change_nothing() {
                 malformed("voters that are no members"),
             ),
         ];
-        let unknown = AskVote {
+        let unknown = RequestVote {
             envelope: envelope(CLUSTER_ID, NodeNumber(99), to),
             vote: vote(NodeNumber(99), false),
             last: None,
-            is_trial: false,
-            is_hand_over: false,
+            is_pre_vote: false,
+            is_leader_transfer: false,
         };
         let peers = Peers::new(&cluster.host(4).config);
         let calling = cluster.machine(4).run(async move {
-            let (leader, patience) = (BrokerId::new(leader), Duration::from_secs(5));
-            for (envelope, entries, refusal) in calls {
+            let (leader, time_limit) = (BrokerId::new(leader), Duration::from_secs(5));
+            for (envelope, entries, rejection) in calls {
                 let call = append(envelope, entries);
-                let answer = peers.call(leader, Seat::Metadata, &call, patience).await;
-                assert_eq!(answer.unwrap(), Err(refusal));
+                let answer = peers
+                    .call(leader, Endpoint::Metadata, &call, time_limit)
+                    .await;
+                assert_eq!(answer.unwrap(), Err(rejection));
             }
-            let answer = peers.call(leader, Seat::Metadata, &unknown, patience).await;
+            let answer = peers
+                .call(leader, Endpoint::Metadata, &unknown, time_limit)
+                .await;
             assert!(!answer.unwrap().unwrap().is_granted);
         });
         calling.await.unwrap();

@@ -13,10 +13,10 @@ use corelog_protocol::BrokerId;
 use super::{MembersError, Quorum};
 
 /// Removes the broker's newest member that this node knows.
-async fn expel(quorum: &Quorum, broker: BrokerId) -> Result<(), MembersError> {
+async fn remove_member(quorum: &Quorum, broker: BrokerId) -> Result<(), MembersError> {
     let members = quorum.members();
     match members.nodes.values().rfind(|it| it.broker == broker) {
-        Some(member) => quorum.expel(*member).await,
+        Some(member) => quorum.remove_member(*member).await,
         None => Ok(()),
     }
 }

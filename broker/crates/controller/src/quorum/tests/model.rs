@@ -32,15 +32,15 @@ impl Model {
         if let Some(failure) = quorum.node.disk.failure() {
             self.loss = Some(format!("node {node} has stopped: {failure}"));
         }
-        if let Role::Leads { term } = quorum.role() {
+        if let Role::Leader { term } = quorum.role() {
             let first = *self.leaders.entry(term).or_insert(node);
             assert_eq!(first, node, "two leaders in term {term}");
         }
         let promised = self.promised.entry(node).or_default();
         promised.1 = promised.1.max(Vote::from(quorum.node.report().vote).term);
-        let shown = quorum.committed();
-        if std::mem::replace(&mut promised.0, shown) != shown {
-            let id = shown.unwrap();
+        let published = quorum.committed();
+        if std::mem::replace(&mut promised.0, published) != published {
+            let id = published.unwrap();
             let state = (id, quorum.image().digest(), quorum.members());
             let first = self.committed.entry(id.index).or_insert(state.clone());
             assert_eq!(*first, state, "two entries at one index");
@@ -51,8 +51,8 @@ impl Model {
         let node = store.node();
         let owner = *self.owners.entry(node).or_insert(directory);
         assert_eq!(owner, directory, "number {node} was given out twice");
-        let (shown, term) = self.promised.get(&node).copied().unwrap_or_default();
-        if store.state().id < shown {
+        let (published, term) = self.promised.get(&node).copied().unwrap_or_default();
+        if store.state().id < published {
             self.loss = Some(format!("node {node} lacks an image that it has shown"));
         } else if store.vote().map_or(0, |vote| vote.term) < term {
             self.loss = Some(format!("node {node} has forgotten its vote"));

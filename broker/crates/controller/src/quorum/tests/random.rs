@@ -10,7 +10,7 @@ use corelog_runtime::testing::seeds;
 
 use super::super::members;
 use super::cluster::Cluster;
-use super::expel;
+use super::remove_member;
 use crate::canary::{self, Canary};
 use crate::store::{NodeNumber, Vote};
 
@@ -24,7 +24,7 @@ struct Outcome {
     loss: Option<String>,
 }
 
-struct Story {
+struct Scenario {
     cluster: Cluster,
     /// A node whose disk was replaced. While it is a member, the loss of another could cost the
     /// majority.
@@ -39,18 +39,18 @@ fn run(seed: u64) -> Outcome {
     World::run(seed, async |world| {
         let cluster = Cluster::new(&world, 3 + below(3) as i32);
         cluster.start_all();
-        let mut story = Story {
+        let mut scenario = Scenario {
             cluster,
             wiped: None,
         };
         for _ in 0..STEPS {
-            story.step();
+            scenario.step();
             // Short pauses interrupt writes and membership changes; long ones let timeouts fire.
             let longest = [2_000, 30_000, 1_000_000][below(3) as usize];
             corelog_runtime::sleep(Duration::from_micros(below(longest))).await;
         }
-        story.end().await;
-        let model = story.cluster.model.borrow();
+        scenario.end().await;
+        let model = scenario.cluster.model.borrow();
         Outcome {
             trace: world.trace(),
             terms: model.leaders.len(),
@@ -60,7 +60,7 @@ fn run(seed: u64) -> Outcome {
     })
 }
 
-impl Story {
+impl Scenario {
     fn step(&mut self) {
         let cluster = &self.cluster;
         let size = *cluster.brokers().end() as u64;
@@ -107,7 +107,7 @@ impl Story {
         let is_formed = members.voters.iter().all(|voters| voters.len() >= 3);
         for asked in self.cluster.brokers().filter(|_| is_formed) {
             drop(self.cluster.on(asked, async move |quorum| match what {
-                0 => expel(&quorum, broker).await,
+                0 => remove_member(&quorum, broker).await,
                 _ => quorum.set_wants_vote(broker, what > 2).await,
             }));
         }
@@ -139,7 +139,7 @@ impl Story {
     }
 
     /// Returns whether all nodes agree or data is lost. Removed nodes rejoin.
-    fn mend(&self) -> bool {
+    fn repair(&self) -> bool {
         let cluster = &self.cluster;
         let members = cluster.model.borrow().members();
         for broker in cluster.brokers() {
@@ -161,7 +161,7 @@ impl Story {
     async fn end(&self) {
         let cluster = &self.cluster;
         let works = async || {
-            self.mend().then_some(())?;
+            self.repair().then_some(())?;
             let mut works = self.has_loss();
             for broker in cluster.brokers() {
                 works = works || matches!(cluster.create(broker, 1).await, Some(Ok(())));
@@ -170,7 +170,7 @@ impl Story {
         };
         cluster.until("the cluster to work again", works).await;
         cluster
-            .until("all to agree", async || self.mend().then_some(()))
+            .until("all to agree", async || self.repair().then_some(()))
             .await;
         if !self.has_loss() {
             cluster.check_topics();

@@ -66,8 +66,8 @@ async fn read_entry(
         }));
     }
     // Reads at most what the file has, whatever the header says.
-    let room = file_length.saturating_sub(position + HEADER_BYTES as u64);
-    let wanted = u64::from(header.length).min(room) as usize;
+    let space = file_length.saturating_sub(position + HEADER_BYTES as u64);
+    let wanted = u64::from(header.length).min(space) as usize;
     let bytes = log.read_at(position + HEADER_BYTES as u64, wanted).await?;
     Ok(decode_records(&header, &bytes).map(|records| (header, records)))
 }

@@ -106,7 +106,7 @@ fn a_hundred_thousand_partitions_are_one_entry() {
 }
 
 #[test]
-fn more_than_an_entry_holds_is_refused() {
+fn more_than_an_entry_holds_is_rejected() {
     let cluster_id = "x".repeat(ENTRY_BYTES_MAX);
     let refused = EntryKind::records(0, &[MetadataRecord::ClusterFormed { cluster_id }]);
     assert!(matches!(refused, Err(MetadataError::TooLarge { .. })));
@@ -144,7 +144,7 @@ fn after_a_failed_write_or_sync_nothing_more_is_written() {
             let before = disk.counters();
             for refused in [
                 store.write(Some(vote(9, 1)), &[], None).await,
-                store.check_room(&[deleted(0)]).await,
+                store.check_space(&[deleted(0)]).await,
                 store.take_snapshot().await,
             ] {
                 assert!(matches!(refused, Err(MetadataError::Stopped { .. })));

@@ -20,7 +20,7 @@ fn disk_with_four_entries(simulator: &mut Simulator) -> SimulatedDisk {
 }
 
 #[test]
-fn damage_before_a_good_entry_is_refused() {
+fn damage_before_a_good_entry_is_rejected() {
     for seed in seeds(30) {
         let mut simulator = Simulator::new(seed);
         let disk = disk_with_four_entries(&mut simulator);
@@ -62,7 +62,7 @@ fn a_torn_last_entry_is_cut_off() {
 
 /// Its checksums are valid, so it was acknowledged and must not be truncated.
 #[test]
-fn a_last_write_of_an_unknown_kind_is_refused() {
+fn a_last_write_of_an_unknown_kind_is_rejected() {
     let mut simulator = Simulator::new(6);
     let disk = disk_with_four_entries(&mut simulator);
     let mut log = disk.contents(&log_path(1)).unwrap();
@@ -82,7 +82,7 @@ fn a_last_write_of_an_unknown_kind_is_refused() {
 }
 
 #[test]
-fn a_damaged_or_missing_snapshot_is_refused() {
+fn a_damaged_or_missing_snapshot_is_rejected() {
     let mut simulator = Simulator::new(7);
     let disk = disk_with_four_entries(&mut simulator);
     let path = Path::new(SNAPSHOT);
@@ -106,7 +106,7 @@ fn a_damaged_or_missing_snapshot_is_refused() {
 }
 
 #[test]
-fn a_folder_with_records_but_no_metadata_is_refused() {
+fn a_directory_with_records_but_no_metadata_is_rejected() {
     let mut simulator = Simulator::new(8);
     let disk = simulator.disk();
     disk.put(Path::new("data/orders-0/0.log"), b"").unwrap();
@@ -118,7 +118,7 @@ fn a_folder_with_records_but_no_metadata_is_refused() {
 }
 
 #[test]
-fn a_missing_log_is_refused() {
+fn a_missing_log_is_rejected() {
     let mut simulator = Simulator::new(9);
     let disk = disk_with_four_entries(&mut simulator);
     simulator
@@ -129,7 +129,7 @@ fn a_missing_log_is_refused() {
 }
 
 #[test]
-fn metadata_of_another_cluster_or_folder_is_refused() {
+fn metadata_of_another_cluster_or_directory_is_rejected() {
     let mut simulator = Simulator::new(10);
     let disk = disk_with_four_entries(&mut simulator);
     let refused = simulator.run(open_as(2, &disk, NEVER)).err().unwrap();
@@ -147,7 +147,7 @@ fn metadata_of_another_cluster_or_folder_is_refused() {
 /// A voter without partitions loses its `metadata` directory. Under the same directory id it would
 /// get its old node number, and could vote twice in a term.
 #[test]
-fn a_folder_that_joined_names_its_cluster_and_is_refused_without_metadata() {
+fn a_directory_that_joined_names_its_cluster_and_is_rejected_without_metadata() {
     for steps in 1.. {
         let mut simulator = Simulator::new(steps);
         let disk = simulator.disk();

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 
 use corelog_runtime::OpenMode;
 
-use super::super::open::Found;
+use super::super::open::LoadedStore;
 use super::*;
 
 macro_rules! fixture {
@@ -103,7 +103,7 @@ fn old_folder(
     put(fixture, &disk);
     let image = simulator.run(async {
         let (storage, defaults) = (storage(&disk), BrokerDefaults::default());
-        let found = Found::read(&storage, member(1), defaults, OpenMode::ReadWrite).await;
+        let found = LoadedStore::read(&storage, member(1), defaults, OpenMode::ReadWrite).await;
         let mut found = found.unwrap();
         let path = log_path(found.log.number());
         match around {
@@ -131,7 +131,7 @@ fn old_folder(
 /// A power failure or a kill interrupts the format upgrade. The next startup must find the same
 /// topics, and keep them durably.
 #[test]
-fn every_released_folder_opens_whole_wherever_its_rewrite_ends() {
+fn every_released_directory_opens_whole_wherever_its_rewrite_ends() {
     let arounds = [Around::Nothing, Around::Leftovers, Around::FullDisk];
     for seed in seeds(1) {
         for ((fixture, expected), around) in FORMAT_1.iter().flat_map(|it| arounds.map(|a| (it, a)))
@@ -143,24 +143,25 @@ fn every_released_folder_opens_whole_wherever_its_rewrite_ends() {
             let mut versions_left = BTreeSet::new();
             for attempt in 2.. {
                 let (steps, cuts_power) = (attempt / 2, attempt % 2 == 0);
-                let story = format!("{expected}, {around:?}, {steps} steps, power: {cuts_power}");
+                let scenario =
+                    format!("{expected}, {around:?}, {steps} steps, power: {cuts_power}");
                 restore();
                 let is_done = simulator.run_steps(steps, open(&disk, NEVER)).is_some();
                 cut_power_or_kill(&mut simulator, cuts_power);
                 versions_left.insert(snapshot_version(&disk));
 
                 let mut store = simulator.run(open(&disk, NEVER));
-                assert!(store.image() == image, "{story}");
+                assert!(store.image() == image, "{scenario}");
                 assert_eq!(
                     store.state().members,
                     Members::alone(store.node(), member(1))
                 );
                 let registered = simulator.run(register(&mut store));
                 simulator.crash();
-                assert_eq!(snapshot_version(&disk), 2, "{story}");
+                assert_eq!(snapshot_version(&disk), 2, "{scenario}");
                 assert!(
                     simulator.run(open(&disk, NEVER)).image() == registered,
-                    "{story}"
+                    "{scenario}"
                 );
                 simulator.kill();
                 if is_done && !cuts_power {
@@ -189,7 +190,7 @@ fn settings_tombstones_and_producer_ids_of_format_1_are_kept() {
 }
 
 #[test]
-fn a_damaged_folder_of_format_1_is_refused_and_stays_as_it_is() {
+fn a_damaged_directory_of_format_1_is_rejected_and_stays_as_it_is() {
     let mut simulator = Simulator::new(2);
     let disk = simulator.disk();
     put(fixture!("metadata_store_v1"), &disk);
@@ -222,7 +223,7 @@ fn format_2_has_the_bytes_of_its_fixture() {
         written.await.unwrap();
         store.truncate(Some(log[1].id)).unwrap();
         store.write(None, &[], None).await.unwrap();
-        store.ledger
+        store.log_state
     });
     let fixture = fixture!("metadata_store_v2");
     assert!(list(&disk) == fixture, "it is now\n{}", list(&disk));
@@ -231,7 +232,7 @@ fn format_2_has_the_bytes_of_its_fixture() {
     let disk = simulator.disk();
     put(fixture, &disk);
     let store = simulator.run(open(&disk, NEVER));
-    assert_eq!(store.ledger, written);
+    assert_eq!(store.log_state, written);
     assert_eq!(store.state().members, members(&[&[1, 2, 3]]));
     assert_eq!(topics(&store.image()), "topic-0:1");
 }

@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn a_write_that_finds_no_room_changes_nothing_and_can_be_repeated() {
+fn a_write_that_finds_no_space_changes_nothing_and_can_be_repeated() {
     let mut simulator = Simulator::new(12);
     let disk = simulator.disk();
     simulator.run(async {
@@ -22,7 +22,7 @@ fn a_write_that_finds_no_room_changes_nothing_and_can_be_repeated() {
 /// The disk fills up, and the operator deletes topics to free space: before a restart, after it,
 /// and when a snapshot is due. If a deletion were rejected, only shell access could help.
 #[test]
-fn a_full_disk_takes_deletions_and_refuses_what_needs_room() {
+fn a_full_disk_takes_deletions_and_rejects_what_needs_space() {
     for seed in seeds(20) {
         let mut choices = StdRng::seed_from_u64(seed);
         let mut simulator = Simulator::new(seed);
@@ -69,7 +69,7 @@ fn when_the_space_that_is_held_is_used_up_it_is_said_before_the_write() {
         append(&mut store, &topics).await.unwrap();
         disk.leave_room(Some(0));
         let mut number = 0;
-        while store.check_room(&[deleted(number)]).await.is_ok() {
+        while store.check_space(&[deleted(number)]).await.is_ok() {
             append(&mut store, &[deleted(number)]).await.unwrap();
             number += 1;
         }
@@ -80,7 +80,7 @@ fn when_the_space_that_is_held_is_used_up_it_is_said_before_the_write() {
 }
 
 #[test]
-fn partitions_that_the_disk_has_no_room_for_are_refused_with_the_figures() {
+fn partitions_that_the_disk_has_no_space_for_are_rejected_with_the_figures() {
     let mut simulator = Simulator::new(16);
     let disk = simulator.disk();
     simulator.run(async {
@@ -96,7 +96,7 @@ fn partitions_that_the_disk_has_no_room_for_are_refused_with_the_figures() {
 }
 
 #[test]
-fn partitions_of_other_brokers_need_no_room_on_this_disk() {
+fn partitions_of_other_brokers_need_no_space_on_this_disk() {
     let mut simulator = Simulator::new(17);
     let disk = simulator.disk();
     simulator.run(async {
@@ -113,8 +113,12 @@ fn partitions_of_other_brokers_need_no_room_on_this_disk() {
                 partitions,
             }]
         };
-        let refused = store.check_room(&spread(50)).await.unwrap_err().to_string();
+        let refused = store
+            .check_space(&spread(50))
+            .await
+            .unwrap_err()
+            .to_string();
         assert!(refused.contains("for 50 more partitions"), "{refused}");
-        store.check_room(&spread(3)).await.unwrap();
+        store.check_space(&spread(3)).await.unwrap();
     });
 }

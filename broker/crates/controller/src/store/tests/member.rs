@@ -90,7 +90,7 @@ fn what_would_break_the_log_never_reaches_the_disk() {
     let (mut simulator, mut store) = follower();
     let before = simulator.disk().counters();
     let gap = vec![blank(id(1, 1, 6)), blank(id(1, 1, 8))];
-    for (entries, committed, words) in [
+    for (entries, committed, message) in [
         (vec![blank(id(2, 3, 3))], None, "cannot be replaced"),
         (vec![blank(id(1, 1, 7))], None, "where entry 6 belongs"),
         (gap, None, "where entry 7 belongs"),
@@ -100,7 +100,7 @@ fn what_would_break_the_log_never_reaches_the_disk() {
     ] {
         let refused = simulator.run(store.write(None, &entries, committed));
         let refused = refused.unwrap_err().to_string();
-        assert!(refused.contains(words), "{refused}");
+        assert!(refused.contains(message), "{refused}");
     }
     assert!(store.truncate(Some(id(1, 1, 2))).is_err());
     assert_eq!(simulator.disk().counters(), before);
@@ -119,7 +119,7 @@ fn only_what_a_node_writes_as_the_only_voter_is_committed_without_a_mark() {
         (blank(id(2, 2, 11)), 9),
     ] {
         simulator.run(store.write(None, &[entry], None)).unwrap();
-        let last = store.ledger.committed_entries().last().unwrap();
+        let last = store.log_state.committed_entries().last().unwrap();
         assert_eq!(last.id.index, committed);
         store = restart(&mut simulator);
         assert_eq!(store.state().id.unwrap().index, committed);
@@ -168,7 +168,7 @@ fn a_snapshot_that_is_damaged_foreign_or_behind_is_not_installed() {
     damaged[20] ^= 1;
     let mut foreign = after(&log());
     Arc::make_mut(&mut foreign.image).cluster_id = "other".into();
-    for (bytes, words) in [
+    for (bytes, message) in [
         (damaged, "damaged"),
         (Vec::new(), "damaged"),
         (foreign.encode(), "to cluster `other`"),
@@ -176,7 +176,7 @@ fn a_snapshot_that_is_damaged_foreign_or_behind_is_not_installed() {
     ] {
         let refused = simulator.run(store.install_snapshot(&bytes));
         let refused = refused.unwrap_err().to_string();
-        assert!(refused.contains(words), "{refused}");
+        assert!(refused.contains(message), "{refused}");
     }
     simulator
         .run(store.write(Some(vote(2, 3)), &[], None))

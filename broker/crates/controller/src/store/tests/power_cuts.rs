@@ -47,7 +47,7 @@ impl Held {
 }
 
 /// Whether a follower always recovers either its last completed write or the whole write in flight.
-fn keeps_its_word(seed: u64) -> bool {
+fn keeps_acknowledged_writes(seed: u64) -> bool {
     let mut choices = StdRng::seed_from_u64(seed);
     let mut simulator = Simulator::new(seed);
     let disk = simulator.disk();
@@ -106,7 +106,7 @@ fn keeps_its_word(seed: u64) -> bool {
 #[test]
 fn votes_entries_and_commits_survive_power_cuts_and_deaths() {
     for seed in seeds(40) {
-        assert!(keeps_its_word(seed));
+        assert!(keeps_acknowledged_writes(seed));
     }
 }
 
@@ -114,7 +114,7 @@ fn votes_entries_and_commits_survive_power_cuts_and_deaths() {
 fn a_vote_or_an_entry_that_is_not_flushed_is_found() {
     for canary in [Canary::VoteNotFlushed, Canary::EntryNotFlushed] {
         plant(Some(canary));
-        let is_found = !(0..40).all(keeps_its_word);
+        let is_found = !(0..40).all(keeps_acknowledged_writes);
         plant(None);
         assert!(is_found, "{canary:?}");
     }

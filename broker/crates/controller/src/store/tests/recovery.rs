@@ -2,7 +2,7 @@
 
 use corelog_protocol::ProducerId;
 
-use super::super::recovery::{EPOCH_LEAP, LEAP};
+use super::super::recovery::{RECOVERY_EPOCH_GAP, RECOVERY_GAP};
 use super::*;
 
 /// Broker 1 as one of three voters: topic 0 is known to be committed, topic 1 is not.
@@ -25,16 +25,16 @@ fn survivor(seed: u64) -> (Simulator, SimulatedDisk) {
     (simulator, disk)
 }
 
-async fn copy(broker: u8, disk: &SimulatedDisk) -> StoredCopy {
-    StoredCopy::read(&storage(disk), member(broker))
+async fn copy(broker: u8, disk: &SimulatedDisk) -> OfflineStore {
+    OfflineStore::read(&storage(disk), member(broker))
         .await
         .unwrap()
 }
 
-async fn lead_alone(disk: &SimulatedDisk) {
+async fn force_single_voter(disk: &SimulatedDisk) {
     copy(1, disk)
         .await
-        .lead_alone(&storage(disk))
+        .force_single_voter(&storage(disk))
         .await
         .unwrap();
 }
@@ -68,20 +68,20 @@ fn looking_at_a_copy_changes_nothing() {
 #[test]
 fn a_recovered_copy_leads_alone_beyond_all_that_was_given_out() {
     let (mut simulator, disk) = survivor(2);
-    simulator.run(lead_alone(&disk));
+    simulator.run(force_single_voter(&disk));
     simulator.crash();
     let mut store = simulator.run(open(&disk, NEVER));
-    let (leap, image) = (u64::from(LEAP), store.image());
-    assert_eq!(store.state().id, Some(id(7 + leap, 4 + leap, 4 + leap)));
+    let (gap, image) = (u64::from(RECOVERY_GAP), store.image());
+    assert_eq!(store.state().id, Some(id(7 + gap, 4 + gap, 4 + gap)));
     assert_eq!(
         store.state().members,
-        Members::alone(NodeNumber(4 + leap), member(1))
+        Members::alone(NodeNumber(4 + gap), member(1))
     );
     assert_eq!((store.cluster_id(), topic_count(&image)), (CLUSTER, 2));
-    assert_eq!(image.offset, 3 + i64::from(LEAP));
-    assert_eq!(image.next_producer_id.get(), 1000 + i64::from(LEAP));
+    assert_eq!(image.offset, 3 + i64::from(RECOVERY_GAP));
+    assert_eq!(image.next_producer_id.get(), 1000 + i64::from(RECOVERY_GAP));
     for partition in image.topics().flat_map(|topic| &topic.partitions) {
-        assert_eq!(partition.leader_epoch.get(), EPOCH_LEAP);
+        assert_eq!(partition.leader_epoch.get(), RECOVERY_EPOCH_GAP);
     }
     simulator.run(append(&mut store, &[created(2, 1)])).unwrap();
     simulator.crash();
@@ -92,7 +92,9 @@ fn a_recovered_copy_leads_alone_beyond_all_that_was_given_out() {
 fn a_recovery_that_is_cut_short_leaves_the_old_member_or_the_new_one() {
     for steps in 1.. {
         let (mut simulator, disk) = survivor(steps);
-        let is_done = simulator.run_steps(steps, lead_alone(&disk)).is_some();
+        let is_done = simulator
+            .run_steps(steps, force_single_voter(&disk))
+            .is_some();
         simulator.crash();
         let store = simulator.run(open(&disk, NEVER));
         let is_alone = store.state().members.nodes.len() == 1;
@@ -111,7 +113,7 @@ fn a_recovery_that_is_cut_short_leaves_the_old_member_or_the_new_one() {
 #[test]
 fn a_copy_that_left_knows_its_topics_until_it_is_sent_the_recovered_ones() {
     let (mut simulator, disk) = survivor(3);
-    simulator.run(lead_alone(&disk));
+    simulator.run(force_single_voter(&disk));
     let recovered = simulator.run(open(&disk, NEVER)).state().clone();
 
     // Broker 2 has lost its metadata, and is given another node's.

@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn no_power_cut_loses_the_damaged_metadata_or_lets_the_folder_pass_for_its_old_node() {
+fn no_power_cut_loses_the_damaged_metadata_or_lets_the_directory_pass_for_its_old_node() {
     for steps in 1.. {
         let mut simulator = Simulator::new(steps);
         let disk = simulator.disk();

@@ -13,7 +13,7 @@ pub const CONSUMER: &str = "consumer";
 
 /// The member that an offset commit claims to come from.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct CommitClaim {
+pub(crate) struct CommitIdentity {
     pub member_id: Option<MemberId>,
     pub instance_id: Option<String>,
     /// `None` for an admin client or a consumer with manually assigned partitions.
@@ -42,7 +42,7 @@ impl ClassicGroup {
     pub(crate) fn check_commit(
         &mut self,
         now: Instant,
-        claim: &CommitClaim,
+        claim: &CommitIdentity,
     ) -> Result<(), ClassicError> {
         if self.phase == Phase::Dead {
             return Err(ClassicError::Removed(self.id.clone()));
@@ -51,8 +51,8 @@ impl ClassicGroup {
             return Ok(());
         }
         let instance_id = claim.instance_id.as_deref();
-        let names_nobody = claim.member_id.is_none() && instance_id.is_none();
-        if claim.generation.is_none() && names_nobody {
+        let is_anonymous = claim.member_id.is_none() && instance_id.is_none();
+        if claim.generation.is_none() && is_anonymous {
             // Transactional producers older than KIP-447 send no member id.
             return match claim.is_transactional {
                 true => Ok(()),

@@ -14,7 +14,7 @@ use super::error::ClassicError;
 use super::member::{Member, shared_names};
 use super::record::{GroupMetadata, GroupRecord};
 use super::reply::Outcome;
-use super::request::{Moment, Protocol};
+use super::request::{Protocol, RequestContext};
 
 /// One group of the classic protocol.
 #[derive(Debug)]
@@ -26,7 +26,7 @@ pub(crate) struct ClassicGroup {
     pub(super) generation: i32,
     /// After a downgrade from the consumer protocol, the member epochs that are accepted as
     /// generations until the first rebalance.
-    pub(super) taken_over_at: Option<RangeInclusive<i32>>,
+    pub(super) migrated_epochs: Option<RangeInclusive<i32>>,
     /// Set by the first member; kept when the last one goes.
     pub(super) protocol_type: Option<String>,
     /// The protocol selected for this generation.
@@ -36,7 +36,7 @@ pub(crate) struct ClassicGroup {
     /// The member id of each static member, by instance id.
     pub(super) instances: BTreeMap<String, MemberId>,
     /// Member ids returned with MEMBER_ID_REQUIRED but not used yet, with their expiration times.
-    pub(super) unused_ids: BTreeMap<MemberId, Instant>,
+    pub(super) pending_members: BTreeMap<MemberId, Instant>,
     /// The timestamp of the last record.
     pub(super) state_timestamp: Option<i64>,
     /// The log has a record of the group.
@@ -80,13 +80,13 @@ impl ClassicGroup {
             config,
             phase: Phase::Empty,
             generation: 0,
-            taken_over_at: None,
+            migrated_epochs: None,
             protocol_type: None,
             protocol: None,
             leader: None,
             members: BTreeMap::new(),
             instances: BTreeMap::new(),
-            unused_ids: BTreeMap::new(),
+            pending_members: BTreeMap::new(),
             state_timestamp: None,
             is_recorded: false,
         }
@@ -103,7 +103,7 @@ impl ClassicGroup {
     /// Whether the group can be dropped: it has no record, members or pending members. This cleans
     /// up after failed joins.
     pub(crate) fn is_forgettable(&self) -> bool {
-        !self.is_recorded && self.members.is_empty() && self.unused_ids.is_empty()
+        !self.is_recorded && self.members.is_empty() && self.pending_members.is_empty()
     }
 
     /// Applies a new or replayed record. After replaying the last one, call
@@ -119,7 +119,7 @@ impl ClassicGroup {
                 self.phase = Phase::Dead;
                 self.members.clear();
                 self.instances.clear();
-                self.unused_ids.clear();
+                self.pending_members.clear();
                 self.is_recorded = false;
             }
         }
@@ -177,7 +177,7 @@ impl ClassicGroup {
             // No leader computed these assignments, so all members must rejoin, from any
             // generation.
             self.leader = self.members.keys().next().cloned();
-            self.taken_over_at = Some(0..=self.generation);
+            self.migrated_epochs = Some(0..=self.generation);
             self.phase = Phase::PreparingRebalance {
                 deadline: now + self.rebalance_timeout(),
                 initial: None,
@@ -198,7 +198,7 @@ impl ClassicGroup {
     }
 
     /// Emits a record with the group's current members and assignments.
-    pub(super) fn record(&mut self, at: Moment, outcome: &mut Outcome) {
+    pub(super) fn record(&mut self, at: RequestContext, outcome: &mut Outcome) {
         let protocol = self.protocol.as_deref();
         let members = self.members.iter();
         let metadata = GroupMetadata {
@@ -253,8 +253,8 @@ impl ClassicGroup {
     }
 
     pub(super) fn check_generation(&self, given: i32) -> Result<(), ClassicError> {
-        let taken_over_at = self.taken_over_at.as_ref();
-        if given == self.generation || taken_over_at.is_some_and(|it| it.contains(&given)) {
+        let migrated_epochs = self.migrated_epochs.as_ref();
+        if given == self.generation || migrated_epochs.is_some_and(|it| it.contains(&given)) {
             return Ok(());
         }
         Err(ClassicError::IllegalGeneration {
@@ -314,19 +314,19 @@ impl ClassicGroup {
     /// Clears the sync deadline once every member has sent SyncGroup.
     pub(super) fn settle_sync_deadline(&mut self) {
         if let Phase::Stable { sync_deadline } = &mut self.phase
-            && !self.members.values().any(|member| member.owes_sync)
+            && !self.members.values().any(|member| member.is_pending_sync)
         {
             *sync_deadline = None;
         }
     }
 
     /// Removes a member and fails its parked requests. The caller triggers the rebalance.
-    pub(super) fn take_out(&mut self, member_id: &MemberId, outcome: &mut Outcome) -> bool {
+    pub(super) fn remove_member(&mut self, member_id: &MemberId, outcome: &mut Outcome) -> bool {
         let Some(mut member) = self.members.remove(member_id) else {
             return false;
         };
         let error = ClassicError::UnknownMember(member_id.to_string());
-        member.refuse_waiting(&error, outcome);
+        member.fail_parked_requests(&error, outcome);
         if let Some(instance_id) = &member.instance_id
             && self.instances.get(instance_id) == Some(member_id)
         {

@@ -1,14 +1,14 @@
 use super::error::ClassicError;
 use super::group::{ClassicGroup, Phase};
 use super::reply::{Outcome, Reply};
-use super::request::{HeartbeatRequest, Moment, Token};
+use super::request::{HeartbeatRequest, RequestContext, Token};
 
 impl ClassicGroup {
     /// Handles Heartbeat: renews the session, and returns REBALANCE_IN_PROGRESS if the member must
     /// rejoin.
     pub(crate) fn heartbeat(
         &mut self,
-        at: Moment,
+        at: RequestContext,
         token: Token,
         request: &HeartbeatRequest,
     ) -> Outcome {
@@ -20,7 +20,7 @@ impl ClassicGroup {
 
     fn try_heartbeat(
         &mut self,
-        at: Moment,
+        at: RequestContext,
         request: &HeartbeatRequest,
     ) -> Result<(), ClassicError> {
         if self.phase == Phase::Dead {

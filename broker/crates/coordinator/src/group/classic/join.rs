@@ -9,7 +9,7 @@ use super::error::ClassicError;
 use super::group::{ClassicGroup, Phase};
 use super::member::Member;
 use super::reply::{Joined, Outcome, Reply};
-use super::request::{JoinRequest, Moment, Token};
+use super::request::{JoinRequest, RequestContext, Token};
 
 /// How long a new member's JoinGroup may stay parked. It cannot heartbeat yet, so only this timeout
 /// removes a client that died, or retried under another member id. A constant in Kafka too.
@@ -18,13 +18,14 @@ const NEW_MEMBER_JOIN_TIMEOUT: Duration = Duration::from_secs(5 * 60);
 /// The longest prefix of a client or instance id used in a member id. It is only for readability,
 /// and must keep the member id within `ID_BYTES_MAX`.
 const ID_NAME_BYTES_MAX: usize = 256;
-const _: () = assert!(ID_NAME_BYTES_MAX + 1 + uuid::fmt::Hyphenated::LENGTH <= crate::group::ID_BYTES_MAX);
+const _: () =
+    assert!(ID_NAME_BYTES_MAX + 1 + uuid::fmt::Hyphenated::LENGTH <= corelog_types::ID_BYTES_MAX);
 
 impl ClassicGroup {
     /// Handles JoinGroup. `new_uuid` generates member id suffixes and must not repeat.
     pub(crate) fn join(
         &mut self,
-        at: Moment,
+        at: RequestContext,
         token: Token,
         request: JoinRequest,
         new_uuid: &mut dyn FnMut() -> Uuid,
@@ -40,7 +41,7 @@ impl ClassicGroup {
     /// Returns `Ok` if the request was parked or got its response.
     fn try_join(
         &mut self,
-        at: Moment,
+        at: RequestContext,
         token: Token,
         request: JoinRequest,
         new_uuid: &mut dyn FnMut() -> Uuid,
@@ -50,9 +51,9 @@ impl ClassicGroup {
             return Err(ClassicError::Removed(self.id.clone()));
         }
         self.config.check_session_timeout(request.session_timeout)?;
-        if !self.has_place_for(request.member_id.as_ref()) {
+        if !self.has_capacity_for(request.member_id.as_ref()) {
             if let Some(member_id) = &request.member_id {
-                self.turn_away(at, member_id, outcome);
+                self.evict_member(at, member_id, outcome);
             }
             return Err(self.full());
         }
@@ -66,8 +67,8 @@ impl ClassicGroup {
         match request.member_id.clone() {
             None => self.join_without_id(at, token, request, new_uuid, outcome),
             // Only dynamic members can be pending.
-            Some(id) if request.instance_id.is_none() && self.unused_ids.contains_key(&id) => {
-                self.unused_ids.remove(&id);
+            Some(id) if request.instance_id.is_none() && self.pending_members.contains_key(&id) => {
+                self.pending_members.remove(&id);
                 self.add_member(at, token, id, request, outcome);
                 Ok(())
             }
@@ -77,7 +78,7 @@ impl ClassicGroup {
 
     /// Enforces `group.max.size`. During a rebalance only members that have rejoined count, so if
     /// the limit was lowered, the last to rejoin are evicted.
-    fn has_place_for(&self, member_id: Option<&MemberId>) -> bool {
+    fn has_capacity_for(&self, member_id: Option<&MemberId>) -> bool {
         let known = member_id.and_then(|id| self.members.get(id));
         match self.phase {
             Phase::Empty | Phase::Dead => true,
@@ -102,9 +103,9 @@ impl ClassicGroup {
     }
 
     /// Removes a member that exceeds the size limit, so that the rebalance does not wait for it.
-    fn turn_away(&mut self, at: Moment, member_id: &MemberId, outcome: &mut Outcome) {
-        let was_unused = self.unused_ids.remove(member_id).is_some();
-        let was_member = self.take_out(member_id, outcome);
+    fn evict_member(&mut self, at: RequestContext, member_id: &MemberId, outcome: &mut Outcome) {
+        let was_unused = self.pending_members.remove(member_id).is_some();
+        let was_member = self.remove_member(member_id, outcome);
         if was_unused || was_member {
             self.after_departures(at, "the group is full", was_member, outcome);
         }
@@ -117,7 +118,11 @@ impl ClassicGroup {
         });
         let others = self.members.iter().filter(|(id, _)| Some(*id) != replaced);
         let others: usize = others.map(|(_, member)| member.metadata_bytes()).sum();
-        let unused: usize = self.unused_ids.keys().map(|id| id.as_str().len()).sum();
+        let unused: usize = self
+            .pending_members
+            .keys()
+            .map(|id| id.as_str().len())
+            .sum();
         let max = self.config.max_metadata;
         match others + unused + request.metadata_bytes() > max.as_usize() {
             true => Err(ClassicError::MetadataTooLarge { max }),
@@ -127,7 +132,7 @@ impl ClassicGroup {
 
     fn join_without_id(
         &mut self,
-        at: Moment,
+        at: RequestContext,
         token: Token,
         request: JoinRequest,
         new_uuid: &mut dyn FnMut() -> Uuid,
@@ -135,18 +140,19 @@ impl ClassicGroup {
     ) -> Result<(), ClassicError> {
         let member_id = request.new_member_id(new_uuid());
         assert!(
-            !self.members.contains_key(&member_id) && !self.unused_ids.contains_key(&member_id),
+            !self.members.contains_key(&member_id)
+                && !self.pending_members.contains_key(&member_id),
             "duplicate member id"
         );
         let instance_id = request.instance_id.as_ref();
         if let Some(old_id) = instance_id.and_then(|id| self.instances.get(id)).cloned() {
             self.replace_static(at, token, &old_id, member_id, request, outcome);
-        } else if instance_id.is_none() && request.takes_member_id_first {
-            if self.unused_ids.len() >= self.config.max_members {
+        } else if instance_id.is_none() && request.requires_known_member_id {
+            if self.pending_members.len() >= self.config.max_members {
                 return Err(self.full());
             }
             let deadline = at.now + request.session_timeout;
-            self.unused_ids.insert(member_id.clone(), deadline);
+            self.pending_members.insert(member_id.clone(), deadline);
             return Err(ClassicError::MemberIdRequired { member_id });
         } else {
             self.add_member(at, token, member_id, request, outcome);
@@ -156,7 +162,7 @@ impl ClassicGroup {
 
     fn add_member(
         &mut self,
-        at: Moment,
+        at: RequestContext,
         token: Token,
         member_id: MemberId,
         request: JoinRequest,
@@ -190,7 +196,7 @@ impl ClassicGroup {
 
     fn join_again(
         &mut self,
-        at: Moment,
+        at: RequestContext,
         token: Token,
         member_id: MemberId,
         request: JoinRequest,
@@ -232,7 +238,7 @@ impl ClassicGroup {
     /// selected protocol is unchanged.
     fn replace_static(
         &mut self,
-        at: Moment,
+        at: RequestContext,
         token: Token,
         old_id: &MemberId,
         new_id: MemberId,
@@ -251,11 +257,11 @@ impl ClassicGroup {
         let fenced = ClassicError::FencedInstance {
             instance_id: instance_id.clone(),
         };
-        member.refuse_waiting(&fenced, outcome);
-        let knows_skip_assignment = request.knows_skip_assignment;
+        member.fail_parked_requests(&fenced, outcome);
+        let supports_skip_assignment = request.supports_skip_assignment;
         member.update(request);
         member.is_new = false;
-        member.owes_sync = false;
+        member.is_pending_sync = false;
         member.renew_session(at.now);
         member.wait_for_join(token, outcome);
         self.members.insert(new_id.clone(), member);
@@ -267,9 +273,9 @@ impl ClassicGroup {
         match self.phase {
             Phase::Stable { .. } if self.choose_protocol() == self.protocol => {
                 self.record(at, outcome);
-                let joined = self.rejoined(old_id, &new_id, leads, knows_skip_assignment);
+                let joined = self.rejoined(old_id, &new_id, leads, supports_skip_assignment);
                 if let Some(member) = self.members.get_mut(&new_id) {
-                    member.answer_join(|| Ok(joined), outcome);
+                    member.respond_to_join(|| Ok(joined), outcome);
                 }
             }
             // The leader may already have the old member id, and would assign to it.
@@ -285,10 +291,10 @@ impl ClassicGroup {
         old_id: &MemberId,
         new_id: &MemberId,
         leads: bool,
-        knows_skip_assignment: bool,
+        supports_skip_assignment: bool,
     ) -> Joined {
         let mut joined = self.joined(new_id);
-        if knows_skip_assignment {
+        if supports_skip_assignment {
             joined.skip_assignment = leads;
         } else if leads {
             joined.leader = Some(old_id.clone());

@@ -1,12 +1,17 @@
 use super::error::ClassicError;
 use super::group::{ClassicGroup, Phase};
 use super::reply::{Left, Outcome, Reply};
-use super::request::{LeaveRequest, Leaving, Moment, Token};
+use super::request::{LeaveRequest, LeavingMember, RequestContext, Token};
 
 impl ClassicGroup {
     /// Handles LeaveGroup. Each member gets its own result, and the request triggers at most one
     /// rebalance.
-    pub(crate) fn leave(&mut self, at: Moment, token: Token, request: LeaveRequest) -> Outcome {
+    pub(crate) fn leave(
+        &mut self,
+        at: RequestContext,
+        token: Token,
+        request: LeaveRequest,
+    ) -> Outcome {
         let mut outcome = Outcome::default();
         if self.phase == Phase::Dead {
             let error = ClassicError::Removed(self.id.clone());
@@ -14,10 +19,10 @@ impl ClassicGroup {
             return outcome;
         }
         let members = self.members.len();
-        let ids = self.unused_ids.len();
+        let ids = self.pending_members.len();
         let mut left = Vec::with_capacity(request.members.len());
         for leaving in request.members {
-            let result = self.take_leave(&leaving, &mut outcome);
+            let result = self.leave_member(&leaving, &mut outcome);
             left.push(Left {
                 member_id: leaving.member_id,
                 instance_id: leaving.instance_id,
@@ -26,13 +31,17 @@ impl ClassicGroup {
         }
         outcome.reply(token, Reply::Leave(Ok(left)));
         let members_left = self.members.len() < members;
-        if members_left || self.unused_ids.len() < ids {
+        if members_left || self.pending_members.len() < ids {
             self.after_departures(at, "members left", members_left, &mut outcome);
         }
         outcome
     }
 
-    fn take_leave(&mut self, leaving: &Leaving, outcome: &mut Outcome) -> Result<(), ClassicError> {
+    fn leave_member(
+        &mut self,
+        leaving: &LeavingMember,
+        outcome: &mut Outcome,
+    ) -> Result<(), ClassicError> {
         let instance_id = leaving.instance_id.as_deref();
         let member_id = match &leaving.member_id {
             None => {
@@ -40,7 +49,7 @@ impl ClassicGroup {
                 let unknown = || ClassicError::UnknownMember(instance_id.unwrap_or("").to_owned());
                 named.cloned().ok_or_else(unknown)?
             }
-            Some(id) if self.unused_ids.remove(id).is_some() => return Ok(()),
+            Some(id) if self.pending_members.remove(id).is_some() => return Ok(()),
             Some(id) => self.check_member(id, instance_id)?,
         };
         tracing::info!(
@@ -48,7 +57,7 @@ impl ClassicGroup {
             reason = leaving.reason.as_deref().unwrap_or_default(),
             "a member left"
         );
-        self.take_out(&member_id, outcome);
+        self.remove_member(&member_id, outcome);
         Ok(())
     }
 }

@@ -7,10 +7,10 @@ use corelog_types::MemberId;
 
 use super::canary::{Canary, is_planted};
 use super::error::ClassicError;
+use super::migration::MigratingMember;
 use super::record::MemberMetadata;
 use super::reply::{Joined, Outcome, Reply, Synced};
 use super::request::{JoinRequest, Protocol, Token};
-use super::takeover::MovingMember;
 
 /// Fixed overhead charged per member and per protocol, so that empty ones count too.
 const FIXED_BYTES: usize = 64;
@@ -30,7 +30,7 @@ pub(super) struct Member {
     /// request does not keep it alive.
     pub(super) is_new: bool,
     /// The member has joined this generation but not sent SyncGroup yet.
-    pub(super) owes_sync: bool,
+    pub(super) is_pending_sync: bool,
     /// When the session expires. `None` while a request is parked; the response restarts the
     /// session.
     pub(super) session_deadline: Option<Instant>,
@@ -49,7 +49,7 @@ impl Member {
             protocols: copied(request.protocols),
             assignment: Bytes::new(),
             is_new: true,
-            owes_sync: false,
+            is_pending_sync: false,
             session_deadline: Some(session_deadline),
             join: None,
             sync: None,
@@ -70,7 +70,7 @@ impl Member {
             }],
             assignment: metadata.assignment.clone(),
             is_new: false,
-            owes_sync: false,
+            is_pending_sync: false,
             session_deadline: None,
             join: None,
             sync: None,
@@ -78,7 +78,7 @@ impl Member {
     }
 
     /// Creates a member of a downgraded consumer group. Its session starts when the group does.
-    pub(super) fn moved(member: MovingMember) -> Self {
+    pub(super) fn moved(member: MigratingMember) -> Self {
         Self {
             instance_id: member.instance_id,
             client_id: member.client_id,
@@ -88,7 +88,7 @@ impl Member {
             protocols: member.protocols,
             assignment: member.assignment,
             is_new: false,
-            owes_sync: false,
+            is_pending_sync: false,
             session_deadline: None,
             join: None,
             sync: None,
@@ -167,7 +167,7 @@ impl Member {
 
     /// Like [`Member::wait_for_join`], for SyncGroup.
     pub(super) fn wait_for_sync(&mut self, token: Token, outcome: &mut Outcome) {
-        self.owes_sync = false;
+        self.is_pending_sync = false;
         if let Some(superseded) = self.sync.replace(token) {
             let error = Err(ClassicError::RebalanceInProgress);
             outcome.reply(superseded, Reply::Sync(error));
@@ -175,7 +175,7 @@ impl Member {
     }
 
     /// Completes the parked JoinGroup, if any.
-    pub(super) fn answer_join(
+    pub(super) fn respond_to_join(
         &mut self,
         answer: impl FnOnce() -> Result<Joined, ClassicError>,
         outcome: &mut Outcome,
@@ -190,7 +190,7 @@ impl Member {
     }
 
     /// Completes the parked SyncGroup. Returns whether there was one.
-    pub(super) fn answer_sync(
+    pub(super) fn respond_to_sync(
         &mut self,
         answer: impl FnOnce() -> Result<Synced, ClassicError>,
         outcome: &mut Outcome,
@@ -202,9 +202,9 @@ impl Member {
         true
     }
 
-    pub(super) fn refuse_waiting(&mut self, error: &ClassicError, outcome: &mut Outcome) {
-        self.answer_join(|| Err(error.clone()), outcome);
-        self.answer_sync(|| Err(error.clone()), outcome);
+    pub(super) fn fail_parked_requests(&mut self, error: &ClassicError, outcome: &mut Outcome) {
+        self.respond_to_join(|| Err(error.clone()), outcome);
+        self.respond_to_sync(|| Err(error.clone()), outcome);
     }
 
     /// The size charged against `group.metadata.max.bytes`.

@@ -34,27 +34,28 @@ mod heartbeat;
 mod join;
 mod leave;
 mod member;
+mod migration;
 mod rebalance;
 mod record;
 mod reply;
 mod request;
 mod sync;
-mod takeover;
 #[cfg(test)]
 mod tests;
 
 pub use commits::CONSUMER;
-pub(crate) use commits::{CommitClaim, OffsetExpiry};
+pub(crate) use commits::{CommitIdentity, OffsetExpiry};
 pub use config::ClassicConfig;
 pub use describe::{GroupDescription, GroupState, MemberDescription};
 pub(crate) use error::ClassicError;
 pub(crate) use group::ClassicGroup;
 pub(in crate::group) use member::{copied, metadata_bytes, shared_names};
+pub(crate) use migration::{MigratingMember, MigratingMembers};
 pub(crate) use record::{GroupMetadata, GroupRecord, MemberMetadata};
 pub use reply::{Joined, Left, Synced};
 pub(crate) use reply::{Outcome, Reply};
-pub(crate) use request::Moment;
+pub(crate) use request::RequestContext;
 pub use request::{
-    Assignment, HeartbeatRequest, JoinRequest, LeaveRequest, Leaving, Protocol, SyncRequest, Token,
+    Assignment, HeartbeatRequest, JoinRequest, LeaveRequest, LeavingMember, Protocol, SyncRequest,
+    Token,
 };
-pub(crate) use takeover::{MovingMember, MovingMembers};

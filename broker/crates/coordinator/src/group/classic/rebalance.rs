@@ -10,11 +10,11 @@ use super::error::ClassicError;
 use super::group::{ClassicGroup, InitialDelay, Phase};
 use super::member::Member;
 use super::reply::{Joined, JoinedMember, Outcome};
-use super::request::Moment;
+use super::request::RequestContext;
 
 /// The minimum extension of a join phase that waits only for static members, whose rebalance
 /// timeout may be zero.
-const LEAST_WAIT: Duration = Duration::from_secs(5);
+const MIN_JOIN_WAIT: Duration = Duration::from_secs(5);
 
 impl ClassicGroup {
     /// When [`ClassicGroup::tick`] next has work. Linear in the number of members: call it after a
@@ -30,12 +30,16 @@ impl ClassicGroup {
             .members
             .values()
             .filter_map(|member| member.session_deadline);
-        let unused_ids = self.unused_ids.values().copied();
-        phase.into_iter().chain(sessions).chain(unused_ids).min()
+        let pending_members = self.pending_members.values().copied();
+        phase
+            .into_iter()
+            .chain(sessions)
+            .chain(pending_members)
+            .min()
     }
 
     /// Handles expired sessions and rebalance deadlines.
-    pub(crate) fn tick(&mut self, at: Moment) -> Outcome {
+    pub(crate) fn tick(&mut self, at: RequestContext) -> Outcome {
         let mut outcome = Outcome::default();
         self.expire_members(at, &mut outcome);
         match self.phase {
@@ -51,9 +55,10 @@ impl ClassicGroup {
         outcome
     }
 
-    fn expire_members(&mut self, at: Moment, outcome: &mut Outcome) {
-        let ids = self.unused_ids.len();
-        self.unused_ids.retain(|_, deadline| *deadline > at.now);
+    fn expire_members(&mut self, at: RequestContext, outcome: &mut Outcome) {
+        let ids = self.pending_members.len();
+        self.pending_members
+            .retain(|_, deadline| *deadline > at.now);
         let mut silent = Vec::new();
         for (id, member) in &mut self.members {
             if member
@@ -71,9 +76,9 @@ impl ClassicGroup {
         }
         for id in &silent {
             tracing::info!(group = %self.id, member = %id, "removed a member whose session expired");
-            self.take_out(id, outcome);
+            self.remove_member(id, outcome);
         }
-        if !silent.is_empty() || self.unused_ids.len() < ids {
+        if !silent.is_empty() || self.pending_members.len() < ids {
             let is_noticed = !silent.is_empty() && !is_planted(Canary::DepartureUnnoticed);
             self.after_departures(at, "member sessions expired", is_noticed, outcome);
         }
@@ -83,7 +88,7 @@ impl ClassicGroup {
     /// pending members left, which own no partitions.
     pub(super) fn after_departures(
         &mut self,
-        at: Moment,
+        at: RequestContext,
         reason: &str,
         members: bool,
         outcome: &mut Outcome,
@@ -100,7 +105,7 @@ impl ClassicGroup {
     }
 
     /// Starts a rebalance, or tries to complete the join phase of the current one.
-    pub(super) fn rebalance(&mut self, at: Moment, reason: &str, outcome: &mut Outcome) {
+    pub(super) fn rebalance(&mut self, at: RequestContext, reason: &str, outcome: &mut Outcome) {
         match self.phase {
             Phase::PreparingRebalance { .. } => self.complete_join_if_all_joined(at, outcome),
             _ => self.prepare_rebalance(at, reason, outcome),
@@ -108,16 +113,24 @@ impl ClassicGroup {
     }
 
     /// Enters PreparingRebalance.
-    pub(super) fn prepare_rebalance(&mut self, at: Moment, reason: &str, outcome: &mut Outcome) {
-        assert!(self.phase != Phase::Dead, "a deleted group does not rebalance");
+    pub(super) fn prepare_rebalance(
+        &mut self,
+        at: RequestContext,
+        reason: &str,
+        outcome: &mut Outcome,
+    ) {
+        assert!(
+            self.phase != Phase::Dead,
+            "a deleted group does not rebalance"
+        );
         let is_completing = matches!(self.phase, Phase::CompletingRebalance { .. });
         for member in self.members.values_mut() {
-            member.owes_sync = false;
+            member.is_pending_sync = false;
             if is_completing {
                 member.assignment.clear();
             }
             let rebalancing = || Err(ClassicError::RebalanceInProgress);
-            if member.answer_sync(rebalancing, outcome) {
+            if member.respond_to_sync(rebalancing, outcome) {
                 member.renew_session(at.now);
             }
         }
@@ -144,15 +157,24 @@ impl ClassicGroup {
     }
 
     /// Ends the join phase if all members have joined, except during the initial rebalance delay.
-    pub(super) fn complete_join_if_all_joined(&mut self, at: Moment, outcome: &mut Outcome) {
+    pub(super) fn complete_join_if_all_joined(
+        &mut self,
+        at: RequestContext,
+        outcome: &mut Outcome,
+    ) {
         let waits_for_all = matches!(self.phase, Phase::PreparingRebalance { initial: None, .. });
         let all_joined = self.members.values().all(|member| member.waits_for_join());
-        if waits_for_all && all_joined && self.unused_ids.is_empty() {
+        if waits_for_all && all_joined && self.pending_members.is_empty() {
             self.complete_join(at, outcome);
         }
     }
 
-    fn end_join_wait(&mut self, at: Moment, initial: Option<InitialDelay>, outcome: &mut Outcome) {
+    fn end_join_wait(
+        &mut self,
+        at: RequestContext,
+        initial: Option<InitialDelay>,
+        outcome: &mut Outcome,
+    ) {
         if is_planted(Canary::JoinDeadlineForgotten) && initial.is_none() {
             self.phase = Phase::PreparingRebalance {
                 deadline: at.now + Duration::from_secs(3_600),
@@ -177,18 +199,21 @@ impl ClassicGroup {
 
     /// Starts the next generation with the members that joined. Absent static members may be
     /// restarting, so they stay until their sessions expire.
-    fn complete_join(&mut self, at: Moment, outcome: &mut Outcome) {
-        assert!(matches!(self.phase, Phase::PreparingRebalance { .. }), "the join phase is in progress");
+    fn complete_join(&mut self, at: RequestContext, outcome: &mut Outcome) {
+        assert!(
+            matches!(self.phase, Phase::PreparingRebalance { .. }),
+            "the join phase is in progress"
+        );
         let is_late = |member: &Member| !member.waits_for_join() && !member.is_static();
         let late = self.members.iter().filter(|(_, member)| is_late(member));
         let late: Vec<MemberId> = late.map(|(id, _)| id.clone()).collect();
         for id in &late {
             tracing::info!(group = %self.id, member = %id, "removed a member that did not join again");
-            self.take_out(id, outcome);
+            self.remove_member(id, outcome);
         }
         if !self.elect_leader() && !self.members.is_empty() {
             // Only absent static members remain. Wait until they rejoin or their sessions expire.
-            let deadline = at.now + self.rebalance_timeout().max(LEAST_WAIT);
+            let deadline = at.now + self.rebalance_timeout().max(MIN_JOIN_WAIT);
             self.phase = Phase::PreparingRebalance {
                 deadline,
                 initial: None,
@@ -196,7 +221,7 @@ impl ClassicGroup {
             return;
         }
         self.generation = self.generation.checked_add(1).unwrap_or(0);
-        self.taken_over_at = None;
+        self.migrated_epochs = None;
         self.protocol = self.choose_protocol();
         if self.members.is_empty() {
             self.leader = None;
@@ -215,10 +240,10 @@ impl ClassicGroup {
         for id in ids {
             let joined = self.joined(&id);
             if let Some(member) = self.members.get_mut(&id) {
-                member.answer_join(|| Ok(joined), outcome);
+                member.respond_to_join(|| Ok(joined), outcome);
                 member.renew_session(at.now);
                 member.is_new = false;
-                member.owes_sync = true;
+                member.is_pending_sync = true;
             }
         }
     }
@@ -264,12 +289,15 @@ impl ClassicGroup {
     }
 
     /// Removes members that did not send SyncGroup within the rebalance timeout.
-    fn drop_unsynced(&mut self, at: Moment, outcome: &mut Outcome) {
-        let unsynced = self.members.iter().filter(|(_, member)| member.owes_sync);
+    fn drop_unsynced(&mut self, at: RequestContext, outcome: &mut Outcome) {
+        let unsynced = self
+            .members
+            .iter()
+            .filter(|(_, member)| member.is_pending_sync);
         let unsynced: Vec<MemberId> = unsynced.map(|(id, _)| id.clone()).collect();
         for id in &unsynced {
             tracing::info!(group = %self.id, member = %id, "removed a member that did not sync");
-            self.take_out(id, outcome);
+            self.remove_member(id, outcome);
         }
         self.after_departures(at, "members did not sync in time", true, outcome);
     }

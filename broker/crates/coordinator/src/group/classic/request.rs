@@ -12,7 +12,7 @@ pub struct Token(pub u64);
 
 /// The current time: monotonic for deadlines, wall clock for records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Moment {
+pub(crate) struct RequestContext {
     pub now: Instant,
     pub unix_millis: i64,
 }
@@ -40,9 +40,9 @@ pub struct JoinRequest {
     /// In order of preference.
     pub protocols: Vec<Protocol>,
     /// The client handles MEMBER_ID_REQUIRED (KIP-394, version 4 and later).
-    pub takes_member_id_first: bool,
+    pub requires_known_member_id: bool,
     /// The client handles `skip_assignment` (version 9 and later).
-    pub knows_skip_assignment: bool,
+    pub supports_skip_assignment: bool,
     /// Only logged.
     pub reason: Option<String>,
 }
@@ -74,12 +74,12 @@ pub struct HeartbeatRequest {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LeaveRequest {
-    pub members: Vec<Leaving>,
+    pub members: Vec<LeavingMember>,
 }
 
 /// A member in LeaveGroup. An admin client may identify a static member by instance id alone.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Leaving {
+pub struct LeavingMember {
     pub member_id: Option<MemberId>,
     pub instance_id: Option<String>,
     /// Only logged.

@@ -9,11 +9,16 @@ use super::canary::{Canary, is_planted};
 use super::error::ClassicError;
 use super::group::{ClassicGroup, Phase};
 use super::reply::{Outcome, Reply, Synced};
-use super::request::{Assignment, Moment, SyncRequest, Token};
+use super::request::{Assignment, RequestContext, SyncRequest, Token};
 
 impl ClassicGroup {
     /// Handles SyncGroup.
-    pub(crate) fn sync(&mut self, at: Moment, token: Token, request: SyncRequest) -> Outcome {
+    pub(crate) fn sync(
+        &mut self,
+        at: RequestContext,
+        token: Token,
+        request: SyncRequest,
+    ) -> Outcome {
         let mut outcome = Outcome::default();
         if let Err(error) = self.try_sync(at, token, request, &mut outcome) {
             outcome.reply(token, Reply::Sync(Err(error)));
@@ -24,7 +29,7 @@ impl ClassicGroup {
     /// Returns `Ok` if the request was parked or got its response.
     fn try_sync(
         &mut self,
-        at: Moment,
+        at: RequestContext,
         token: Token,
         request: SyncRequest,
         outcome: &mut Outcome,
@@ -58,7 +63,7 @@ impl ClassicGroup {
                 self.take_assignments(at, &member_id, request.assignments, outcome);
             }
             Phase::Stable { .. } => {
-                member.owes_sync = false;
+                member.is_pending_sync = false;
                 member.renew_session(at.now);
                 let assignment = member.assignment.clone();
                 let synced = self.synced(assignment);
@@ -88,7 +93,7 @@ impl ClassicGroup {
     /// members get an empty assignment; unknown members are ignored.
     fn take_assignments(
         &mut self,
-        at: Moment,
+        at: RequestContext,
         leader: &MemberId,
         assignments: Vec<Assignment>,
         outcome: &mut Outcome,
@@ -106,7 +111,7 @@ impl ClassicGroup {
         if assigned.values().map(Bytes::len).sum::<usize>() > max.as_usize() {
             if let Some(member) = self.members.get_mut(leader) {
                 let error = ClassicError::AssignmentsTooLarge { max };
-                member.answer_sync(|| Err(error), outcome);
+                member.respond_to_sync(|| Err(error), outcome);
             }
             self.prepare_rebalance(at, "the assignments are too large", outcome);
             return;
@@ -127,7 +132,7 @@ impl ClassicGroup {
                     ..synced.clone()
                 })
             };
-            if member.answer_sync(synced, outcome) {
+            if member.respond_to_sync(synced, outcome) {
                 member.renew_session(at.now);
             }
         }

@@ -11,7 +11,7 @@ use corelog_types::MemberId;
 use uuid::Uuid;
 
 use super::group::Records;
-use super::heartbeat::{Admission, Moment};
+use super::heartbeat::{Admission, RequestContext};
 use super::state::Member;
 use super::{
     ClassicMember, ConsumerGroup, GroupError, Heartbeat, HeartbeatEpoch, MemberState, Partitions,
@@ -32,7 +32,7 @@ impl ConsumerGroup {
         request: JoinRequest,
         uuid: Uuid,
         config: &ClassicConfig,
-        at: classic::Moment,
+        at: classic::RequestContext,
         topics: &Topics,
     ) -> Result<(Records, Joined), GroupError> {
         config.check_session_timeout(request.session_timeout)?;
@@ -72,13 +72,13 @@ impl ConsumerGroup {
                 protocols: classic::copied(request.protocols),
             }),
         };
-        let moment = Moment {
+        let moment = RequestContext {
             now: at.now,
             unix_millis: at.unix_millis,
             topics,
         };
-        let outcome = self.go_on(&heartbeat, admission, &moment)?;
-        self.await_step(&member_id, at.now);
+        let outcome = self.process_heartbeat(&heartbeat, admission, &moment)?;
+        self.start_rebalance_timeout(&member_id, at.now);
         let joined = Joined {
             member_id,
             generation: outcome.reply.member_epoch,
@@ -109,7 +109,7 @@ impl ConsumerGroup {
         check_generation(request.generation, member)?;
         let revokes = member.current.state == MemberState::UnrevokedPartitions;
         if member.current.member_epoch < self.state.epoch && !revokes {
-            return Err(self.send_to_join(&request.member_id, now));
+            return Err(self.request_rejoin(&request.member_id, now));
         }
         if !is_consistent {
             return Err(inconsistent(protocol_type));
@@ -148,7 +148,7 @@ impl ConsumerGroup {
         };
         self.await_heartbeat(&request.member_id, now);
         match joins {
-            true => Err(self.send_to_join(&request.member_id, now)),
+            true => Err(self.request_rejoin(&request.member_id, now)),
             false => Ok(()),
         }
     }
@@ -163,15 +163,15 @@ impl ConsumerGroup {
     }
 
     /// Tells the member to rejoin. Its rebalance timeout runs from the first such response.
-    fn send_to_join(&mut self, member_id: &MemberId, now: Instant) -> GroupError {
+    fn request_rejoin(&mut self, member_id: &MemberId, now: Instant) -> GroupError {
         if !self.deadlines.awaits_revocation(member_id) {
-            self.await_step(member_id, now);
+            self.start_rebalance_timeout(member_id, now);
         }
         GroupError::Classic(ClassicError::RebalanceInProgress)
     }
 
     /// Sets the deadline for the member's next JoinGroup or SyncGroup.
-    fn await_step(&mut self, member_id: &MemberId, now: Instant) {
+    fn start_rebalance_timeout(&mut self, member_id: &MemberId, now: Instant) {
         let member = &self.state.members[member_id];
         let until = now + super::deadlines::millis(member.metadata.rebalance_timeout_ms);
         self.deadlines.expect_revocation(member_id, Some(until));
@@ -229,7 +229,7 @@ impl ConsumerGroup {
             (None, Some((holder, _))) => {
                 return Ok((Admission::Replaces(holder.clone()), new_id()));
             }
-            (None, None) if instance_id.is_none() && request.takes_member_id_first => {
+            (None, None) if instance_id.is_none() && request.requires_known_member_id => {
                 let member_id = new_id();
                 return Err(ClassicError::MemberIdRequired { member_id }.into());
             }

@@ -18,12 +18,12 @@ impl ConsumerGroup {
         let mut records = Records::new();
         self.remove_member(&mut records, &heartbeat.member_id);
         self.members_departed(&mut records);
-        Ok(self.farewell(heartbeat, LEFT, records))
+        Ok(self.leave_response(heartbeat, LEFT, records))
     }
 
     /// Reserves a static member's partitions until its session expires. If it rejoins by then,
     /// under any member id, it gets them back without a rebalance.
-    pub(super) fn leave_for_now(
+    pub(super) fn leave_temporarily(
         &mut self,
         heartbeat: &Heartbeat,
         now: Instant,
@@ -43,7 +43,7 @@ impl ConsumerGroup {
             self.await_heartbeat(&heartbeat.member_id, now);
             self.await_revocation(&heartbeat.member_id, now);
         }
-        Ok(self.farewell(heartbeat, STATIC_MEMBER_AWAY, records))
+        Ok(self.leave_response(heartbeat, STATIC_MEMBER_AWAY, records))
     }
 
     /// Removes a member by member id or instance id, for LeaveGroup. `None` if there is no such
@@ -67,7 +67,12 @@ impl ConsumerGroup {
         Some(records)
     }
 
-    fn farewell(&self, heartbeat: &Heartbeat, member_epoch: i32, records: Records) -> Outcome {
+    fn leave_response(
+        &self,
+        heartbeat: &Heartbeat,
+        member_epoch: i32,
+        records: Records,
+    ) -> Outcome {
         Outcome {
             records,
             reply: HeartbeatReply {

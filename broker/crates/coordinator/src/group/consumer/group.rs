@@ -22,7 +22,7 @@ pub(crate) struct ConsumerGroup {
     pub(super) state: State,
     pub(super) deadlines: Deadlines,
     /// The metadata version that `state` was last checked against; `None` after loading.
-    pub(super) compared_with: Option<i64>,
+    pub(super) checked_metadata_version: Option<i64>,
 }
 
 /// The records produced by one event, already applied.
@@ -36,7 +36,7 @@ impl ConsumerGroup {
             config,
             state: State::default(),
             deadlines: Deadlines::default(),
-            compared_with: None,
+            checked_metadata_version: None,
         }
     }
 
@@ -85,7 +85,7 @@ impl ConsumerGroup {
 
     /// Whether the member's next heartbeat response may differ from the last: it was removed, the
     /// target changed, or partitions that it waits for may have been released.
-    pub(crate) fn has_news(&self, member_id: &MemberId) -> bool {
+    pub(crate) fn has_update(&self, member_id: &MemberId) -> bool {
         let Some(member) = self.state.members.get(member_id) else {
             return true;
         };
@@ -121,7 +121,7 @@ impl ConsumerGroup {
     /// If the record belongs to another group.
     pub(crate) fn apply(&mut self, record: &Record) {
         assert_eq!(record.group_id, self.id, "a record goes to its own group");
-        self.compared_with = None;
+        self.checked_metadata_version = None;
         self.state.apply(&record.change);
     }
 

@@ -7,7 +7,7 @@ use corelog_types::MemberId;
 
 use super::canary::{Canary, is_planted};
 use super::group::Records;
-use super::reconcile::Circumstances;
+use super::reconcile::Reconciler;
 use super::state::Member;
 use super::{
     Change, ConsumerGroup, CurrentAssignment, GroupError, Heartbeat, HeartbeatEpoch,
@@ -27,7 +27,7 @@ pub(super) enum Admission {
 }
 
 /// The time and metadata against which a heartbeat is handled.
-pub(super) struct Moment<'a> {
+pub(super) struct RequestContext<'a> {
     pub(super) now: Instant,
     /// For records.
     pub(super) unix_millis: i64,
@@ -44,7 +44,7 @@ impl ConsumerGroup {
         topics: &Topics,
     ) -> Result<Outcome, GroupError> {
         heartbeat.validate(&self.config.assignors)?;
-        let moment = Moment {
+        let moment = RequestContext {
             now,
             unix_millis,
             topics,
@@ -52,14 +52,14 @@ impl ConsumerGroup {
         match heartbeat.epoch {
             HeartbeatEpoch::Join => {
                 let admission = self.admit(heartbeat)?;
-                self.go_on(heartbeat, admission, &moment)
+                self.process_heartbeat(heartbeat, admission, &moment)
             }
             HeartbeatEpoch::At(epoch) => {
                 self.check_member(heartbeat, epoch)?;
-                self.go_on(heartbeat, Admission::Known, &moment)
+                self.process_heartbeat(heartbeat, Admission::Known, &moment)
             }
             HeartbeatEpoch::Leave => self.leave(heartbeat),
-            HeartbeatEpoch::LeaveForNow => self.leave_for_now(heartbeat, now),
+            HeartbeatEpoch::LeaveTemporarily => self.leave_temporarily(heartbeat, now),
         }
     }
 
@@ -141,11 +141,11 @@ impl ConsumerGroup {
         })
     }
 
-    pub(super) fn go_on(
+    pub(super) fn process_heartbeat(
         &mut self,
         heartbeat: &Heartbeat,
         admission: Admission,
-        moment: &Moment<'_>,
+        moment: &RequestContext<'_>,
     ) -> Result<Outcome, GroupError> {
         let id = &heartbeat.member_id;
         if self.state.epoch >= EPOCHS_END {
@@ -172,13 +172,13 @@ impl ConsumerGroup {
         is_changed |= self.resolve_patterns(heartbeat, moment, &mut records);
         let version = moment.topics.version();
         let is_behind = self.state.epoch > self.state.target_epoch;
-        if is_changed || is_behind || self.compared_with != Some(version) {
+        if is_changed || is_behind || self.checked_metadata_version != Some(version) {
             let hash = self.state.hash_of_subscribed(moment.topics);
             is_changed |= hash != self.state.metadata_hash;
             if is_changed {
                 self.raise_epoch(&mut records, hash);
             }
-            self.compared_with = Some(version);
+            self.checked_metadata_version = Some(version);
         }
         if self.state.epoch > self.state.target_epoch {
             self.assign(moment.topics, &mut records);
@@ -188,7 +188,7 @@ impl ConsumerGroup {
         let is_reassigned = self.reconcile(heartbeat, moment.now, &mut records);
         let current = &self.state.members[id].current;
         // A member with an older epoch may have missed the response with its assignment.
-        let is_told_all = heartbeat.epoch != HeartbeatEpoch::At(current.member_epoch)
+        let sends_assignment = heartbeat.epoch != HeartbeatEpoch::At(current.member_epoch)
             || heartbeat.is_full()
             || is_reassigned;
         Ok(Outcome {
@@ -198,7 +198,7 @@ impl ConsumerGroup {
                 member_epoch: current.member_epoch,
                 heartbeat_interval: self.config.heartbeat_interval,
                 session_timeout: self.config.session_timeout,
-                assignment: is_told_all.then(|| current.assigned.clone()),
+                assignment: sends_assignment.then(|| current.assigned.clone()),
             },
         })
     }
@@ -267,12 +267,12 @@ impl ConsumerGroup {
     fn resolve_patterns(
         &mut self,
         heartbeat: &Heartbeat,
-        moment: &Moment<'_>,
+        moment: &RequestContext<'_>,
         records: &mut Records,
     ) -> bool {
         let version = moment.topics.version();
         let pattern_of = |member: &Member| member.metadata.subscribed_topic_regex.clone();
-        let patterns: BTreeSet<String> = if self.compared_with == Some(version) {
+        let patterns: BTreeSet<String> = if self.checked_metadata_version == Some(version) {
             let own = pattern_of(&self.state.members[&heartbeat.member_id]);
             let is_new = |pattern: &String| !self.state.patterns.contains_key(pattern);
             own.into_iter().filter(is_new).collect()
@@ -307,7 +307,7 @@ impl ConsumerGroup {
     fn reconcile(&mut self, heartbeat: &Heartbeat, now: Instant, records: &mut Records) -> bool {
         let member_id = &heartbeat.member_id;
         let nothing = Partitions::new();
-        let circumstances = Circumstances {
+        let reconciler = Reconciler {
             target_epoch: self.state.target_epoch,
             owned: match heartbeat.epoch {
                 HeartbeatEpoch::Join => Some(&nothing),
@@ -319,7 +319,7 @@ impl ConsumerGroup {
             },
         };
         let member = &self.state.members[member_id];
-        let Some(next) = circumstances.next(member) else {
+        let Some(next) = reconciler.next(member) else {
             return false;
         };
         let is_reassigned = next.assigned != member.current.assigned;

@@ -34,12 +34,12 @@ mod describe;
 mod error;
 mod group;
 mod heartbeat;
+mod migration;
 mod pattern;
 mod reconcile;
 mod records;
 mod request;
 mod state;
-mod takeover;
 mod topics;
 
 #[cfg(test)]

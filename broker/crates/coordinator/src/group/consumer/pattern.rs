@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn patterns_that_do_not_compile_or_grow_too_large_are_refused() {
+    fn patterns_that_do_not_compile_or_grow_too_large_are_rejected() {
         let long = "a".repeat(PATTERN_BYTES_MAX + 1);
         for pattern in [
             "[",

@@ -8,7 +8,7 @@ use super::state::Member;
 use super::{CurrentAssignment, MemberState, Partitions, TopicPartition};
 
 /// The group state that reconciliation depends on.
-pub(super) struct Circumstances<'a, F> {
+pub(super) struct Reconciler<'a, F> {
     pub(super) target_epoch: i32,
     /// The owned partitions in the heartbeat, if present.
     pub(super) owned: Option<&'a Partitions>,
@@ -16,7 +16,7 @@ pub(super) struct Circumstances<'a, F> {
     pub(super) held_by_other: F,
 }
 
-impl<F: Fn(TopicPartition) -> bool> Circumstances<'_, F> {
+impl<F: Fn(TopicPartition) -> bool> Reconciler<'_, F> {
     /// The member's next assignment; `None` if it has reached its target or must wait.
     pub(super) fn next(&self, member: &Member) -> Option<CurrentAssignment> {
         let current = &member.current;

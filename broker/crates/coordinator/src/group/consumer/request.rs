@@ -41,7 +41,7 @@ pub enum HeartbeatEpoch {
     /// -1: leave.
     Leave,
     /// -2: a static member leaves and intends to rejoin.
-    LeaveForNow,
+    LeaveTemporarily,
 }
 
 impl HeartbeatEpoch {
@@ -50,7 +50,7 @@ impl HeartbeatEpoch {
             0 => Ok(Self::Join),
             1.. => Ok(Self::At(epoch)),
             -1 => Ok(Self::Leave),
-            -2 => Ok(Self::LeaveForNow),
+            -2 => Ok(Self::LeaveTemporarily),
             _ => Err(invalid(format!(
                 "a member epoch is -2 or more, not {epoch}"
             ))),
@@ -92,7 +92,7 @@ impl Heartbeat {
         // As in Kafka, ignore a leaving member's rebalance timeout: some clients send zero.
         let is_leaving = matches!(
             self.epoch,
-            HeartbeatEpoch::Leave | HeartbeatEpoch::LeaveForNow
+            HeartbeatEpoch::Leave | HeartbeatEpoch::LeaveTemporarily
         );
         let timeout = self.rebalance_timeout_ms.filter(|_| !is_leaving);
         if timeout.is_some_and(|timeout| timeout <= 0) {
@@ -100,8 +100,10 @@ impl Heartbeat {
         }
         match self.epoch {
             HeartbeatEpoch::Join => self.validate_join()?,
-            HeartbeatEpoch::LeaveForNow if self.instance_id.is_none() => {
-                return Err(invalid("only a member with an instance id can leave temporarily"));
+            HeartbeatEpoch::LeaveTemporarily if self.instance_id.is_none() => {
+                return Err(invalid(
+                    "only a member with an instance id can leave temporarily",
+                ));
             }
             _ => {}
         }

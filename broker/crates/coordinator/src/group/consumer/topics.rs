@@ -63,7 +63,7 @@ impl Topics {
     }
 
     /// Whether a topic in `before` has been deleted or recreated.
-    pub fn lack_some_of(&self, before: &Self) -> bool {
+    pub fn has_deletions_since(&self, before: &Self) -> bool {
         let mut before = before.by_name.iter();
         before.any(|(name, topic)| self.get(name).is_none_or(|found| found.id != topic.id))
     }

@@ -5,7 +5,7 @@ use std::fmt;
 
 use corelog_protocol::{LeaderEpoch, PartitionIndex, TopicId};
 use corelog_runtime::Instant;
-use corelog_types::{GroupId, Identity, MemberId, Sender};
+use corelog_types::{GroupId, MemberId, ProducerIdAndEpoch, Sender};
 use uuid::Uuid;
 
 use super::CoordinatorError;
@@ -15,7 +15,7 @@ use crate::group::{classic, consumer};
 
 /// The time and metadata against which a command is handled.
 #[derive(Clone, Copy, Debug)]
-pub struct Moment<'a> {
+pub struct RequestContext<'a> {
     pub now: Instant,
     /// For records: milliseconds since 1970.
     pub unix_millis: i64,
@@ -33,19 +33,19 @@ pub enum Command {
     ClassicHeartbeat(classic::HeartbeatRequest),
     Leave(classic::LeaveRequest),
     CommitOffsets {
-        by: Claim,
+        by: MemberIdentity,
         commits: Vec<Commit>,
     },
     /// TxnOffsetCommit (KIP-447). Has the same response as `CommitOffsets`.
     CommitInTransaction {
-        by: Claim,
+        by: MemberIdentity,
         commits: Vec<Commit>,
-        producer: Identity,
+        producer: ProducerIdAndEpoch,
         /// Used by the shard to ensure that the transaction is open.
         sender: Sender,
     },
     FetchOffsets {
-        by: Claim,
+        by: MemberIdentity,
         /// Withholds offsets that an open transaction may still replace.
         require_stable: bool,
         /// `None`: every offset of the group.
@@ -62,7 +62,7 @@ pub enum Command {
 
 /// The member that an offset request claims to come from.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Claim {
+pub struct MemberIdentity {
     /// `None` for an admin client or a consumer with manually assigned partitions.
     pub member_id: Option<MemberId>,
     pub instance_id: Option<String>,
@@ -70,8 +70,8 @@ pub struct Claim {
     pub epoch: Option<i32>,
 }
 
-impl Claim {
-    pub(super) fn is_nobody(&self) -> bool {
+impl MemberIdentity {
+    pub(super) fn is_anonymous(&self) -> bool {
         self.member_id.is_none() && self.instance_id.is_none() && self.epoch.is_none()
     }
 }
@@ -92,15 +92,15 @@ pub struct Commit {
 
 /// The response to a [`Command`].
 #[derive(Clone, Debug, PartialEq)]
-pub enum Answer {
+pub enum Response {
     Heartbeat(HeartbeatReply),
     /// The request is parked. `take_released` returns its response later, under this token.
-    Later(classic::Token),
+    Deferred(classic::Token),
     Joined(classic::Joined),
     /// The member must rejoin with this id.
     MemberIdRequired(MemberId),
     Synced(classic::Synced),
-    ClassicHeartbeatTaken,
+    ClassicHeartbeatAccepted,
     Left(Vec<classic::Left>),
     OffsetsCommitted,
     Offsets(Vec<CommittedTopic>),
@@ -165,7 +165,7 @@ impl Command {
     }
 
     /// The producer of a transactional commit.
-    pub fn producer(&self) -> Option<Identity> {
+    pub fn producer(&self) -> Option<ProducerIdAndEpoch> {
         match self {
             Self::CommitInTransaction { producer, .. } => Some(*producer),
             _ => None,
@@ -173,12 +173,12 @@ impl Command {
     }
 
     /// Whether the command may change other members' heartbeat responses.
-    pub fn moves_members(&self) -> bool {
+    pub fn changes_membership(&self) -> bool {
         matches!(self, Self::Heartbeat(_) | Self::Join(..) | Self::Leave(_))
     }
 
     /// Whether the command creates the group if it does not exist.
-    pub(super) fn begins_a_group(&self) -> bool {
+    pub(super) fn creates_group(&self) -> bool {
         match self {
             Self::Heartbeat(heartbeat) => heartbeat.epoch == consumer::HeartbeatEpoch::Join,
             Self::Join(request, _) => request.member_id.is_none(),

@@ -4,9 +4,9 @@ use corelog_runtime::Instant;
 use corelog_types::{GroupId, MemberId};
 
 use super::CoordinatorError;
-use super::command::{Answer, Claim, Commit};
-use super::group::{Group, Members, Turn, unknown_member};
-use crate::group::classic::{self, CommitClaim};
+use super::command::{Commit, MemberIdentity, Response};
+use super::group::{Group, GroupContext, Members, unknown_member};
+use crate::group::classic::{self, CommitIdentity};
 use crate::group::consumer::{GroupError, Topics};
 
 /// The epoch that non-members send.
@@ -15,13 +15,13 @@ const NO_EPOCH: i32 = -1;
 impl Group {
     pub(super) fn commit(
         &mut self,
-        by: &Claim,
+        by: &MemberIdentity,
         commits: Vec<Commit>,
-        turn: &mut Turn<'_>,
-    ) -> Result<Answer, CoordinatorError> {
+        turn: &mut GroupContext<'_>,
+    ) -> Result<Response, CoordinatorError> {
         let (group_id, moment) = (turn.group_id, turn.moment);
-        if by.is_nobody() && self.has_members() {
-            return Err(CoordinatorError::Inhabited(group_id.clone()));
+        if by.is_anonymous() && self.has_members() {
+            return Err(CoordinatorError::HasMembers(group_id.clone()));
         }
         self.check_commit(group_id, by, false, moment.now)?;
         check_topics(&commits, moment.topics)?;
@@ -29,19 +29,19 @@ impl Group {
             let offsets = &mut self.offsets;
             offsets.commit(group_id, commit, moment.unix_millis, turn.records);
         }
-        Ok(Answer::OffsetsCommitted)
+        Ok(Response::OffsetsCommitted)
     }
 
     /// Builds the records of a transactional commit. The caller applies them.
     pub(super) fn commit_in_transaction(
         &mut self,
-        by: &Claim,
+        by: &MemberIdentity,
         commits: Vec<Commit>,
-        turn: &mut Turn<'_>,
-    ) -> Result<Answer, CoordinatorError> {
+        turn: &mut GroupContext<'_>,
+    ) -> Result<Response, CoordinatorError> {
         let (group_id, moment) = (turn.group_id, turn.moment);
         // Producers older than KIP-447 send no member id.
-        if !by.is_nobody() {
+        if !by.is_anonymous() {
             self.check_commit(group_id, by, true, moment.now)?;
         }
         check_topics(&commits, moment.topics)?;
@@ -50,13 +50,13 @@ impl Group {
             let record = offsets.prepare(group_id, commit, moment.unix_millis, turn.records);
             turn.in_transaction.push(record);
         }
-        Ok(Answer::OffsetsCommitted)
+        Ok(Response::OffsetsCommitted)
     }
 
     fn check_commit(
         &mut self,
         group_id: &GroupId,
-        by: &Claim,
+        by: &MemberIdentity,
         is_transactional: bool,
         now: Instant,
     ) -> Result<(), CoordinatorError> {
@@ -75,7 +75,7 @@ impl Group {
                 Ok(group.check_commit(member_id, by.epoch.unwrap_or(NO_EPOCH))?)
             }
             Members::Classic(group) => {
-                let claim = CommitClaim {
+                let claim = CommitIdentity {
                     member_id: by.member_id.clone(),
                     instance_id: by.instance_id.clone(),
                     generation: by.epoch,
@@ -97,7 +97,7 @@ impl Group {
         }
     }
 
-    pub(super) fn check_fetch(&self, by: &Claim) -> Result<(), CoordinatorError> {
+    pub(super) fn check_fetch(&self, by: &MemberIdentity) -> Result<(), CoordinatorError> {
         match &self.members {
             Members::Consumer(group) => {
                 let epoch = by.epoch.unwrap_or(NO_EPOCH);

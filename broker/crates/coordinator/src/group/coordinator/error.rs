@@ -21,7 +21,7 @@ pub enum CoordinatorError {
     #[error(
         "group `{0}` has members, and only they commit its offsets: stop them before somebody else does"
     )]
-    Inhabited(GroupId),
+    HasMembers(GroupId),
     #[error(
         "members of the group read topic `{topic}`: stop them, or have them unsubscribe from it, \
          before its offsets are deleted"
@@ -46,7 +46,7 @@ impl CoordinatorError {
             Self::Consumer(error) => error.code(),
             Self::Classic(error) => error.code(),
             Self::NotFound(_) | Self::IsClassic(_) => ErrorCode::GroupIdNotFound,
-            Self::Inhabited(_) => ErrorCode::UnknownMemberId,
+            Self::HasMembers(_) => ErrorCode::UnknownMemberId,
             Self::Subscribed { .. } => ErrorCode::GroupSubscribedToTopic,
             // Retriable: the retry will see consistent metadata.
             Self::TopicChanged { .. } => ErrorCode::CoordinatorLoadInProgress,

@@ -7,7 +7,7 @@ use corelog_protocol::kafka::GroupRecord;
 use corelog_types::GroupId;
 
 use super::CoordinatorConfig;
-use super::command::Moment;
+use super::command::RequestContext;
 use super::group::{Group, Members, subscription};
 use crate::group::classic::{GroupState, OffsetExpiry};
 
@@ -17,7 +17,7 @@ impl Group {
     pub(super) fn expire(
         &mut self,
         group_id: &GroupId,
-        moment: &Moment<'_>,
+        moment: &RequestContext<'_>,
         config: &CoordinatorConfig,
         most: usize,
         records: &mut Vec<GroupRecord>,

@@ -8,20 +8,22 @@ use corelog_protocol::kafka::{ConsumerSubscription, GroupRecord};
 use corelog_runtime::Instant;
 use corelog_types::{GroupId, MemberId};
 
-use super::changing_over::in_consumer_group;
-use super::command::{Answer, Claim, Command, Description, GroupKind, GroupState, Moment};
+use super::command::{
+    Command, Description, GroupKind, GroupState, MemberIdentity, RequestContext, Response,
+};
+use super::migration::in_consumer_group;
 use super::offsets::Offsets;
 use super::records::{self, Loaded};
 use super::{CoordinatorConfig, CoordinatorError, Released};
 use crate::group::classic::{
-    self, CONSUMER, ClassicError, ClassicGroup, Leaving, Left, Reply, Token,
+    self, CONSUMER, ClassicError, ClassicGroup, LeavingMember, Left, Reply, Token,
 };
 use crate::group::consumer::{self, ConsumerGroup, GroupError, Heartbeat, HeartbeatEpoch, Topics};
 
 /// The inputs and output buffers for handling one event in a group.
-pub(super) struct Turn<'a> {
+pub(super) struct GroupContext<'a> {
     pub(super) group_id: &'a GroupId,
-    pub(super) moment: &'a Moment<'a>,
+    pub(super) moment: &'a RequestContext<'a>,
     pub(super) config: &'a CoordinatorConfig,
     /// Identifies the current command.
     pub(super) token: Token,
@@ -31,7 +33,7 @@ pub(super) struct Turn<'a> {
     pub(super) released: &'a mut Vec<Released>,
 }
 
-impl Turn<'_> {
+impl GroupContext<'_> {
     pub(super) fn take_consumer(&mut self, records: &[consumer::Record]) {
         self.records
             .extend(records.iter().map(records::of_consumer));
@@ -42,7 +44,7 @@ impl Turn<'_> {
         let records = outcome.records.iter();
         self.records.extend(records.map(records::of_classic));
         let replies = outcome.replies.into_iter();
-        let released = replies.map(|(token, reply)| (token, answer_of(reply)));
+        let released = replies.map(|(token, reply)| (token, response_of(reply)));
         self.released.extend(released);
     }
 }
@@ -52,7 +54,7 @@ pub(super) struct Group {
     pub(super) members: Members,
     pub(super) offsets: Offsets,
     /// The group's entry in the coordinator's timers.
-    alarm: Option<Instant>,
+    timer: Option<Instant>,
 }
 
 /// The group's membership state machine.
@@ -69,7 +71,7 @@ impl Group {
         Self {
             members: Members::None,
             offsets: Offsets::default(),
-            alarm: None,
+            timer: None,
         }
     }
 
@@ -136,44 +138,44 @@ impl Group {
         nobody && self.offsets.is_empty()
     }
 
-    pub(super) fn has_news(&self, member_id: &MemberId) -> bool {
+    pub(super) fn has_update(&self, member_id: &MemberId) -> bool {
         match &self.members {
-            Members::Consumer(group) => group.has_news(member_id),
+            Members::Consumer(group) => group.has_update(member_id),
             Members::None | Members::Classic(_) => true,
         }
     }
 
-    pub(super) fn alarm(&self) -> Option<Instant> {
-        self.alarm
+    pub(super) fn timer(&self) -> Option<Instant> {
+        self.timer
     }
 
-    pub(super) fn take_alarm(&mut self) -> Option<Instant> {
-        self.alarm.take()
+    pub(super) fn take_timer(&mut self) -> Option<Instant> {
+        self.timer.take()
     }
 
     /// Moves the timer to the group's next deadline and returns it, unless the timer fires by then
     /// anyway.
-    pub(super) fn next_alarm(&mut self) -> Option<Instant> {
+    pub(super) fn next_timer(&mut self) -> Option<Instant> {
         let next = match &self.members {
             Members::None => None,
             Members::Consumer(group) => group.next_deadline(),
             Members::Classic(group) => group.next_deadline(),
         };
         let next = next?;
-        if self.alarm.is_some_and(|alarm| alarm <= next) {
+        if self.timer.is_some_and(|timer| timer <= next) {
             return None;
         }
-        self.alarm = Some(next);
+        self.timer = Some(next);
         Some(next)
     }
 
-    pub(super) fn tick(&mut self, turn: &mut Turn<'_>) {
+    pub(super) fn tick(&mut self, turn: &mut GroupContext<'_>) {
         match &mut self.members {
             Members::None => {}
             Members::Consumer(group) => {
                 let fenced = group.tick(turn.moment.now);
                 turn.take_consumer(&fenced);
-                self.go_back_to_classic(turn);
+                self.maybe_downgrade(turn);
             }
             Members::Classic(group) => turn.take_classic(group.tick(turn.moment.into())),
         }
@@ -182,8 +184,8 @@ impl Group {
     pub(super) fn handle(
         &mut self,
         command: Command,
-        turn: &mut Turn<'_>,
-    ) -> Result<Answer, CoordinatorError> {
+        turn: &mut GroupContext<'_>,
+    ) -> Result<Response, CoordinatorError> {
         let (group_id, moment) = (turn.group_id, turn.moment);
         match command {
             Command::Heartbeat(heartbeat) => self.heartbeat(&heartbeat, turn),
@@ -202,17 +204,17 @@ impl Group {
             } => {
                 self.check_fetch(&by)?;
                 let found = self.offsets.fetch(topics, require_stable, moment.topics);
-                Ok(Answer::Offsets(found))
+                Ok(Response::Offsets(found))
             }
-            Command::DeleteOffsets { topics } => Ok(Answer::OffsetsDeleted(self.delete_offsets(
+            Command::DeleteOffsets { topics } => Ok(Response::OffsetsDeleted(self.delete_offsets(
                 group_id,
                 topics,
                 turn.records,
             ))),
-            Command::Describe => Ok(Answer::Described(self.describe())),
+            Command::Describe => Ok(Response::Described(self.describe())),
             Command::Delete => {
                 self.delete(group_id, turn.records)?;
-                Ok(Answer::Deleted {
+                Ok(Response::Deleted {
                     is_complete: self.offsets.is_empty(),
                 })
             }
@@ -223,13 +225,13 @@ impl Group {
     fn classic(
         &mut self,
         command: Command,
-        turn: &mut Turn<'_>,
-    ) -> Result<Answer, CoordinatorError> {
+        turn: &mut GroupContext<'_>,
+    ) -> Result<Response, CoordinatorError> {
         if let Members::Consumer(group) = &mut self.members
             && (!group.is_empty() || matches!(command, Command::Leave(_)))
         {
             let answer = in_consumer_group(group, command, turn)?;
-            self.go_back_to_classic(turn);
+            self.maybe_downgrade(turn);
             return Ok(answer);
         }
         let at = turn.moment.into();
@@ -244,11 +246,11 @@ impl Group {
         };
         let records = outcome.records.iter().map(records::of_classic);
         turn.records.extend(records);
-        let mut answer = Ok(Answer::Later(token));
+        let mut answer = Ok(Response::Deferred(token));
         for (of, reply) in outcome.replies {
             match of == token {
-                true => answer = answer_of(reply),
-                false => turn.released.push((of, answer_of(reply))),
+                true => answer = response_of(reply),
+                false => turn.released.push((of, response_of(reply))),
             }
         }
         answer
@@ -258,10 +260,10 @@ impl Group {
     fn classic_group(
         &mut self,
         command: &Command,
-        turn: &mut Turn<'_>,
+        turn: &mut GroupContext<'_>,
     ) -> Result<&mut ClassicGroup, CoordinatorError> {
         if !matches!(self.members, Members::Classic(_)) {
-            let begins = command.begins_a_group();
+            let begins = command.creates_group();
             match &mut self.members {
                 Members::Consumer(group) if begins && group.is_empty() => {
                     let ended = group.delete()?;
@@ -281,22 +283,22 @@ impl Group {
     }
 
     /// Responds to a command for a group that does not exist and that the command does not create.
-    pub(super) fn answer_unknown(
+    pub(super) fn respond_for_unknown_group(
         group_id: &GroupId,
         command: Command,
         topics: &Topics,
-    ) -> Result<Answer, CoordinatorError> {
+    ) -> Result<Response, CoordinatorError> {
         match command {
             // An OffsetFetch from a non-member returns no offsets, not an error.
             Command::FetchOffsets {
                 by, topics: asked, ..
-            } if by.epoch.is_none() => Ok(Answer::Offsets(
+            } if by.epoch.is_none() => Ok(Response::Offsets(
                 Offsets::default().fetch(asked, false, topics),
             )),
             Command::Heartbeat(Heartbeat { member_id, .. })
             | Command::CommitOffsets {
                 by:
-                    Claim {
+                    MemberIdentity {
                         member_id: Some(member_id),
                         ..
                     },
@@ -304,14 +306,14 @@ impl Group {
             }
             | Command::FetchOffsets {
                 by:
-                    Claim {
+                    MemberIdentity {
                         member_id: Some(member_id),
                         ..
                     },
                 ..
             } => Err(unknown_member(group_id, &member_id)),
             // LeaveGroup reports errors per member.
-            Command::Leave(request) => Ok(Answer::Left(
+            Command::Leave(request) => Ok(Response::Left(
                 request.members.into_iter().map(unknown_leaver).collect(),
             )),
             command @ (Command::Join(..) | Command::Sync(_) | Command::ClassicHeartbeat(_)) => {
@@ -324,8 +326,8 @@ impl Group {
     fn heartbeat(
         &mut self,
         heartbeat: &Heartbeat,
-        turn: &mut Turn<'_>,
-    ) -> Result<Answer, CoordinatorError> {
+        turn: &mut GroupContext<'_>,
+    ) -> Result<Response, CoordinatorError> {
         let (moment, group_id) = (turn.moment, turn.group_id);
         let (now, unix_millis, topics) = (moment.now, moment.unix_millis, moment.topics);
         let settings = topics.settings_of(group_id);
@@ -337,30 +339,30 @@ impl Group {
             }
             let outcome = outcome?;
             turn.take_consumer(&outcome.records);
-            self.go_back_to_classic(turn);
-            return Ok(Answer::Heartbeat(outcome.reply));
+            self.maybe_downgrade(turn);
+            return Ok(Response::Heartbeat(outcome.reply));
         }
         // Convert to a consumer group only if the heartbeat succeeds.
         let config = Arc::clone(&turn.config.consumer);
-        let (mut group, taken_over) = match &self.members {
+        let (mut group, migrated) = match &self.members {
             Members::Classic(_) if heartbeat.epoch != HeartbeatEpoch::Join => {
                 return Err(unknown_member(group_id, &heartbeat.member_id));
             }
             Members::Classic(classic) if classic.state() != classic::GroupState::Empty => {
-                let taken_over = ConsumerGroup::taken_over(classic, config, now, topics);
-                taken_over.ok_or_else(|| CoordinatorError::IsClassic(group_id.clone()))?
+                let migrated = ConsumerGroup::migrated(classic, config, now, topics);
+                migrated.ok_or_else(|| CoordinatorError::IsClassic(group_id.clone()))?
             }
             _ => (ConsumerGroup::new(group_id.clone(), config), Vec::new()),
         };
         group.configure(&turn.config.consumer, settings);
         let outcome = group.heartbeat(heartbeat, now, unix_millis, topics)?;
         if let Members::Classic(classic) = &mut self.members {
-            turn.take_classic(classic.hand_over());
+            turn.take_classic(classic.end_after_migration());
         }
         self.members = Members::Consumer(Box::new(group));
-        turn.take_consumer(&taken_over);
+        turn.take_consumer(&migrated);
         turn.take_consumer(&outcome.records);
-        Ok(Answer::Heartbeat(outcome.reply))
+        Ok(Response::Heartbeat(outcome.reply))
     }
 
     fn delete_offsets(
@@ -445,17 +447,21 @@ impl Group {
             }
         }
         self.members = Members::None;
-        self.offsets
-            .delete_topics(group_id, |_| true, deleted_at_once(group_id), records);
+        self.offsets.delete_topics(
+            group_id,
+            |_| true,
+            max_tombstones_per_batch(group_id),
+            records,
+        );
         Ok(())
     }
 }
 
 /// How many offset tombstones fill half a batch, assuming topic names of maximum length.
-pub(super) fn deleted_at_once(group_id: &GroupId) -> usize {
+pub(super) fn max_tombstones_per_batch(group_id: &GroupId) -> usize {
     const BYTES: usize = 8 << 20;
-    const BESIDE_THE_NAMES: usize = 64;
-    BYTES / (group_id.as_str().len() + TOPIC_NAME_BYTES_MAX + BESIDE_THE_NAMES)
+    const RECORD_OVERHEAD_BYTES: usize = 64;
+    BYTES / (group_id.as_str().len() + TOPIC_NAME_BYTES_MAX + RECORD_OVERHEAD_BYTES)
 }
 
 pub(super) fn unknown_member(group_id: &GroupId, member_id: &MemberId) -> CoordinatorError {
@@ -465,8 +471,8 @@ pub(super) fn unknown_member(group_id: &GroupId, member_id: &MemberId) -> Coordi
     })
 }
 
-impl From<&Moment<'_>> for classic::Moment {
-    fn from(moment: &Moment<'_>) -> Self {
+impl From<&RequestContext<'_>> for classic::RequestContext {
+    fn from(moment: &RequestContext<'_>) -> Self {
         Self {
             now: moment.now,
             unix_millis: moment.unix_millis,
@@ -474,23 +480,23 @@ impl From<&Moment<'_>> for classic::Moment {
     }
 }
 
-fn answer_of(reply: Reply) -> Result<Answer, CoordinatorError> {
+fn response_of(reply: Reply) -> Result<Response, CoordinatorError> {
     Ok(match reply {
         // This error carries the member id, so it needs a response of its own.
         Reply::Join(Err(ClassicError::MemberIdRequired { member_id })) => {
-            Answer::MemberIdRequired(member_id)
+            Response::MemberIdRequired(member_id)
         }
-        Reply::Join(joined) => Answer::Joined(joined?),
-        Reply::Sync(synced) => Answer::Synced(synced?),
+        Reply::Join(joined) => Response::Joined(joined?),
+        Reply::Sync(synced) => Response::Synced(synced?),
         Reply::Heartbeat(taken) => {
             taken?;
-            Answer::ClassicHeartbeatTaken
+            Response::ClassicHeartbeatAccepted
         }
-        Reply::Leave(left) => Answer::Left(left?),
+        Reply::Leave(left) => Response::Left(left?),
     })
 }
 
-pub(super) fn unknown_leaver(leaving: Leaving) -> Left {
+pub(super) fn unknown_leaver(leaving: LeavingMember) -> Left {
     let member_id = leaving.member_id.as_ref().map(ToString::to_string);
     let name = member_id.or_else(|| leaving.instance_id.clone());
     Left {

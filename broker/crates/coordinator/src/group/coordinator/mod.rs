@@ -23,13 +23,13 @@
 
 mod all_committed;
 pub mod canary;
-mod changing_over;
 mod command;
 mod commits;
 mod config;
 mod error;
 mod expiry;
 mod group;
+mod migration;
 mod offsets;
 mod pending;
 mod records;
@@ -38,8 +38,8 @@ mod tests;
 
 pub use all_committed::AllCommitted;
 pub use command::{
-    Answer, Claim, Command, Commit, CommittedTopic, Description, GroupKind, GroupState,
-    ListedGroup, Moment,
+    Command, Commit, CommittedTopic, Description, GroupKind, GroupState, ListedGroup,
+    MemberIdentity, RequestContext, Response,
 };
 pub use config::CoordinatorConfig;
 pub use error::CoordinatorError;
@@ -54,7 +54,7 @@ use corelog_runtime::Instant;
 use corelog_types::{GroupId, MemberId};
 
 use crate::group::classic::Token;
-use group::{Group, Turn};
+use group::{Group, GroupContext};
 use pending::OpenTransactions;
 
 /// The records to append, already applied in memory, and the result to send once they are durable.
@@ -63,11 +63,11 @@ pub struct Decision {
     pub records: Vec<GroupRecord>,
     /// Appended after `records`, in the transaction of the command's producer.
     pub in_transaction: Vec<GroupRecord>,
-    pub result: Result<Answer, CoordinatorError>,
+    pub result: Result<Response, CoordinatorError>,
 }
 
 /// The response to a parked request.
-pub type Released = (Token, Result<Answer, CoordinatorError>);
+pub type Released = (Token, Result<Response, CoordinatorError>);
 
 /// The groups of one partition of `__consumer_offsets`.
 #[derive(Debug)]
@@ -80,17 +80,17 @@ pub struct Coordinator {
     groups: BTreeMap<GroupId, Group>,
     open: OpenTransactions,
     /// When to tick each group; never later than its next deadline.
-    alarms: BTreeSet<(Instant, GroupId)>,
+    timers: BTreeSet<(Instant, GroupId)>,
     /// When to scan for expired offsets next.
     next_expiry: Option<Instant>,
     /// Set when offsets of deleted topics may remain, until a scan starts.
     gone_since: Option<Instant>,
-    pass: Option<Pass>,
+    pass: Option<OffsetScan>,
 }
 
 /// An incremental scan of all groups' offsets.
 #[derive(Debug)]
-struct Pass {
+struct OffsetScan {
     begun: Instant,
     /// The last group scanned.
     after: Option<GroupId>,
@@ -99,7 +99,7 @@ struct Pass {
 }
 
 /// A soft limit. Remaining work is due immediately.
-const RECORDS_OF_A_TICK: usize = 4096;
+const RECORDS_PER_TICK: usize = 4096;
 
 impl Coordinator {
     /// Creates an empty coordinator. [`Coordinator::apply`] loads it.
@@ -110,7 +110,7 @@ impl Coordinator {
             released: Vec::new(),
             groups: BTreeMap::new(),
             open: OpenTransactions::default(),
-            alarms: BTreeSet::new(),
+            timers: BTreeSet::new(),
             next_expiry: None,
             gone_since: None,
             pass: None,
@@ -133,15 +133,15 @@ impl Coordinator {
     /// Starts the groups' timers once replay is complete.
     pub fn loaded(&mut self, now: Instant) {
         self.groups.retain(|_, group| !group.is_gone());
-        let mut alarms = Vec::new();
+        let mut timers = Vec::new();
         for (group_id, group) in &mut self.groups {
             group.loaded(now);
-            alarms.extend(group.next_alarm().map(|at| (at, group_id.clone())));
+            timers.extend(group.next_timer().map(|at| (at, group_id.clone())));
         }
-        self.alarms.extend(alarms);
+        self.timers.extend(timers);
         self.next_expiry = Some(now + self.config.offsets_retention_check_interval);
         if !self.groups.is_empty() {
-            self.topics_gone(now);
+            self.topics_deleted(now);
         }
     }
 
@@ -154,12 +154,15 @@ impl Coordinator {
         &mut self,
         group_id: &GroupId,
         command: Command,
-        moment: &Moment<'_>,
+        moment: &RequestContext<'_>,
     ) -> Decision {
         let (mut records, mut in_transaction) = (Vec::new(), Vec::new());
         let producer = command.producer();
         let result = self.decide(group_id, command, moment, &mut records, &mut in_transaction);
-        assert!(producer.is_some() || in_transaction.is_empty(), "transactional records have a producer");
+        assert!(
+            producer.is_some() || in_transaction.is_empty(),
+            "transactional records have a producer"
+        );
         if let Some(producer) = producer {
             for record in &in_transaction {
                 self.apply_in_transaction(producer, record);
@@ -177,10 +180,10 @@ impl Coordinator {
         &mut self,
         group_id: &GroupId,
         command: Command,
-        moment: &Moment<'_>,
+        moment: &RequestContext<'_>,
         records: &mut Vec<GroupRecord>,
         in_transaction: &mut Vec<GroupRecord>,
-    ) -> Result<Answer, CoordinatorError> {
+    ) -> Result<Response, CoordinatorError> {
         let max = self.config.pending_offsets_max;
         if let Command::CommitInTransaction { commits, .. } = &command
             && self.open.offsets() + commits.len() > max
@@ -188,13 +191,13 @@ impl Coordinator {
             return Err(CoordinatorError::TooManyPending { max });
         }
         let is_known = self.groups.contains_key(group_id);
-        if !is_known && command.begins_a_group() && self.groups.len() >= self.config.groups_max {
+        if !is_known && command.creates_group() && self.groups.len() >= self.config.groups_max {
             return Err(CoordinatorError::TooManyGroups {
                 max: self.config.groups_max,
             });
         }
-        if !is_known && !command.begins_a_group() {
-            return Group::answer_unknown(group_id, command, moment.topics);
+        if !is_known && !command.creates_group() {
+            return Group::respond_for_unknown_group(group_id, command, moment.topics);
         }
         let group = self
             .groups
@@ -202,7 +205,7 @@ impl Coordinator {
             .or_insert_with(Group::new);
         let token = self.next_token;
         self.next_token = Token(token.0 + 1);
-        let mut turn = Turn {
+        let mut turn = GroupContext {
             group_id,
             moment,
             config: &self.config,
@@ -226,57 +229,57 @@ impl Coordinator {
             return;
         };
         if group.is_gone() {
-            if let Some(alarm) = group.take_alarm() {
-                self.alarms.remove(&(alarm, group_id.clone()));
+            if let Some(timer) = group.take_timer() {
+                self.timers.remove(&(timer, group_id.clone()));
             }
             self.groups.remove(group_id);
             return;
         }
-        let before = group.alarm();
-        let Some(at) = group.next_alarm() else {
+        let before = group.timer();
+        let Some(at) = group.next_timer() else {
             return;
         };
         if let Some(before) = before {
-            self.alarms.remove(&(before, group_id.clone()));
+            self.timers.remove(&(before, group_id.clone()));
         }
-        self.alarms.insert((at, group_id.clone()));
+        self.timers.insert((at, group_id.clone()));
     }
 
     /// Whether a consumer group member's next heartbeat response may differ from the last.
-    pub fn has_news(&self, group_id: &GroupId, member_id: &MemberId) -> bool {
+    pub fn has_update(&self, group_id: &GroupId, member_id: &MemberId) -> bool {
         let group = self.groups.get(group_id);
-        group.is_none_or(|group| group.has_news(member_id))
+        group.is_none_or(|group| group.has_update(member_id))
     }
 
     /// When [`Coordinator::tick`] has something to do, unless a command comes before.
     pub fn next_deadline(&self) -> Option<Instant> {
-        let alarm = self.alarms.first().map(|(at, _)| *at);
+        let timer = self.timers.first().map(|(at, _)| *at);
         let pass = self.pass.as_ref().map(|pass| pass.begun);
-        let times = [alarm, self.next_expiry, self.gone_since, pass];
+        let times = [timer, self.next_expiry, self.gone_since, pass];
         times.into_iter().flatten().min()
     }
 
     /// Fences timed-out members, and deletes offsets that expired or whose topic was deleted. No
     /// response waits for the records. Their number is bounded; remaining work is due immediately.
-    pub fn tick(&mut self, moment: &Moment<'_>) -> Vec<GroupRecord> {
+    pub fn tick(&mut self, moment: &RequestContext<'_>) -> Vec<GroupRecord> {
         let mut records = Vec::new();
-        self.ring_alarms(moment, &mut records);
-        self.look_through_offsets(moment, &mut records);
+        self.fire_timers(moment, &mut records);
+        self.scan_offsets(moment, &mut records);
         records
     }
 
-    fn ring_alarms(&mut self, moment: &Moment<'_>, records: &mut Vec<GroupRecord>) {
-        let due = self.alarms.iter().take_while(|(at, _)| *at <= moment.now);
+    fn fire_timers(&mut self, moment: &RequestContext<'_>, records: &mut Vec<GroupRecord>) {
+        let due = self.timers.iter().take_while(|(at, _)| *at <= moment.now);
         let due: Vec<(Instant, GroupId)> = due.cloned().collect();
-        for alarm in due {
-            if records.len() >= RECORDS_OF_A_TICK {
+        for timer in due {
+            if records.len() >= RECORDS_PER_TICK {
                 return;
             }
-            self.alarms.remove(&alarm);
-            let (_, group_id) = alarm;
+            self.timers.remove(&timer);
+            let (_, group_id) = timer;
             if let Some(group) = self.groups.get_mut(&group_id) {
-                group.take_alarm();
-                group.tick(&mut Turn {
+                group.take_timer();
+                group.tick(&mut GroupContext {
                     group_id: &group_id,
                     moment,
                     config: &self.config,
@@ -290,7 +293,7 @@ impl Coordinator {
         }
     }
 
-    fn look_through_offsets(&mut self, moment: &Moment<'_>, records: &mut Vec<GroupRecord>) {
+    fn scan_offsets(&mut self, moment: &RequestContext<'_>, records: &mut Vec<GroupRecord>) {
         let is_due = |at: Option<Instant>| at.is_some_and(|at| at <= moment.now);
         let expires = is_due(self.next_expiry);
         if self.pass.is_none() && (expires || is_due(self.gone_since)) {
@@ -298,14 +301,14 @@ impl Coordinator {
             if expires {
                 self.next_expiry = Some(moment.now + self.config.offsets_retention_check_interval);
             }
-            self.pass = Some(Pass {
+            self.pass = Some(OffsetScan {
                 begun: moment.now,
                 after: None,
                 expires,
             });
         }
         while let Some(pass) = &mut self.pass {
-            let room = RECORDS_OF_A_TICK.saturating_sub(records.len());
+            let room = RECORDS_PER_TICK.saturating_sub(records.len());
             if room == 0 {
                 return;
             }
@@ -320,9 +323,10 @@ impl Coordinator {
             };
             let group_id = group_id.clone();
             let offsets = &mut group.offsets;
-            let mut is_complete = offsets.forget_gone(&group_id, moment.topics, room, records);
+            let mut is_complete =
+                offsets.delete_stale_topics(&group_id, moment.topics, room, records);
             if pass.expires {
-                let room = RECORDS_OF_A_TICK.saturating_sub(records.len());
+                let room = RECORDS_PER_TICK.saturating_sub(records.len());
                 is_complete &= group.expire(&group_id, moment, &self.config, room, records);
             }
             if is_complete {
@@ -334,7 +338,7 @@ impl Coordinator {
 
     /// Schedules the removal of deleted topics' offsets. They are already hidden, even if the topic
     /// was recreated.
-    pub fn topics_gone(&mut self, now: Instant) {
+    pub fn topics_deleted(&mut self, now: Instant) {
         self.gone_since = Some(now);
     }
 

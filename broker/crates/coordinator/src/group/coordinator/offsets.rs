@@ -40,19 +40,19 @@ impl From<&OffsetCommit> for Committed {
 
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Offsets {
-    by_topic: BTreeMap<String, OfTopic>,
+    by_topic: BTreeMap<String, TopicOffsets>,
 }
 
 /// One topic's offsets. Holds at least one, committed or pending.
 #[derive(Debug, Default, PartialEq)]
-struct OfTopic {
+struct TopicOffsets {
     /// `None` after replay, because the log stores only topic names.
     topic_id: Option<TopicId>,
     partitions: BTreeMap<PartitionIndex, Committed>,
     pending: Pending,
 }
 
-impl OfTopic {
+impl TopicOffsets {
     /// Whether the topic still exists with the id that the offsets were committed for.
     fn is_current(&self, topic: Option<&Topic>) -> bool {
         topic.is_some_and(|topic| self.topic_id.is_none_or(|id| id == topic.id))
@@ -141,7 +141,7 @@ impl Offsets {
     }
 
     /// Modifies a topic's offsets, creating or removing its entry as needed.
-    fn change(&mut self, topic: &str, change: impl FnOnce(&mut OfTopic)) {
+    fn change(&mut self, topic: &str, change: impl FnOnce(&mut TopicOffsets)) {
         let known = match self.by_topic.get_mut(topic) {
             Some(known) => known,
             None => self.by_topic.entry(topic.to_owned()).or_default(),
@@ -216,7 +216,7 @@ impl Offsets {
         partition: PartitionIndex,
         records: &mut Vec<GroupRecord>,
     ) {
-        let has_any = |known: &OfTopic| {
+        let has_any = |known: &TopicOffsets| {
             known.partitions.contains_key(&partition) || known.pending.last(partition).is_some()
         };
         if self.by_topic.get(topic).is_some_and(has_any) {
@@ -283,7 +283,7 @@ impl Offsets {
 
     /// Deletes up to `most` offsets of deleted or recreated topics. Returns false if more may
     /// remain.
-    pub(super) fn forget_gone(
+    pub(super) fn delete_stale_topics(
         &mut self,
         group_id: &GroupId,
         topics: &Topics,
@@ -325,7 +325,7 @@ impl Offsets {
             all.filter(|(_, partitions)| !partitions.is_empty())
                 .collect()
         });
-        let none = OfTopic::default();
+        let none = TopicOffsets::default();
         let found = asked.into_iter().map(|(topic, partitions)| {
             let known = self.by_topic.get(&topic);
             let known = known.filter(|known| known.is_current(topics.get(&topic)));
@@ -347,7 +347,7 @@ impl Offsets {
         })
     }
 
-    fn of_current(&self, topics: &Topics) -> impl Iterator<Item = (&String, &OfTopic)> {
+    fn of_current(&self, topics: &Topics) -> impl Iterator<Item = (&String, &TopicOffsets)> {
         let all = self.by_topic.iter();
         all.filter(|(name, known)| known.is_current(topics.get(name)))
     }

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use corelog_protocol::kafka::GroupRecord;
 use corelog_protocol::{PartitionIndex, ProducerEpoch, ProducerId, TransactionOutcome};
-use corelog_types::{GroupId, Identity, Marker};
+use corelog_types::{GroupId, Marker, ProducerIdAndEpoch};
 
 use super::group::Group;
 use super::offsets::Committed;
@@ -83,7 +83,13 @@ impl OpenTransactions {
         self.offsets
     }
 
-    fn note(&mut self, by: Identity, group_id: GroupId, topic: &str, partition: PartitionIndex) {
+    fn note(
+        &mut self,
+        by: ProducerIdAndEpoch,
+        group_id: GroupId,
+        topic: &str,
+        partition: PartitionIndex,
+    ) {
         let open = self.by_producer.entry(by.id).or_insert(OpenTransaction {
             epoch: by.epoch,
             offsets: BTreeMap::new(),
@@ -97,7 +103,7 @@ impl OpenTransactions {
 impl Coordinator {
     /// Applies a new or replayed transactional record. Only offset commits wait for the marker; no
     /// other record is written transactionally.
-    pub fn apply_in_transaction(&mut self, by: Identity, record: &GroupRecord) {
+    pub fn apply_in_transaction(&mut self, by: ProducerIdAndEpoch, record: &GroupRecord) {
         let GroupRecord::OffsetCommit {
             topic,
             partition,
@@ -135,7 +141,11 @@ impl Coordinator {
                 offsets.end_pending(topic, *partition, producer, outcome);
             }
         }
-        assert_eq!(self.open.offsets == 0, self.open.by_producer.is_empty(), "the offset count matches the index");
+        assert_eq!(
+            self.open.offsets == 0,
+            self.open.by_producer.is_empty(),
+            "the offset count matches the index"
+        );
         ended.offsets.into_keys().collect()
     }
 
@@ -150,7 +160,7 @@ impl Coordinator {
     }
 
     /// Whether the producer's open transaction has committed offsets here.
-    pub fn has_offsets_of(&self, producer: Identity) -> bool {
+    pub fn has_offsets_of(&self, producer: ProducerIdAndEpoch) -> bool {
         let open = self.open.by_producer.get(&producer.id);
         open.is_some_and(|open| open.epoch == producer.epoch)
     }

@@ -6,137 +6,144 @@ use corelog_protocol::ErrorCode;
 use corelog_protocol::TransactionOutcome::Commit;
 use corelog_types::Protocol::V2;
 
-use super::rig::{A0, Rig, image_of, partition, the_id};
+use super::fixture::{A0, Fixture, image_of, partition, the_id};
 use crate::transaction::TransactionConfig;
-use crate::transaction::coordinator::{RESPITE, memory_of};
+use crate::transaction::coordinator::{RELOAD_BACKOFF, memory_of};
 use crate::transaction::partitions::BYTES_MAX;
-use crate::transaction::waiting::WAITERS_MAX;
+use crate::transaction::purgatory::WAITERS_MAX;
 
 /// A producer takes the id, a moment after the one before.
-fn init(rig: &mut Rig, id: &str) -> Result<(), ErrorCode> {
-    rig.now += Duration::from_millis(1);
-    let ticket = rig.hand(&id.try_into().unwrap(), rig.init_of(None));
-    rig.turn();
-    rig.answers.remove(&ticket).unwrap().map(drop)
+fn init(fixture: &mut Fixture, id: &str) -> Result<(), ErrorCode> {
+    fixture.now += Duration::from_millis(1);
+    let ticket = fixture.hand(&id.try_into().unwrap(), fixture.init_of(None));
+    fixture.turn();
+    fixture.responses.remove(&ticket).unwrap().map(drop)
 }
 
-fn recorded(rig: &Rig) -> Vec<&str> {
-    rig.log.keys().map(|id| id.as_str()).collect()
+fn recorded(fixture: &Fixture) -> Vec<&str> {
+    fixture.log.keys().map(|id| id.as_str()).collect()
 }
 
 #[test]
 fn one_id_too_many_evicts_the_longest_idle() {
-    let mut rig = Rig::with(TransactionConfig {
+    let mut fixture = Fixture::with(TransactionConfig {
         ids_max: 2,
         ..TransactionConfig::default()
     });
     for id in ["a", "b", "a", "c"] {
-        init(&mut rig, id).unwrap();
+        init(&mut fixture, id).unwrap();
     }
-    assert_eq!(recorded(&rig), ["a", "c"]);
-    assert_eq!(rig.machine.take_tally().evicted_ids, 1);
+    assert_eq!(recorded(&fixture), ["a", "c"]);
+    assert_eq!(fixture.machine.take_stats().evicted_ids, 1);
     // An id that is not admitted evicts none.
-    rig.has_producer_ids = false;
-    rig.waits(rig.init_of(None));
-    assert_eq!(recorded(&rig), ["a", "c"]);
+    fixture.has_producer_ids = false;
+    fixture.waits(fixture.init_of(None));
+    assert_eq!(recorded(&fixture), ["a", "c"]);
 }
 
 #[test]
 fn a_long_id_evicts_as_many_as_its_memory_needs() {
-    let mut rig = Rig::with(TransactionConfig {
+    let mut fixture = Fixture::with(TransactionConfig {
         id_memory_bytes: 3 * memory_of(&"a".try_into().unwrap()),
         ..TransactionConfig::default()
     });
     for id in ["c", "b", "a", "long"] {
-        init(&mut rig, id).unwrap();
+        init(&mut fixture, id).unwrap();
     }
-    assert_eq!(recorded(&rig), ["a", "long"]);
+    assert_eq!(recorded(&fixture), ["a", "long"]);
 }
 
 #[test]
 fn an_id_is_not_evicted_before_its_transaction_is_complete() {
-    let mut rig = Rig::with(TransactionConfig {
+    let mut fixture = Fixture::with(TransactionConfig {
         ids_max: 1,
         ..TransactionConfig::default()
     });
-    let producer = rig.init(None).unwrap();
-    rig.enlist(producer, &[A0], V2).unwrap();
-    assert_eq!(init(&mut rig, "other"), Err(ErrorCode::PolicyViolation));
-    let producer = rig.end(producer, Commit, V2).unwrap();
-    assert_eq!(init(&mut rig, "other"), Err(ErrorCode::PolicyViolation));
-    assert_eq!(rig.machine.take_tally().refused_ids, 2);
-    rig.write_markers();
-    assert_eq!(init(&mut rig, "other"), Ok(()));
-    let refused = rig.enlist(producer, &[A0], V2);
+    let producer = fixture.init(None).unwrap();
+    fixture.add_partitions(producer, &[A0], V2).unwrap();
+    assert_eq!(init(&mut fixture, "other"), Err(ErrorCode::PolicyViolation));
+    let producer = fixture.end(producer, Commit, V2).unwrap();
+    assert_eq!(init(&mut fixture, "other"), Err(ErrorCode::PolicyViolation));
+    assert_eq!(fixture.machine.take_stats().rejected_ids, 2);
+    fixture.write_markers();
+    assert_eq!(init(&mut fixture, "other"), Ok(()));
+    let refused = fixture.add_partitions(producer, &[A0], V2);
     assert_eq!(refused, Err(ErrorCode::InvalidProducerIdMapping));
 }
 
 #[test]
 fn a_load_of_too_many_ids_ends_within_the_memory() {
     for is_reload in [false, true] {
-        let (mut rig, _) = Rig::ongoing(V2);
+        let (mut fixture, _) = Fixture::ongoing(V2);
         for id in ["c", "b", "a"] {
-            init(&mut rig, id).unwrap();
+            init(&mut fixture, id).unwrap();
         }
-        rig.config.id_memory_bytes = 2 * memory_of(&the_id());
-        rig.replace(is_reload);
+        fixture.config.id_memory_bytes = 2 * memory_of(&the_id());
+        fixture.replace(is_reload);
         if is_reload {
-            assert_eq!(rig.log.len(), 4);
-            rig.pass(RESPITE);
+            assert_eq!(fixture.log.len(), 4);
+            fixture.pass(RELOAD_BACKOFF);
         }
-        assert_eq!(recorded(&rig), ["a", "the-id"]);
+        assert_eq!(recorded(&fixture), ["a", "the-id"]);
     }
 }
 
 #[test]
 fn the_coordinators_of_a_shard_share_an_eighth_of_its_memory() {
     let config = TransactionConfig::default();
-    assert_eq!(config.for_one_of(32).id_memory_bytes, 1 << 20);
-    assert_eq!(config.for_one_of(10_000).id_memory_bytes, 16 << 10);
+    assert_eq!(config.per_coordinator(32).id_memory_bytes, 1 << 20);
+    assert_eq!(config.per_coordinator(10_000).id_memory_bytes, 16 << 10);
 }
 
 #[test]
-fn partitions_that_do_not_fit_a_record_are_refused_and_the_transaction_goes_on() {
+fn partitions_that_do_not_fit_a_record_are_rejected_and_the_transaction_goes_on() {
     let too_many = BYTES_MAX / 4;
-    let (mut rig, producer) = Rig::ongoing(V2);
-    rig.image = image_of(&[(1, "a", too_many)]);
+    let (mut fixture, producer) = Fixture::ongoing(V2);
+    fixture.image = image_of(&[(1, "a", too_many)]);
     let all: Vec<_> = (0..too_many).map(|it| partition(1, it as i32)).collect();
     assert_eq!(
-        rig.enlist(producer, &all, V2),
+        fixture.add_partitions(producer, &all, V2),
         Err(ErrorCode::PolicyViolation)
     );
-    assert_eq!(rig.describe().partitions, [A0]);
+    assert_eq!(fixture.describe().partitions, [A0]);
     // Large records fill the batch.
-    rig.hand(&the_id(), rig.enlist_of(producer, &all[..too_many / 2], V2));
-    assert!(rig.machine.is_full());
-    assert_eq!(rig.machine.take_records(rig.now).len(), 1);
-    assert!(!rig.machine.is_full());
+    fixture.hand(
+        &the_id(),
+        fixture.add_partitions_of(producer, &all[..too_many / 2], V2),
+    );
+    assert!(fixture.machine.is_full());
+    assert_eq!(fixture.machine.take_records(fixture.now).len(), 1);
+    assert!(!fixture.machine.is_full());
 }
 
 #[test]
 fn many_ids_expire_in_batches_of_a_bounded_size() {
-    let mut rig = Rig::new();
+    let mut fixture = Fixture::new();
     for number in 0..600 {
         let id = format!("{number:01000}");
-        rig.hand(&id.as_str().try_into().unwrap(), rig.init_of(None));
+        fixture.hand(&id.as_str().try_into().unwrap(), fixture.init_of(None));
     }
-    rig.turn();
-    rig.pass(rig.config.id_expiration);
-    assert!((1..600).contains(&rig.log.len()), "{}", rig.log.len());
-    assert!(rig.machine.next_deadline() <= Some(rig.now));
-    rig.turn();
-    assert_eq!(rig.log.len(), 0);
+    fixture.turn();
+    fixture.pass(fixture.config.id_expiration);
+    assert!(
+        (1..600).contains(&fixture.log.len()),
+        "{}",
+        fixture.log.len()
+    );
+    assert!(fixture.machine.next_deadline() <= Some(fixture.now));
+    fixture.turn();
+    assert_eq!(fixture.log.len(), 0);
 }
 
 #[test]
 fn one_command_too_many_does_not_wait() {
-    let (mut rig, producer) = Rig::ongoing(V2);
-    let producer = rig.end(producer, Commit, V2).unwrap();
+    let (mut fixture, producer) = Fixture::ongoing(V2);
+    let producer = fixture.end(producer, Commit, V2).unwrap();
     for _ in 0..WAITERS_MAX {
-        rig.hand(&the_id(), rig.enlist_of(producer, &[A0], V2));
+        fixture.hand(&the_id(), fixture.add_partitions_of(producer, &[A0], V2));
     }
-    let refused = rig.enlist(producer, &[A0], V2);
+    let refused = fixture.add_partitions(producer, &[A0], V2);
     assert_eq!(refused, Err(ErrorCode::ConcurrentTransactions));
-    rig.write_markers();
-    assert_eq!(rig.answers.values().flatten().count(), WAITERS_MAX);
+    fixture.write_markers();
+    assert_eq!(fixture.responses.values().flatten().count(), WAITERS_MAX);
 }

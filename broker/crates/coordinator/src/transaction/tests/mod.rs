@@ -3,10 +3,10 @@
 mod bounds;
 mod ends;
 mod epochs;
+mod fixture;
 mod inits;
 mod late_requests;
 mod loads;
 mod producer;
 mod random_runs;
-mod rig;
 mod time;

@@ -3,21 +3,21 @@
 use corelog_protocol::ErrorCode;
 use corelog_protocol::TransactionOutcome::{self, Abort, Commit};
 use corelog_runtime::Instant;
-use corelog_types::{Identity, Protocol, TopicPartition, TransactionalId};
+use corelog_types::{ProducerIdAndEpoch, Protocol, TopicPartition, TransactionalId};
 use rand::Rng;
 use rand::rngs::StdRng;
 
-use super::rig::{A0, A1, Answered, B0};
-use crate::transaction::{Answer, Command};
+use super::fixture::{A0, A1, B0, CommandResult};
+use crate::transaction::{Command, Response};
 
 pub(super) const TIMEOUT_MS: i32 = 20_000;
 
 pub(super) struct Producer {
     pub id: TransactionalId,
     protocol: Protocol,
-    identity: Option<Identity>,
+    identity: Option<ProducerIdAndEpoch>,
     pub connected: Instant,
-    pub wish: Wish,
+    pub next_request: NextRequest,
     /// Counts its transactions.
     pub transaction: usize,
     /// Counts its requests. Responses to all but the latest are ignored.
@@ -28,7 +28,7 @@ pub(super) struct Producer {
 
 /// The request that the producer retries until it succeeds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Wish {
+pub(super) enum NextRequest {
     Init,
     /// V1 only.
     Add(TopicPartition),
@@ -45,7 +45,7 @@ impl Producer {
             protocol,
             identity: None,
             connected,
-            wish: Wish::Init,
+            next_request: NextRequest::Init,
             transaction: 0,
             request: 0,
             is_waiting: false,
@@ -59,24 +59,26 @@ impl Producer {
             return None;
         }
         let (protocol, connected) = (self.protocol, self.connected);
-        let command = match (self.wish, protocol) {
-            (Wish::Nothing, _) => return None,
-            (Wish::Init, _) => Command::Init {
+        let command = match (self.next_request, protocol) {
+            (NextRequest::Nothing, _) => return None,
+            (NextRequest::Init, _) => Command::Init {
                 current: self.identity,
                 timeout_ms: TIMEOUT_MS,
                 connected,
             },
-            (Wish::Write(partition), Protocol::V1) => Command::Verify {
+            (NextRequest::Write(partition), Protocol::V1) => Command::Verify {
                 producer: self.identity?,
                 partition,
             },
-            (Wish::Add(partition) | Wish::Write(partition), _) => Command::Enlist {
-                producer: self.identity?,
-                partitions: vec![partition],
-                protocol,
-                connected,
-            },
-            (Wish::End(outcome), _) => Command::End {
+            (NextRequest::Add(partition) | NextRequest::Write(partition), _) => {
+                Command::AddPartitions {
+                    producer: self.identity?,
+                    partitions: vec![partition],
+                    protocol,
+                    connected,
+                }
+            }
+            (NextRequest::End(outcome), _) => Command::End {
                 producer: self.identity?,
                 outcome,
                 protocol,
@@ -92,56 +94,68 @@ impl Producer {
         self.connected = now;
         self.request += 1;
         self.is_waiting = false;
-        if matches!(self.wish, Wish::Add(_) | Wish::Write(_)) && random.random_bool(0.2) {
-            self.wish = self.way_out();
+        if matches!(
+            self.next_request,
+            NextRequest::Add(_) | NextRequest::Write(_)
+        ) && random.random_bool(0.2)
+        {
+            self.next_request = self.way_out();
         }
     }
 
-    pub(super) fn hear(&mut self, answered: Answered, now: Instant, random: &mut StdRng) {
+    pub(super) fn hear(&mut self, answered: CommandResult, now: Instant, random: &mut StdRng) {
         self.request += 1;
         self.is_waiting = false;
         let partition = [A0, A1, B0][random.random_range(0..3)];
         let write = match self.protocol {
-            Protocol::V1 => Wish::Add(partition),
-            Protocol::V2 => Wish::Write(partition),
+            Protocol::V1 => NextRequest::Add(partition),
+            Protocol::V2 => NextRequest::Write(partition),
         };
-        self.wish = match (answered, self.wish) {
-            (Ok(Answer::Producer(identity)), wish) => {
+        self.next_request = match (answered, self.next_request) {
+            (Ok(Response::Producer(identity)), next_request) => {
                 self.identity = Some(identity);
-                self.commits += usize::from(wish == Wish::End(Commit));
+                self.commits += usize::from(next_request == NextRequest::End(Commit));
                 self.transaction += 1;
                 write
             }
-            (Ok(_), Wish::Add(partition)) => Wish::Write(partition),
-            (Ok(_), _) => {
-                [write, write, Wish::End(Commit), Wish::End(Abort)][random.random_range(0..4)]
-            }
-            (Err(ErrorCode::ConcurrentTransactions | ErrorCode::CoordinatorNotAvailable), wish) => {
-                wish
-            }
-            (Err(ErrorCode::NotCoordinator), wish) => {
+            (Ok(_), NextRequest::Add(partition)) => NextRequest::Write(partition),
+            (Ok(_), _) => [
+                write,
+                write,
+                NextRequest::End(Commit),
+                NextRequest::End(Abort),
+            ][random.random_range(0..4)],
+            (
+                Err(ErrorCode::ConcurrentTransactions | ErrorCode::CoordinatorNotAvailable),
+                next_request,
+            ) => next_request,
+            (Err(ErrorCode::NotCoordinator), next_request) => {
                 self.connected = now;
-                wish
+                next_request
             }
-            (Err(ErrorCode::TransactionAbortable), wish) if wish != Wish::End(Abort) => {
+            (Err(ErrorCode::TransactionAbortable), next_request)
+                if next_request != NextRequest::End(Abort) =>
+            {
                 self.way_out()
             }
             // It may only have timed out.
-            (Err(ErrorCode::ProducerFenced), wish) if wish != Wish::Init => Wish::Init,
-            (Err(ErrorCode::ProducerFenced | ErrorCode::InvalidProducerIdMapping), _) => {
-                Wish::Nothing
+            (Err(ErrorCode::ProducerFenced), next_request) if next_request != NextRequest::Init => {
+                NextRequest::Init
             }
-            (Err(code), wish) => {
-                panic!("a producer that keeps the rules is told {code:?} to {wish:?}")
+            (Err(ErrorCode::ProducerFenced | ErrorCode::InvalidProducerIdMapping), _) => {
+                NextRequest::Nothing
+            }
+            (Err(code), next_request) => {
+                panic!("a producer that keeps the rules is told {code:?} to {next_request:?}")
             }
         };
     }
 
     /// How the producer aborts a transaction whose state is uncertain.
-    fn way_out(&self) -> Wish {
+    fn way_out(&self) -> NextRequest {
         match self.protocol {
-            Protocol::V1 => Wish::Init,
-            Protocol::V2 => Wish::End(Abort),
+            Protocol::V1 => NextRequest::Init,
+            Protocol::V2 => NextRequest::End(Abort),
         }
     }
 }

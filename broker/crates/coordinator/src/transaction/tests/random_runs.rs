@@ -14,15 +14,15 @@ use corelog_protocol::TransactionOutcome::{self, Commit};
 use corelog_protocol::{ProducerEpoch, ProducerId};
 use corelog_runtime::Instant;
 use corelog_runtime::testing::seeds;
-use corelog_types::{Identity, Marker, Protocol, TopicPartition, TransactionalId};
+use corelog_types::{Marker, ProducerIdAndEpoch, Protocol, TopicPartition, TransactionalId};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use super::producer::{Producer, TIMEOUT_MS, Wish};
-use super::rig::{Answered, Rig, Ticket};
+use super::fixture::{CommandResult, Fixture, Ticket};
+use super::producer::{NextRequest, Producer, TIMEOUT_MS};
 use crate::transaction::canary::{Canary, plant};
-use crate::transaction::waiting::PATIENCE;
-use crate::transaction::{Answer, Command, Scope, TransactionConfig};
+use crate::transaction::purgatory::MAX_DELAY;
+use crate::transaction::{Command, Response, Scope, TransactionConfig};
 
 const IDS: [&str; 2] = ["one", "two"];
 const STEPS: usize = 1500;
@@ -35,12 +35,12 @@ type Transaction = (usize, usize);
 struct Request {
     transaction: Transaction,
     number: usize,
-    wish: Wish,
+    next_request: NextRequest,
     command: Command,
 }
 
 struct World {
-    rig: Rig,
+    fixture: Fixture,
     random: StdRng,
     is_calm: bool,
     producers: Vec<Producer>,
@@ -51,14 +51,14 @@ struct World {
     markers: Vec<(TransactionalId, TopicPartition, Marker)>,
     /// What partitions have open: in which epoch, and whose batches.
     open: BTreeMap<(TopicPartition, ProducerId), (ProducerEpoch, BTreeSet<Transaction>)>,
-    owners: BTreeMap<Identity, usize>,
+    owners: BTreeMap<ProducerIdAndEpoch, usize>,
     asked_to_commit: BTreeSet<Transaction>,
     outcomes: BTreeMap<Transaction, TransactionOutcome>,
 }
 
 impl World {
     fn step(&mut self) {
-        self.rig.now += Duration::from_millis(1);
+        self.fixture.now += Duration::from_millis(1);
         match self
             .random
             .random_range(0..if self.is_calm { 85 } else { 100 })
@@ -81,23 +81,23 @@ impl World {
             }
             2..5 => self.replace_coordinator(),
             5 => {
-                let open = self.rig.machine.list(Scope::All).into_iter().next();
+                let open = self.fixture.machine.list(Scope::All).into_iter().next();
                 if let Some(it) = open {
                     let producer = it.producer;
-                    self.rig
+                    self.fixture
                         .hand(&it.transactional_id, Command::Abort { producer });
                 }
             }
-            6 => self.rig.has_producer_ids = self.random.random_bool(0.7),
-            7 => self.rig.now += TIMEOUT.mul_f64(self.random.random_range(0.0..1.5)),
-            _ => self.rig.now += PATIENCE,
+            6 => self.fixture.has_producer_ids = self.random.random_bool(0.7),
+            7 => self.fixture.now += TIMEOUT.mul_f64(self.random.random_range(0.0..1.5)),
+            _ => self.fixture.now += MAX_DELAY,
         }
     }
 
     fn start_producer(&mut self, id: &str) {
         let protocol = [Protocol::V1, Protocol::V2][self.random.random_range(0..2)];
         // A standby has connected long ago.
-        let connected = self.rig.now - TIMEOUT.mul_f64(self.random.random());
+        let connected = self.fixture.now - TIMEOUT.mul_f64(self.random.random());
         let producer = Producer::new(id.try_into().unwrap(), protocol, connected);
         self.producers.push(producer);
     }
@@ -105,7 +105,7 @@ impl World {
     fn some_producer(&mut self) -> Option<usize> {
         let all = 0..self.producers.len();
         let mut alive: Vec<_> = all
-            .filter(|&it| self.producers[it].wish != Wish::Nothing)
+            .filter(|&it| self.producers[it].next_request != NextRequest::Nothing)
             .collect();
         take_any(&mut alive, &mut self.random)
     }
@@ -119,13 +119,13 @@ impl World {
             return;
         };
         let transaction = (number, producer.transaction);
-        if producer.wish == Wish::End(Commit) {
+        if producer.next_request == NextRequest::End(Commit) {
             self.asked_to_commit.insert(transaction);
         }
         self.network.push(Request {
             transaction,
             number: producer.request,
-            wish: producer.wish,
+            next_request: producer.next_request,
             command,
         });
     }
@@ -146,8 +146,8 @@ impl World {
 
     fn hand(&mut self, request: Request) {
         let id = &self.producers[request.transaction.0].id;
-        let ticket = self.rig.hand(id, request.command.clone());
-        self.handed.insert(ticket, (request, self.rig.now));
+        let ticket = self.fixture.hand(id, request.command.clone());
+        self.handed.insert(ticket, (request, self.fixture.now));
     }
 
     fn break_connection(&mut self) {
@@ -156,7 +156,7 @@ impl World {
         };
         let on_its_way = self.network.extract_if(.., |it| it.transaction.0 == number);
         self.held_up.extend(on_its_way);
-        self.producers[number].reconnect(self.rig.now, &mut self.random);
+        self.producers[number].reconnect(self.fixture.now, &mut self.random);
     }
 
     /// Loses the current batch. Each pending marker is written now or never.
@@ -171,58 +171,63 @@ impl World {
             self.network.clear();
             self.held_up.clear();
             for producer in &mut self.producers {
-                producer.reconnect(self.rig.now, &mut self.random);
+                producer.reconnect(self.fixture.now, &mut self.random);
             }
         }
-        self.rig.replace(is_reload);
+        self.fixture.replace(is_reload);
         self.turn();
     }
 
     fn turn(&mut self) {
-        self.rig.turn();
-        for (ticket, answered) in std::mem::take(&mut self.rig.answers) {
+        self.fixture.turn();
+        for (ticket, answered) in std::mem::take(&mut self.fixture.responses) {
             if let Some((request, _)) = self.handed.remove(&ticket) {
                 self.answer(request, answered);
             }
         }
-        let now = self.rig.now;
+        let now = self.fixture.now;
         assert!(
             self.handed
                 .values()
-                .all(|(_, since)| now - *since < PATIENCE)
+                .all(|(_, since)| now - *since < MAX_DELAY)
         );
-        for ending in std::mem::take(&mut self.rig.endings) {
+        for ending in std::mem::take(&mut self.fixture.decided_transactions) {
             let each = ending.partitions.iter();
             self.markers
                 .extend(each.map(|&it| (ending.id.clone(), it, ending.marker)));
         }
     }
 
-    fn answer(&mut self, request: Request, answered: Answered) {
+    fn answer(&mut self, request: Request, answered: CommandResult) {
         let number = request.transaction.0;
         let is_heard = self.producers[number].request == request.number;
-        if let Ok(Answer::Producer(identity)) = answered {
+        if let Ok(Response::Producer(identity)) = answered {
             let owner = *self.owners.entry(identity).or_insert(number);
             assert_eq!(owner, number, "{identity} has two owners");
         }
-        match (request.wish, request.command) {
+        match (request.next_request, request.command) {
             _ if answered.is_err() => {}
-            (Wish::End(outcome), _) if is_heard => self.decide(request.transaction, outcome),
-            (Wish::Write(partition), Command::Enlist { producer, .. }) => {
+            (NextRequest::End(outcome), _) if is_heard => self.decide(request.transaction, outcome),
+            (NextRequest::Write(partition), Command::AddPartitions { producer, .. }) => {
                 self.write(partition, producer, request.transaction);
             }
             // In V1, a late batch is detected by its sequence number.
-            (Wish::Write(partition), Command::Verify { producer, .. }) if is_heard => {
+            (NextRequest::Write(partition), Command::Verify { producer, .. }) if is_heard => {
                 self.write(partition, producer, request.transaction);
             }
             _ => {}
         }
         if is_heard {
-            self.producers[number].hear(answered, self.rig.now, &mut self.random);
+            self.producers[number].hear(answered, self.fixture.now, &mut self.random);
         }
     }
 
-    fn write(&mut self, partition: TopicPartition, by: Identity, transaction: Transaction) {
+    fn write(
+        &mut self,
+        partition: TopicPartition,
+        by: ProducerIdAndEpoch,
+        transaction: Transaction,
+    ) {
         let open = self.open.entry((partition, by.id));
         let (epoch, batches) = open.or_insert((by.epoch, BTreeSet::new()));
         assert_eq!(*epoch, by.epoch, "the transaction before is still open");
@@ -232,7 +237,7 @@ impl World {
     fn write_marker(&mut self) {
         if let Some((id, partition, marker)) = take_any(&mut self.markers, &mut self.random) {
             self.end_in(partition, marker);
-            self.rig.mark(&id, partition);
+            self.fixture.mark(&id, partition);
         }
     }
 
@@ -270,7 +275,7 @@ impl World {
     fn kill_producers(&mut self) {
         for producer in &mut self.producers {
             producer.request += 1;
-            producer.wish = Wish::Nothing;
+            producer.next_request = NextRequest::Nothing;
         }
         self.step_until("all is answered", |it| {
             it.network.is_empty() && it.handed.is_empty()
@@ -285,7 +290,7 @@ fn take_any<T>(among: &mut Vec<T>, random: &mut StdRng) -> Option<T> {
 /// How many transactions were committed.
 fn run(seed: u64, first_epoch: i16) -> usize {
     let mut world = World {
-        rig: Rig::with(TransactionConfig {
+        fixture: Fixture::with(TransactionConfig {
             id_expiration: TIMEOUT + TIMEOUT / 4,
             first_epoch: ProducerEpoch::new(first_epoch),
             ..TransactionConfig::default()
@@ -303,12 +308,12 @@ fn run(seed: u64, first_epoch: i16) -> usize {
         outcomes: BTreeMap::new(),
     };
     // Advance the clock, so that a standby can have connected in the past.
-    world.rig.now += TIMEOUT;
+    world.fixture.now += TIMEOUT;
     IDS.iter().for_each(|id| world.start_producer(id));
     (0..STEPS).for_each(|_| world.step());
 
     world.is_calm = true;
-    world.rig.has_producer_ids = true;
+    world.fixture.has_producer_ids = true;
     world.kill_producers();
     IDS.iter().for_each(|id| world.start_producer(id));
     world.step_until("every id commits", |it| {
@@ -316,9 +321,9 @@ fn run(seed: u64, first_epoch: i16) -> usize {
         newest.all(|producer| producer.commits > 0)
     });
     world.kill_producers();
-    world.rig.now += TIMEOUT;
+    world.fixture.now += TIMEOUT;
     world.step_until("nothing is open", |it| {
-        let machine = &it.rig.machine;
+        let machine = &it.fixture.machine;
         machine.open_transactions() == 0 && machine.ending_since().is_none()
     });
     assert_eq!(world.open, BTreeMap::new(), "transactions hang");

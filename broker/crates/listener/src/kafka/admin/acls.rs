@@ -9,11 +9,11 @@ use corelog_protocol::kafka::messages::{
 };
 
 use crate::close::Close;
-use crate::kafka::call::{Answer, Call};
+use crate::kafka::call::{Call, Response};
 
 const WHY: Option<&str> = Some("this broker has no accounts: everybody may do everything");
 
-pub(in crate::kafka) fn describe(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) fn describe(call: &Call) -> Result<Response, Close> {
     let _: DescribeAclsRequest<'_> = call.decode()?;
     Ok(call.reply(&DescribeAclsResponse {
         error_code: call.code(ErrorCode::SecurityDisabled),
@@ -22,7 +22,7 @@ pub(in crate::kafka) fn describe(call: &Call) -> Result<Answer, Close> {
     }))
 }
 
-pub(in crate::kafka) fn create(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) fn create(call: &Call) -> Result<Response, Close> {
     let request: CreateAclsRequest<'_> = call.decode()?;
     let refused = |_| AclCreationResult {
         error_code: call.code(ErrorCode::SecurityDisabled),
@@ -34,7 +34,7 @@ pub(in crate::kafka) fn create(call: &Call) -> Result<Answer, Close> {
     }))
 }
 
-pub(in crate::kafka) fn delete(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) fn delete(call: &Call) -> Result<Response, Close> {
     let request: DeleteAclsRequest<'_> = call.decode()?;
     let refused = |_| DeleteAclsFilterResult {
         error_code: call.code(ErrorCode::SecurityDisabled),

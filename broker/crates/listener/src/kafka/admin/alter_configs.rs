@@ -11,12 +11,12 @@ use corelog_protocol::kafka::messages::{
     IncrementalAlterConfigsResponse, alter_configs, incremental_alter_configs,
 };
 use corelog_telemetry::logging::{self, LevelError};
-use corelog_types::Refusal;
+use corelog_types::ApiError;
 
-use super::refusal;
+use super::rejection;
 use super::settings::{self, Resource};
 use crate::close::Close;
-use crate::kafka::call::{Answer, Call};
+use crate::kafka::call::{Call, Response};
 use crate::kafka::nodes::NodeMap;
 use crate::topics::wrong_outcome;
 
@@ -27,40 +27,40 @@ const APPEND: i8 = 2;
 const SUBTRACT: i8 = 3;
 
 /// The requested change to one resource.
-enum Wish {
+enum Alteration {
     Topic(AlterTopic),
     Settings(AlterSettings),
     Levels(Vec<ConfigChange>),
 }
 
-pub(in crate::kafka) async fn replace(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) async fn replace(call: &Call) -> Result<Response, Close> {
     use alter_configs::AlterConfigsResourceResponse;
     let request: AlterConfigsRequest<'_> = call.decode()?;
     let image = call.server().router.image();
-    let wishes = request.resources.iter().map(|resource| {
+    let alterations = request.resources.iter().map(|resource| {
         let asked = Resource::new(call, resource.resource_type, resource.resource_name)?;
         let mut changes: Vec<_> = resource
             .configs
             .iter()
             .map(|config| Ok(set(config.name, some_value(config.name, config.value)?)))
-            .collect::<Result<_, Refusal>>()?;
+            .collect::<Result<_, ApiError>>()?;
         let is_named = |name: &str| resource.configs.iter().any(|it| it.name == name);
         let before = match asked.owner() {
             Some(owner) => image.settings(&owner),
             None => match asked {
                 Resource::Topic(name) => &settings::find(&image, name)?.configs,
-                _ => return Ok(Wish::Levels(changes)),
+                _ => return Ok(Alteration::Levels(changes)),
             },
         };
         let unset = before.keys().filter(|name| !is_named(name));
         changes.extend(unset.map(|name| unset_setting(name)));
-        Ok(wish(call.nodes(&image), asked, changes))
+        Ok(alteration(call.nodes(&image), asked, changes))
     });
-    let results = alter(call, wishes.collect(), request.validate_only).await;
+    let results = alter(call, alterations.collect(), request.validate_only).await;
     let responses = request.resources.iter().zip(&results);
-    let responses = responses.map(|(resource, refusal)| AlterConfigsResourceResponse {
-        error_code: code(call, refusal),
-        error_message: message(refusal),
+    let responses = responses.map(|(resource, rejection)| AlterConfigsResourceResponse {
+        error_code: code(call, rejection),
+        error_message: message(rejection),
         resource_type: resource.resource_type,
         resource_name: resource.resource_name,
     });
@@ -70,11 +70,11 @@ pub(in crate::kafka) async fn replace(call: &Call) -> Result<Answer, Close> {
     }))
 }
 
-pub(in crate::kafka) async fn incrementally(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) async fn incrementally(call: &Call) -> Result<Response, Close> {
     use incremental_alter_configs::AlterConfigsResourceResponse;
     let request: IncrementalAlterConfigsRequest<'_> = call.decode()?;
     let image = call.server().router.image();
-    let wishes = request.resources.iter().map(|resource| {
+    let alterations = request.resources.iter().map(|resource| {
         let asked = Resource::new(call, resource.resource_type, resource.resource_name)?;
         let changes_lists = resource
             .configs
@@ -94,13 +94,13 @@ pub(in crate::kafka) async fn incrementally(call: &Call) -> Result<Answer, Close
             .iter()
             .map(|config| change(&in_force, config));
         let changes = changes.collect::<Result<_, _>>()?;
-        Ok(wish(call.nodes(&image), asked, changes))
+        Ok(alteration(call.nodes(&image), asked, changes))
     });
-    let results = alter(call, wishes.collect(), request.validate_only).await;
+    let results = alter(call, alterations.collect(), request.validate_only).await;
     let responses = request.resources.iter().zip(&results);
-    let responses = responses.map(|(resource, refusal)| AlterConfigsResourceResponse {
-        error_code: code(call, refusal),
-        error_message: message(refusal),
+    let responses = responses.map(|(resource, rejection)| AlterConfigsResourceResponse {
+        error_code: code(call, rejection),
+        error_message: message(rejection),
         resource_type: resource.resource_type,
         resource_name: resource.resource_name,
     });
@@ -110,34 +110,40 @@ pub(in crate::kafka) async fn incrementally(call: &Call) -> Result<Answer, Close
     }))
 }
 
-fn wish(nodes: NodeMap<'_>, asked: Resource<'_>, mut changes: Vec<ConfigChange>) -> Wish {
+fn alteration(
+    nodes: NodeMap<'_>,
+    asked: Resource<'_>,
+    mut changes: Vec<ConfigChange>,
+) -> Alteration {
     for ConfigChange { name, value } in &mut changes {
-        *value = value.as_ref().map(|value| nodes.kept_value(name, value));
+        *value = value.as_ref().map(|value| nodes.stored_value(name, value));
     }
     match (asked, asked.owner()) {
-        (Resource::Topic(name), _) => Wish::Topic(AlterTopic {
+        (Resource::Topic(name), _) => Alteration::Topic(AlterTopic {
             name: name.to_owned(),
             changes,
         }),
-        (_, Some(owner)) => Wish::Settings(AlterSettings { owner, changes }),
-        (_, None) => Wish::Levels(changes),
+        (_, Some(owner)) => Alteration::Settings(AlterSettings { owner, changes }),
+        (_, None) => Alteration::Levels(changes),
     }
 }
 
 /// Applies the changes. Returns each resource's error, if any.
 async fn alter(
     call: &Call,
-    wishes: Vec<Result<Wish, Refusal>>,
+    alterations: Vec<Result<Alteration, ApiError>>,
     validate_only: bool,
-) -> Vec<Option<Refusal>> {
-    let mut results = vec![None; wishes.len()];
+) -> Vec<Option<ApiError>> {
+    let mut results = vec![None; alterations.len()];
     let (mut topics, mut owners) = (Vec::new(), Vec::new());
-    for (place, wish) in wishes.into_iter().enumerate() {
-        match wish {
-            Ok(Wish::Topic(alter)) => topics.push((place, alter)),
-            Ok(Wish::Settings(alter)) => owners.push((place, alter)),
-            Ok(Wish::Levels(levels)) => results[place] = set_levels(&levels, validate_only).err(),
-            Err(refusal) => results[place] = Some(refusal),
+    for (place, alteration) in alterations.into_iter().enumerate() {
+        match alteration {
+            Ok(Alteration::Topic(alter)) => topics.push((place, alter)),
+            Ok(Alteration::Settings(alter)) => owners.push((place, alter)),
+            Ok(Alteration::Levels(levels)) => {
+                results[place] = set_levels(&levels, validate_only).err()
+            }
+            Err(rejection) => results[place] = Some(rejection),
         }
     }
     let (places, topics): (Vec<usize>, Vec<AlterTopic>) = topics.into_iter().unzip();
@@ -146,7 +152,7 @@ async fn alter(
             topics,
             validate_only,
         };
-        carry_out(call, command, &places, &mut results).await;
+        execute(call, command, &places, &mut results).await;
     }
     let (places, owners): (Vec<usize>, Vec<AlterSettings>) = owners.into_iter().unzip();
     if !owners.is_empty() {
@@ -154,37 +160,37 @@ async fn alter(
             owners,
             validate_only,
         };
-        carry_out(call, command, &places, &mut results).await;
+        execute(call, command, &places, &mut results).await;
     }
     results
 }
 
 /// Sends the command to the controller and stores its errors in `results` at the indexes `places`.
-async fn carry_out(
+async fn execute(
     call: &Call,
     command: Command,
     places: &[usize],
-    results: &mut [Option<Refusal>],
+    results: &mut [Option<ApiError>],
 ) {
     let errors: Vec<Option<TopicError>> = match call.server().router.control(command).await {
         Ok(Outcome::AlterTopicConfigs(outcomes)) => outcomes.into_iter().map(Result::err).collect(),
         Ok(Outcome::AlterSettings(outcomes)) => outcomes.into_iter().map(Result::err).collect(),
         other => {
-            let refusal = wrong_outcome(other);
+            let rejection = wrong_outcome(other);
             places
                 .iter()
-                .for_each(|place| results[*place] = Some(refusal.clone()));
+                .for_each(|place| results[*place] = Some(rejection.clone()));
             return;
         }
     };
     for (place, error) in places.iter().zip(errors) {
-        results[*place] = error.map(refusal);
+        results[*place] = error.map(rejection);
     }
 }
 
 /// Sets all log levels or none.
-fn set_levels(levels: &[ConfigChange], validate_only: bool) -> Result<(), Refusal> {
-    let refuse = |error: LevelError| Refusal::new(ErrorCode::InvalidConfig, error.to_string());
+fn set_levels(levels: &[ConfigChange], validate_only: bool) -> Result<(), ApiError> {
+    let reject = |error: LevelError| ApiError::new(ErrorCode::InvalidConfig, error.to_string());
     let levels = levels.iter();
     let levels: Vec<_> = levels
         .map(|change| (&*change.name, change.value.as_deref()))
@@ -193,22 +199,22 @@ fn set_levels(levels: &[ConfigChange], validate_only: bool) -> Result<(), Refusa
         true => logging::check_levels(&levels),
         false => logging::set_levels(&levels),
     }
-    .map_err(refuse)
+    .map_err(reject)
 }
 
-fn code(call: &Call, refusal: &Option<Refusal>) -> i16 {
-    let code = refusal.as_ref().map_or(ErrorCode::None, |it| it.code);
+fn code(call: &Call, rejection: &Option<ApiError>) -> i16 {
+    let code = rejection.as_ref().map_or(ErrorCode::None, |it| it.code);
     call.code(code)
 }
 
-fn message(refusal: &Option<Refusal>) -> Option<&str> {
-    refusal.as_ref().map(|it| &*it.message)
+fn message(rejection: &Option<ApiError>) -> Option<&str> {
+    rejection.as_ref().map(|it| &*it.message)
 }
 
 fn change(
     in_force: &[ConfigDescription],
     config: &incremental_alter_configs::AlterableConfig<'_>,
-) -> Result<ConfigChange, Refusal> {
+) -> Result<ConfigChange, ApiError> {
     let name = config.name;
     let value = || some_value(name, config.value);
     match config.config_operation {
@@ -228,7 +234,7 @@ fn change(
             list.retain(|item| items(given).all(|it| it != *item));
             Ok(set(name, &list.join(",")))
         }
-        other => Err(Refusal::new(
+        other => Err(ApiError::new(
             ErrorCode::InvalidRequest,
             format!(
                 "there is no operation {other} on `{name}`: set is {SET}, delete {DELETE}, append {APPEND}, \
@@ -239,13 +245,13 @@ fn change(
 }
 
 /// The values of a setting that is a list.
-fn list<'a>(in_force: &'a [ConfigDescription], name: &str) -> Result<Vec<&'a str>, Refusal> {
+fn list<'a>(in_force: &'a [ConfigDescription], name: &str) -> Result<Vec<&'a str>, ApiError> {
     let setting = in_force.iter().find(|it| it.name == name);
     match setting {
         Some(setting) if setting.value_type() == ValueType::List => {
             Ok(items(&setting.value).collect())
         }
-        _ => Err(Refusal::new(
+        _ => Err(ApiError::new(
             ErrorCode::InvalidConfig,
             format!("`{name}` is not a list: nothing can be appended to it or subtracted from it"),
         )),
@@ -258,9 +264,9 @@ fn items(list: &str) -> impl Iterator<Item = &str> {
         .filter(|item| !item.is_empty())
 }
 
-fn some_value<'a>(name: &str, value: Option<&'a str>) -> Result<&'a str, Refusal> {
+fn some_value<'a>(name: &str, value: Option<&'a str>) -> Result<&'a str, ApiError> {
     value.ok_or_else(|| {
-        Refusal::new(
+        ApiError::new(
             ErrorCode::InvalidRequest,
             format!("`{name}` is null: leave it out, or give it a value"),
         )

@@ -9,9 +9,9 @@ use corelog_protocol::kafka::messages::{AlterReplicaLogDirsRequest, AlterReplica
 use corelog_protocol::{ErrorCode, PartitionIndex};
 
 use crate::close::Close;
-use crate::kafka::call::{Answer, Call};
+use crate::kafka::call::{Call, Response};
 
-pub(in crate::kafka) fn answer(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) fn answer(call: &Call) -> Result<Response, Close> {
     let request: AlterReplicaLogDirsRequest<'_> = call.decode()?;
     let server = call.server();
     let image = server.router.image();

@@ -2,22 +2,22 @@
 //! within each broker.
 
 use corelog_protocol::{BrokerId, ErrorCode};
-use corelog_types::Refusal;
+use corelog_types::ApiError;
 
 use crate::kafka::nodes::NodeMap;
 
 /// Maps node ids to distinct brokers.
-pub(super) fn brokers_of(nodes: NodeMap<'_>, replicas: &[i32]) -> Result<Vec<BrokerId>, Refusal> {
-    let refuse = |message| Err(Refusal::new(ErrorCode::InvalidReplicaAssignment, message));
+pub(super) fn brokers_of(nodes: NodeMap<'_>, replicas: &[i32]) -> Result<Vec<BrokerId>, ApiError> {
+    let reject = |message| Err(ApiError::new(ErrorCode::InvalidReplicaAssignment, message));
     if replicas.is_empty() {
-        return refuse("a partition needs a replica".to_owned());
+        return reject("a partition needs a replica".to_owned());
     }
     let mut brokers = Vec::new();
     for node in replicas {
         match nodes.broker(*node) {
-            None => return refuse(format!("there is no broker {node}")),
+            None => return reject(format!("there is no broker {node}")),
             Some(broker) if brokers.contains(&broker) => {
-                return refuse(format!(
+                return reject(format!(
                     "two replicas of a partition would be on broker {broker}"
                 ));
             }

@@ -71,7 +71,7 @@ pub(super) fn describe(call: &Call, settings: &[ConfigDescription]) -> Vec<Confi
 /// Caps default replication factors at what this cluster can provide, because applications create
 /// topics with the values that they read here.
 pub(super) fn fit_factors(image: &MetadataImage, settings: &mut [ConfigDescription]) {
-    let most = if image.replicates() {
+    let most = if image.supports_replication() {
         image.brokers.len().max(1)
     } else {
         1

@@ -6,19 +6,19 @@ use corelog_protocol::kafka::messages::create_partitions::{
     CreatePartitionsTopic, CreatePartitionsTopicResult,
 };
 use corelog_protocol::kafka::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
-use corelog_types::Refusal;
+use corelog_types::ApiError;
 
 use super::assignment::brokers_of;
-use super::in_place;
+use super::execute_valid;
 use crate::close::Close;
-use crate::kafka::call::{Answer, Call};
+use crate::kafka::call::{Call, Response};
 use crate::topics::wrong_outcome;
 
-pub(in crate::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) async fn answer(call: &Call) -> Result<Response, Close> {
     let request: CreatePartitionsRequest<'_> = call.decode()?;
-    let wishes = request.topics.iter().map(|topic| more(call, topic));
+    let items = request.topics.iter().map(|topic| more(call, topic));
     let router = &call.server().router;
-    let results = in_place(wishes.collect(), async |topics| {
+    let results = execute_valid(items.collect(), async |topics| {
         let command = Command::CreatePartitions {
             topics,
             validate_only: request.validate_only,
@@ -31,11 +31,11 @@ pub(in crate::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
     let results = results.await;
     let topics = request.topics.iter().zip(&results);
     let results = topics.map(|(topic, result)| {
-        let refusal = result.as_ref().err();
+        let rejection = result.as_ref().err();
         CreatePartitionsTopicResult {
             name: topic.name,
-            error_code: refusal.map_or(ErrorCode::None.code(), |it| call.code(it.code)),
-            error_message: refusal.map(|it| &*it.message),
+            error_code: rejection.map_or(ErrorCode::None.code(), |it| call.code(it.code)),
+            error_message: rejection.map(|it| &*it.message),
         }
     });
     Ok(call.reply(&CreatePartitionsResponse {
@@ -44,7 +44,7 @@ pub(in crate::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
     }))
 }
 
-fn more(call: &Call, asked: &CreatePartitionsTopic<'_>) -> Result<MorePartitions, Refusal> {
+fn more(call: &Call, asked: &CreatePartitionsTopic<'_>) -> Result<MorePartitions, ApiError> {
     let image = call.server().router.image();
     let assignment = asked.assignments.as_ref().map(|assignments| {
         let brokers = assignments

@@ -9,25 +9,25 @@ use corelog_protocol::kafka::messages::create_topics::{
 };
 use corelog_protocol::kafka::messages::{CreateTopicsRequest, CreateTopicsResponse};
 use corelog_protocol::{BrokerId, ErrorCode};
-use corelog_types::Refusal;
+use corelog_types::ApiError;
 
 use super::assignment::brokers_of;
-use super::{in_place, settings};
+use super::{execute_valid, settings};
 use crate::close::Close;
-use crate::kafka::call::{Answer, Call};
+use crate::kafka::call::{Call, Response};
 use crate::kafka::nodes::NodeMap;
 use crate::topics;
 
 /// Use the broker's default, or the count implied by the assignments.
-const UNSAID: i32 = -1;
+const UNSET: i32 = -1;
 
-pub(in crate::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) async fn answer(call: &Call) -> Result<Response, Close> {
     let request: CreateTopicsRequest<'_> = call.decode()?;
     let server = call.server();
     let image = server.router.image();
     let nodes = call.nodes(&image);
-    let wishes = request.topics.iter().map(|topic| new_topic(nodes, topic));
-    let results = in_place(wishes.collect(), async |topics| {
+    let items = request.topics.iter().map(|topic| new_topic(nodes, topic));
+    let results = execute_valid(items.collect(), async |topics| {
         topics::create(&server.router, topics, request.validate_only).await
     });
     let results = results.await;
@@ -37,10 +37,10 @@ pub(in crate::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
     let topics = topics.filter(|(asked, _)| told.insert(asked.name));
     let topics = topics.map(|(asked, result)| match result {
         Ok(created) => described(asked.name, created),
-        Err(refusal) => CreatableTopicResult {
+        Err(rejection) => CreatableTopicResult {
             name: asked.name,
-            error_code: call.code(refusal.code),
-            error_message: Some(&refusal.message),
+            error_code: call.code(rejection.code),
+            error_message: Some(&rejection.message),
             configs: Some(Vec::new()),
             ..Default::default()
         },
@@ -69,16 +69,16 @@ fn described<'a>(name: &'a str, created: &'a CreatedTopic) -> CreatableTopicResu
     }
 }
 
-fn new_topic(nodes: NodeMap<'_>, asked: &CreatableTopic<'_>) -> Result<NewTopic, Refusal> {
+fn new_topic(nodes: NodeMap<'_>, asked: &CreatableTopic<'_>) -> Result<NewTopic, ApiError> {
     let replication_factor = i32::from(asked.replication_factor);
     let (partitions, replication_factor, assignment) = match &*asked.assignments {
         [] => (
-            (asked.num_partitions != UNSAID).then_some(asked.num_partitions),
-            (replication_factor != UNSAID).then_some(asked.replication_factor),
+            (asked.num_partitions != UNSET).then_some(asked.num_partitions),
+            (replication_factor != UNSET).then_some(asked.replication_factor),
             None,
         ),
-        _ if asked.num_partitions != UNSAID || replication_factor != UNSAID => {
-            return Err(Refusal::new(
+        _ if asked.num_partitions != UNSET || replication_factor != UNSET => {
+            return Err(ApiError::new(
                 ErrorCode::InvalidRequest,
                 "the request says where replicas go and how many there are: when it says where, \
                  num_partitions and replication_factor must be -1",
@@ -88,12 +88,15 @@ fn new_topic(nodes: NodeMap<'_>, asked: &CreatableTopic<'_>) -> Result<NewTopic,
     };
     let config = |config: &CreatableTopicConfig<'_>| {
         let value = config.value.ok_or_else(|| {
-            Refusal::new(
+            ApiError::new(
                 ErrorCode::InvalidConfig,
                 format!("{} is null: leave it out, or give it a value", config.name),
             )
         })?;
-        Ok::<_, Refusal>((config.name.to_owned(), nodes.kept_value(config.name, value)))
+        Ok::<_, ApiError>((
+            config.name.to_owned(),
+            nodes.stored_value(config.name, value),
+        ))
     };
     Ok(NewTopic {
         name: asked.name.to_owned(),
@@ -109,12 +112,12 @@ fn new_topic(nodes: NodeMap<'_>, asked: &CreatableTopic<'_>) -> Result<NewTopic,
 fn assignment(
     nodes: NodeMap<'_>,
     assignments: &[CreatableReplicaAssignment],
-) -> Result<Vec<Vec<BrokerId>>, Refusal> {
+) -> Result<Vec<Vec<BrokerId>>, ApiError> {
     let count = assignments.len() as i32;
     let mut in_order: Vec<_> = assignments.iter().collect();
     in_order.sort_unstable_by_key(|it| it.partition_index);
     if !in_order.iter().map(|it| it.partition_index).eq(0..count) {
-        return Err(Refusal::new(
+        return Err(ApiError::new(
             ErrorCode::InvalidReplicaAssignment,
             format!(
                 "{count} partitions are those from 0 to {}, each once",

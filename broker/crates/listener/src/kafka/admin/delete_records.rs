@@ -12,7 +12,7 @@ use corelog_types::TopicPartition;
 use futures_util::{StreamExt, stream};
 
 use crate::close::Close;
-use crate::kafka::call::{Answer, Call};
+use crate::kafka::call::{Call, Response};
 use crate::kafka::deadlines::Deadlines;
 
 /// Partitions are handled concurrently, so that they share journal fsyncs.
@@ -20,7 +20,7 @@ const CONCURRENT_PARTITIONS: usize = 256;
 /// Delete up to the high watermark.
 const HIGH_WATERMARK: i64 = -1;
 
-pub(in crate::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) async fn answer(call: &Call) -> Result<Response, Close> {
     let request: DeleteRecordsRequest<'_> = call.decode()?;
     let deadlines = Deadlines::new(corelog_runtime::now(), request.timeout_ms);
     let image = call.server().router.image();
@@ -78,7 +78,7 @@ async fn delete(
         deadline: deadlines.for_in_sync_replicas(topic.partition(partition)),
     };
     let outcome = call.server().router.delete_records(command).await;
-    outcome.result.map_err(|refusal| refusal.code)?;
+    outcome.result.map_err(|rejection| rejection.code)?;
     let marks = outcome.marks.ok_or(ErrorCode::NotLeaderOrFollower)?;
     Ok(marks.log_start_offset)
 }

@@ -4,23 +4,23 @@ use corelog_metadata::command::{Command, Outcome, TopicSelector};
 use corelog_protocol::kafka::messages::delete_topics::{DeletableTopicResult, DeleteTopicState};
 use corelog_protocol::kafka::messages::{DeleteTopicsRequest, DeleteTopicsResponse};
 use corelog_protocol::{ErrorCode, TopicId};
-use corelog_types::Refusal;
+use corelog_types::ApiError;
 
-use super::in_place;
+use super::execute_valid;
 use crate::close::Close;
-use crate::kafka::call::{Answer, Call};
+use crate::kafka::call::{Call, Response};
 use crate::topics::wrong_outcome;
 
-pub(in crate::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) async fn answer(call: &Call) -> Result<Response, Close> {
     let request: DeleteTopicsRequest<'_> = call.decode()?;
     let named = request.topic_names.iter().map(|name| DeleteTopicState {
         name: Some(name),
         topic_id: TopicId::ZERO,
     });
     let asked: Vec<_> = request.topics.iter().cloned().chain(named).collect();
-    let wishes = asked.iter().map(selector).collect();
+    let items = asked.iter().map(selector).collect();
     let router = &call.server().router;
-    let results = in_place(wishes, async |topics| {
+    let results = execute_valid(items, async |topics| {
         match router.control(Command::DeleteTopics { topics }).await {
             Ok(Outcome::DeleteTopics(results)) => Ok(results),
             other => Err(wrong_outcome(other)),
@@ -36,11 +36,11 @@ pub(in crate::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
                 topic_id: deleted.id,
                 ..Default::default()
             },
-            Err(refusal) => DeletableTopicResult {
+            Err(rejection) => DeletableTopicResult {
                 name: asked.name,
                 topic_id: asked.topic_id,
-                error_code: call.code(refusal.code),
-                error_message: Some(&refusal.message),
+                error_code: call.code(rejection.code),
+                error_message: Some(&rejection.message),
             },
         });
     Ok(call.reply(&DeleteTopicsResponse {
@@ -49,11 +49,11 @@ pub(in crate::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
     }))
 }
 
-fn selector(asked: &DeleteTopicState<'_>) -> Result<TopicSelector, Refusal> {
+fn selector(asked: &DeleteTopicState<'_>) -> Result<TopicSelector, ApiError> {
     match (asked.name, asked.topic_id) {
         (Some(name), TopicId::ZERO) => Ok(TopicSelector::Name(name.to_owned())),
         (None, id) if id != TopicId::ZERO => Ok(TopicSelector::Id(id)),
-        _ => Err(Refusal::new(
+        _ => Err(ApiError::new(
             ErrorCode::InvalidRequest,
             "a topic to delete is named by its name or by its id, and not by both",
         )),

@@ -5,14 +5,14 @@ use corelog_protocol::kafka::messages::describe_cluster::DescribeClusterBroker;
 use corelog_protocol::kafka::messages::{DescribeClusterRequest, DescribeClusterResponse};
 
 use crate::close::Close;
-use crate::kafka::call::{Answer, Call};
+use crate::kafka::call::{Call, Response};
 use crate::kafka::operations;
 
 /// Endpoint types (KIP-919).
 const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
 
-pub(in crate::kafka) fn answer(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) fn answer(call: &Call) -> Result<Response, Close> {
     let request: DescribeClusterRequest = call.decode()?;
     let (error, message) = match request.endpoint_type {
         BROKERS => (ErrorCode::None, None),

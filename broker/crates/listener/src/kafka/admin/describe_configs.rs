@@ -12,12 +12,12 @@ use corelog_protocol::kafka::messages::describe_configs::{
 use corelog_protocol::kafka::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 use corelog_runtime::yield_now;
 use corelog_telemetry::logging;
-use corelog_types::Refusal;
+use corelog_types::ApiError;
 
 use super::broker_names;
 use super::settings::{self, Resource};
 use crate::close::Close;
-use crate::kafka::call::{Answer, Call};
+use crate::kafka::call::{Call, Response};
 
 /// The most resources per request. With documentation, that is a response of about 20 MB.
 const RESOURCES_MAX: usize = 2000;
@@ -35,13 +35,13 @@ enum Described {
     Levels(Vec<(String, &'static str)>),
 }
 
-pub(in crate::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) async fn answer(call: &Call) -> Result<Response, Close> {
     let request: DescribeConfigsRequest<'_> = call.decode()?;
     let mut described = Vec::with_capacity(request.resources.len());
     for (number, resource) in request.resources.iter().enumerate() {
         described.push(match number {
             ..RESOURCES_MAX => describe(call, resource, request.include_documentation),
-            _ => Err(Refusal::new(
+            _ => Err(ApiError::new(
                 ErrorCode::InvalidRequest,
                 format!("a request may name at most {RESOURCES_MAX} resources: ask in several"),
             )),
@@ -50,7 +50,7 @@ pub(in crate::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
     }
     let results = request.resources.iter().zip(&described);
     let results = results.map(|(resource, described)| {
-        let (configs, refusal) = match described {
+        let (configs, rejection) = match described {
             Ok(Described::Settings(settings)) => {
                 let settings = settings.iter();
                 let (kind, with_synonyms) = (resource.resource_type, request.include_synonyms);
@@ -58,11 +58,11 @@ pub(in crate::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
                 (results.collect(), None)
             }
             Ok(Described::Levels(levels)) => (levels.iter().map(level).collect(), None),
-            Err(refusal) => (Vec::new(), Some(refusal)),
+            Err(rejection) => (Vec::new(), Some(rejection)),
         };
         DescribeConfigsResult {
-            error_code: refusal.map_or(ErrorCode::None.code(), |it| call.code(it.code)),
-            error_message: refusal.map(|it| &*it.message),
+            error_code: rejection.map_or(ErrorCode::None.code(), |it| call.code(it.code)),
+            error_message: rejection.map(|it| &*it.message),
             resource_type: resource.resource_type,
             resource_name: resource.resource_name,
             configs,
@@ -78,7 +78,7 @@ fn describe(
     call: &Call,
     resource: &DescribeConfigsResource<'_>,
     with_documentation: bool,
-) -> Result<Described, Refusal> {
+) -> Result<Described, ApiError> {
     let server = call.server();
     let image = server.router.image();
     let asked = Resource::new(call, resource.resource_type, resource.resource_name)?;
@@ -91,15 +91,15 @@ fn describe(
             let mut settings = settings::of_topic(call, &image, topic);
             without = image.describe_settings(&BTreeMap::new(), topic.replication_factor());
             let id = server.router.broker_id();
-            settings::tell_changed(&image, id, &mut settings);
-            settings::tell_changed(&image, id, &mut without);
+            settings::mark_dynamic_sources(&image, id, &mut settings);
+            settings::mark_dynamic_sources(&image, id, &mut without);
             settings
         }
         // As in Kafka, only a broker itself describes its configs.
         Resource::Broker(id) if id != server.router.broker_id() => {
             let name = resource.resource_name;
             let message = format!("only broker `{name}` knows its static configs: ask it");
-            return Err(Refusal::new(ErrorCode::InvalidRequest, message));
+            return Err(ApiError::new(ErrorCode::InvalidRequest, message));
         }
         Resource::Broker(_) => {
             let mut settings = settings::of_broker(call, &image, asked);

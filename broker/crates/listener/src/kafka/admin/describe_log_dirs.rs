@@ -12,9 +12,9 @@ use corelog_shard::ReplicaLogs;
 use corelog_types::TopicPartition;
 
 use crate::close::Close;
-use crate::kafka::call::{Answer, Call};
+use crate::kafka::call::{Call, Response};
 
-pub(in crate::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) async fn answer(call: &Call) -> Result<Response, Close> {
     let request: DescribeLogDirsRequest<'_> = call.decode()?;
     let server = call.server();
     let image = server.router.image();

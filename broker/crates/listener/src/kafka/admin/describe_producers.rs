@@ -8,13 +8,13 @@ use corelog_protocol::kafka::messages::describe_producers::{
 };
 use corelog_protocol::kafka::messages::{DescribeProducersRequest, DescribeProducersResponse};
 use corelog_protocol::{ErrorCode, Offset, PartitionIndex, Sequence};
-use corelog_replica::partition::{ProducerDescription, Source};
-use corelog_types::{Refusal, TopicPartition};
+use corelog_replica::partition::{ProducerDescription, ReadFrom};
+use corelog_types::{ApiError, TopicPartition};
 
 use crate::close::Close;
-use crate::kafka::call::{Answer, Call};
+use crate::kafka::call::{Call, Response};
 
-pub(in crate::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) async fn answer(call: &Call) -> Result<Response, Close> {
     let request: DescribeProducersRequest<'_> = call.decode()?;
     let image = call.server().router.image();
     let mut described = Vec::new();
@@ -24,7 +24,7 @@ pub(in crate::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
         for &partition in &topic.partition_indexes {
             described.push(match seen.insert((topic.name, partition)) {
                 true => describe(call, found, partition).await,
-                false => Err(Refusal::new(
+                false => Err(ApiError::new(
                     ErrorCode::InvalidRequest,
                     "the request names the partition twice",
                 )),
@@ -51,9 +51,9 @@ async fn describe(
     call: &Call,
     topic: Option<&TopicImage>,
     partition: i32,
-) -> Result<Vec<ProducerDescription>, Refusal> {
+) -> Result<Vec<ProducerDescription>, ApiError> {
     let unknown = || {
-        Refusal::new(
+        ApiError::new(
             ErrorCode::UnknownTopicOrPartition,
             "there is no such partition",
         )
@@ -65,18 +65,18 @@ async fn describe(
     };
     // `kafka-transactions.sh --broker-id` queries followers too.
     let router = &call.server().router;
-    let outcome = router.describe_producers_from(Source::AnyReplica, topic_partition);
+    let outcome = router.describe_producers_from(ReadFrom::AnyReplica, topic_partition);
     outcome.await.result
 }
 
 fn response<'a>(
     call: &Call,
     partition: i32,
-    described: &'a Result<Vec<ProducerDescription>, Refusal>,
+    described: &'a Result<Vec<ProducerDescription>, ApiError>,
 ) -> PartitionResponse<'a> {
-    let (producers, refusal) = match described {
+    let (producers, rejection) = match described {
         Ok(producers) => (producers.as_slice(), None),
-        Err(refusal) => (&[][..], Some(refusal)),
+        Err(rejection) => (&[][..], Some(rejection)),
     };
     let active = producers.iter().map(|producer| ProducerState {
         producer_id: producer.id.get(),
@@ -88,8 +88,8 @@ fn response<'a>(
     });
     PartitionResponse {
         partition_index: partition,
-        error_code: refusal.map_or(ErrorCode::None.code(), |it| call.code(it.code)),
-        error_message: refusal.map(|it| &*it.message),
+        error_code: rejection.map_or(ErrorCode::None.code(), |it| call.code(it.code)),
+        error_message: rejection.map(|it| &*it.message),
         active_producers: active.collect(),
     }
 }

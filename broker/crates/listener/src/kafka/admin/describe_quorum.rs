@@ -10,13 +10,13 @@ use corelog_runtime::unix_millis;
 
 use crate::close::Close;
 use crate::duplicates;
-use crate::kafka::call::{Answer, Call};
+use crate::kafka::call::{Call, Response};
 use crate::kafka::nodes::NodeMap;
 
 /// Kafka's name for the log of the metadata.
 const METADATA_TOPIC: &str = "__cluster_metadata";
 
-pub(in crate::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) async fn answer(call: &Call) -> Result<Response, Close> {
     let mut request: DescribeQuorumRequest<'_> = call.decode()?;
     duplicates::limit(&mut request.topics, |topic| topic.topic_name);
     for topic in &mut request.topics {

@@ -13,13 +13,13 @@ use corelog_protocol::kafka::messages::{
 use corelog_protocol::{ErrorCode, PartitionIndex};
 
 use crate::close::Close;
-use crate::kafka::call::{Answer, Call};
+use crate::kafka::call::{Call, Response};
 use crate::kafka::operations;
 
 /// `max.request.partition.size.limit` of Kafka.
 const PARTITIONS_MAX: usize = 2000;
 
-pub(in crate::kafka) fn answer(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) fn answer(call: &Call) -> Result<Response, Close> {
     let request: DescribeTopicPartitionsRequest<'_> = call.decode()?;
     let image = call.server().router.image();
     let all = || image.topics().map(|topic| &*topic.name).collect();
@@ -30,7 +30,7 @@ pub(in crate::kafka) fn answer(call: &Call) -> Result<Answer, Close> {
     let mut first = 0;
     if let Some(cursor) = &request.cursor {
         if cursor.partition_index < 0 {
-            return Err(Close::Senseless {
+            return Err(Close::InvalidRequest {
                 api: call.api,
                 what: format!("the cursor's partition is {}", cursor.partition_index),
             });

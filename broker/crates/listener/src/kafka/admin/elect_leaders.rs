@@ -14,12 +14,12 @@ use corelog_protocol::kafka::messages::{ElectLeadersRequest, ElectLeadersRespons
 use corelog_protocol::{BrokerId, ErrorCode};
 use corelog_runtime::{Instant, timeout};
 use corelog_shard::Router;
-use corelog_types::Refusal;
+use corelog_types::ApiError;
 
-use super::{in_place, named_partition, refusal};
-use crate::LONGEST_TIMEOUT;
+use super::{execute_valid, named_partition, rejection};
+use crate::MAX_TIMEOUT;
 use crate::close::Close;
-use crate::kafka::call::{Answer, Call};
+use crate::kafka::call::{Call, Response};
 use crate::topics::wrong_outcome;
 
 /// Kafka's `ElectionType`.
@@ -27,11 +27,11 @@ const PREFERRED: i8 = 0;
 const UNCLEAN: i8 = 1;
 
 /// A topic name, and the election result for each partition.
-type Decided<'a> = (Cow<'a, str>, Vec<(i32, Result<BrokerId, Refusal>)>);
+type Decided<'a> = (Cow<'a, str>, Vec<(i32, Result<BrokerId, ApiError>)>);
 
-pub(in crate::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) async fn answer(call: &Call) -> Result<Response, Close> {
     let request: ElectLeadersRequest<'_> = call.decode()?;
-    let deadline = corelog_runtime::now() + patience(request.timeout_ms);
+    let deadline = corelog_runtime::now() + max_wait(request.timeout_ms);
     let router = &call.server().router;
     let decided = match &request.topic_partitions {
         Some(asked) => Ok(elect_named(router, asked, request.election_type).await),
@@ -39,9 +39,9 @@ pub(in crate::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
     };
     let mut decided = match decided {
         Ok(decided) => decided,
-        Err(refusal) => {
+        Err(rejection) => {
             return Ok(call.reply(&ElectLeadersResponse {
-                error_code: call.code(refusal.code),
+                error_code: call.code(rejection.code),
                 ..Default::default()
             }));
         }
@@ -49,11 +49,11 @@ pub(in crate::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
     await_leaders(router, &mut decided, deadline).await;
     let topics = decided.iter().map(|(topic, partitions)| {
         let results = partitions.iter().map(|(partition_id, result)| {
-            let refusal = result.as_ref().err();
+            let rejection = result.as_ref().err();
             PartitionResult {
                 partition_id: *partition_id,
-                error_code: call.code(refusal.map_or(ErrorCode::None, |it| it.code)),
-                error_message: refusal.map(|it| &*it.message),
+                error_code: call.code(rejection.map_or(ErrorCode::None, |it| it.code)),
+                error_message: rejection.map(|it| &*it.message),
             }
         });
         ReplicaElectionResult {
@@ -68,9 +68,9 @@ pub(in crate::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
 }
 
 /// The admin client sends its own deadline as the timeout, so respond a little earlier.
-fn patience(timeout_ms: i32) -> Duration {
+fn max_wait(timeout_ms: i32) -> Duration {
     let asked = Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0));
-    (asked - asked / 10).min(LONGEST_TIMEOUT)
+    (asked - asked / 10).min(MAX_TIMEOUT)
 }
 
 async fn elect_named<'a>(
@@ -79,18 +79,18 @@ async fn elect_named<'a>(
     kind: i8,
 ) -> Vec<Decided<'a>> {
     let image = router.image();
-    let (mut wishes, mut named) = (Vec::new(), BTreeSet::new());
+    let (mut items, mut named) = (Vec::new(), BTreeSet::new());
     for topic in asked {
         let found = image.topic(topic.topic).map(|it| &**it);
         for index in &topic.partitions {
             let partition = named_partition(found, *index, &mut named);
-            wishes.push(partition.map(|partition| Election {
+            items.push(partition.map(|partition| Election {
                 partition,
                 leader: None,
             }));
         }
     }
-    let results = in_place(wishes, async |elections| {
+    let results = execute_valid(items, async |elections| {
         let results = elect(router, Some(elections), kind).await?.into_iter();
         Ok(results
             .map(|(_, result)| result.map(|it| it.leader))
@@ -106,10 +106,10 @@ async fn elect_named<'a>(
 }
 
 /// Reports only the partitions that needed an election.
-async fn elect_all(router: &Router, kind: i8) -> Result<Vec<Decided<'static>>, Refusal> {
+async fn elect_all(router: &Router, kind: i8) -> Result<Vec<Decided<'static>>, ApiError> {
     let mut topics: BTreeMap<Cow<'static, str>, Vec<_>> = BTreeMap::new();
     for (NamedPartition { topic, partition }, result) in elect(router, None, kind).await? {
-        let result = result.map(|it| it.leader).map_err(refusal);
+        let result = result.map(|it| it.leader).map_err(rejection);
         topics
             .entry(Cow::Owned(topic))
             .or_default()
@@ -122,9 +122,9 @@ async fn elect(
     router: &Router,
     elections: Option<Vec<Election>>,
     kind: i8,
-) -> Result<Vec<(NamedPartition, Result<Elected, TopicError>)>, Refusal> {
+) -> Result<Vec<(NamedPartition, Result<Elected, TopicError>)>, ApiError> {
     if !matches!(kind, PREFERRED | UNCLEAN) {
-        return Err(Refusal::new(
+        return Err(ApiError::new(
             ErrorCode::InvalidRequest,
             format!(
                 "there is no election of type {kind}: preferred is {PREFERRED}, unclean {UNCLEAN}"
@@ -154,7 +154,7 @@ async fn await_leaders(router: &Router, decided: &mut [Decided<'_>], deadline: I
         })
     };
     let left = deadline.duration_since(corelog_runtime::now());
-    let _ = timeout(left, router.image_in_which(are_over)).await;
+    let _ = timeout(left, router.wait_for_image(are_over)).await;
     let image = router.image();
     for (topic, partitions) in decided {
         for (index, result) in partitions {
@@ -167,16 +167,15 @@ async fn await_leaders(router: &Router, decided: &mut [Decided<'_>], deadline: I
     }
 }
 
-fn led_by(partition: &PartitionImage, leader: BrokerId) -> Result<BrokerId, Refusal> {
+fn led_by(partition: &PartitionImage, leader: BrokerId) -> Result<BrokerId, ApiError> {
     if partition.successor == Some(leader) {
-        let message =
-            format!("the leader transfer to broker {leader} is still in progress");
-        return Err(Refusal::new(ErrorCode::RequestTimedOut, message));
+        let message = format!("the leader transfer to broker {leader} is still in progress");
+        return Err(ApiError::new(ErrorCode::RequestTimedOut, message));
     }
     if partition.leader != Some(leader) {
         let message =
             format!("broker {leader} fell behind, or went away, before it led the partition");
-        return Err(Refusal::new(
+        return Err(ApiError::new(
             ErrorCode::PreferredLeaderNotAvailable,
             message,
         ));
@@ -193,13 +192,13 @@ fn partition<'a>(image: &'a MetadataImage, topic: &str, index: i32) -> Option<&'
 
 #[cfg(test)]
 mod tests {
-    use super::{Duration, LONGEST_TIMEOUT, patience};
+    use super::{Duration, MAX_TIMEOUT, max_wait};
 
     #[test]
-    fn the_wait_for_hand_overs_ends_before_the_requests_time_is_up() {
-        assert_eq!(patience(1000), Duration::from_millis(900));
-        assert_eq!(patience(60_000), Duration::from_secs(54));
-        assert_eq!(patience(-1), Duration::ZERO);
-        assert_eq!(patience(i32::MAX), LONGEST_TIMEOUT);
+    fn the_wait_for_leader_transfers_ends_before_the_requests_time_is_up() {
+        assert_eq!(max_wait(1000), Duration::from_millis(900));
+        assert_eq!(max_wait(60_000), Duration::from_secs(54));
+        assert_eq!(max_wait(-1), Duration::ZERO);
+        assert_eq!(max_wait(i32::MAX), MAX_TIMEOUT);
     }
 }

@@ -7,11 +7,11 @@ use corelog_protocol::kafka::messages::{ListConfigResourcesRequest, ListConfigRe
 
 use super::settings::{BROKER, CLIENT_METRICS, GROUP, LOGGERS, TOPIC};
 use crate::close::Close;
-use crate::kafka::call::{Answer, Call};
+use crate::kafka::call::{Call, Response};
 
 const ALL: &[i8] = &[TOPIC, BROKER, LOGGERS, CLIENT_METRICS, GROUP];
 
-pub(in crate::kafka) fn answer(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) fn answer(call: &Call) -> Result<Response, Close> {
     let request: ListConfigResourcesRequest = call.decode()?;
     let image = call.server().router.image();
     let nodes = call.nodes(&image);

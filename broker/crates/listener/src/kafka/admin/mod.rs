@@ -53,17 +53,17 @@ use std::collections::BTreeSet;
 use corelog_metadata::TopicImage;
 use corelog_metadata::command::{NamedPartition, TopicError};
 use corelog_protocol::{ErrorCode, PartitionIndex, TopicId};
-use corelog_types::Refusal;
+use corelog_types::ApiError;
 
 /// Executes the valid items as one command. Returns a result for every item, in the original order.
-async fn in_place<W, T>(
-    wishes: Vec<Result<W, Refusal>>,
-    carry_out: impl AsyncFnOnce(Vec<W>) -> Result<Vec<Result<T, TopicError>>, Refusal>,
-) -> Vec<Result<T, Refusal>> {
-    let mut sensible = Vec::with_capacity(wishes.len());
-    let places: Vec<Result<(), Refusal>> = wishes
+async fn execute_valid<W, T>(
+    items: Vec<Result<W, ApiError>>,
+    execute: impl AsyncFnOnce(Vec<W>) -> Result<Vec<Result<T, TopicError>>, ApiError>,
+) -> Vec<Result<T, ApiError>> {
+    let mut sensible = Vec::with_capacity(items.len());
+    let places: Vec<Result<(), ApiError>> = items
         .into_iter()
-        .map(|wish| wish.map(|wish| sensible.push(wish)))
+        .map(|item| item.map(|item| sensible.push(item)))
         .collect();
     if sensible.is_empty() {
         return places
@@ -71,15 +71,15 @@ async fn in_place<W, T>(
             .filter_map(|it| Some(Err(it.err()?)))
             .collect();
     }
-    let mut outcomes = match carry_out(sensible).await {
+    let mut outcomes = match execute(sensible).await {
         Ok(outcomes) => Ok(outcomes.into_iter()),
-        Err(refusal) => Err(refusal),
+        Err(rejection) => Err(rejection),
     };
     let places = places.into_iter().filter_map(|place| {
         Some(match (place, &mut outcomes) {
-            (Err(refusal), _) => Err(refusal),
-            (Ok(()), Err(refusal)) => Err(refusal.clone()),
-            (Ok(()), Ok(outcomes)) => outcomes.next()?.map_err(refusal),
+            (Err(rejection), _) => Err(rejection),
+            (Ok(()), Err(rejection)) => Err(rejection.clone()),
+            (Ok(()), Ok(outcomes)) => outcomes.next()?.map_err(rejection),
         })
     });
     places.collect()
@@ -92,15 +92,16 @@ fn named_partition(
     topic: Option<&TopicImage>,
     index: i32,
     named: &mut BTreeSet<(TopicId, i32)>,
-) -> Result<NamedPartition, Refusal> {
-    let unknown = |message: &'static str| Refusal::new(ErrorCode::UnknownTopicOrPartition, message);
+) -> Result<NamedPartition, ApiError> {
+    let unknown =
+        |message: &'static str| ApiError::new(ErrorCode::UnknownTopicOrPartition, message);
     let topic = topic.ok_or_else(|| unknown("there is no such topic"))?;
     if !topic.has_partition(index) {
         return Err(unknown("the topic has no such partition"));
     }
     if !named.insert((topic.id, index)) {
         let message = "the request names this partition twice";
-        return Err(Refusal::new(ErrorCode::InvalidRequest, message));
+        return Err(ApiError::new(ErrorCode::InvalidRequest, message));
     }
     Ok(NamedPartition {
         topic: topic.name.to_string(),
@@ -108,6 +109,6 @@ fn named_partition(
     })
 }
 
-fn refusal(error: TopicError) -> Refusal {
-    Refusal::new(error.code, error.message)
+fn rejection(error: TopicError) -> ApiError {
+    ApiError::new(error.code, error.message)
 }

@@ -17,14 +17,14 @@ use corelog_protocol::kafka::messages::{
 use corelog_protocol::{ErrorCode, PartitionIndex};
 
 use super::assignment::brokers_of;
-use super::{in_place, named_partition};
+use super::{execute_valid, named_partition};
 use crate::close::Close;
-use crate::kafka::call::{Answer, Call};
+use crate::kafka::call::{Call, Response};
 use crate::kafka::nodes::NodeMap;
 use crate::topics::wrong_outcome;
 
 /// Lists ongoing reassignments. Unknown topics and partitions are ignored.
-pub(in crate::kafka) fn list(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) fn list(call: &Call) -> Result<Response, Close> {
     let request: ListPartitionReassignmentsRequest<'_> = call.decode()?;
     let image = call.server().router.image();
     let mut asked: BTreeMap<&str, BTreeSet<i32>> = BTreeMap::new();
@@ -40,7 +40,7 @@ pub(in crate::kafka) fn list(call: &Call) -> Result<Answer, Close> {
     let topics = image.topics().map(|topic| {
         let moving = topic.indexed_partitions();
         let moving =
-            moving.filter(|(index, it)| it.is_reassigned() && is_asked(&topic.name, *index));
+            moving.filter(|(index, it)| it.is_reassigning() && is_asked(&topic.name, *index));
         OngoingTopicReassignment {
             name: &topic.name,
             partitions: moving
@@ -70,16 +70,16 @@ fn ongoing(
     }
 }
 
-pub(in crate::kafka) async fn alter(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) async fn alter(call: &Call) -> Result<Response, Close> {
     let request: AlterPartitionReassignmentsRequest<'_> = call.decode()?;
     let router = &call.server().router;
     let image = router.image();
-    let (mut wishes, mut named) = (Vec::new(), BTreeSet::new());
+    let (mut items, mut named) = (Vec::new(), BTreeSet::new());
     for topic in &request.topics {
         let found = image.topic(topic.name).map(|it| &**it);
         for asked in &topic.partitions {
             let partition = named_partition(found, asked.partition_index, &mut named);
-            wishes.push(partition.and_then(|partition| {
+            items.push(partition.and_then(|partition| {
                 let replicas = asked.replicas.as_ref();
                 Ok(Reassignment {
                     partition,
@@ -90,7 +90,7 @@ pub(in crate::kafka) async fn alter(call: &Call) -> Result<Answer, Close> {
             }));
         }
     }
-    let results = in_place(wishes, async |partitions| {
+    let results = execute_valid(items, async |partitions| {
         let command = Command::Reassign {
             partitions,
             may_change_factor: request.allow_replication_factor_change,
@@ -102,13 +102,13 @@ pub(in crate::kafka) async fn alter(call: &Call) -> Result<Answer, Close> {
         }
     });
     let results = results.await;
-    let mut refusals = results.iter().map(|it| it.as_ref().err());
+    let mut rejections = results.iter().map(|it| it.as_ref().err());
     let responses = request.topics.iter().map(|topic| {
-        let partitions = topic.partitions.iter().zip(&mut refusals);
-        let partitions = partitions.map(|(partition, refusal)| ReassignablePartitionResponse {
+        let partitions = topic.partitions.iter().zip(&mut rejections);
+        let partitions = partitions.map(|(partition, rejection)| ReassignablePartitionResponse {
             partition_index: partition.partition_index,
-            error_code: call.code(refusal.map_or(ErrorCode::None, |it| it.code)),
-            error_message: refusal.map(|it| &*it.message),
+            error_code: call.code(rejection.map_or(ErrorCode::None, |it| it.code)),
+            error_message: rejection.map(|it| &*it.message),
         });
         ReassignableTopicResponse {
             name: topic.name,

@@ -5,7 +5,7 @@ use corelog_config::{
 };
 use corelog_metadata::{MetadataImage, SettingsOwner, TopicImage};
 use corelog_protocol::{BrokerId, ErrorCode};
-use corelog_types::Refusal;
+use corelog_types::ApiError;
 
 use crate::kafka::call::Call;
 
@@ -33,8 +33,8 @@ pub(super) const GROUP: i8 = 32;
 impl<'a> Resource<'a> {
     /// # Errors
     /// INVALID_REQUEST if the resource type or name is invalid on this broker.
-    pub(super) fn new(call: &Call, kind: i8, name: &'a str) -> Result<Self, Refusal> {
-        let refuse = |message| Err(Refusal::new(ErrorCode::InvalidRequest, message));
+    pub(super) fn new(call: &Call, kind: i8, name: &'a str) -> Result<Self, ApiError> {
+        let reject = |message| Err(ApiError::new(ErrorCode::InvalidRequest, message));
         match (kind, name) {
             (TOPIC, name) => Ok(Self::Topic(name)),
             (BROKER, "") => Ok(Self::AllBrokers),
@@ -48,14 +48,14 @@ impl<'a> Resource<'a> {
                 {
                     Some(id) if kind == BROKER => Ok(Self::Broker(id)),
                     Some(id) if id == router.broker_id() => Ok(Self::Loggers),
-                    Some(_) => refuse(format!("only broker `{name}` knows its loggers: ask it")),
-                    None => refuse(format!("there is no broker `{name}`")),
+                    Some(_) => reject(format!("only broker `{name}` knows its loggers: ask it")),
+                    None => reject(format!("there is no broker `{name}`")),
                 }
             }
-            (CLIENT_METRICS | GROUP, "") => refuse("the resource name is missing".to_owned()),
+            (CLIENT_METRICS | GROUP, "") => reject("the resource name is missing".to_owned()),
             (CLIENT_METRICS, name) => Ok(Self::ClientMetrics(name)),
             (GROUP, name) => Ok(Self::Group(name)),
-            (kind, _) => refuse(format!(
+            (kind, _) => reject(format!(
                 "there are no settings of resource type {kind}: topics (2), brokers (4), loggers (8), client \
                  metrics (16) and groups (32) have some"
             )),
@@ -74,9 +74,9 @@ impl<'a> Resource<'a> {
     }
 }
 
-pub(super) fn find<'a>(image: &'a MetadataImage, name: &str) -> Result<&'a TopicImage, Refusal> {
+pub(super) fn find<'a>(image: &'a MetadataImage, name: &str) -> Result<&'a TopicImage, ApiError> {
     image.topic(name).map(|topic| &**topic).ok_or_else(|| {
-        Refusal::new(
+        ApiError::new(
             ErrorCode::UnknownTopicOrPartition,
             format!("there is no topic `{name}`"),
         )
@@ -123,7 +123,7 @@ pub(super) fn of_broker(
 }
 
 /// Sets the source of topic configs that are inherited from dynamic broker configs.
-pub(super) fn tell_changed(
+pub(super) fn mark_dynamic_sources(
     image: &MetadataImage,
     broker: BrokerId,
     settings: &mut [ConfigDescription],

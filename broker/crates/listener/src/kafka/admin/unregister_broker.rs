@@ -4,35 +4,35 @@
 use corelog_metadata::command::{Command, Outcome};
 use corelog_protocol::ErrorCode;
 use corelog_protocol::kafka::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse};
-use corelog_types::Refusal;
+use corelog_types::ApiError;
 
-use super::refusal;
+use super::rejection;
 use crate::close::Close;
-use crate::kafka::call::{Answer, Call};
+use crate::kafka::call::{Call, Response};
 use crate::topics::wrong_outcome;
 
-pub(in crate::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) async fn answer(call: &Call) -> Result<Response, Close> {
     let request: UnregisterBrokerRequest = call.decode()?;
-    let refusal = unregister(call, request.broker_id).await.err();
+    let rejection = unregister(call, request.broker_id).await.err();
     Ok(call.reply(&UnregisterBrokerResponse {
-        error_code: call.code(refusal.as_ref().map_or(ErrorCode::None, |it| it.code)),
-        error_message: refusal.as_ref().map(|it| &*it.message),
+        error_code: call.code(rejection.as_ref().map_or(ErrorCode::None, |it| it.code)),
+        error_message: rejection.as_ref().map(|it| &*it.message),
         ..Default::default()
     }))
 }
 
-async fn unregister(call: &Call, node: i32) -> Result<(), Refusal> {
+async fn unregister(call: &Call, node: i32) -> Result<(), ApiError> {
     let router = &call.server().router;
     let Some(id) = call.nodes(&router.image()).member(node) else {
         let message = format!("there is no broker {node}");
-        return Err(Refusal::new(ErrorCode::BrokerIdNotRegistered, message));
+        return Err(ApiError::new(ErrorCode::BrokerIdNotRegistered, message));
     };
     let command = Command::UnregisterBroker {
         id,
         abandon_partitions: false,
     };
     match router.control(command).await {
-        Ok(Outcome::UnregisterBroker(outcome)) => outcome.map(drop).map_err(refusal),
+        Ok(Outcome::UnregisterBroker(outcome)) => outcome.map(drop).map_err(rejection),
         other => Err(wrong_outcome(other)),
     }
 }

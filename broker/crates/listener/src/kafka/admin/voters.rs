@@ -9,29 +9,29 @@ use corelog_protocol::kafka::messages::{
     AddRaftVoterRequest, AddRaftVoterResponse, RemoveRaftVoterRequest, RemoveRaftVoterResponse,
 };
 use corelog_protocol::{ErrorCode, TopicId};
-use corelog_types::Refusal;
+use corelog_types::ApiError;
 
 use crate::close::Close;
-use crate::kafka::call::{Answer, Call};
+use crate::kafka::call::{Call, Response};
 
-pub(in crate::kafka) async fn add(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) async fn add(call: &Call) -> Result<Response, Close> {
     let request: AddRaftVoterRequest<'_> = call.decode()?;
     let voter = (request.voter_id, request.voter_directory_id);
-    let refusal = change(call, request.cluster_id, voter, true).await.err();
+    let rejection = change(call, request.cluster_id, voter, true).await.err();
     Ok(call.reply(&AddRaftVoterResponse {
-        error_code: call.code(refusal.as_ref().map_or(ErrorCode::None, |it| it.code)),
-        error_message: refusal.as_ref().map(|it| &*it.message),
+        error_code: call.code(rejection.as_ref().map_or(ErrorCode::None, |it| it.code)),
+        error_message: rejection.as_ref().map(|it| &*it.message),
         ..Default::default()
     }))
 }
 
-pub(in crate::kafka) async fn remove(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) async fn remove(call: &Call) -> Result<Response, Close> {
     let request: RemoveRaftVoterRequest<'_> = call.decode()?;
     let voter = (request.voter_id, request.voter_directory_id);
-    let refusal = change(call, request.cluster_id, voter, false).await.err();
+    let rejection = change(call, request.cluster_id, voter, false).await.err();
     Ok(call.reply(&RemoveRaftVoterResponse {
-        error_code: call.code(refusal.as_ref().map_or(ErrorCode::None, |it| it.code)),
-        error_message: refusal.as_ref().map(|it| &*it.message),
+        error_code: call.code(rejection.as_ref().map_or(ErrorCode::None, |it| it.code)),
+        error_message: rejection.as_ref().map(|it| &*it.message),
         ..Default::default()
     }))
 }
@@ -41,22 +41,22 @@ async fn change(
     cluster_id: Option<&str>,
     (id, directory): (i32, TopicId),
     votes: bool,
-) -> Result<(), Refusal> {
+) -> Result<(), ApiError> {
     let router = &call.server().router;
     let image = router.image();
     if let Some(other) = cluster_id.filter(|it| *it != &*image.cluster_id) {
         let message = format!("this is cluster {}, not {other}", image.cluster_id);
-        return Err(Refusal::new(ErrorCode::InconsistentClusterId, message));
+        return Err(ApiError::new(ErrorCode::InconsistentClusterId, message));
     }
     let Some(broker) = call.nodes(&image).member(id) else {
         let message = format!("no node has the id {id}");
-        return Err(Refusal::new(ErrorCode::InvalidRequest, message));
+        return Err(ApiError::new(ErrorCode::InvalidRequest, message));
     };
     let directory =
         (directory != TopicId::ZERO).then(|| DirectoryId::from_bytes(*directory.as_bytes()));
-    let refusal = |error: ControllerError| Refusal::new(error.code(), error.to_string());
+    let rejection = |error: ControllerError| ApiError::new(error.code(), error.to_string());
     // Kafka's tools expect an error for a no-op.
-    let view = router.quorum().await.map_err(refusal)?;
+    let view = router.quorum().await.map_err(rejection)?;
     let voter = view
         .members
         .iter()
@@ -64,18 +64,18 @@ async fn change(
     let is_meant = voter.is_some_and(|voter| directory.is_none_or(|it| it == voter.directory));
     if votes && voter.is_some() {
         let message = format!("node {id} is a voter already");
-        return Err(Refusal::new(ErrorCode::DuplicateVoter, message));
+        return Err(ApiError::new(ErrorCode::DuplicateVoter, message));
     }
     if !votes && !is_meant {
         let message = format!(
             "no voter has the id {id} and that directory id: describe the quorum to see them"
         );
-        return Err(Refusal::new(ErrorCode::VoterNotFound, message));
+        return Err(ApiError::new(ErrorCode::VoterNotFound, message));
     }
     let change = VoterChange {
         broker,
         directory,
         votes,
     };
-    router.change_voters(change).await.map_err(refusal)
+    router.change_voters(change).await.map_err(rejection)
 }

@@ -10,22 +10,22 @@ use corelog_protocol::kafka::messages::{
     DeleteGroupsRequest, DeleteGroupsResponse, DescribeGroupsRequest, DescribeGroupsResponse,
     ListGroupsRequest, ListGroupsResponse,
 };
-use corelog_types::Refusal;
+use corelog_types::ApiError;
 use futures_util::{StreamExt, stream};
 
 use crate::close::Close;
 use crate::duplicates;
 use crate::groups::{self, CONCURRENT_GROUPS};
-use crate::kafka::call::{Answer, Call};
+use crate::kafka::call::{Call, Response};
 use crate::kafka::operations;
 
-pub(in crate::kafka) async fn list(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) async fn list(call: &Call) -> Result<Response, Close> {
     let request: ListGroupsRequest<'_> = call.decode()?;
     let listed = match call.server().router.list_groups().await {
         Ok(listed) => listed,
-        Err(refusal) => {
+        Err(rejection) => {
             return Ok(call.reply(&ListGroupsResponse {
-                error_code: call.code(refusal.code),
+                error_code: call.code(rejection.code),
                 ..Default::default()
             }));
         }
@@ -60,7 +60,7 @@ fn kind_name(kind: GroupKind) -> &'static str {
 }
 
 /// Only groups of the classic protocol are described here, as in Kafka; the others by ConsumerGroupDescribe.
-pub(in crate::kafka) async fn describe(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) async fn describe(call: &Call) -> Result<Response, Close> {
     let mut request: DescribeGroupsRequest<'_> = call.decode()?;
     duplicates::limit(&mut request.groups, |group| *group);
     let router = &call.server().router;
@@ -69,7 +69,7 @@ pub(in crate::kafka) async fn describe(call: &Call) -> Result<Answer, Close> {
         .buffered(CONCURRENT_GROUPS)
         .collect()
         .await;
-    let described: Vec<Result<GroupDescription, Refusal>> = request
+    let described: Vec<Result<GroupDescription, ApiError>> = request
         .groups
         .iter()
         .zip(described)
@@ -84,7 +84,7 @@ pub(in crate::kafka) async fn describe(call: &Call) -> Result<Answer, Close> {
         .collect();
     let groups = request.groups.iter().zip(&described).zip(&states);
     let groups = groups.map(|((group, described), state)| {
-        let mut answer = answer_about(call, group, described);
+        let mut answer = described_group(call, group, described);
         answer.group_state = state;
         let is_asked = request.include_authorized_operations && answer.error_code == 0;
         answer.authorized_operations = operations::of_group(is_asked);
@@ -96,10 +96,10 @@ pub(in crate::kafka) async fn describe(call: &Call) -> Result<Answer, Close> {
     }))
 }
 
-fn classic(group: &str, described: coordinator::Answer) -> Result<GroupDescription, Refusal> {
+fn classic(group: &str, described: coordinator::Response) -> Result<GroupDescription, ApiError> {
     match described {
-        coordinator::Answer::Described(Description::Classic(described)) => Ok(described),
-        coordinator::Answer::Described(Description::OffsetsOnly) => Ok(GroupDescription {
+        coordinator::Response::Described(Description::Classic(described)) => Ok(described),
+        coordinator::Response::Described(Description::OffsetsOnly) => Ok(GroupDescription {
             group_id: groups::group_id_or_none(group)?,
             state: GroupState::Empty,
             generation: 0,
@@ -107,7 +107,7 @@ fn classic(group: &str, described: coordinator::Answer) -> Result<GroupDescripti
             protocol: None,
             members: Vec::new(),
         }),
-        coordinator::Answer::Described(Description::Consumer(_)) => Err(Refusal::new(
+        coordinator::Response::Described(Description::Consumer(_)) => Err(ApiError::new(
             ErrorCode::GroupIdNotFound,
             format!("group {group} is not a classic group"),
         )),
@@ -115,17 +115,17 @@ fn classic(group: &str, described: coordinator::Answer) -> Result<GroupDescripti
     }
 }
 
-fn answer_about<'a>(
+fn described_group<'a>(
     call: &Call,
     group: &'a str,
-    described: &'a Result<GroupDescription, Refusal>,
+    described: &'a Result<GroupDescription, ApiError>,
 ) -> DescribedGroup<'a> {
     /// Older versions report an unknown group as Dead, without an error.
     const FIRST_WITH_NOT_FOUND: i16 = 6;
     let described = match described {
         Ok(described) => described,
-        Err(refusal) => {
-            let error = match refusal.code {
+        Err(rejection) => {
+            let error = match rejection.code {
                 ErrorCode::GroupIdNotFound if call.version < FIRST_WITH_NOT_FOUND => {
                     ErrorCode::None
                 }
@@ -134,7 +134,7 @@ fn answer_about<'a>(
             return DescribedGroup {
                 group_id: group,
                 error_code: call.code(error),
-                error_message: Some(&refusal.message),
+                error_message: Some(&rejection.message),
                 ..Default::default()
             };
         }
@@ -158,7 +158,7 @@ fn answer_about<'a>(
     }
 }
 
-pub(in crate::kafka) async fn delete(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) async fn delete(call: &Call) -> Result<Response, Close> {
     let request: DeleteGroupsRequest<'_> = call.decode()?;
     let router = &call.server().router;
     let results: Vec<_> = stream::iter(&request.groups_names)
@@ -168,11 +168,11 @@ pub(in crate::kafka) async fn delete(call: &Call) -> Result<Answer, Close> {
         .await;
     let results = request.groups_names.iter().zip(&results);
     let results = results.map(|(group, result)| {
-        let refusal = result.as_ref().err();
+        let rejection = result.as_ref().err();
         DeletableGroupResult {
             group_id: group,
-            error_code: call.code(refusal.map_or(ErrorCode::None, |it| it.code)),
-            error_message: refusal.map(|it| &*it.message),
+            error_code: call.code(rejection.map_or(ErrorCode::None, |it| it.code)),
+            error_message: rejection.map(|it| &*it.message),
         }
     });
     Ok(call.reply(&DeleteGroupsResponse {

@@ -15,47 +15,47 @@ use corelog_protocol::kafka::messages::{
     ConsumerGroupHeartbeatResponse,
 };
 use corelog_protocol::{ErrorCode, PartitionIndex};
-use corelog_types::{GroupId, Refusal};
+use corelog_types::{ApiError, GroupId};
 use futures_util::{StreamExt, stream};
 
 use super::{ask, client_host, new_uuid};
 use crate::close::Close;
 use crate::duplicates;
 use crate::groups::{self, CONCURRENT_GROUPS, check_text, group_id, member_id};
-use crate::kafka::call::{Answer, Call};
+use crate::kafka::call::{Call, Response};
 use crate::kafka::operations;
 
-pub(in crate::kafka) async fn heartbeat(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) async fn heartbeat(call: &Call) -> Result<Response, Close> {
     let request: ConsumerGroupHeartbeatRequest<'_> = call.decode()?;
-    let answered = match understand(call, &request) {
+    let answered = match parse_request(call, &request) {
         Ok((group, heartbeat)) => ask(call, group, Command::Heartbeat(heartbeat)).await,
-        Err(refusal) => Err(refusal),
+        Err(rejection) => Err(rejection),
     };
     Ok(match &answered {
-        Ok(coordinator::Answer::Heartbeat(reply)) => call.reply(&answer_to(reply)),
+        Ok(coordinator::Response::Heartbeat(reply)) => call.reply(&response_to(reply)),
         Ok(other) => unreachable!("unexpected response: {other:?}"),
-        Err(refusal) => call.reply(&ConsumerGroupHeartbeatResponse {
-            error_code: call.code(refusal.code),
-            error_message: Some(&refusal.message),
+        Err(rejection) => call.reply(&ConsumerGroupHeartbeatResponse {
+            error_code: call.code(rejection.code),
+            error_message: Some(&rejection.message),
             ..Default::default()
         }),
     })
 }
 
-fn understand(
+fn parse_request(
     call: &Call,
     request: &ConsumerGroupHeartbeatRequest<'_>,
-) -> Result<(GroupId, Heartbeat), Refusal> {
+) -> Result<(GroupId, Heartbeat), ApiError> {
     /// In version 0 the coordinator generates the member id.
     const FIRST_WITH_OWN_ID: i16 = 1;
     const JOIN: i32 = 0;
     if request.group_id.is_empty() {
         let message = "the group id is empty: set group.id";
-        return Err(Refusal::new(ErrorCode::InvalidRequest, message));
+        return Err(ApiError::new(ErrorCode::InvalidRequest, message));
     }
     check_text("client id", &call.client_id)?;
     let epoch = HeartbeatEpoch::from_wire(request.member_epoch)
-        .map_err(|error| Refusal::new(error.code(), error.to_string()))?;
+        .map_err(|error| ApiError::new(error.code(), error.to_string()))?;
     let draws_id = request.member_id.is_empty() && request.member_epoch == JOIN;
     let id = match draws_id && call.version < FIRST_WITH_OWN_ID {
         true => member_id(&new_uuid().to_string())?,
@@ -85,12 +85,12 @@ fn understand(
     Ok((group_id(request.group_id)?, heartbeat))
 }
 
-fn partitions(topics: &[TopicPartitions]) -> Result<Partitions, Refusal> {
+fn partitions(topics: &[TopicPartitions]) -> Result<Partitions, ApiError> {
     let partitions = topics.iter().flat_map(|topic| {
         let partitions = topic.partitions.iter();
         partitions.map(|&partition| {
             let partition = PartitionIndex::try_from(partition)
-                .map_err(|error| Refusal::new(ErrorCode::InvalidRequest, error.to_string()))?;
+                .map_err(|error| ApiError::new(ErrorCode::InvalidRequest, error.to_string()))?;
             Ok(TopicPartition {
                 topic_id: topic.topic_id,
                 partition,
@@ -100,7 +100,7 @@ fn partitions(topics: &[TopicPartitions]) -> Result<Partitions, Refusal> {
     partitions.collect()
 }
 
-fn answer_to(reply: &HeartbeatReply) -> ConsumerGroupHeartbeatResponse<'_> {
+fn response_to(reply: &HeartbeatReply) -> ConsumerGroupHeartbeatResponse<'_> {
     ConsumerGroupHeartbeatResponse {
         member_id: Some(reply.member_id.as_str()),
         member_epoch: reply.member_epoch,
@@ -135,7 +135,7 @@ fn by_topic(
     topics.into_iter()
 }
 
-pub(in crate::kafka) async fn describe(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) async fn describe(call: &Call) -> Result<Response, Close> {
     let mut request: ConsumerGroupDescribeRequest<'_> = call.decode()?;
     duplicates::limit(&mut request.group_ids, |group| *group);
     let router = &call.server().router;
@@ -148,13 +148,13 @@ pub(in crate::kafka) async fn describe(call: &Call) -> Result<Answer, Close> {
         .buffered(CONCURRENT_GROUPS)
         .collect()
         .await;
-    let described: Vec<Result<GroupDescription, Refusal>> = request
+    let described: Vec<Result<GroupDescription, ApiError>> = request
         .group_ids
         .iter()
         .zip(described)
         .map(|(group, described)| match described? {
-            coordinator::Answer::Described(Description::Consumer(described)) => Ok(described),
-            coordinator::Answer::Described(_) => Err(Refusal::new(
+            coordinator::Response::Described(Description::Consumer(described)) => Ok(described),
+            coordinator::Response::Described(_) => Err(ApiError::new(
                 ErrorCode::GroupIdNotFound,
                 format!("group {group} is not a consumer group"),
             )),
@@ -191,9 +191,9 @@ pub(in crate::kafka) async fn describe(call: &Call) -> Result<Answer, Close> {
                     .collect(),
                 ..nothing
             },
-            Err(refusal) => DescribedGroup {
-                error_code: call.code(refusal.code),
-                error_message: Some(&refusal.message),
+            Err(rejection) => DescribedGroup {
+                error_code: call.code(rejection.code),
+                error_message: Some(&rejection.message),
                 ..nothing
             },
         }

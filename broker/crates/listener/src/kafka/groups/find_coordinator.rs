@@ -3,11 +3,11 @@
 use corelog_protocol::kafka::messages::find_coordinator::Coordinator;
 use corelog_protocol::kafka::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
 use corelog_protocol::{BrokerId, ErrorCode};
-use corelog_types::{Refusal, TopicPartition, TransactionalId};
+use corelog_types::{ApiError, TopicPartition, TransactionalId};
 
 use crate::close::Close;
 use crate::groups::group_id_or_none;
-use crate::kafka::call::{Answer, Call};
+use crate::kafka::call::{Call, Response};
 use crate::kafka::nodes::{Node, NodeMap};
 
 /// Kinds of keys (`FindCoordinatorRequest.CoordinatorType`).
@@ -17,7 +17,7 @@ const TRANSACTION: i8 = 1;
 /// From this version on one request names several keys.
 const FIRST_WITH_MANY: i16 = 4;
 
-pub(in crate::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) async fn answer(call: &Call) -> Result<Response, Close> {
     let request: FindCoordinatorRequest<'_> = call.decode()?;
     let keys = match call.version {
         FIRST_WITH_MANY.. => &request.coordinator_keys[..],
@@ -39,13 +39,13 @@ pub(in crate::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
             error_code: call.code(ErrorCode::None),
             error_message: None,
         },
-        Err(refusal) => Coordinator {
+        Err(rejection) => Coordinator {
             key,
             node_id: -1,
             host: "",
             port: -1,
-            error_code: call.code(refusal.code),
-            error_message: Some(&refusal.message),
+            error_code: call.code(rejection.code),
+            error_message: Some(&rejection.message),
         },
     });
     Ok(call.reply(&match call.version {
@@ -68,7 +68,11 @@ pub(in crate::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
 }
 
 /// Returns the leader and the partition of the coordinator's log for `key`.
-async fn find(call: &Call, key_type: i8, key: &str) -> Result<(BrokerId, TopicPartition), Refusal> {
+async fn find(
+    call: &Call,
+    key_type: i8,
+    key: &str,
+) -> Result<(BrokerId, TopicPartition), ApiError> {
     let router = &call.server().router;
     let place = match key_type {
         GROUP => router.coordinator(&group_id_or_none(key)?).await?,
@@ -77,7 +81,7 @@ async fn find(call: &Call, key_type: i8, key: &str) -> Result<(BrokerId, TopicPa
             router.transaction_coordinator(&id).await?
         }
         other => {
-            return Err(Refusal::new(
+            return Err(ApiError::new(
                 ErrorCode::InvalidRequest,
                 format!("there are no coordinators of kind {other} here"),
             ));
@@ -88,11 +92,11 @@ async fn find(call: &Call, key_type: i8, key: &str) -> Result<(BrokerId, TopicPa
 
 fn node(
     nodes: NodeMap<'_>,
-    (broker, ledger): (BrokerId, TopicPartition),
-) -> Result<Node<'_>, Refusal> {
-    let node = nodes.serving(ledger.topic_id, ledger.partition, broker);
+    (broker, log_partition): (BrokerId, TopicPartition),
+) -> Result<Node<'_>, ApiError> {
+    let node = nodes.serving(log_partition.topic_id, log_partition.partition, broker);
     node.ok_or_else(|| {
-        Refusal::new(
+        ApiError::new(
             ErrorCode::CoordinatorNotAvailable,
             format!("broker {broker} is not live, or has no listener for Kafka's protocol"),
         )

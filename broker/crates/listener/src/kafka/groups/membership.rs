@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use corelog_coordinator::group::classic::{self, Assignment, Leaving, Left, Protocol};
+use corelog_coordinator::group::classic::{self, Assignment, LeavingMember, Left, Protocol};
 use corelog_coordinator::group::coordinator::{self, Command};
 use corelog_protocol::ErrorCode;
 use corelog_protocol::kafka::messages::join_group::JoinGroupResponseMember;
@@ -12,14 +12,14 @@ use corelog_protocol::kafka::messages::{
     HeartbeatRequest, HeartbeatResponse, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest,
     LeaveGroupResponse, SyncGroupRequest, SyncGroupResponse,
 };
-use corelog_types::{GroupId, MemberId, Refusal};
+use corelog_types::{ApiError, GroupId, MemberId};
 
 use super::{ask, client_host, new_uuid, optional_member};
 use crate::close::Close;
 use crate::groups::{check_text, group_id, member_id};
-use crate::kafka::call::{Answer, Call};
+use crate::kafka::call::{Call, Response};
 
-pub(in crate::kafka) async fn join(mut call: Call) -> Result<Answer, Close> {
+pub(in crate::kafka) async fn join(mut call: Call) -> Result<Response, Close> {
     /// The first version with MEMBER_ID_REQUIRED (KIP-394).
     const FIRST_WITH_ID_FIRST: i16 = 4;
     /// The first version in which an absent protocol name is null instead of empty.
@@ -28,20 +28,20 @@ pub(in crate::kafka) async fn join(mut call: Call) -> Result<Answer, Close> {
     const FIRST_WITH_SKIP: i16 = 9;
     let request: JoinGroupRequest<'_> = call.decode()?;
     let asked_as = request.member_id.to_owned();
-    let mut understood = understand_join(&call, &request);
-    if let Ok((_, join)) = &mut understood {
-        join.takes_member_id_first = call.version >= FIRST_WITH_ID_FIRST;
-        join.knows_skip_assignment = call.version >= FIRST_WITH_SKIP;
+    let mut parsed = parse_join(&call, &request);
+    if let Ok((_, join)) = &mut parsed {
+        join.requires_known_member_id = call.version >= FIRST_WITH_ID_FIRST;
+        join.supports_skip_assignment = call.version >= FIRST_WITH_SKIP;
     }
     drop(request);
     // The request may be parked for a whole rebalance timeout.
     call.release_copied_body();
-    let answered = match understood {
+    let answered = match parsed {
         Ok((group, join)) => {
-            let _waits = call.read_under_way();
+            let _waits = call.read_in_flight();
             ask(&call, group, Command::Join(join, new_uuid())).await
         }
-        Err(refusal) => Err(refusal),
+        Err(rejection) => Err(rejection),
     };
     let nothing = match call.version {
         FIRST_WITH_NULL_PROTOCOL.. => None,
@@ -56,12 +56,12 @@ pub(in crate::kafka) async fn join(mut call: Call) -> Result<Answer, Close> {
         })
     };
     let joined = match &answered {
-        Ok(coordinator::Answer::Joined(joined)) => joined,
-        Ok(coordinator::Answer::MemberIdRequired(id)) => {
+        Ok(coordinator::Response::Joined(joined)) => joined,
+        Ok(coordinator::Response::MemberIdRequired(id)) => {
             return Ok(refused(ErrorCode::MemberIdRequired, id.as_str()));
         }
         Ok(other) => unreachable!("unexpected response: {other:?}"),
-        Err(refusal) => return Ok(refused(refusal.code, &asked_as)),
+        Err(rejection) => return Ok(refused(rejection.code, &asked_as)),
     };
     let members = joined.members.iter().map(|member| JoinGroupResponseMember {
         member_id: member.member_id.as_str(),
@@ -80,10 +80,10 @@ pub(in crate::kafka) async fn join(mut call: Call) -> Result<Answer, Close> {
     }))
 }
 
-fn understand_join(
+fn parse_join(
     call: &Call,
     request: &JoinGroupRequest<'_>,
-) -> Result<(GroupId, classic::JoinRequest), Refusal> {
+) -> Result<(GroupId, classic::JoinRequest), ApiError> {
     check_text("client id", &call.client_id)?;
     let session_timeout = millis(request.session_timeout_ms);
     let protocols = request.protocols.iter().map(|protocol| Protocol {
@@ -103,8 +103,8 @@ fn understand_join(
         },
         protocol_type: request.protocol_type.to_owned(),
         protocols: protocols.collect(),
-        takes_member_id_first: false,
-        knows_skip_assignment: false,
+        requires_known_member_id: false,
+        supports_skip_assignment: false,
         reason: request.reason.map(str::to_owned),
     };
     Ok((group_id(request.group_id)?, join))
@@ -114,36 +114,34 @@ fn millis(millis: i32) -> Duration {
     Duration::from_millis(u64::try_from(millis).unwrap_or(0))
 }
 
-pub(in crate::kafka) async fn sync(mut call: Call) -> Result<Answer, Close> {
+pub(in crate::kafka) async fn sync(mut call: Call) -> Result<Response, Close> {
     let request: SyncGroupRequest<'_> = call.decode()?;
-    let understood = understand_sync(&request);
+    let parsed = parse_sync(&request);
     drop(request);
     call.release_copied_body();
-    let answered = match understood {
+    let answered = match parsed {
         Ok((group, sync)) => {
-            let _waits = call.read_under_way();
+            let _waits = call.read_in_flight();
             ask(&call, group, Command::Sync(sync)).await
         }
-        Err(refusal) => Err(refusal),
+        Err(rejection) => Err(rejection),
     };
     Ok(match &answered {
-        Ok(coordinator::Answer::Synced(synced)) => call.reply(&SyncGroupResponse {
+        Ok(coordinator::Response::Synced(synced)) => call.reply(&SyncGroupResponse {
             protocol_type: synced.protocol_type.as_deref(),
             protocol_name: synced.protocol.as_deref(),
             assignment: &synced.assignment,
             ..Default::default()
         }),
         Ok(other) => unreachable!("unexpected response: {other:?}"),
-        Err(refusal) => call.reply(&SyncGroupResponse {
-            error_code: call.code(refusal.code),
+        Err(rejection) => call.reply(&SyncGroupResponse {
+            error_code: call.code(rejection.code),
             ..Default::default()
         }),
     })
 }
 
-fn understand_sync(
-    request: &SyncGroupRequest<'_>,
-) -> Result<(GroupId, classic::SyncRequest), Refusal> {
+fn parse_sync(request: &SyncGroupRequest<'_>) -> Result<(GroupId, classic::SyncRequest), ApiError> {
     let assignments = request.assignments.iter().map(|assigned| {
         Ok(Assignment {
             member_id: member_id(assigned.member_id)?,
@@ -156,14 +154,14 @@ fn understand_sync(
         generation: request.generation_id,
         protocol_type: request.protocol_type.map(str::to_owned),
         protocol: request.protocol_name.map(str::to_owned),
-        assignments: assignments.collect::<Result<_, Refusal>>()?,
+        assignments: assignments.collect::<Result<_, ApiError>>()?,
     };
     Ok((group_id(request.group_id)?, sync))
 }
 
-pub(in crate::kafka) async fn heartbeat(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) async fn heartbeat(call: &Call) -> Result<Response, Close> {
     let request: HeartbeatRequest<'_> = call.decode()?;
-    let understood = group_id(request.group_id).and_then(|group| {
+    let parsed = group_id(request.group_id).and_then(|group| {
         let heartbeat = classic::HeartbeatRequest {
             member_id: member_id(request.member_id)?,
             instance_id: request.group_instance_id.map(str::to_owned),
@@ -171,13 +169,13 @@ pub(in crate::kafka) async fn heartbeat(call: &Call) -> Result<Answer, Close> {
         };
         Ok((group, Command::ClassicHeartbeat(heartbeat)))
     });
-    let answered = match understood {
+    let answered = match parsed {
         Ok((group, command)) => ask(call, group, command).await,
-        Err(refusal) => Err(refusal),
+        Err(rejection) => Err(rejection),
     };
     let error = match answered {
         Ok(_) => ErrorCode::None,
-        Err(refusal) => refusal.code,
+        Err(rejection) => rejection.code,
     };
     Ok(call.reply(&HeartbeatResponse {
         error_code: call.code(error),
@@ -185,24 +183,24 @@ pub(in crate::kafka) async fn heartbeat(call: &Call) -> Result<Answer, Close> {
     }))
 }
 
-pub(in crate::kafka) async fn leave(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) async fn leave(call: &Call) -> Result<Response, Close> {
     /// The first version with a batch of members, each with its own result.
     const FIRST_WITH_MANY: i16 = 3;
     let request: LeaveGroupRequest<'_> = call.decode()?;
-    let understood = group_id(request.group_id).and_then(|group| {
+    let parsed = group_id(request.group_id).and_then(|group| {
         let members = match call.version {
             FIRST_WITH_MANY.. => request
                 .members
                 .iter()
                 .map(|member| {
-                    Ok(Leaving {
+                    Ok(LeavingMember {
                         member_id: optional_member(member.member_id)?,
                         instance_id: member.group_instance_id.map(str::to_owned),
                         reason: member.reason.map(str::to_owned),
                     })
                 })
-                .collect::<Result<_, Refusal>>()?,
-            _ => vec![Leaving {
+                .collect::<Result<_, ApiError>>()?,
+            _ => vec![LeavingMember {
                 member_id: Some(member_id(request.member_id)?),
                 instance_id: None,
                 reason: None,
@@ -210,16 +208,16 @@ pub(in crate::kafka) async fn leave(call: &Call) -> Result<Answer, Close> {
         };
         Ok((group, Command::Leave(classic::LeaveRequest { members })))
     });
-    let answered = match understood {
+    let answered = match parsed {
         Ok((group, command)) => ask(call, group, command).await,
-        Err(refusal) => Err(refusal),
+        Err(rejection) => Err(rejection),
     };
     let left = match &answered {
-        Ok(coordinator::Answer::Left(left)) => left,
+        Ok(coordinator::Response::Left(left)) => left,
         Ok(other) => unreachable!("unexpected response: {other:?}"),
-        Err(refusal) => {
+        Err(rejection) => {
             return Ok(call.reply(&LeaveGroupResponse {
-                error_code: call.code(refusal.code),
+                error_code: call.code(rejection.code),
                 ..Default::default()
             }));
         }

@@ -14,14 +14,14 @@ pub(super) use admin::{delete, describe, list};
 pub(super) use consumer::{describe as describe_consumer, heartbeat as consumer_heartbeat};
 pub(super) use find_coordinator::answer as find_coordinator;
 pub(super) use membership::{heartbeat, join, leave, sync};
-pub(super) use offset_commit::{Offered, answer as commit};
+pub(super) use offset_commit::{ValidatedOffsets, answer as commit};
 pub(super) use offsets::{delete as delete_offsets, fetch};
 
 use std::time::Duration;
 
-use corelog_coordinator::group::coordinator::{Answer, Claim, Command};
+use corelog_coordinator::group::coordinator::{Command, MemberIdentity, Response};
 use corelog_runtime::random_u64;
-use corelog_types::{GroupId, MemberId, Refusal};
+use corelog_types::{ApiError, GroupId, MemberId};
 use uuid::Uuid;
 
 use super::call::Call;
@@ -30,7 +30,7 @@ use super::call::Call;
 const NO_EPOCH: i32 = -1;
 
 /// Sends a command to the group's coordinator.
-async fn ask(call: &Call, group: GroupId, command: Command) -> Result<Answer, Refusal> {
+async fn ask(call: &Call, group: GroupId, command: Command) -> Result<Response, ApiError> {
     let router = &call.server().router;
     router.group(group, command, Duration::ZERO).await.result
 }
@@ -41,7 +41,7 @@ fn client_host(call: &Call) -> String {
 }
 
 /// The id of a member, or none where the client leaves it empty.
-fn optional_member(id: &str) -> Result<Option<MemberId>, Refusal> {
+fn optional_member(id: &str) -> Result<Option<MemberId>, ApiError> {
     match id {
         "" => Ok(None),
         id => crate::groups::member_id(id).map(Some),
@@ -53,8 +53,8 @@ pub(super) fn claim(
     member: Option<&str>,
     instance: Option<&str>,
     epoch: i32,
-) -> Result<Claim, Refusal> {
-    Ok(Claim {
+) -> Result<MemberIdentity, ApiError> {
+    Ok(MemberIdentity {
         member_id: optional_member(member.unwrap_or_default())?,
         instance_id: instance.map(str::to_owned),
         epoch: (epoch > NO_EPOCH).then_some(epoch),

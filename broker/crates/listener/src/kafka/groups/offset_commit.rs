@@ -13,22 +13,22 @@ use corelog_protocol::kafka::messages::offset_commit::{
 };
 use corelog_protocol::kafka::messages::{OffsetCommitRequest, OffsetCommitResponse};
 use corelog_protocol::{ErrorCode, LeaderEpoch, PartitionIndex, TopicId};
-use corelog_types::Refusal;
+use corelog_types::ApiError;
 
 use super::{ask, claim};
 use crate::close::Close;
 use crate::groups::{check_commit_bytes, check_named_once, commit_of, group_id_or_none};
-use crate::kafka::call::{Answer, Call};
+use crate::kafka::call::{Call, Response};
 
 /// Older versions get ILLEGAL_GENERATION for an unknown group.
 const FIRST_WITH_GROUP_NOT_FOUND: i16 = 9;
 /// From this version on topics are named by their ids.
 const FIRST_WITH_IDS: i16 = 10;
 
-pub(in crate::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) async fn answer(call: &Call) -> Result<Response, Close> {
     let request: OffsetCommitRequest<'_> = call.decode()?;
     let (offered, own_errors) =
-        Offered::check(call, &request.topics, call.version >= FIRST_WITH_IDS);
+        ValidatedOffsets::check(call, &request.topics, call.version >= FIRST_WITH_IDS);
     let command = |commits| {
         let by = claim(
             Some(request.member_id),
@@ -39,7 +39,7 @@ pub(in crate::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
     };
     let whole = match offered.commit(call, request.group_id, command).await {
         Ok(()) => ErrorCode::None,
-        Err(refusal) => match refusal.code {
+        Err(rejection) => match rejection.code {
             ErrorCode::GroupIdNotFound if call.version < FIRST_WITH_GROUP_NOT_FOUND => {
                 ErrorCode::IllegalGeneration
             }
@@ -69,9 +69,9 @@ pub(in crate::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
 }
 
 /// A request's valid offsets, or an error for the whole request.
-pub(in crate::kafka) struct Offered(Result<Vec<Commit>, Refusal>);
+pub(in crate::kafka) struct ValidatedOffsets(Result<Vec<Commit>, ApiError>);
 
-impl Offered {
+impl ValidatedOffsets {
     /// Validates the offsets. Also returns each partition's error, in request order.
     pub(in crate::kafka) fn check(
         call: &Call,
@@ -107,8 +107,8 @@ impl Offered {
         self,
         call: &Call,
         group: &str,
-        command: impl FnOnce(Vec<Commit>) -> Result<Command, Refusal>,
-    ) -> Result<(), Refusal> {
+        command: impl FnOnce(Vec<Commit>) -> Result<Command, ApiError>,
+    ) -> Result<(), ApiError> {
         let commits = self.0?;
         let group = group_id_or_none(group)?;
         if !commits.is_empty() {
@@ -119,7 +119,7 @@ impl Offered {
     }
 }
 
-fn check_each_is_named_once(topics: &[OffsetCommitRequestTopic<'_>]) -> Result<(), Refusal> {
+fn check_each_is_named_once(topics: &[OffsetCommitRequestTopic<'_>]) -> Result<(), ApiError> {
     check_named_once(topics.iter().map(|topic| {
         let partitions = topic.partitions.iter();
         let valid = partitions.filter_map(|it| PartitionIndex::from_sentinel(it.partition_index));
@@ -146,5 +146,5 @@ fn check_commit(
         asked.committed_metadata.unwrap_or_default().to_owned(),
         &call.server().options,
     );
-    commit.map_err(|refusal| refusal.code)
+    commit.map_err(|rejection| rejection.code)
 }

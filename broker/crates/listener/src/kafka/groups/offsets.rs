@@ -13,20 +13,20 @@ use corelog_protocol::kafka::messages::{
     OffsetDeleteRequest, OffsetDeleteResponse, OffsetFetchRequest, OffsetFetchResponse,
 };
 use corelog_protocol::{ErrorCode, LeaderEpoch, PartitionIndex, TopicId};
-use corelog_types::{GroupId, Refusal};
+use corelog_types::{ApiError, GroupId};
 use futures_util::{StreamExt, stream};
 
 use super::{NO_EPOCH, ask, claim};
 use crate::close::Close;
 use crate::duplicates;
 use crate::groups::{CONCURRENT_GROUPS, check_deletion, check_named_once, group_id_or_none};
-use crate::kafka::call::{Answer, Call};
+use crate::kafka::call::{Call, Response};
 
 /// From this version on OffsetFetch names topics by their ids.
 const FIRST_WITH_IDS: i16 = 10;
 
 /// One group's part of an OffsetFetch request.
-struct Asked<'a> {
+struct GroupQuery<'a> {
     group: &'a str,
     member: Option<&'a str>,
     epoch: i32,
@@ -46,13 +46,13 @@ struct FetchedOffset {
     metadata: String,
 }
 
-pub(in crate::kafka) async fn fetch(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) async fn fetch(call: &Call) -> Result<Response, Close> {
     /// From this version on one request is about several groups.
     const FIRST_WITH_MANY: i16 = 8;
     let mut request: OffsetFetchRequest<'_> = call.decode()?;
     limit_duplicates(&mut request);
     if call.version < FIRST_WITH_MANY {
-        let asked = Asked {
+        let asked = GroupQuery {
             group: request.group_id,
             member: None,
             epoch: NO_EPOCH,
@@ -71,7 +71,7 @@ pub(in crate::kafka) async fn fetch(call: &Call) -> Result<Answer, Close> {
     let asked: Vec<_> = request
         .groups
         .iter()
-        .map(|group| Asked {
+        .map(|group| GroupQuery {
             group: group.group_id,
             member: group.member_id,
             epoch: group.member_epoch,
@@ -147,7 +147,7 @@ fn name_of<'a>(
     }
 }
 
-async fn fetch_of_group(call: &Call, asked: &Asked<'_>) -> Fetched {
+async fn fetch_of_group(call: &Call, asked: &GroupQuery<'_>) -> Fetched {
     let command = group_id_or_none(asked.group).and_then(|group| {
         let topics = asked.topics.as_ref().map(|topics| {
             let topics = topics.iter().map(|(name, partitions)| {
@@ -169,9 +169,9 @@ async fn fetch_of_group(call: &Call, asked: &Asked<'_>) -> Fetched {
             },
         ))
     });
-    let (group, command) = command.map_err(|refusal| refusal.code)?;
+    let (group, command) = command.map_err(|rejection| rejection.code)?;
     match ask(call, group, command).await {
-        Ok(coordinator::Answer::Offsets(found)) => Ok(match &asked.topics {
+        Ok(coordinator::Response::Offsets(found)) => Ok(match &asked.topics {
             None => found.into_iter().map(all_of_topic).collect(),
             Some(topics) => topics
                 .iter()
@@ -180,7 +180,7 @@ async fn fetch_of_group(call: &Call, asked: &Asked<'_>) -> Fetched {
                 .collect(),
         }),
         Ok(other) => unreachable!("unexpected response: {other:?}"),
-        Err(refusal) => Err(refusal.code),
+        Err(rejection) => Err(rejection.code),
     }
 }
 
@@ -237,7 +237,7 @@ fn fetched(partition: i32, committed: Option<coordinator::Committed>) -> Fetched
 
 /// Builds the response for single-group versions. The oldest has no top-level error code, so each
 /// partition repeats the error.
-fn reply_of_one(call: &Call, asked: &Asked<'_>, fetched: &Fetched) -> Answer {
+fn reply_of_one(call: &Call, asked: &GroupQuery<'_>, fetched: &Fetched) -> Response {
     let partition = |it: &'_ FetchedOffset| OffsetFetchResponsePartition {
         partition_index: it.partition,
         committed_offset: it.offset,
@@ -281,18 +281,18 @@ fn reply_of_one(call: &Call, asked: &Asked<'_>, fetched: &Fetched) -> Answer {
     })
 }
 
-pub(in crate::kafka) async fn delete(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) async fn delete(call: &Call) -> Result<Response, Close> {
     let request: OffsetDeleteRequest<'_> = call.decode()?;
-    let outcome = match understand_deletion(&request) {
+    let outcome = match parse_deletion(&request) {
         Ok((group, command)) => ask(call, group, command).await,
-        Err(refusal) => Err(refusal),
+        Err(rejection) => Err(rejection),
     };
     let deleted = match outcome {
-        Ok(coordinator::Answer::OffsetsDeleted(deleted)) => deleted,
+        Ok(coordinator::Response::OffsetsDeleted(deleted)) => deleted,
         Ok(other) => unreachable!("unexpected response: {other:?}"),
-        Err(refusal) => {
+        Err(rejection) => {
             return Ok(call.reply(&OffsetDeleteResponse {
-                error_code: call.code(refusal.code),
+                error_code: call.code(rejection.code),
                 ..Default::default()
             }));
         }
@@ -327,7 +327,7 @@ pub(in crate::kafka) async fn delete(call: &Call) -> Result<Answer, Close> {
     }))
 }
 
-fn understand_deletion(request: &OffsetDeleteRequest<'_>) -> Result<(GroupId, Command), Refusal> {
+fn parse_deletion(request: &OffsetDeleteRequest<'_>) -> Result<(GroupId, Command), ApiError> {
     let sizes = request.topics.iter();
     check_deletion(sizes.map(|topic| (topic.name, topic.partitions.len())))?;
     let topics: Vec<(&str, Vec<PartitionIndex>)> = request

@@ -41,7 +41,10 @@ fn image(brokers: impl IntoIterator<Item = BrokerRegistration>) -> MetadataImage
 
 #[test]
 fn a_broker_is_one_node_under_its_own_id() {
-    let (own, reached) = (own(BrokerConfig::default(), &[9092]), ReachedBy::default());
+    let (own, reached) = (
+        own(BrokerConfig::default(), &[9092]),
+        LocalAddress::default(),
+    );
     assert_eq!(own.of(ShardId::new(7)), 3);
     let image = image([broker(3, 8, "127.0.0.1", &[9092])]);
     let all = own.among(&image, &reached).all();
@@ -59,7 +62,7 @@ fn with_shard_listeners_each_shard_is_a_node() {
     };
     assert_eq!(Nodes::count(&config, 1), 1);
     assert_eq!(Nodes::count(&config, 5), 2);
-    let (own, reached) = (own(config, &[9092, 9093]), ReachedBy::default());
+    let (own, reached) = (own(config, &[9092, 9093]), LocalAddress::default());
     let ids = [0, 1, 2, 4].map(|shard| own.of(ShardId::new(shard)));
     assert_eq!(ids, [3072, 3073, 3072, 3072]);
     let behind: Vec<_> = own.shards_of(1, 5).map(ShardId::get).collect();
@@ -74,7 +77,10 @@ fn with_shard_listeners_each_shard_is_a_node() {
 
 #[test]
 fn other_brokers_are_shown_as_they_registered() {
-    let (own, reached) = (own(BrokerConfig::default(), &[9092]), ReachedBy::default());
+    let (own, reached) = (
+        own(BrokerConfig::default(), &[9092]),
+        LocalAddress::default(),
+    );
     let image = image([
         broker(1, 5, "a", &[7000, 7001, 7002]),
         broker(3, 2, "c", &[9092]),
@@ -96,7 +102,10 @@ fn other_brokers_are_shown_as_they_registered() {
 
 #[test]
 fn a_replica_is_offline_if_its_broker_is_fenced_or_does_not_speak_kafkas_protocol() {
-    let (own, reached) = (own(BrokerConfig::default(), &[9092]), ReachedBy::default());
+    let (own, reached) = (
+        own(BrokerConfig::default(), &[9092]),
+        LocalAddress::default(),
+    );
     let fenced = BrokerRegistration {
         fenced: true,
         ..broker(3, 1, "c", &[9092])
@@ -121,7 +130,7 @@ fn the_address_that_the_client_reached_stands_only_for_brokers_of_this_machine()
         kafka_advertised_host: Some("0.0.0.0".to_owned()),
         ..BrokerConfig::default()
     };
-    let (own, reached) = (own(config, &[9092]), ReachedBy::at("192.0.2.3"));
+    let (own, reached) = (own(config, &[9092]), LocalAddress::at("192.0.2.3"));
     let everywhere = |id, host: &str, peer_host: &str| BrokerRegistration {
         host: host.to_owned(),
         peer_host: peer_host.to_owned(),

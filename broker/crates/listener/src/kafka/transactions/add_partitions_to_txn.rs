@@ -8,14 +8,14 @@ use corelog_protocol::kafka::messages::add_partitions_to_txn::{
     AddPartitionsToTxnPartitionResult, AddPartitionsToTxnTopicResult,
 };
 use corelog_protocol::kafka::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
-use corelog_types::{Refusal, TopicPartition};
+use corelog_types::{ApiError, TopicPartition};
 
-use super::{enlist, error_of, identity, known_code, partition, reply_or_turn_away};
+use super::{add_to_transaction, error_of, identity, known_code, partition, reply_or_disconnect};
 use crate::close::Close;
-use crate::kafka::call::{Answer, Call};
+use crate::kafka::call::{Call, Response};
 
 /// Adds all partitions or none. The response has only per-partition error codes.
-pub(in crate::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) async fn answer(call: &Call) -> Result<Response, Close> {
     let request: AddPartitionsToTxnRequest<'_> = call.decode()?;
     let image = call.server().router.image();
     let named = request.topics.iter().flat_map(|topic| {
@@ -44,7 +44,7 @@ pub(in crate::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
         results_by_topic: topics.collect(),
         ..Default::default()
     };
-    Ok(reply_or_turn_away(call, whole, &response))
+    Ok(reply_or_disconnect(call, whole, &response))
 }
 
 fn writable(image: &MetadataImage, topic: &str, index: i32) -> Result<TopicPartition, ErrorCode> {
@@ -59,8 +59,8 @@ async fn add(
     call: &Call,
     request: &AddPartitionsToTxnRequest<'_>,
     partitions: BTreeSet<TopicPartition>,
-) -> Result<(), Refusal> {
+) -> Result<(), ApiError> {
     let producer = identity(request.producer_id, request.producer_epoch)?;
     let partitions = partitions.into_iter().collect();
-    enlist(call, request.transactional_id, producer, partitions).await
+    add_to_transaction(call, request.transactional_id, producer, partitions).await
 }

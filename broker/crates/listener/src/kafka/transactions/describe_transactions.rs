@@ -11,10 +11,10 @@ use corelog_protocol::kafka::messages::{
 use futures_util::{StreamExt, stream};
 
 use crate::close::Close;
-use crate::kafka::call::{Answer, Call};
+use crate::kafka::call::{Call, Response};
 use crate::transactions::{CONCURRENT_IDS, DESCRIBED_MAX, by_topic, describe};
 
-pub(in crate::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) async fn answer(call: &Call) -> Result<Response, Close> {
     let request: DescribeTransactionsRequest<'_> = call.decode()?;
     let router = &call.server().router;
     // The response has no top-level error, so excess ids are dropped. Duplicates are too: one id
@@ -30,8 +30,8 @@ pub(in crate::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
     let image = router.image();
     let states = described.iter().map(|(id, described)| match described {
         Ok(description) => state(&image, description),
-        Err(refusal) => TransactionState {
-            error_code: call.code(refusal.code),
+        Err(rejection) => TransactionState {
+            error_code: call.code(rejection.code),
             transactional_id: id,
             ..Default::default()
         },

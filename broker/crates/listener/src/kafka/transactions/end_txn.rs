@@ -4,14 +4,14 @@
 use corelog_coordinator::transaction::Command;
 use corelog_protocol::TransactionOutcome;
 use corelog_protocol::kafka::messages::{EndTxnRequest, EndTxnResponse};
-use corelog_types::{Identity, Refusal};
+use corelog_types::{ApiError, ProducerIdAndEpoch};
 
-use super::{error_of, identity, known_code, protocol, reply_or_turn_away};
+use super::{error_of, identity, known_code, protocol, reply_or_disconnect};
 use crate::close::Close;
-use crate::kafka::call::{Answer, Call};
+use crate::kafka::call::{Call, Response};
 use crate::transactions::{ask, producer_of};
 
-pub(in crate::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) async fn answer(call: &Call) -> Result<Response, Close> {
     let request: EndTxnRequest<'_> = call.decode()?;
     let ended = end(call, &request).await;
     let error = error_of(&ended);
@@ -23,11 +23,11 @@ pub(in crate::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
         response.producer_id = next.id.get();
         response.producer_epoch = next.epoch.get();
     }
-    Ok(reply_or_turn_away(call, error, &response))
+    Ok(reply_or_disconnect(call, error, &response))
 }
 
 /// Returns the producer id and epoch for the next transaction.
-async fn end(call: &Call, request: &EndTxnRequest<'_>) -> Result<Identity, Refusal> {
+async fn end(call: &Call, request: &EndTxnRequest<'_>) -> Result<ProducerIdAndEpoch, ApiError> {
     let command = Command::End {
         producer: identity(request.producer_id, request.producer_epoch)?,
         outcome: match request.committed {

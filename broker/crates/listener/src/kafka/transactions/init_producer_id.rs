@@ -4,14 +4,14 @@
 use corelog_coordinator::transaction::Command;
 use corelog_protocol::kafka::messages::{InitProducerIdRequest, InitProducerIdResponse};
 use corelog_protocol::{ErrorCode, ProducerEpoch, ProducerId};
-use corelog_types::{Identity, Refusal};
+use corelog_types::{ApiError, ProducerIdAndEpoch};
 
 use super::known_code;
 use crate::close::Close;
-use crate::kafka::call::{Answer, Call};
+use crate::kafka::call::{Call, Response};
 use crate::transactions::{ask, producer_of};
 
-pub(in crate::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) async fn answer(call: &Call) -> Result<Response, Close> {
     let request: InitProducerIdRequest<'_> = call.decode()?;
     let response = match init(call, &request).await {
         Ok(producer) => InitProducerIdResponse {
@@ -19,8 +19,8 @@ pub(in crate::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
             producer_epoch: producer.epoch.get(),
             ..Default::default()
         },
-        Err(refusal) => InitProducerIdResponse {
-            error_code: known_code(call, refusal.code),
+        Err(rejection) => InitProducerIdResponse {
+            error_code: known_code(call, rejection.code),
             producer_epoch: -1,
             ..Default::default()
         },
@@ -28,13 +28,16 @@ pub(in crate::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
     Ok(call.reply(&response))
 }
 
-async fn init(call: &Call, request: &InitProducerIdRequest<'_>) -> Result<Identity, Refusal> {
+async fn init(
+    call: &Call,
+    request: &InitProducerIdRequest<'_>,
+) -> Result<ProducerIdAndEpoch, ApiError> {
     let router = &call.server().router;
     let current = current(request)?;
     let Some(transactional_id) = request.transactional_id else {
         let current = current.map(|it| (it.id, it.epoch));
         let (id, epoch) = router.init_producer_id(current).await?;
-        return Ok(Identity { id, epoch });
+        return Ok(ProducerIdAndEpoch { id, epoch });
     };
     let command = Command::Init {
         current,
@@ -46,13 +49,13 @@ async fn init(call: &Call, request: &InitProducerIdRequest<'_>) -> Result<Identi
 }
 
 /// The id and epoch that the producer has, if it has them.
-fn current(request: &InitProducerIdRequest<'_>) -> Result<Option<Identity>, Refusal> {
+fn current(request: &InitProducerIdRequest<'_>) -> Result<Option<ProducerIdAndEpoch>, ApiError> {
     let id = ProducerId::from_sentinel(request.producer_id);
     let epoch = ProducerEpoch::from_sentinel(request.producer_epoch);
     match (id, epoch) {
-        (Some(id), Some(epoch)) => Ok(Some(Identity { id, epoch })),
+        (Some(id), Some(epoch)) => Ok(Some(ProducerIdAndEpoch { id, epoch })),
         (None, None) => Ok(None),
-        _ => Err(Refusal::new(
+        _ => Err(ApiError::new(
             ErrorCode::InvalidRequest,
             "a producer names its id and its epoch, or neither",
         )),

@@ -4,22 +4,22 @@ use corelog_coordinator::transaction::Description;
 use corelog_protocol::TransactionState;
 use corelog_protocol::kafka::messages::list_transactions::TransactionState as Listed;
 use corelog_protocol::kafka::messages::{ListTransactionsRequest, ListTransactionsResponse};
-use corelog_types::Refusal;
+use corelog_types::ApiError;
 
 use crate::close::Close;
-use crate::kafka::call::{Answer, Call};
+use crate::kafka::call::{Call, Response};
 use crate::transactions::{Filter, list};
 
 /// Transient Kafka states that are valid filters but never occur here.
 const PASSING_STATES: [&str; 2] = ["Dead", "PrepareEpochFence"];
 
-pub(in crate::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) async fn answer(call: &Call) -> Result<Response, Close> {
     let request: ListTransactionsRequest<'_> = call.decode()?;
     let found = match of_node(call, &request).await {
         Ok(found) => found,
-        Err(refusal) => {
+        Err(rejection) => {
             return Ok(call.reply(&ListTransactionsResponse {
-                error_code: call.code(refusal.code),
+                error_code: call.code(rejection.code),
                 ..Default::default()
             }));
         }
@@ -45,7 +45,7 @@ pub(in crate::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
 async fn of_node(
     call: &Call,
     request: &ListTransactionsRequest<'_>,
-) -> Result<Vec<Description>, Refusal> {
+) -> Result<Vec<Description>, ApiError> {
     let filter = Filter {
         states: request.state_filters.iter().copied().collect(),
         producers: request.producer_id_filters.iter().copied().collect(),

@@ -27,9 +27,11 @@ use corelog_coordinator::transaction::Command;
 use corelog_metadata::MetadataImage;
 use corelog_protocol::kafka::{KafkaApi, KafkaMessage};
 use corelog_protocol::{ErrorCode, PartitionIndex, ProducerEpoch, ProducerId};
-use corelog_types::{Identity, Protocol, Refusal, Sender, TopicPartition, TransactionalId};
+use corelog_types::{
+    ApiError, ProducerIdAndEpoch, Protocol, Sender, TopicPartition, TransactionalId,
+};
 
-use super::call::{Answer, Call};
+use super::call::{Call, Response};
 use crate::close::Close;
 use crate::transactions::ask;
 
@@ -44,7 +46,7 @@ fn protocol(call: &Call) -> Protocol {
 }
 
 /// Identifies the sender of a transactional produce or offset commit.
-pub(super) fn sender(call: &Call, transactional_id: &str) -> Result<Sender, Refusal> {
+pub(super) fn sender(call: &Call, transactional_id: &str) -> Result<Sender, ApiError> {
     Ok(Sender {
         transactional_id: TransactionalId::try_from(transactional_id)?,
         protocol: protocol(call),
@@ -56,14 +58,14 @@ pub(super) fn sender(call: &Call, transactional_id: &str) -> Result<Sender, Refu
 ///
 /// # Errors
 /// Either is negative. The code is the one that the coordinator returns for an unknown id or epoch.
-fn identity(id: i64, epoch: i16) -> Result<Identity, Refusal> {
+fn identity(id: i64, epoch: i16) -> Result<ProducerIdAndEpoch, ApiError> {
     let never_given = |code, what: String| {
-        Refusal::new(
+        ApiError::new(
             code,
             format!("no producer has {what}: send InitProducerId first"),
         )
     };
-    Ok(Identity {
+    Ok(ProducerIdAndEpoch {
         id: ProducerId::from_sentinel(id).ok_or_else(|| {
             never_given(ErrorCode::InvalidProducerIdMapping, format!("the id {id}"))
         })?,
@@ -82,13 +84,13 @@ fn partition(image: &MetadataImage, topic: &str, index: i32) -> Option<TopicPart
 }
 
 /// Adds partitions to the producer's transaction at its explicit request.
-async fn enlist(
+async fn add_to_transaction(
     call: &Call,
     transactional_id: &str,
-    producer: Identity,
+    producer: ProducerIdAndEpoch,
     partitions: Vec<TopicPartition>,
-) -> Result<(), Refusal> {
-    let command = Command::Enlist {
+) -> Result<(), ApiError> {
+    let command = Command::AddPartitions {
         producer,
         partitions,
         protocol: protocol(call),
@@ -98,7 +100,7 @@ async fn enlist(
     Ok(())
 }
 
-fn error_of<T>(outcome: &Result<T, Refusal>) -> ErrorCode {
+fn error_of<T>(outcome: &Result<T, ApiError>) -> ErrorCode {
     outcome.as_ref().err().map_or(ErrorCode::None, |it| it.code)
 }
 
@@ -107,14 +109,14 @@ fn error_of<T>(outcome: &Result<T, Refusal>) -> ErrorCode {
 /// In V1 the coordinator rejects any connection older than the producer's newest with
 /// NOT_COORDINATOR. The client would rediscover the coordinator and retry on the same connection
 /// forever, so it is closed.
-fn reply_or_turn_away<'a>(
+fn reply_or_disconnect<'a>(
     call: &Call,
     error: ErrorCode,
     response: &impl KafkaMessage<'a>,
-) -> Answer {
+) -> Response {
     match (call.reply(response), error, protocol(call)) {
-        (Answer::Reply(reply), ErrorCode::NotCoordinator, Protocol::V1) => {
-            Answer::Last(reply, Box::new(Close::Late { api: call.api }))
+        (Response::Reply(reply), ErrorCode::NotCoordinator, Protocol::V1) => {
+            Response::Last(reply, Box::new(Close::StaleConnection { api: call.api }))
         }
         (answer, ..) => answer,
     }

@@ -10,18 +10,19 @@ use corelog_protocol::kafka::messages::txn_offset_commit::{
 };
 use corelog_protocol::kafka::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 
-use super::{error_of, identity, known_code, reply_or_turn_away, sender};
+use super::{error_of, identity, known_code, reply_or_disconnect, sender};
 use crate::close::Close;
-use crate::kafka::call::{Answer, Call};
-use crate::kafka::groups::{Offered, claim};
+use crate::kafka::call::{Call, Response};
+use crate::kafka::groups::{ValidatedOffsets, claim};
 
 /// From this version on topics are named by their ids (KIP-1319).
 const FIRST_WITH_IDS: i16 = 6;
 
-pub(in crate::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) async fn answer(call: &Call) -> Result<Response, Close> {
     let request: TxnOffsetCommitRequest<'_> = call.decode()?;
     let topics: Vec<_> = request.topics.iter().map(as_in_offset_commit).collect();
-    let (offered, own_errors) = Offered::check(call, &topics, call.version >= FIRST_WITH_IDS);
+    let (offered, own_errors) =
+        ValidatedOffsets::check(call, &topics, call.version >= FIRST_WITH_IDS);
     let command = |commits| {
         Ok(Command::CommitInTransaction {
             by: claim(
@@ -51,7 +52,7 @@ pub(in crate::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
         topics: topics.collect(),
         ..Default::default()
     };
-    Ok(reply_or_turn_away(call, whole, &response))
+    Ok(reply_or_disconnect(call, whole, &response))
 }
 
 fn as_in_offset_commit<'a>(

@@ -12,12 +12,12 @@ use corelog_protocol::kafka::messages::{WriteTxnMarkersRequest, WriteTxnMarkersR
 
 use super::{error_of, identity, partition};
 use crate::close::Close;
-use crate::kafka::call::{Answer, Call};
+use crate::kafka::call::{Call, Response};
 
 /// The most markers per request. Each one queries a partition and every coordinator.
 const MARKERS_MAX: usize = 2000;
 
-pub(in crate::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
+pub(in crate::kafka) async fn answer(call: &Call) -> Result<Response, Close> {
     let request: WriteTxnMarkersRequest<'_> = call.decode()?;
     let mut asked = 0;
     let mut markers = Vec::with_capacity(request.markers.len());

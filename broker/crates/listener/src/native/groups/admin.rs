@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use corelog_coordinator::group::classic::{self, CONSUMER};
 use corelog_coordinator::group::consumer;
-use corelog_coordinator::group::coordinator::{self, Answer, Command, Description};
+use corelog_coordinator::group::coordinator::{self, Command, Description, Response};
 use corelog_metadata::MetadataImage;
 use corelog_protocol::kafka::{ConsumerAssignment, ConsumerSubscription};
 use corelog_protocol::native::messages::{
@@ -14,7 +14,7 @@ use corelog_protocol::native::messages::{
     GroupKind, GroupMember, GroupState, ListGroupsResponse, ListedGroup, TopicPartitions,
 };
 use corelog_protocol::{BrokerId, ErrorCode, ShardId};
-use corelog_types::Refusal;
+use corelog_types::ApiError;
 use futures_util::{StreamExt, stream};
 
 use super::super::server::Server;
@@ -30,7 +30,7 @@ pub(in crate::native) async fn find_coordinators(
     for group in request.groups {
         let place = match group_id(&group) {
             Ok(group_id) => server.router.coordinator(&group_id).await,
-            Err(refusal) => Err(refusal),
+            Err(rejection) => Err(rejection),
         };
         coordinators.push(match place {
             Ok(place) => Coordinator {
@@ -40,9 +40,9 @@ pub(in crate::native) async fn find_coordinators(
                 broker: place.broker,
                 shard: place.shard,
             },
-            Err(refusal) => {
-                server.note_error(refusal.code);
-                let (error, error_message) = error_parts(refusal);
+            Err(rejection) => {
+                server.note_error(rejection.code);
+                let (error, error_message) = error_parts(rejection);
                 Coordinator {
                     group,
                     error,
@@ -63,9 +63,9 @@ pub(in crate::native) async fn list(server: Rc<Server>) -> ListGroupsResponse {
             error_message: None,
             groups: groups.into_iter().map(listed).collect(),
         },
-        Err(refusal) => {
-            server.note_error(refusal.code);
-            let (error, error_message) = error_parts(refusal);
+        Err(rejection) => {
+            server.note_error(rejection.code);
+            let (error, error_message) = error_parts(rejection);
             ListGroupsResponse {
                 error,
                 error_message,
@@ -120,12 +120,12 @@ pub(in crate::native) async fn describe(
     let groups = stream::iter(groups)
         .map(|group| async move {
             match ask(server, &group, Command::Describe).await {
-                Ok(Answer::Described(description)) => {
+                Ok(Response::Described(description)) => {
                     described(group, description, &server.router.image())
                 }
                 Ok(other) => unreachable!("unexpected response: {other:?}"),
-                Err(refusal) => {
-                    let (error, message) = error_parts(refusal);
+                Err(rejection) => {
+                    let (error, message) = error_parts(rejection);
                     GroupDescription::refused(group, error, message)
                 }
             }
@@ -136,10 +136,10 @@ pub(in crate::native) async fn describe(
     DescribeGroupsResponse { groups }
 }
 
-async fn ask(server: &Server, group: &str, command: Command) -> Result<Answer, Refusal> {
+async fn ask(server: &Server, group: &str, command: Command) -> Result<Response, ApiError> {
     let answered = groups::ask(&server.router, group, command).await;
-    if let Err(refusal) = &answered {
-        server.note_error(refusal.code);
+    if let Err(rejection) = &answered {
+        server.note_error(rejection.code);
     }
     answered
 }
@@ -247,9 +247,9 @@ pub(in crate::native) async fn delete(
         .map(|group| async move {
             let (error, error_message) = match groups::delete(&server.router, &group).await {
                 Ok(()) => (ErrorCode::None, None),
-                Err(refusal) => {
-                    server.note_error(refusal.code);
-                    error_parts(refusal)
+                Err(rejection) => {
+                    server.note_error(rejection.code);
+                    error_parts(rejection)
                 }
             };
             DeletedGroup {

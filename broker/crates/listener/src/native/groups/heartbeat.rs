@@ -6,11 +6,11 @@ use std::time::Duration;
 use corelog_coordinator::group::consumer::{
     Heartbeat, HeartbeatEpoch, HeartbeatReply, Partitions, TopicPartition,
 };
-use corelog_coordinator::group::coordinator::{Answer, Command};
+use corelog_coordinator::group::coordinator::{Command, Response};
 use corelog_protocol::native::messages::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, TopicPartitions,
 };
-use corelog_types::{GroupId, Refusal};
+use corelog_types::{ApiError, GroupId};
 
 use super::super::server::Server;
 use super::error_parts;
@@ -27,21 +27,21 @@ pub(in crate::native) async fn heartbeat(
     sender: Sender,
     request: ConsumerGroupHeartbeatRequest,
 ) -> ConsumerGroupHeartbeatResponse {
-    let patience = Duration::from_millis(request.wait_ms.into());
-    let (result, hint) = match understand(sender, request) {
+    let max_wait = Duration::from_millis(request.wait_ms.into());
+    let (result, hint) = match parse_request(sender, request) {
         Ok((group_id, heartbeat)) => {
             let command = Command::Heartbeat(heartbeat);
-            let outcome = server.router.group(group_id, command, patience).await;
+            let outcome = server.router.group(group_id, command, max_wait).await;
             (outcome.result, outcome.hint)
         }
-        Err(refusal) => (Err(refusal), None),
+        Err(rejection) => (Err(rejection), None),
     };
     let mut response = match result {
-        Ok(Answer::Heartbeat(reply)) => answered(reply),
+        Ok(Response::Heartbeat(reply)) => answered(reply),
         Ok(other) => unreachable!("unexpected response: {other:?}"),
-        Err(refusal) => {
-            server.note_error(refusal.code);
-            let (error, message) = error_parts(refusal);
+        Err(rejection) => {
+            server.note_error(rejection.code);
+            let (error, message) = error_parts(rejection);
             ConsumerGroupHeartbeatResponse::refused(error, message)
         }
     };
@@ -49,10 +49,10 @@ pub(in crate::native) async fn heartbeat(
     response
 }
 
-fn understand(
+fn parse_request(
     sender: Sender,
     request: ConsumerGroupHeartbeatRequest,
-) -> Result<(GroupId, Heartbeat), Refusal> {
+) -> Result<(GroupId, Heartbeat), ApiError> {
     check_text("client id", &sender.client_id)?;
     let texts = [
         ("instance id", &request.instance_id),
@@ -67,7 +67,7 @@ fn understand(
         check_text("a topic's name", name)?;
     }
     let epoch = HeartbeatEpoch::from_wire(request.member_epoch)
-        .map_err(|error| Refusal::new(error.code(), error.to_string()))?;
+        .map_err(|error| ApiError::new(error.code(), error.to_string()))?;
     let heartbeat = Heartbeat {
         member_id: member_id(&request.member_id)?,
         epoch,

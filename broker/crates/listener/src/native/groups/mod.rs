@@ -11,24 +11,24 @@ pub(super) use admin::{delete, describe, find_coordinators, list};
 pub(super) use heartbeat::{Sender, heartbeat};
 pub(super) use offsets::{commit, commit_in_transaction, delete_offsets, fetch, fetch_stable};
 
-use corelog_coordinator::group::coordinator::Claim;
+use corelog_coordinator::group::coordinator::MemberIdentity;
 use corelog_protocol::ErrorCode;
 use corelog_protocol::native::messages::MemberEpoch;
-use corelog_types::Refusal;
+use corelog_types::ApiError;
 
 use crate::groups::member_id;
 
-fn claim(member: Option<&MemberEpoch>) -> Result<Claim, Refusal> {
+fn claim(member: Option<&MemberEpoch>) -> Result<MemberIdentity, ApiError> {
     let Some(member) = member else {
-        return Ok(Claim::default());
+        return Ok(MemberIdentity::default());
     };
-    Ok(Claim {
+    Ok(MemberIdentity {
         member_id: Some(member_id(&member.member_id)?),
         instance_id: None,
         epoch: Some(member.epoch),
     })
 }
 
-fn error_parts(refusal: Refusal) -> (ErrorCode, Option<String>) {
-    (refusal.code, Some(refusal.message.into_owned()))
+fn error_parts(rejection: ApiError) -> (ErrorCode, Option<String>) {
+    (rejection.code, Some(rejection.message.into_owned()))
 }

@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use corelog_coordinator::group::coordinator::{
-    Answer, Claim, Command, Commit, Committed, CommittedTopic, CoordinatorError,
+    Command, Commit, Committed, CommittedTopic, CoordinatorError, MemberIdentity, Response,
 };
 use corelog_metadata::{MetadataImage, TopicImage};
 use corelog_protocol::native::messages::{
@@ -17,7 +17,7 @@ use corelog_protocol::native::messages::{
 };
 use corelog_protocol::{ErrorCode, Offset, PartitionIndex, TopicId};
 use corelog_runtime::Instant;
-use corelog_types::{GroupId, Identity, Refusal};
+use corelog_types::{ApiError, GroupId, ProducerIdAndEpoch};
 
 use super::super::server::Server;
 use super::super::transactions::sender;
@@ -47,7 +47,7 @@ pub(in crate::native) async fn commit_in_transaction(
         Ok(Command::CommitInTransaction {
             by,
             commits,
-            producer: Identity {
+            producer: ProducerIdAndEpoch {
                 id: request.producer_id,
                 epoch: request.producer_epoch,
             },
@@ -61,25 +61,25 @@ pub(in crate::native) async fn commit_in_transaction(
 async fn commit_as(
     server: &Server,
     request: OffsetCommitRequest,
-    command: impl FnOnce(Claim, Vec<Commit>) -> Result<Command, Refusal>,
+    command: impl FnOnce(MemberIdentity, Vec<Commit>) -> Result<Command, ApiError>,
 ) -> OffsetCommitResponse {
-    let refused = |refusal: Refusal| {
-        server.note_error(refusal.code);
-        let (error, message) = error_parts(refusal);
+    let refused = |rejection: ApiError| {
+        server.note_error(rejection.code);
+        let (error, message) = error_parts(rejection);
         OffsetCommitResponse::refused(error, message)
     };
     let who =
         group_id(&request.group).and_then(|group| Ok((group, claim(request.member.as_ref())?)));
     let (group, by) = match who {
         Ok(who) => who,
-        Err(refusal) => return refused(refusal),
+        Err(rejection) => return refused(rejection),
     };
     let partitions = request.topics.iter().map(|topic| {
         let partitions = topic.partitions.iter();
         (topic.topic_id, partitions.map(|it| it.partition))
     });
-    if let Err(refusal) = check_named_once(partitions) {
-        return refused(refusal);
+    if let Err(rejection) = check_named_once(partitions) {
+        return refused(rejection);
     }
     let image = server.router.image();
     let mut commits = Vec::new();
@@ -95,9 +95,9 @@ async fn commit_as(
                     commits.push(commit);
                     (ErrorCode::None, None)
                 }
-                Err(refusal) => {
-                    server.note_error(refusal.code);
-                    error_parts(refusal)
+                Err(rejection) => {
+                    server.note_error(rejection.code);
+                    error_parts(rejection)
                 }
             };
             partitions.push(OffsetPartitionError {
@@ -122,7 +122,7 @@ async fn commit_as(
     let fits = groups::check_commit_bytes(&group, &commits);
     let command = match fits.and_then(|()| command(by, commits)) {
         Ok(command) => command,
-        Err(refusal) => return refused(refusal),
+        Err(rejection) => return refused(rejection),
     };
     let outcome = server.router.group(group, command, Duration::ZERO).await;
     let mut response = match outcome.result {
@@ -132,7 +132,7 @@ async fn commit_as(
             topics,
             hint: None,
         },
-        Err(refusal) => refused(refusal),
+        Err(rejection) => refused(rejection),
     };
     response.hint = outcome.hint;
     response
@@ -143,7 +143,7 @@ fn check_commit(
     topic: Option<&TopicImage>,
     topic_id: TopicId,
     commit: OffsetCommitPartition,
-) -> Result<Commit, Refusal> {
+) -> Result<Commit, ApiError> {
     let topic = topic.ok_or_else(|| unknown_topic(topic_id))?;
     groups::commit_of(
         topic,
@@ -155,8 +155,8 @@ fn check_commit(
     )
 }
 
-fn unknown_topic(topic_id: TopicId) -> Refusal {
-    Refusal::new(
+fn unknown_topic(topic_id: TopicId) -> ApiError {
+    ApiError::new(
         ErrorCode::UnknownTopicId,
         format!("there is no topic with id {topic_id}: it was deleted, or is not known here yet"),
     )
@@ -181,21 +181,21 @@ async fn fetch_offsets(
     request: OffsetFetchRequest,
     require_stable: bool,
 ) -> OffsetFetchResponse {
-    let refused = |refusal: Refusal| {
-        server.note_error(refusal.code);
-        let (error, message) = error_parts(refusal);
+    let refused = |rejection: ApiError| {
+        server.note_error(rejection.code);
+        let (error, message) = error_parts(rejection);
         OffsetFetchResponse::refused(error, message)
     };
     let who =
         group_id(&request.group).and_then(|group| Ok((group, claim(request.member.as_ref())?)));
     let (group, by) = match who {
         Ok(who) => who,
-        Err(refusal) => return refused(refusal),
+        Err(rejection) => return refused(rejection),
     };
     let asked = request.topics.iter().flatten();
     let partitions = asked.map(|topic| (topic.topic_id, topic.partitions.iter().copied()));
-    if let Err(refusal) = check_named_once(partitions) {
-        return refused(refusal);
+    if let Err(rejection) = check_named_once(partitions) {
+        return refused(rejection);
     }
     let image = server.router.image();
     let asked = request
@@ -209,7 +209,7 @@ async fn fetch_offsets(
     };
     let outcome = server.router.group(group, command, Duration::ZERO).await;
     let mut response = match outcome.result {
-        Ok(Answer::Offsets(found)) => OffsetFetchResponse {
+        Ok(Response::Offsets(found)) => OffsetFetchResponse {
             error: ErrorCode::None,
             error_message: None,
             topics: match request.topics {
@@ -219,7 +219,7 @@ async fn fetch_offsets(
             hint: None,
         },
         Ok(other) => unreachable!("unexpected response: {other:?}"),
-        Err(refusal) => refused(refusal),
+        Err(rejection) => refused(rejection),
     };
     response.hint = outcome.hint;
     response
@@ -315,31 +315,31 @@ pub(in crate::native) async fn delete_offsets(
     server: Rc<Server>,
     request: OffsetDeleteRequest,
 ) -> OffsetDeleteResponse {
-    let refused = |refusal: Refusal| {
-        server.note_error(refusal.code);
-        let (error, message) = error_parts(refusal);
+    let refused = |rejection: ApiError| {
+        server.note_error(rejection.code);
+        let (error, message) = error_parts(rejection);
         OffsetDeleteResponse::refused(error, message)
     };
-    let (group, command) = match understand_deletion(&request) {
-        Ok(understood) => understood,
-        Err(refusal) => return refused(refusal),
+    let (group, command) = match parse_deletion(&request) {
+        Ok(parsed) => parsed,
+        Err(rejection) => return refused(rejection),
     };
     let outcome = server.router.group(group, command, Duration::ZERO).await;
     let mut response = match outcome.result {
-        Ok(Answer::OffsetsDeleted(deleted)) => OffsetDeleteResponse {
+        Ok(Response::OffsetsDeleted(deleted)) => OffsetDeleteResponse {
             error: ErrorCode::None,
             error_message: None,
             topics: deleted_by_topic(&request, deleted),
             hint: None,
         },
         Ok(other) => unreachable!("unexpected response: {other:?}"),
-        Err(refusal) => refused(refusal),
+        Err(rejection) => refused(rejection),
     };
     response.hint = outcome.hint;
     response
 }
 
-fn understand_deletion(request: &OffsetDeleteRequest) -> Result<(GroupId, Command), Refusal> {
+fn parse_deletion(request: &OffsetDeleteRequest) -> Result<(GroupId, Command), ApiError> {
     let sizes = request.topics.iter();
     let sizes = sizes.map(|topic| (&*topic.name, topic.partitions.len()));
     groups::check_deletion(sizes)?;

@@ -18,15 +18,15 @@ use corelog_protocol::native::{
     FetchResponse, FrameKind, Message, ProduceResponse, SubscribeCreditRequest, SubscribeRequest,
 };
 use corelog_protocol::{ErrorCode, IsolationLevel};
-use corelog_runtime::sim::Weather;
+use corelog_runtime::sim::NetworkFaults;
 use corelog_runtime::testing::seeds;
 use corelog_runtime::{Simulator, Storage, now, sleep, spawn};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use super::client::{Client, batch, position, records};
+use super::fixture::{Broker, PARTITIONS};
 use super::model::Model;
-use super::rig::{Broker, PARTITIONS};
 
 /// Produces in flight per connection.
 const PIPELINE: usize = 4;
@@ -78,7 +78,7 @@ fn run_seed(seed: u64) -> (Simulator, SharedModel) {
             let _clients = spawn_clients(clients, &model, &Rc::default());
             loop {
                 sleep(Duration::from_millis(100)).await;
-                assert!(broker.lent() <= broker.lending_limit(), "{context}");
+                assert!(broker.lent() <= broker.fetch_memory_limit(), "{context}");
             }
         });
         match random.random_range(0..3) {
@@ -102,7 +102,7 @@ fn run_seed(seed: u64) -> (Simulator, SharedModel) {
         for client in clients {
             client.await;
         }
-        network.set_weather(Weather::FAIR);
+        network.set_weather(NetworkFaults::FAIR);
         let broker = Broker::start(storage.clone()).await;
         check_everything(&model, &context).await.unwrap();
         broker.stop(&context).await;
@@ -110,8 +110,8 @@ fn run_seed(seed: u64) -> (Simulator, SharedModel) {
     (simulator, model)
 }
 
-fn weather(random: &mut StdRng) -> Weather {
-    Weather {
+fn weather(random: &mut StdRng) -> NetworkFaults {
+    NetworkFaults {
         delay: Duration::from_micros(random.random_range(1..20_000)),
         window: random.random_range(1..64 << 10),
         cut_percent: random.random_range(0..50),

@@ -15,10 +15,10 @@ use corelog_protocol::{
 };
 use corelog_runtime::{Connection, timeout, unix_millis};
 
-use super::rig::{TOPIC, address};
+use super::fixture::{TOPIC, address};
 
 /// How long the client waits for anything before it takes the connection for dead.
-const PATIENCE: Duration = Duration::from_secs(4);
+const TIMEOUT: Duration = Duration::from_secs(4);
 
 pub(super) struct Client {
     socket: Connection,
@@ -172,7 +172,7 @@ pub(super) fn records(payload: &[u8]) -> Vec<(i64, String)> {
 }
 
 async fn in_time<T>(work: impl Future<Output = io::Result<T>>) -> io::Result<T> {
-    timeout(PATIENCE, work)
+    timeout(TIMEOUT, work)
         .await
         .unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
 }

@@ -2,8 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod acceptor;
 mod bad_network;
 mod client;
-mod entrance;
+mod fixture;
 mod model;
-mod rig;

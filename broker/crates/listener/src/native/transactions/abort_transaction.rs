@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use corelog_protocol::native::messages::{AbortTransactionRequest, AbortTransactionResponse};
-use corelog_types::{Identity, TopicPartition};
+use corelog_types::{ProducerIdAndEpoch, TopicPartition};
 
 use super::parts;
 use crate::native::server::Server;
@@ -16,7 +16,7 @@ pub(in crate::native) async fn answer(
         topic_id: request.topic_id,
         partition: request.partition,
     };
-    let producer = Identity {
+    let producer = ProducerIdAndEpoch {
         id: request.producer_id,
         epoch: request.producer_epoch,
     };

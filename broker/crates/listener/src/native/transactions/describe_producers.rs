@@ -8,7 +8,7 @@ use corelog_protocol::native::messages::{
 };
 use corelog_protocol::{ErrorCode, Timestamp};
 use corelog_replica::partition;
-use corelog_types::{Refusal, TopicPartition};
+use corelog_types::{ApiError, TopicPartition};
 
 use super::parts;
 use crate::native::server::Server;
@@ -28,7 +28,7 @@ pub(in crate::native) async fn answer(
             };
             let outcome = match seen.insert(id) {
                 true => server.router.describe_producers(id).await.result,
-                false => Err(Refusal::new(
+                false => Err(ApiError::new(
                     ErrorCode::InvalidRequest,
                     "the request names the partition twice",
                 )),

@@ -10,7 +10,7 @@ use corelog_protocol::native::messages::{
     TransactionTopic,
 };
 use corelog_protocol::{ErrorCode, Timestamp};
-use corelog_types::Refusal;
+use corelog_types::ApiError;
 use futures_util::{StreamExt, stream};
 
 use super::parts;
@@ -28,7 +28,7 @@ pub(in crate::native) async fn answer(
     let transactions = stream::iter(asked).map(async |(id, is_told)| {
         let outcome = match is_told {
             true => describe(&server.router, id).await,
-            false => Err(Refusal::new(
+            false => Err(ApiError::new(
                 ErrorCode::InvalidRequest,
                 format!("a request names at most {DESCRIBED_MAX} transactional ids, each once"),
             )),

@@ -7,7 +7,7 @@ use corelog_coordinator::transaction::Command;
 use corelog_protocol::native::messages::{EndTransactionRequest, EndTransactionResponse};
 use corelog_protocol::{ProducerEpoch, ProducerId};
 use corelog_runtime::Instant;
-use corelog_types::{Identity, Protocol};
+use corelog_types::{ProducerIdAndEpoch, Protocol};
 
 use super::{next_identity, parts};
 use crate::native::server::Server;
@@ -18,7 +18,7 @@ pub(in crate::native) async fn answer(
     request: EndTransactionRequest,
 ) -> EndTransactionResponse {
     let command = Command::End {
-        producer: Identity {
+        producer: ProducerIdAndEpoch {
             id: request.producer_id,
             epoch: request.producer_epoch,
         },

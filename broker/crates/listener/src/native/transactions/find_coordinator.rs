@@ -19,7 +19,7 @@ pub(in crate::native) async fn answer(
     for transactional_id in request.transactional_ids {
         let place = match TransactionalId::try_from(&*transactional_id) {
             Ok(id) => server.router.transaction_coordinator(&id).await,
-            Err(refusal) => Err(refusal),
+            Err(rejection) => Err(rejection),
         };
         let (place, error, error_message) = parts(&server, place);
         coordinators.push(TransactionCoordinator {

@@ -6,7 +6,7 @@ use corelog_coordinator::transaction::Command;
 use corelog_protocol::native::messages::{InitTransactionsRequest, InitTransactionsResponse};
 use corelog_protocol::{ProducerEpoch, ProducerId};
 use corelog_runtime::Instant;
-use corelog_types::Identity;
+use corelog_types::ProducerIdAndEpoch;
 
 use super::{next_identity, parts};
 use crate::native::server::Server;
@@ -17,7 +17,9 @@ pub(in crate::native) async fn answer(
     request: InitTransactionsRequest,
 ) -> InitTransactionsResponse {
     let command = Command::Init {
-        current: request.current.map(|(id, epoch)| Identity { id, epoch }),
+        current: request
+            .current
+            .map(|(id, epoch)| ProducerIdAndEpoch { id, epoch }),
         timeout_ms: i32::try_from(request.timeout_ms).unwrap_or(i32::MAX),
         connected,
     };

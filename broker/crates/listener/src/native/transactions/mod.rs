@@ -22,14 +22,14 @@ pub(super) use list_transactions::answer as list;
 use corelog_coordinator::transaction::Command;
 use corelog_protocol::{ErrorCode, RouteHint};
 use corelog_runtime::Instant;
-use corelog_types::{Identity, Protocol, Refusal, Sender, TransactionalId};
+use corelog_types::{ApiError, ProducerIdAndEpoch, Protocol, Sender, TransactionalId};
 
 use super::server::Server;
 use crate::transactions::producer_of;
 
 /// Identifies the sender of a transactional produce or offset commit. `connected` is its
 /// connection's accept time.
-pub(super) fn sender(transactional_id: &str, connected: Instant) -> Result<Sender, Refusal> {
+pub(super) fn sender(transactional_id: &str, connected: Instant) -> Result<Sender, ApiError> {
     Ok(Sender {
         transactional_id: TransactionalId::try_from(transactional_id)?,
         protocol: Protocol::V2,
@@ -43,26 +43,26 @@ async fn next_identity(
     server: &Server,
     transactional_id: &str,
     command: Command,
-) -> (Result<Identity, Refusal>, Option<RouteHint>) {
+) -> (Result<ProducerIdAndEpoch, ApiError>, Option<RouteHint>) {
     match TransactionalId::try_from(transactional_id) {
         Ok(id) => {
             let reply = server.router.transaction(id, command).await;
             (reply.result.map(producer_of), reply.hint)
         }
-        Err(refusal) => (Err(refusal), None),
+        Err(rejection) => (Err(rejection), None),
     }
 }
 
 /// Splits a result into value, error code and message, and counts the error.
 fn parts<T>(
     server: &Server,
-    outcome: Result<T, Refusal>,
+    outcome: Result<T, ApiError>,
 ) -> (Option<T>, ErrorCode, Option<String>) {
     match outcome {
         Ok(value) => (Some(value), ErrorCode::None, None),
-        Err(refusal) => {
-            server.note_error(refusal.code);
-            (None, refusal.code, Some(refusal.message.into_owned()))
+        Err(rejection) => {
+            server.note_error(rejection.code);
+            (None, rejection.code, Some(rejection.message.into_owned()))
         }
     }
 }

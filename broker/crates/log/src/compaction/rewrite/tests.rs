@@ -57,7 +57,7 @@ impl Log {
 
     /// The same with so many bytes for the offset map; also how far it came.
     fn compact_with(&self, first_dirty: i64, now: i64, map_bytes: usize) -> (Log, i64) {
-        let map = KeyMap::new(map_bytes, 0.9, HashKey(1, 2));
+        let map = OffsetMap::new(map_bytes, 0.9, HashKey(1, 2));
         let mut last_batches = LastBatches::default();
         for (&id, &(epoch, last)) in &self.producers {
             last_batches.remember((id, epoch), last, Offset::new(self.next));

@@ -9,9 +9,9 @@ use corelog_runtime::AppendBuffer;
 use super::LogState;
 use crate::AppendError;
 use crate::canary::{Canary, is_planted};
-use crate::partition::berth::Berth;
-use crate::partition::tail::{BatchPlace, Plan};
-use crate::segments::LARGEST_SEGMENT;
+use crate::partition::reservation::AppendReservation;
+use crate::partition::tail::{BatchLocation, Plan};
+use crate::segments::MAX_SEGMENT_BYTES;
 use crate::transactions::ending;
 
 /// The side effects of appending a run of batches.
@@ -28,7 +28,7 @@ pub(crate) struct Appended {
 
 /// How batches get their offsets and leader epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Placing {
+pub(crate) enum OffsetAssignment {
     /// Leader append: assign the next offsets and this epoch.
     Next(LeaderEpoch),
     /// Follower append: keep the existing values, which the caller has validated.
@@ -36,16 +36,16 @@ pub(crate) enum Placing {
 }
 
 /// Offsets in Kafka's indexes are relative to the segment's, and 32-bit.
-const WIDEST_SEGMENT: i64 = i32::MAX as i64;
+const MAX_RELATIVE_OFFSET: i64 = i32::MAX as i64;
 
 /// Whether the batch's last offset exceeds the relative offset range of a segment at `base`.
 fn is_too_far(batch: &BatchView<'_>, base: Offset) -> bool {
-    batch.next_offset().distance_from(base) - 1 > WIDEST_SEGMENT
+    batch.next_offset().distance_from(base) - 1 > MAX_RELATIVE_OFFSET
 }
 
 /// A run of batches while it is appended.
 struct Run {
-    placing: Placing,
+    placing: OffsetAssignment,
     max_timestamp: Timestamp,
     new_producers: usize,
     new_transactions: usize,
@@ -56,7 +56,7 @@ struct Run {
 impl LogState {
     /// The most bytes that a segment takes.
     pub(crate) fn segment_limit(&self) -> u64 {
-        self.config.segment_bytes.min(LARGEST_SEGMENT)
+        self.config.segment_bytes.min(MAX_SEGMENT_BYTES)
     }
 
     /// Whether the offset gap before this batch is too large for both the active segment and its
@@ -73,14 +73,14 @@ impl LogState {
     pub(crate) fn run_for_one_segment(
         &self,
         batches: &[u8],
-        placing: Placing,
+        placing: OffsetAssignment,
         now_ms: i64,
     ) -> Result<(usize, bool), AppendError> {
         let active = self.active();
         let (base, index_bytes) = (active.base_offset(), self.config.segment_index_bytes);
         let index_full = active.index.borrow().offset_index_bytes() + 8 > index_bytes
-            || self.transactions.list_is_full(base, index_bytes);
-        let too_far = self.log_end().get() - base.get() > WIDEST_SEGMENT / 2;
+            || self.transactions.txn_index_is_full(base, index_bytes);
+        let too_far = self.log_end().get() - base.get() > MAX_RELATIVE_OFFSET / 2;
         let mut roll =
             active.size() > 0 && (self.active_is_too_old(now_ms) || index_full || too_far);
         let mut used = if roll { 0 } else { active.size() };
@@ -91,7 +91,7 @@ impl LogState {
             let size = batch.size_in_bytes();
             let base = if roll { self.log_end() } else { base };
             if used + size as u64 > self.segment_limit()
-                || (placing == Placing::AsIs && is_too_far(&batch, base))
+                || (placing == OffsetAssignment::AsIs && is_too_far(&batch, base))
             {
                 if run > 0 {
                     break;
@@ -121,7 +121,7 @@ impl LogState {
     pub(crate) fn append(
         &mut self,
         batches: &[u8],
-        placing: Placing,
+        placing: OffsetAssignment,
         clock: impl Fn() -> i64,
     ) -> Result<Appended, AppendError> {
         let mut run = self.begin_run(placing, &clock);
@@ -139,29 +139,31 @@ impl LogState {
     /// one-block buffer for its trailing bytes.
     pub(crate) fn adopt(
         &mut self,
-        mut berth: Berth,
+        mut reservation: AppendReservation,
         small: AppendBuffer,
-        placing: Placing,
+        placing: OffsetAssignment,
         clock: impl Fn() -> i64,
     ) -> Appended {
         let segment = Rc::clone(self.active());
         let position = segment.size();
         let mut run = self.begin_run(placing, &clock);
-        let (_, mut rest) = berth.parts_mut();
+        let (_, mut rest) = reservation.parts_mut();
         while !rest.is_empty() {
             let noted = self.note_batch(rest, &mut run, &clock);
             let (header, size) = noted.expect("the batches were measured before");
             rest[..BATCH_HEADER_BYTES].copy_from_slice(&header);
             rest = &mut rest[size..];
         }
-        self.tail.adopt(berth, small, &segment, position);
+        self.tail.adopt(reservation, small, &segment, position);
         self.end_run(&run)
     }
 
-    fn begin_run(&mut self, placing: Placing, clock: impl Fn() -> i64) -> Run {
+    fn begin_run(&mut self, placing: OffsetAssignment, clock: impl Fn() -> i64) -> Run {
         let placing = match placing {
-            Placing::Next(epoch) => Placing::Next(self.lead_in(epoch)),
-            Placing::AsIs => Placing::AsIs,
+            OffsetAssignment::Next(epoch) => {
+                OffsetAssignment::Next(self.assign_leader_epoch(epoch))
+            }
+            OffsetAssignment::AsIs => OffsetAssignment::AsIs,
         };
         let first_append = &self.active().first_append_ms;
         first_append.set(first_append.get().or_else(|| Some(clock())));
@@ -188,23 +190,23 @@ impl LogState {
         header.copy_from_slice(&batch.bytes()[..BATCH_HEADER_BYTES]);
         let log_end = self.log_end();
         let base_offset = match run.placing {
-            Placing::Next(epoch) => {
+            OffsetAssignment::Next(epoch) => {
                 patch_base_offset(&mut header, log_end, epoch);
                 log_end
             }
-            Placing::AsIs => {
-                self.follow_in(batch.partition_leader_epoch(), batch.base_offset());
+            OffsetAssignment::AsIs => {
+                self.assign_follower_epoch(batch.partition_leader_epoch(), batch.base_offset());
                 batch.base_offset()
             }
         };
         if cfg!(debug_assertions) {
-            crate::witness::show_batch(
+            crate::observer::emit_batch(
                 self.active().path(),
                 &batch,
                 base_offset,
                 match run.placing {
-                    Placing::Next(epoch) => Some(epoch),
-                    Placing::AsIs => None,
+                    OffsetAssignment::Next(epoch) => Some(epoch),
+                    OffsetAssignment::AsIs => None,
                 },
             );
         }
@@ -215,7 +217,7 @@ impl LogState {
             self.gaps.allow_within_segments(base_offset);
         }
         let size = batch.size_in_bytes();
-        self.tail.begin_batch(BatchPlace {
+        self.tail.begin_batch(BatchLocation {
             base_offset,
             next_offset,
             start: self.tail.next_batch_start(),
@@ -226,7 +228,7 @@ impl LogState {
         self.active()
             .note_batch(&header, size, last_offset, batch.max_timestamp().get());
         let is_overlooked =
-            run.placing == Placing::AsIs && is_planted(Canary::CopiedProducersNotNoted);
+            run.placing == OffsetAssignment::AsIs && is_planted(Canary::CopiedProducersNotNoted);
         if batch.producer_id().is_some() && !is_overlooked {
             let now_ms = *run.now_ms.get_or_insert_with(clock);
             if !batch.is_transactional() {

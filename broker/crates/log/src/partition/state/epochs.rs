@@ -31,11 +31,11 @@ impl LogState {
     /// Starts `epoch` at the log end offset, and returns the epoch to stamp on batches. That is the
     /// log's latest if it is higher: an imported log may be ahead of its topic's epoch, and
     /// recovery treats a decreasing epoch as corruption.
-    pub(crate) fn lead_in(&mut self, epoch: LeaderEpoch) -> LeaderEpoch {
+    pub(crate) fn assign_leader_epoch(&mut self, epoch: LeaderEpoch) -> LeaderEpoch {
         match self.epochs.last() {
             Some((latest, _)) if *latest >= epoch => *latest,
             _ => {
-                self.forget_epochs_from(self.log_end());
+                self.truncate_epochs_from(self.log_end());
                 self.epochs.push((epoch, self.log_end()));
                 epoch
             }
@@ -43,15 +43,19 @@ impl LogState {
     }
 
     /// Records the epoch of a replicated batch.
-    pub(super) fn follow_in(&mut self, epoch: Option<LeaderEpoch>, base_offset: Offset) {
-        self.forget_epochs_from(self.log_end());
+    pub(super) fn assign_follower_epoch(
+        &mut self,
+        epoch: Option<LeaderEpoch>,
+        base_offset: Offset,
+    ) {
+        self.truncate_epochs_from(self.log_end());
         if let Some(epoch) = epoch.filter(|_| epoch > self.last_written_epoch()) {
             self.epochs.push((epoch, base_offset));
         }
     }
 
     /// Removes the epochs that start at or after `offset`.
-    pub(crate) fn forget_epochs_from(&mut self, offset: Offset) {
+    pub(crate) fn truncate_epochs_from(&mut self, offset: Offset) {
         while self.epochs.pop_if(|(_, first)| *first >= offset).is_some() {}
     }
 

@@ -11,7 +11,7 @@ use crate::segments::Segment;
 
 /// A log's state as recorded by the journal up to one group.
 #[derive(Clone)]
-pub(crate) struct Mark {
+pub(crate) struct JournalPosition {
     /// That group's sequence.
     pub(super) group: u64,
     /// The journal holds the bytes below `cursor` and the offsets below `end_offset`.
@@ -22,7 +22,7 @@ pub(crate) struct Mark {
     pub(super) log_start: Offset,
 }
 
-impl Mark {
+impl JournalPosition {
     pub(crate) fn group(&self) -> u64 {
         self.group
     }
@@ -49,7 +49,7 @@ impl Mark {
     }
 
     /// Records a roll to `next`. Returns the closed segment.
-    pub(crate) fn go_on_in(&mut self, next: &Rc<Segment>) -> Rc<Segment> {
+    pub(crate) fn roll_to(&mut self, next: &Rc<Segment>) -> Rc<Segment> {
         std::mem::replace(&mut self.segment, Rc::clone(next))
     }
 
@@ -64,23 +64,23 @@ impl Mark {
     }
 }
 
-pub(super) struct Marks {
+pub(super) struct LogPositions {
     log_end: Offset,
-    grouped: Mark,
-    written: Mark,
+    grouped: JournalPosition,
+    written: JournalPosition,
     flushed_end: Offset,
     /// Becomes `log_start`, and visible to readers, once its journal entry is fsynced.
-    log_start_asked: Offset,
+    requested_log_start: Offset,
     log_start: Offset,
 }
 
-impl Marks {
+impl LogPositions {
     /// The positions of a log that is entirely in its segments.
-    pub(super) fn new(all: Mark) -> Marks {
-        Marks {
+    pub(super) fn new(all: JournalPosition) -> LogPositions {
+        LogPositions {
             log_end: all.end_offset,
             flushed_end: all.end_offset,
-            log_start_asked: all.log_start,
+            requested_log_start: all.log_start,
             log_start: all.log_start,
             grouped: all.clone(),
             written: all,
@@ -95,15 +95,15 @@ impl Marks {
         self.log_start
     }
 
-    pub(super) fn log_start_asked(&self) -> Offset {
-        self.log_start_asked
+    pub(super) fn requested_log_start(&self) -> Offset {
+        self.requested_log_start
     }
 
-    pub(super) fn grouped(&self) -> &Mark {
+    pub(super) fn grouped(&self) -> &JournalPosition {
         &self.grouped
     }
 
-    pub(super) fn written(&self) -> &Mark {
+    pub(super) fn written(&self) -> &JournalPosition {
         &self.written
     }
 
@@ -121,17 +121,17 @@ impl Marks {
         self.log_end = log_end;
     }
 
-    pub(super) fn ask_for_log_start(&mut self, log_start: Offset) {
-        self.log_start_asked = self.log_start_asked.max(log_start);
+    pub(super) fn request_log_start(&mut self, log_start: Offset) {
+        self.requested_log_start = self.requested_log_start.max(log_start);
     }
 
-    pub(super) fn take_into_group(&mut self, to: Mark) {
+    pub(super) fn take_into_group(&mut self, to: JournalPosition) {
         assert_follows(&self.grouped, &to);
         assert!(to.end_offset <= self.log_end, "a group takes what there is");
         self.grouped = to;
     }
 
-    pub(super) fn write_group(&mut self, to: &Mark) {
+    pub(super) fn write_group(&mut self, to: &JournalPosition) {
         assert_follows(&self.written, to);
         assert!(
             to.group <= self.grouped.group,
@@ -141,7 +141,7 @@ impl Marks {
     }
 
     /// Advances the fsynced position. Returns whether the log start offset advanced.
-    pub(super) fn flush_group(&mut self, to: &Mark) -> bool {
+    pub(super) fn flush_group(&mut self, to: &JournalPosition) -> bool {
         assert!(
             self.flushed_end <= to.end_offset && to.group <= self.written.group,
             "flushes follow the writes of groups"
@@ -153,7 +153,7 @@ impl Marks {
     }
 
     /// Moves all positions to a new log end. No write may be in flight.
-    pub(super) fn end_anew(&mut self, cursor: u64, end_offset: Offset, segment: &Rc<Segment>) {
+    pub(super) fn reset_end(&mut self, cursor: u64, end_offset: Offset, segment: &Rc<Segment>) {
         for mark in [&mut self.grouped, &mut self.written] {
             mark.cursor = cursor;
             mark.end_offset = end_offset;
@@ -164,15 +164,15 @@ impl Marks {
     }
 
     /// Moves all positions to a new log start offset. No write may be in flight.
-    pub(super) fn start_anew(&mut self, log_start: Offset) {
+    pub(super) fn reset_start(&mut self, log_start: Offset) {
         self.grouped.log_start = log_start;
         self.written.log_start = log_start;
-        self.log_start_asked = log_start;
+        self.requested_log_start = log_start;
         self.log_start = log_start;
     }
 }
 
-fn assert_follows(before: &Mark, after: &Mark) {
+fn assert_follows(before: &JournalPosition, after: &JournalPosition) {
     let grows = before.group < after.group
         && before.cursor <= after.cursor
         && before.end_offset <= after.end_offset

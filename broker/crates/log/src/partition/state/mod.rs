@@ -8,13 +8,13 @@
 
 mod appends;
 mod committed;
-mod cuts;
 mod epochs;
 mod marks;
 mod rolls;
 mod segments;
 #[cfg(test)]
 mod tests;
+mod truncations;
 mod writes;
 
 use std::collections::BTreeMap;
@@ -29,23 +29,23 @@ use crate::producers::Producers;
 use crate::segments::Segment;
 use crate::transactions::Transactions;
 use crate::{LogConfig, LogOptions};
-pub(crate) use appends::{Appended, Placing};
-pub(crate) use cuts::{Cut, CutPlace};
-pub(crate) use marks::Mark;
-use marks::Marks;
-pub(crate) use writes::{NextWrite, Reach, Standing, WHOLE_CHUNK_BYTES, Write};
+pub(crate) use appends::{Appended, OffsetAssignment};
+pub(crate) use marks::JournalPosition;
+use marks::LogPositions;
+pub(crate) use truncations::{Truncated, TruncationLocation};
+pub(crate) use writes::{LogSnapshot, NextWrite, WHOLE_CHUNK_BYTES, Write, WriteOutMode};
 
 /// The state of one log.
 pub struct LogState {
     config: LogConfig,
-    marks: Marks,
+    marks: LogPositions,
     /// By base offset; the last one is active.
     segments: BTreeMap<Offset, Rc<Segment>>,
     /// Closed segments that are not yet trimmed.
     unfinished: Vec<Rc<Segment>>,
     /// A successor segment whose allocation failed. Its file may exist, and must be removed before
     /// the log grows past its base offset, or startup would load it.
-    unbegun: Option<Rc<Segment>>,
+    unused_segment: Option<Rc<Segment>>,
     gaps: Gaps,
     tail: Tail,
     epochs: Vec<(LeaderEpoch, Offset)>,
@@ -63,7 +63,7 @@ pub struct LogState {
     checkpointed_revision: u64,
     checkpointed: PartitionStart,
     /// Counts truncations, each of which invalidates earlier cursors.
-    cuts: u64,
+    truncations: u64,
     /// The journal holds every byte from this cursor on. A block that begins before it may not be
     /// rewritten until its bytes are in the journal again.
     covered_from: u64,
@@ -73,7 +73,7 @@ pub struct LogState {
     padding: bool,
     unflushed_bytes: u64,
     /// Whether the log is in the commit queue.
-    is_in_line: bool,
+    is_queued: bool,
     appending: bool,
     /// The running append holds no memory yet, so this tail may be shrunk to free some.
     waits_for_memory: bool,
@@ -81,7 +81,7 @@ pub struct LogState {
 }
 
 /// The state loaded from a partition's directory.
-pub(crate) struct Opened {
+pub(crate) struct LoadedLog {
     pub(crate) config: LogConfig,
     pub(crate) start: PartitionStart,
     pub(crate) segments: BTreeMap<Offset, Rc<Segment>>,
@@ -91,14 +91,14 @@ pub(crate) struct Opened {
 }
 
 impl LogState {
-    pub(super) fn new(opened: Opened) -> LogState {
+    pub(super) fn new(opened: LoadedLog) -> LogState {
         let start = opened.start;
         let cursor = opened.tail.end();
         let active = opened.segments.last_key_value();
         let active = active.expect("a log has a segment").1;
         LogState {
             config: opened.config,
-            marks: Marks::new(Mark {
+            marks: LogPositions::new(JournalPosition {
                 group: start.applied_sequence,
                 cursor,
                 end_offset: start.next_offset,
@@ -107,7 +107,7 @@ impl LogState {
             }),
             segments: opened.segments,
             unfinished: Vec::new(),
-            unbegun: None,
+            unused_segment: None,
             gaps: start
                 .manifest
                 .as_ref()
@@ -124,12 +124,12 @@ impl LogState {
             revision: 0,
             checkpointed_revision: 0,
             checkpointed: start,
-            cuts: 0,
+            truncations: 0,
             covered_from: cursor,
             covering: None,
             padding: false,
             unflushed_bytes: 0,
-            is_in_line: false,
+            is_queued: false,
             appending: false,
             waits_for_memory: false,
             deleted: false,
@@ -172,8 +172,8 @@ impl LogState {
 
     /// Evicts producers last active before `before_ms`, and up to `at_that_time` of those last
     /// active exactly then. Returns how many.
-    pub(super) fn forget_idle_producers(&mut self, before_ms: i64, at_that_time: usize) -> usize {
-        let went = self.producers.forget_idle(before_ms, at_that_time);
+    pub(super) fn evict_idle_producers(&mut self, before_ms: i64, at_that_time: usize) -> usize {
+        let went = self.producers.evict_idle(before_ms, at_that_time);
         if went > 0 {
             // Drop them from the next checkpoint too.
             self.revision += 1;
@@ -186,7 +186,7 @@ impl LogState {
     }
 
     /// Replaces unknown transaction state by the state recovered from the batches.
-    pub(crate) fn learn_transactions(&mut self, transactions: Transactions) {
+    pub(crate) fn set_recovered_transactions(&mut self, transactions: Transactions) {
         self.transactions = transactions;
         self.include_in_checkpoint();
     }
@@ -204,8 +204,8 @@ impl LogState {
     }
 
     /// The number of truncations so far.
-    pub(crate) fn cuts(&self) -> u64 {
-        self.cuts
+    pub(crate) fn truncations(&self) -> u64 {
+        self.truncations
     }
 
     pub(crate) fn is_deleted(&self) -> bool {
@@ -215,7 +215,7 @@ impl LogState {
     /// Marks the log as deleted. Nothing more is journaled for it.
     pub(super) fn delete(&mut self) {
         self.deleted = true;
-        self.is_in_line = false;
+        self.is_queued = false;
     }
 
     pub(crate) fn is_appending(&self) -> bool {
@@ -232,49 +232,53 @@ impl LogState {
     }
 
     /// Marks the log as queued. Returns whether it already was.
-    pub(super) fn enter_line(&mut self) -> bool {
-        std::mem::replace(&mut self.is_in_line, true)
+    pub(super) fn enqueue_commit(&mut self) -> bool {
+        std::mem::replace(&mut self.is_queued, true)
     }
 
     /// Whether the log has changes that are not yet in a journal group.
-    pub(crate) fn is_in_line(&self) -> bool {
-        self.is_in_line
+    pub(crate) fn is_queued(&self) -> bool {
+        self.is_queued
     }
 
     /// The position up to which the log is in journal groups.
-    pub(crate) fn grouped(&self) -> &Mark {
+    pub(crate) fn grouped(&self) -> &JournalPosition {
         self.marks.grouped()
     }
 
-    pub(super) fn ask_for_log_start(&mut self, log_start: Offset) {
-        self.marks.ask_for_log_start(log_start);
+    pub(super) fn request_log_start(&mut self, log_start: Offset) {
+        self.marks.request_log_start(log_start);
     }
 
-    pub(crate) fn log_start_asked(&self) -> Offset {
-        self.marks.log_start_asked()
+    pub(crate) fn requested_log_start(&self) -> Offset {
+        self.marks.requested_log_start()
     }
 
     /// Records that a group took the data up to `to`. `bypassing` yields the start cursors of the
     /// chunks that it writes directly to the segment.
-    pub(crate) fn take_into_group(&mut self, to: Mark, bypassing: impl Iterator<Item = u64>) {
+    pub(crate) fn take_into_group(
+        &mut self,
+        to: JournalPosition,
+        bypassing: impl Iterator<Item = u64>,
+    ) {
         for start in bypassing {
-            self.tail.set_on_its_way(start);
+            self.tail.set_write_in_flight(start);
         }
         self.marks.take_into_group(to);
     }
 
     /// The log stays queued if the group could not take all of its data.
-    pub(crate) fn set_in_line(&mut self, is_in_line: bool) {
-        self.is_in_line = is_in_line;
+    pub(crate) fn set_queued(&mut self, is_queued: bool) {
+        self.is_queued = is_queued;
     }
 
     /// Records that a bypass write completed or failed.
     pub(super) fn bypass_ended(&mut self, start: u64, is_written: bool) {
-        self.tail.way_ended(start, is_written);
+        self.tail.finish_bypass_write(start, is_written);
     }
 
     /// Records that the journal is written up to `to`.
-    pub(super) fn group_written(&mut self, to: &Mark) {
+    pub(super) fn group_written(&mut self, to: &JournalPosition) {
         self.marks.write_group(to);
         self.producers.written(to.end_offset);
         self.revision += 1;
@@ -282,7 +286,7 @@ impl LogState {
 
     /// Records that the journal is fsynced up to `to`. Returns whether the log start offset
     /// advanced.
-    pub(super) fn group_flushed(&mut self, to: &Mark) -> bool {
+    pub(super) fn group_flushed(&mut self, to: &JournalPosition) -> bool {
         if to.end_offset == self.log_end() {
             self.unflushed_bytes = 0;
         }
@@ -292,7 +296,7 @@ impl LogState {
 
     /// Whether the tail is large enough for a write-out. Measuring visits every chunk and this runs
     /// for every group, so it is skipped until enough was written to change the result.
-    pub(super) fn holds_much(&mut self, options: &LogOptions) -> bool {
+    pub(super) fn needs_write_out(&mut self, options: &LogOptions) -> bool {
         let written = self.marks.written().cursor;
         if written < self.counted_next {
             return false;
@@ -316,9 +320,9 @@ impl LogState {
     }
 
     /// Records that the checkpoint with this snapshot is durable.
-    pub(super) fn checkpoint_written(&mut self, standing: Standing) {
-        self.checkpointed_revision = standing.revision;
-        self.checkpointed = standing.start;
+    pub(super) fn checkpoint_written(&mut self, log_snapshot: LogSnapshot) {
+        self.checkpointed_revision = log_snapshot.revision;
+        self.checkpointed = log_snapshot.start;
     }
 
     /// Shrinks the cache to `keep` bytes. If `keep` is 0 and nothing is dirty, only the partial

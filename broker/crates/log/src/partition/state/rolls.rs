@@ -13,7 +13,7 @@ impl LogState {
     pub(crate) fn active_is_too_old(&self, now_ms: i64) -> bool {
         let (active, config) = (self.active(), &self.config);
         let largest = active.largest_age(config.segment_age, config.segment_jitter);
-        active.begun_ms().is_some_and(|begun| {
+        active.created_at_ms().is_some_and(|begun| {
             let age = now_ms.saturating_sub(begun);
             Duration::from_millis(u64::try_from(age).unwrap_or(0)) >= largest
         })
@@ -49,28 +49,28 @@ impl LogState {
         );
         assert_eq!(self.active().size(), 0, "a segment with batches stays");
         // After the skip, an empty epoch would look like the epoch of the last batch.
-        self.forget_epochs_from(self.log_end());
+        self.truncate_epochs_from(self.log_end());
         self.segments.pop_last();
         self.gaps.allow_anywhere(base);
         self.segments.insert(base, Rc::clone(next));
-        self.marks.end_anew(self.tail.end(), base, next);
+        self.marks.reset_end(self.tail.end(), base, next);
         self.include_in_checkpoint();
     }
 
     /// Marks `next` as in use, in case an earlier allocation for it failed.
     pub(crate) fn begun(&mut self, next: &Segment) {
-        self.unbegun
+        self.unused_segment
             .take_if(|it| it.base_offset() == next.base_offset());
     }
 
     /// Records a segment whose file may exist although it is not part of the log.
-    pub(crate) fn not_begun(&mut self, next: &Rc<Segment>) {
-        self.unbegun = Some(Rc::clone(next));
+    pub(crate) fn set_unused_segment(&mut self, next: &Rc<Segment>) {
+        self.unused_segment = Some(Rc::clone(next));
     }
 
     /// Takes the unused segment, unless `next` has the same base offset.
-    pub(crate) fn take_unbegun(&mut self, next: &Segment) -> Option<Rc<Segment>> {
-        self.unbegun
+    pub(crate) fn take_unused_segment(&mut self, next: &Segment) -> Option<Rc<Segment>> {
+        self.unused_segment
             .take_if(|it| it.base_offset() != next.base_offset())
     }
 

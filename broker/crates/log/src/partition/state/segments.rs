@@ -29,7 +29,7 @@ impl LogState {
     }
 
     /// The base offset of the segment after the one at `base`.
-    pub(crate) fn segment_behind(&self, base: Offset) -> Option<Offset> {
+    pub(crate) fn next_segment_base(&self, base: Offset) -> Option<Offset> {
         let behind = (Excluded(base), Unbounded);
         self.segments.range(behind).next().map(|(next, _)| *next)
     }
@@ -49,7 +49,7 @@ impl LogState {
         if is_needed {
             return None;
         }
-        self.transactions.drop_list(base);
+        self.transactions.drop_txn_index(base);
         self.segments.remove(&base)
     }
 
@@ -70,13 +70,13 @@ impl LogState {
         for segment in these {
             segment.retire();
             self.segments.remove(&segment.base_offset());
-            if !is_planted(Canary::OldListWithNewSegment) {
-                self.transactions.drop_list(segment.base_offset());
+            if !is_planted(Canary::StaleTxnIndexKept) {
+                self.transactions.drop_txn_index(segment.base_offset());
             }
         }
         self.segments.insert(by.base_offset(), Rc::clone(by));
         // Drop their cached batches, which may include aborted records that no index covers now.
-        let end = self.segment_behind(by.base_offset());
+        let end = self.next_segment_base(by.base_offset());
         let end = end.expect("the active segment follows a closed one");
         self.gaps.allow_within_segments(end);
         self.include_in_checkpoint();

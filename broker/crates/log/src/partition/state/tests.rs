@@ -11,10 +11,10 @@ use corelog_protocol::record::BatchBuilder;
 use corelog_protocol::{Compression, Durability, LeaderEpoch, Offset, Timestamp};
 use corelog_runtime::BufferPool;
 
-use super::{LogState, Mark, Opened};
+use super::{JournalPosition, LoadedLog, LogState};
 use crate::LogConfig;
 use crate::partition::{PartitionStart, Tail};
-use crate::producers::{BeforeCut, Producers};
+use crate::producers::{Producers, RebuiltProducers};
 use crate::segments::{OpenFiles, Segment};
 use crate::transactions::Transactions;
 
@@ -36,7 +36,7 @@ impl Rig {
         let folder = Path::new("data/orders-0");
         let first = Segment::create(&open_files, folder, Offset::ZERO, 4096);
         Rig {
-            state: LogState::new(Opened {
+            state: LogState::new(LoadedLog {
                 config,
                 start: PartitionStart::empty(),
                 segments: BTreeMap::from([(Offset::ZERO, Rc::new(first))]),
@@ -59,14 +59,16 @@ impl Rig {
         let buffers = plan.sizes.iter().map(|size| self.pool.append_buffer(*size));
         let buffers = buffers.collect::<Result<_, _>>().unwrap();
         self.state.add_memory(plan.replaces_last, buffers);
-        let appended = self
-            .state
-            .append(&batch, super::Placing::Next(LeaderEpoch::ZERO), || BEGUN_MS);
+        let appended = self.state.append(
+            &batch,
+            super::OffsetAssignment::Next(LeaderEpoch::ZERO),
+            || BEGUN_MS,
+        );
         appended.unwrap();
     }
 
     /// Forms a group from all pending data.
-    fn group(&mut self, number: u64) -> Mark {
+    fn group(&mut self, number: u64) -> JournalPosition {
         let mut mark = self.state.grouped().clone();
         mark.take_up_to(self.state.tail().end(), self.state.log_end());
         mark.end_with(number);
@@ -101,10 +103,10 @@ fn a_record_reaches_one_durability_after_the_other() {
 fn the_log_starts_later_once_a_group_that_says_so_is_flushed() {
     let mut rig = Rig::new();
     rig.append();
-    rig.state.ask_for_log_start(Offset::new(1));
+    rig.state.request_log_start(Offset::new(1));
     let mut mark = rig.state.grouped().clone();
     mark.take_up_to(rig.state.tail().end(), rig.state.log_end());
-    mark.start_at(rig.state.log_start_asked());
+    mark.start_at(rig.state.requested_log_start());
     mark.end_with(1);
     rig.state.take_into_group(mark.clone(), std::iter::empty());
     rig.state.group_written(&mark);
@@ -114,16 +116,18 @@ fn the_log_starts_later_once_a_group_that_says_so_is_flushed() {
 }
 
 #[test]
-fn a_cut_takes_all_marks_back_and_the_log_grows_again() {
+fn a_truncation_takes_all_marks_back_and_the_log_grows_again() {
     let mut rig = Rig::new();
     rig.append();
     rig.append();
     let mark = rig.group(1);
     rig.state.group_written(&mark);
     rig.state.group_flushed(&mark);
-    let cut = rig.state.find_cut(Offset::new(1)).unwrap();
+    let cut = rig.state.find_truncation_point(Offset::new(1)).unwrap();
     let buffer = rig.pool.append_buffer(corelog_runtime::BLOCK).unwrap();
-    let cut_off = rig.state.cut_back(&cut, buffer, BeforeCut::default(), &[]);
+    let cut_off = rig
+        .state
+        .truncate_to(&cut, buffer, RebuiltProducers::default(), &[]);
     assert!(cut_off.is_empty());
     assert_eq!(rig.ends(), [1, 1, 1]);
     assert!(rig.state.needs_checkpoint());

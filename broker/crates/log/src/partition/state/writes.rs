@@ -29,7 +29,7 @@ pub(crate) const WHOLE_CHUNK_BYTES: usize = 64 << 10;
 
 /// How far a write-out goes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Reach {
+pub(crate) enum WriteOutMode {
     /// Up to the last full block, or the last byte of a closed segment.
     WholeBlocks,
     /// Up to the last journaled byte, with the partial block zero-padded.
@@ -51,12 +51,12 @@ pub(crate) struct Write {
 pub(crate) enum NextWrite {
     Write(Write),
     /// The next chunk has a bypass write in flight. A block must not have two concurrent writes.
-    OnItsWay,
+    InFlight,
     Nothing,
 }
 
 /// A log's state for a checkpoint, and the revision that it reflects.
-pub(crate) struct Standing {
+pub(crate) struct LogSnapshot {
     pub(crate) start: PartitionStart,
     pub(crate) revision: u64,
 }
@@ -64,26 +64,26 @@ pub(crate) struct Standing {
 impl LogState {
     /// Starts a write-out. Returns the state to checkpoint once it completes, and its end cursor.
     /// The cursor is fixed now, so that a busy producer cannot prolong the write-out forever.
-    pub(crate) fn begin_write_out(&mut self, reach: Reach) -> (Standing, u64) {
-        self.padding = reach == Reach::Everything;
-        let standing = Standing {
+    pub(crate) fn begin_write_out(&mut self, reach: WriteOutMode) -> (LogSnapshot, u64) {
+        self.padding = reach == WriteOutMode::Everything;
+        let log_snapshot = LogSnapshot {
             start: self.describe(reach),
             revision: self.revision,
         };
-        (standing, self.marks.written().cursor)
+        (log_snapshot, self.marks.written().cursor)
     }
 
     /// Ends the write-out up to cursor `until`.
-    pub(crate) fn end_write_out(&mut self, reach: Reach, until: u64, is_complete: bool) {
+    pub(crate) fn end_write_out(&mut self, reach: WriteOutMode, until: u64, is_complete: bool) {
         self.padding = false;
-        if is_complete && reach == Reach::Everything {
+        if is_complete && reach == WriteOutMode::Everything {
             // The journal may now drop everything below.
             self.covered_from = until;
         }
     }
 
     pub(crate) fn has_unwritten_blocks(&self) -> bool {
-        let next = self.next_write(Reach::WholeBlocks, self.marks.written().cursor);
+        let next = self.next_write(WriteOutMode::WholeBlocks, self.marks.written().cursor);
         matches!(next, NextWrite::Write(_))
     }
 
@@ -93,13 +93,13 @@ impl LogState {
     }
 
     /// The next bytes below the cursor `until` that the segments do not hold.
-    pub(crate) fn next_write(&self, reach: Reach, until: u64) -> NextWrite {
+    pub(crate) fn next_write(&self, reach: WriteOutMode, until: u64) -> NextWrite {
         let mut next: Option<Write> = None;
         for chunk in &self.tail.chunks {
             let written = usize::try_from(until.saturating_sub(chunk.start)).unwrap_or(usize::MAX);
             let mut end = chunk.len().min(written);
             let is_final = chunk.segment.is_sealed() && end == chunk.len();
-            if reach == Reach::WholeBlocks && !is_final {
+            if reach == WriteOutMode::WholeBlocks && !is_final {
                 end -= end % BLOCK;
             }
             if chunk.written_out >= end {
@@ -108,11 +108,11 @@ impl LogState {
                 }
                 continue;
             }
-            if chunk.on_its_way {
+            if chunk.write_in_flight {
                 if next.is_some() {
                     break;
                 }
-                return NextWrite::OnItsWay;
+                return NextWrite::InFlight;
             }
             let from = chunk.written_out - chunk.written_out % BLOCK;
             let write = match &mut next {
@@ -162,7 +162,7 @@ impl LogState {
 
     /// The partial block that a checkpoint must back up before rewriting it, because the segment
     /// has the only durable copy.
-    pub(crate) fn begun_block_to_save(&self) -> Option<BufferSlice> {
+    pub(crate) fn partial_block_to_save(&self) -> Option<BufferSlice> {
         let end = self.covered_from;
         let mut chunks = self.tail.chunks.iter();
         let chunk = chunks.find(|chunk| chunk.start < end && end <= chunk.end())?;
@@ -171,9 +171,9 @@ impl LogState {
         (begun > 0).then(|| chunk.slice(length - begun, length))
     }
 
-    /// The block that [`LogState::begun_block_to_save`] gives was saved.
-    pub(crate) fn begun_block_saved(&mut self) {
-        let saved = self.begun_block_to_save().map_or(0, |block| block.len());
+    /// The block that [`LogState::partial_block_to_save`] gives was saved.
+    pub(crate) fn partial_block_saved(&mut self) {
+        let saved = self.partial_block_to_save().map_or(0, |block| block.len());
         self.covered_from -= saved as u64;
     }
 
@@ -187,16 +187,16 @@ impl LogState {
 
     /// Records that the backup of `old` is durable. Returns whether the write may proceed, which it
     /// may not if a checkpoint or a truncation intervened.
-    pub(crate) fn covered(&mut self, old: &Range<u64>, cuts: u64) -> bool {
+    pub(crate) fn covered(&mut self, old: &Range<u64>, truncations: u64) -> bool {
         self.covering = None;
-        let is_covered = self.covered_from == old.end && self.cuts == cuts;
+        let is_covered = self.covered_from == old.end && self.truncations == truncations;
         if is_covered {
             self.covered_from = old.start;
         }
         is_covered
     }
 
-    fn describe(&self, reach: Reach) -> PartitionStart {
+    fn describe(&self, reach: WriteOutMode) -> PartitionStart {
         let (segment, position, block_crc) = self.written_place();
         let written = self.marks.written();
         PartitionStart {
@@ -211,14 +211,14 @@ impl LogState {
             epochs: self.epochs_at(written.end_offset),
             // Only checkpoints need these.
             producers: match reach {
-                Reach::Everything => self.producers.encode_at(written.end_offset),
-                Reach::WholeBlocks => Bytes::new(),
+                WriteOutMode::Everything => self.producers.encode_at(written.end_offset),
+                WriteOutMode::WholeBlocks => Bytes::new(),
             },
             transactions: match reach {
-                Reach::Everything => self.transactions.checkpointed_at(written.end_offset),
-                Reach::WholeBlocks => Checkpointed::default(),
+                WriteOutMode::Everything => self.transactions.checkpointed_at(written.end_offset),
+                WriteOutMode::WholeBlocks => Checkpointed::default(),
             },
-            manifest: (reach == Reach::Everything).then(|| {
+            manifest: (reach == WriteOutMode::Everything).then(|| {
                 Manifest::of(&self.segments, (segment.base_offset(), position), self.gaps)
             }),
         }

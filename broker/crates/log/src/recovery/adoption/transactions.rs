@@ -12,14 +12,14 @@ use corelog_protocol::record::{EndMarker, patch_base_offset};
 use corelog_protocol::{LeaderEpoch, Offset, Timestamp, TransactionOutcome};
 use corelog_runtime::unix_millis;
 
-use super::{Adoption, Found, Whole};
+use super::{Adoption, ScannedLog, ScannedSegment};
 use crate::LogError;
 use crate::transactions::Scan;
 
 impl Adoption<'_> {
     /// Rejects another cluster's `__transaction_state`, whose producer ids and open transactions
     /// the coordinator would treat as its own.
-    pub(super) fn refuse_coordinators_state(&self, found: &Found) -> Result<(), LogError> {
+    pub(super) fn reject_transaction_state_log(&self, found: &ScannedLog) -> Result<(), LogError> {
         let name = self.folder.file_name().and_then(|name| name.to_str());
         let topic = name.and_then(|name| Some(name.rsplit_once('-')?.0));
         if topic != Some(TRANSACTIONS_TOPIC) || found.next_offset == Offset::ZERO {
@@ -36,7 +36,7 @@ impl Adoption<'_> {
     pub(super) async fn abort_open_transactions(
         &self,
         files: &mut BTreeMap<Offset, u64>,
-        found: &mut Found,
+        found: &mut ScannedLog,
     ) -> Result<(), LogError> {
         let last_epoch = found.epochs.last();
         let epoch = last_epoch.map_or(LeaderEpoch::ZERO, |(epoch, _)| *epoch);
@@ -46,7 +46,8 @@ impl Adoption<'_> {
         }
         // Truncate first: a torn end counts as corruption once another segment follows it.
         let (&last, whole) = found.segments.last_key_value().expect("there is a segment");
-        self.cut_and_sync(last, files[&last], whole.bytes).await?;
+        self.truncate_and_sync(last, files[&last], whole.bytes)
+            .await?;
         files.insert(last, whole.bytes);
 
         let (base, length) = (found.next_offset, markers.len() as u64);
@@ -56,11 +57,11 @@ impl Adoption<'_> {
         files.insert(base, length);
         let walked = self.walk(base, length, found).await?;
         if let Some(problem) = walked.stopped {
-            return self.refuse_damage(base, problem);
+            return self.reject_corruption(base, problem);
         }
         found.next_offset = walked.next_offset;
         found.epochs.extend(walked.epochs);
-        let whole = Whole {
+        let whole = ScannedSegment {
             bytes: length,
             first_crc: walked.first_crc,
             index: walked.index,

@@ -53,7 +53,7 @@ async fn filled_with(
 
 /// Looks at all logs, of which nothing is readable.
 async fn compact_nothing(rig: &Rig) {
-    rig.shard.resources().checkpoints.ask();
+    rig.shard.resources().checkpoints.request();
     assert!(
         !rig.shard
             .compact_next(|_| Some(Offset::ZERO))
@@ -206,7 +206,7 @@ fn another_failed_write_stops_the_log_directory() {
 fn a_batch_that_cannot_be_read_stops_the_compaction_of_its_partition_alone() {
     let mut simulator = Simulator::new(5);
     let disk = storage(&simulator);
-    let platter = simulator.disk();
+    let sim_disk = simulator.disk();
     simulator.run(async {
         let (rig, models) = filled(disk, 2).await;
         let path = {
@@ -214,7 +214,7 @@ fn a_batch_that_cannot_be_read_stops_the_compaction_of_its_partition_alone() {
             let second = state.segments().values().nth(1).unwrap();
             second.path().to_owned()
         };
-        platter.flip_bit(&path, 5000, 3).unwrap();
+        sim_disk.flip_bit(&path, 5000, 3).unwrap();
         compact_all(&rig).await;
         let stats = rig.shard.stats();
         assert_eq!(
@@ -224,7 +224,7 @@ fn a_batch_that_cannot_be_read_stops_the_compaction_of_its_partition_alone() {
         assert_eq!(stats.compactions, 1);
         check(&rig.logs[&1], &models[1], "the other").await.unwrap();
         assert!(rig.shard.failure().is_none());
-        platter.flip_bit(&path, 5000, 3).unwrap();
+        sim_disk.flip_bit(&path, 5000, 3).unwrap();
         check(&rig.logs[&0], &models[0], "mended").await.unwrap();
     });
     assert_eq!(leftovers(&simulator), Vec::<PathBuf>::new());

@@ -10,7 +10,7 @@ use corelog_protocol::{ProducerEpoch, ProducerId, Sequence};
 
 use super::*;
 use crate::testing::rig::synced;
-use crate::{Portion, Room};
+use crate::{MemoryWait, ReadLimits};
 
 /// Those with an odd id get a new epoch with every marker.
 const PRODUCERS: i64 = 4;
@@ -146,7 +146,7 @@ impl Writer<'_> {
         self.0.roll_idle();
         synced(self.0).await;
         while self.0.state().checkpointed().segment_base < self.0.log_end_offset() {
-            rig.shard.resources().checkpoints.ask();
+            rig.shard.resources().checkpoints.request();
             sleep(Duration::from_millis(10)).await;
         }
     }
@@ -173,8 +173,8 @@ async fn read_committed(
     (from, until): (usize, usize),
     max_bytes: usize,
 ) -> Result<Present, Fault> {
-    let portion = Portion {
-        room: Room::Awaited,
+    let portion = ReadLimits {
+        room: MemoryWait::Awaited,
         min_bytes: 0,
         max_bytes,
         may_exceed: true,
@@ -406,4 +406,4 @@ fn a_marker_that_goes_before_its_records_is_caught() {
     assert_eq!(run_transactions(seed, Stop::PowerCut), Ok(()));
 }
 
-mod stories;
+mod scenarios;

@@ -53,13 +53,13 @@ async fn left(log: &PartitionLog) -> Vec<(i64, u32)> {
 #[test]
 fn a_copy_of_a_compacted_log_finds_each_epoch_where_it_began() {
     let records = [0, 0, 2, 2, 5, 5].map(|epoch| ("key", Some("value"), epoch));
-    let batches = Lives::new(1, compacted()).next(async |rig, log| {
+    let batches = Restarts::new(1, compacted()).next(async |rig, log| {
         append(rig, log, &records).await;
         compact(rig, log).await;
         assert_eq!(left(log).await, [(2, 0), (4, 0), (5, 1)]);
         contents(log).await
     });
-    Lives::new(1, compacted()).next(async |_, copy| {
+    Restarts::new(1, compacted()).next(async |_, copy| {
         copy.append_as_is(&batches).await.unwrap();
         assert_eq!(epochs(copy), [(2, 2), (5, 4)]);
     });
@@ -68,7 +68,7 @@ fn a_copy_of_a_compacted_log_finds_each_epoch_where_it_began() {
 /// An uncommitted record must not supersede a committed one.
 #[test]
 fn compaction_ends_at_the_high_watermark() {
-    Lives::new(1, compacted()).next(async |rig, log| {
+    Restarts::new(1, compacted()).next(async |rig, log| {
         append(rig, log, &[("key", Some("value"), 0); 2]).await;
         log.set_high_watermark(at(2));
         append(rig, log, &[("key", Some("value"), 0); 2]).await;
@@ -88,9 +88,9 @@ fn step_that_hides_a_tombstone() -> Option<u64> {
         append(rig, log, &[("c", Some("1"), 0)]).await;
     };
     for steps in 1.. {
-        let mut lives = Lives::new(steps, compacted());
-        let has_ended = lives.next_for(steps, with_horizon, compact);
-        let (is_dropped, known_end) = lives.next(async |_, log| {
+        let mut restarts = Restarts::new(steps, compacted());
+        let has_ended = restarts.next_for(steps, with_horizon, compact);
+        let (is_dropped, known_end) = restarts.next(async |_, log| {
             let is_dropped = !left(log).await.contains(&(1, 1));
             (is_dropped, log.dropped_tombstones_end())
         });
@@ -121,15 +121,15 @@ fn a_tombstone_that_goes_before_a_checkpoint_says_so_is_caught() {
 /// The follower may become leader of a replica that was offline for longer.
 #[test]
 fn a_copy_knows_of_dropped_tombstones_as_long_as_it_has_the_batches_around_them() {
-    let mut lives = Lives::new(1, compacted());
-    lives.next(async |_, log| {
+    let mut restarts = Restarts::new(1, compacted());
+    restarts.next(async |_, log| {
         log.note_dropped_tombstones(at(8));
         log.append_as_is(&three(10, 1)).await.unwrap();
         synced(log).await;
     });
-    lives.next(async |_, log| {
+    restarts.next(async |_, log| {
         assert_eq!(log.dropped_tombstones_end(), at(8));
         log.start_anew_at(at(0)).await.unwrap();
     });
-    lives.next(async |_, log| assert_eq!(log.dropped_tombstones_end(), at(0)));
+    restarts.next(async |_, log| assert_eq!(log.dropped_tombstones_end(), at(0)));
 }

@@ -132,8 +132,8 @@ fn a_journal_that_hides_gaps_is_caught() {
 }
 
 #[test]
-fn a_high_watermark_that_outlives_a_cut_is_caught() {
-    assert_is_caught(Canary::HighWatermarkNotCut, "the high watermark");
+fn a_high_watermark_that_outlives_a_truncation_is_caught() {
+    assert_is_caught(Canary::HighWatermarkNotTruncated, "the high watermark");
 }
 
 fn assert_is_caught(canary: Canary, said: &str) {
@@ -160,8 +160,8 @@ fn cut_power_at_every_step(last: &[Step]) {
         Step::NoteEpoch(9),
     ];
     for steps in 1.. {
-        let (mut lives, mut model) = (Lives::new(steps, config()), Model::new());
-        let (disk, simulator) = (storage(&lives.simulator), &mut lives.simulator);
+        let (mut restarts, mut model) = (Restarts::new(steps, config()), Model::new());
+        let (disk, simulator) = (storage(&restarts.simulator), &mut restarts.simulator);
         let (rig, log) = simulator.run(async {
             let (rig, log) = open(&disk, config()).await;
             for step in &first {
@@ -176,7 +176,7 @@ fn cut_power_at_every_step(last: &[Step]) {
             }
         });
         simulator.crash();
-        let checked = lives.next(async |_, log| model.check_after_crash(log).await);
+        let checked = restarts.next(async |_, log| model.check_after_crash(log).await);
         checked.unwrap_or_else(|fault| panic!("after {steps} steps: {fault}"));
         if ended.is_some() {
             assert!(steps > 20, "it took {steps} steps");
@@ -186,17 +186,17 @@ fn cut_power_at_every_step(last: &[Step]) {
 }
 
 #[test]
-fn the_power_may_go_at_every_step_of_beginning_anew_further_on() {
+fn the_power_may_go_at_every_step_of_a_full_truncation_further_on() {
     cut_power_at_every_step(&[Step::StartAnew(100), Step::Copy(three(104, 1))]);
 }
 
 #[test]
-fn the_power_may_go_at_every_step_of_beginning_anew_before_the_start() {
+fn the_power_may_go_at_every_step_of_a_full_truncation_before_the_start() {
     cut_power_at_every_step(&[Step::StartAnew(0), Step::Copy(three(1, 0))]);
 }
 
 #[test]
-fn the_power_may_go_at_every_step_of_a_cut_into_a_gap() {
+fn the_power_may_go_at_every_step_of_a_truncation_into_a_gap() {
     cut_power_at_every_step(&[Step::Cut(15), Step::Copy(three(17, 1))]);
 }
 

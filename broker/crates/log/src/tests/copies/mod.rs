@@ -35,15 +35,15 @@ async fn open(disk: &Storage, config: LogConfig) -> (Rig, Rc<PartitionLog>) {
 }
 
 /// Runs a log repeatedly, with a power loss after each run.
-struct Lives {
+struct Restarts {
     simulator: Simulator,
     config: LogConfig,
 }
 
-impl Lives {
-    fn new(seed: u64, config: LogConfig) -> Lives {
+impl Restarts {
+    fn new(seed: u64, config: LogConfig) -> Restarts {
         let simulator = Simulator::new(seed);
-        Lives { simulator, config }
+        Restarts { simulator, config }
     }
 
     fn next<T>(&mut self, life: impl AsyncFnOnce(&Rig, &PartitionLog) -> T) -> T {
@@ -153,23 +153,23 @@ fn a_copy_has_the_bytes_the_epochs_and_the_transactions_of_its_leader() {
         assert_eq!(ranges.collect::<Vec<_>>(), [(at(23), at(30))]);
         assert_eq!(log.high_watermark(), at(0), "nobody said so");
     };
-    let mut lives = Lives::new(1, config());
-    lives.next(async |rig, log| {
+    let mut restarts = Restarts::new(1, config());
+    restarts.next(async |rig, log| {
         let info = log.append_as_is(&batches).await.unwrap();
         assert_eq!((info.base_offset, info.last_offset), (at(5), at(42)));
         synced(log).await;
         check(rig, log).await;
     });
     // From the journal, then from a checkpoint.
-    lives.next(check);
-    lives.next(check);
+    restarts.next(check);
+    restarts.next(check);
 }
 
 #[test]
 fn nothing_is_appended_if_one_batch_is_damaged_or_out_of_order() {
     let mut damaged = three(16, 3);
     damaged[100] ^= 1;
-    Lives::new(1, config()).next(async |_, log| {
+    Restarts::new(1, config()).next(async |_, log| {
         log.append_as_is(&three(10, 2)).await.unwrap();
         for (batches, said) in [
             ([three(13, 3), damaged].concat(), "behind offset 16"),
@@ -193,12 +193,12 @@ fn nothing_is_appended_if_one_batch_is_damaged_or_out_of_order() {
 fn a_batch_larger_than_a_segment_is_copied() {
     let large = placed(&batch(&[vec![7; 200 << 10]], 1), 3, 0);
     let batches = [three(0, 0), large, three(4, 0)].concat();
-    let mut lives = Lives::new(1, config());
-    lives.next(async |_, log| {
+    let mut restarts = Restarts::new(1, config());
+    restarts.next(async |_, log| {
         log.append_as_is(&batches).await.unwrap();
         synced(log).await;
     });
-    lives.next(async |_, log| {
+    restarts.next(async |_, log| {
         assert_eq!(contents(log).await, batches);
         assert_eq!(log.segments().len(), 3);
     });
@@ -206,7 +206,7 @@ fn a_batch_larger_than_a_segment_is_copied() {
 
 /// What a log says of its epochs after each step of a replica that leads now and then.
 fn epochs_of_a_changing_role() -> Vec<Vec<(i32, i64)>> {
-    Lives::new(1, config()).next(async |_, log| {
+    Restarts::new(1, config()).next(async |_, log| {
         let mut seen = Vec::new();
         log.append_as_is(&three(0, 1)).await.unwrap();
         for epoch in [3, 2, 5] {
@@ -236,9 +236,9 @@ fn an_epoch_begins_at_the_take_over_and_gives_way_while_it_has_no_record() {
 /// watermark.
 #[test]
 fn an_epoch_and_a_high_watermark_are_noted_without_the_disk() {
-    let mut lives = Lives::new(1, config());
-    let disk = lives.simulator.disk();
-    lives.next(async |rig, log| {
+    let mut restarts = Restarts::new(1, config());
+    let disk = restarts.simulator.disk();
+    restarts.next(async |rig, log| {
         log.append_as_is(&three(0, 1)).await.unwrap();
         synced(log).await;
         rig.shard.checkpoint_now().await.unwrap();
@@ -254,8 +254,8 @@ fn an_epoch_and_a_high_watermark_are_noted_without_the_disk() {
 
 #[test]
 fn a_high_watermark_is_kept_by_a_stop_and_by_a_checkpoint() {
-    let mut lives = Lives::new(1, config());
-    lives.next(async |rig, log| {
+    let mut restarts = Restarts::new(1, config());
+    restarts.next(async |rig, log| {
         let batches = [three(0, 1), three(3, 1), three(6, 1)].concat();
         log.append_as_is(&batches).await.unwrap();
         synced(log).await;
@@ -265,13 +265,13 @@ fn a_high_watermark_is_kept_by_a_stop_and_by_a_checkpoint() {
         rig.shard.checkpoint_now().await.unwrap();
         log.set_high_watermark(at(6));
     });
-    lives.next(async |rig, log| {
+    restarts.next(async |rig, log| {
         assert_eq!(log.high_watermark(), at(3));
         log.set_high_watermark(at(6));
         log.set_high_watermark(at(4));
         rig.shard.close().await.unwrap();
     });
-    lives.next(async |_, log| {
+    restarts.next(async |_, log| {
         assert_eq!(log.high_watermark(), at(6));
         log.set_high_watermark(at(100));
         assert_eq!(log.high_watermark(), at(9));
@@ -280,7 +280,7 @@ fn a_high_watermark_is_kept_by_a_stop_and_by_a_checkpoint() {
 
 #[test]
 fn nothing_is_deleted_that_is_not_committed() {
-    Lives::new(1, config()).next(async |_, log| {
+    Restarts::new(1, config()).next(async |_, log| {
         let batches = [three(0, 1), three(3, 1)].concat();
         log.append_as_is(&batches).await.unwrap();
         assert_eq!(log.advance_log_start(at(6)).await.unwrap(), at(0));
@@ -290,11 +290,11 @@ fn nothing_is_deleted_that_is_not_committed() {
 }
 
 #[test]
-fn kafkas_file_of_epochs_follows_a_cut() {
-    let mut lives = Lives::new(1, config());
-    let disk = lives.simulator.disk();
+fn kafkas_file_of_epochs_follows_a_truncation() {
+    let mut restarts = Restarts::new(1, config());
+    let disk = restarts.simulator.disk();
     let file = || disk.contents(Path::new("data/topic-0/leader-epoch-checkpoint"));
-    lives.next(async |rig, log| {
+    restarts.next(async |rig, log| {
         let batches = [three(0, 1), three(3, 5)].concat();
         log.append_as_is(&batches).await.unwrap();
         log.roll_idle();
@@ -310,9 +310,9 @@ fn kafkas_file_of_epochs_follows_a_cut() {
 
 #[test]
 fn a_disk_that_stands_still_is_noticed_while_a_write_waits() {
-    let mut lives = Lives::new(1, config());
-    let disk = lives.simulator.disk();
-    lives.next(async |rig, log| {
+    let mut restarts = Restarts::new(1, config());
+    let disk = restarts.simulator.disk();
+    restarts.next(async |rig, log| {
         log.append_as_is(&three(0, 1)).await.unwrap();
         synced(log).await;
         disk.stall();

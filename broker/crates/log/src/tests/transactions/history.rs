@@ -10,7 +10,7 @@ use corelog_protocol::{
     Compression, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp, TransactionOutcome,
 };
 
-use crate::{PartitionLog, Portion, ReadError, Room};
+use crate::{MemoryWait, PartitionLog, ReadError, ReadLimits};
 
 /// What a batch is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -203,8 +203,8 @@ pub(super) async fn read_committed(
     until: i64,
     max_bytes: usize,
 ) -> Result<Seen, ReadError> {
-    let portion = Portion {
-        room: Room::Awaited,
+    let portion = ReadLimits {
+        room: MemoryWait::Awaited,
         min_bytes: 0,
         max_bytes,
         may_exceed: true,

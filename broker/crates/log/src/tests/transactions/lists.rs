@@ -112,7 +112,7 @@ fn a_read_of_any_size_at_any_offset_names_what_it_has_something_of() {
 }
 
 #[test]
-fn a_list_that_is_missing_short_long_or_damaged_is_made_anew_as_it_was() {
+fn a_txn_index_that_is_missing_short_long_or_damaged_is_rebuilt_as_it_was() {
     for (path, right) in lists_of_overlapping() {
         let mut damaged = right.clone();
         damaged[9] ^= 1;
@@ -124,31 +124,31 @@ fn a_list_that_is_missing_short_long_or_damaged_is_made_anew_as_it_was() {
         for bytes in wrong.map(Some).into_iter().chain([None]) {
             let mut simulator = Simulator::new(2);
             let history = overlapping(&mut simulator);
-            let (disk, platter) = (storage(&simulator), simulator.disk());
+            let (disk, sim_disk) = (storage(&simulator), simulator.disk());
             simulator.run(async {
                 match &bytes {
-                    Some(bytes) => platter.put(&path, bytes).unwrap(),
+                    Some(bytes) => sim_disk.put(&path, bytes).unwrap(),
                     None => disk.remove_file(&path).await.unwrap(),
                 }
                 let rig = started(&disk).await;
                 check_reads(&rig.logs[&0], &history, 1).await.unwrap();
             });
             simulator.crash();
-            assert_eq!(lists(&platter), lists_of_overlapping(), "{bytes:?}");
+            assert_eq!(lists(&sim_disk), lists_of_overlapping(), "{bytes:?}");
         }
     }
 }
 
 #[test]
-fn a_list_that_cannot_be_made_anew_is_not_taken_for_empty() {
+fn a_txn_index_that_cannot_be_rebuilt_is_not_taken_for_empty() {
     let mut simulator = Simulator::new(3);
     overlapping(&mut simulator);
-    let (disk, platter) = (storage(&simulator), simulator.disk());
-    platter.put(&list(4), &[]).unwrap();
+    let (disk, sim_disk) = (storage(&simulator), simulator.disk());
+    sim_disk.put(&list(4), &[]).unwrap();
     // It turns the last abort of that segment into a commit.
     let segment = list(4).with_extension("log");
-    let outcome_at = platter.contents(&segment).unwrap().len() as u64 - 9;
-    platter.flip_bit(&segment, outcome_at, 0).unwrap();
+    let outcome_at = sim_disk.contents(&segment).unwrap().len() as u64 - 9;
+    sim_disk.flip_bit(&segment, outcome_at, 0).unwrap();
     simulator.run(async {
         let rig = started(&disk).await;
         let refused = read_committed(&rig.logs[&0], 4, 6, 1 << 20).await;
@@ -159,27 +159,27 @@ fn a_list_that_cannot_be_made_anew_is_not_taken_for_empty() {
 }
 
 #[test]
-fn an_abort_costs_the_disk_what_a_commit_does_and_a_checkpoint_appends_to_its_list() {
+fn an_abort_costs_the_disk_what_a_commit_does_and_a_checkpoint_appends_to_its_txn_index() {
     let costs = [COMMIT, ABORT].map(|marker| {
         let mut simulator = Simulator::new(4);
-        let (disk, platter) = (storage(&simulator), simulator.disk());
+        let (disk, sim_disk) = (storage(&simulator), simulator.disk());
         simulator.run(async {
             let rig = started(&disk).await;
             let (log, history) = (&rig.logs[&0], &mut History::default());
             // Until all journal files are filled.
             sleep(Duration::from_secs(1)).await;
-            let before = platter.counters();
+            let before = sim_disk.counters();
             for _ in 0..20 {
                 append_all(log, history, &[(1, Transactional), (1, marker)]).await;
                 synced(log).await;
             }
-            let after = platter.counters();
+            let after = sim_disk.counters();
             rig.shard.checkpoint_now().await.unwrap();
             append_all(log, history, &[(1, Transactional), (1, marker)]).await;
             synced(log).await;
-            let written = platter.counters().bytes_written;
+            let written = sim_disk.counters().bytes_written;
             rig.shard.checkpoint_now().await.unwrap();
-            let by_checkpoint = platter.counters().bytes_written - written;
+            let by_checkpoint = sim_disk.counters().bytes_written - written;
             (
                 after.syncs - before.syncs,
                 after.writes - before.writes,
@@ -194,9 +194,9 @@ fn an_abort_costs_the_disk_what_a_commit_does_and_a_checkpoint_appends_to_its_li
 }
 
 #[test]
-fn a_full_list_closes_its_segment_and_lists_keep_to_the_memory_of_indexes() {
+fn a_full_txn_index_closes_its_segment_and_txn_indexes_keep_to_the_memory_of_indexes() {
     let mut simulator = Simulator::new(5);
-    let (disk, platter) = (storage(&simulator), simulator.disk());
+    let (disk, sim_disk) = (storage(&simulator), simulator.disk());
     let config = LogConfig {
         segment_index_bytes: 10 * ENTRY_BYTES as u64,
         ..LogConfig::default()
@@ -217,36 +217,36 @@ fn a_full_list_closes_its_segment_and_lists_keep_to_the_memory_of_indexes() {
         let in_memory: usize = in_memory.map(|list| list.memory_bytes()).sum();
         assert!((1..=1000).contains(&in_memory), "{in_memory} bytes");
     });
-    let lengths: Vec<_> = lists(&platter).iter().map(|it| it.1.len()).collect();
+    let lengths: Vec<_> = lists(&sim_disk).iter().map(|it| it.1.len()).collect();
     assert_eq!(lengths, [10 * ENTRY_BYTES; 20]);
 }
 
 #[test]
-fn a_list_goes_with_its_segment_and_with_its_partition() {
+fn a_txn_index_goes_with_its_segment_and_with_its_partition() {
     let mut simulator = Simulator::new(6);
     overlapping(&mut simulator);
-    let (disk, platter) = (storage(&simulator), simulator.disk());
+    let (disk, sim_disk) = (storage(&simulator), simulator.disk());
     simulator.run(async {
         let rig = started(&disk).await;
         let log = &rig.logs[&0];
         log.advance_log_start(Offset::new(8)).await.unwrap();
         sleep(LogConfig::default().file_delete_delay * 2).await;
-        assert_eq!(lists(&platter), lists_of_overlapping()[1..]);
+        assert_eq!(lists(&sim_disk), lists_of_overlapping()[1..]);
         let seen = read_committed(log, 8, 12, 1 << 20).await.unwrap();
         assert_eq!(seen.offsets, [8].into());
         rig.shard.delete_partition(log.id()).await.unwrap();
-        assert_eq!(lists(&platter), []);
+        assert_eq!(lists(&sim_disk), []);
     });
 }
 
 /// Checkpoints free space, so they must not wait for space for a transaction index.
 #[test]
-fn a_checkpoint_goes_on_where_a_list_finds_no_room() {
+fn a_checkpoint_goes_on_where_a_txn_index_finds_no_space() {
     let mut simulator = Simulator::new(7);
-    let (disk, platter) = (storage(&simulator), simulator.disk());
+    let (disk, sim_disk) = (storage(&simulator), simulator.disk());
     let (history, refused) = (&mut History::default(), Rc::new(Cell::new(0)));
     let counted = Rc::clone(&refused);
-    platter.set_fault_hook(move |operation, path| {
+    sim_disk.set_fault_hook(move |operation, path| {
         let is_refused = operation == Operation::Write && path == list(0);
         counted.set(counted.get() + u32::from(is_refused));
         is_refused.then_some(Fault::NoSpace)
@@ -260,17 +260,17 @@ fn a_checkpoint_goes_on_where_a_list_finds_no_room() {
         assert_eq!(refused.get(), 1);
         check_reads(log, history, 1).await.unwrap();
     });
-    platter.clear_faults();
+    sim_disk.clear_faults();
     simulator.crash();
     simulator.run(async {
         let rig = started(&disk).await;
         check_reads(&rig.logs[&0], history, 1).await.unwrap();
     });
-    assert_eq!(lists(&platter), [(list(0), bytes_of(&[[1, 0, 1, 2]]))]);
+    assert_eq!(lists(&sim_disk), [(list(0), bytes_of(&[[1, 0, 1, 2]]))]);
 }
 
 #[test]
-fn no_segment_goes_while_the_lists_are_being_filed() {
+fn no_segment_goes_while_the_txn_indexes_are_being_written() {
     let mut simulator = Simulator::new(1);
     overlapping(&mut simulator);
     let disk = storage(&simulator);
@@ -278,7 +278,7 @@ fn no_segment_goes_while_the_lists_are_being_filed() {
         let rig = started(&disk).await;
         let log = &rig.logs[&0];
         let before = log.segments();
-        let filing = log.hold_lists().await;
+        let filing = log.lock_txn_indexes().await;
         let last = before.last().unwrap().base_offset;
         log.advance_log_start(last).await.unwrap();
         assert_eq!(log.segments()[0], before[0]);

@@ -34,8 +34,8 @@ const SEEDS: u64 = 200;
 
 /// What happens to a log beside appends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Fate {
-    CutBack,
+enum Maintenance {
+    Truncated,
     StartMoved,
     Compacted,
 }
@@ -43,7 +43,7 @@ enum Fate {
 /// One partition, through all starts.
 struct Partition {
     config: LogConfig,
-    fate: Fate,
+    maintenance: Maintenance,
     history: RefCell<History>,
     /// A reader was shown transactions as decided whose markers lie below this.
     decided: Cell<i64>,
@@ -54,17 +54,21 @@ struct Partition {
 impl Partition {
     fn new(random: &mut StdRng) -> Partition {
         use Durability::{Memory, Sync, Written};
-        let fates = [Fate::CutBack, Fate::StartMoved, Fate::Compacted];
-        let fate = *fates.choose(random).unwrap();
+        let fates = [
+            Maintenance::Truncated,
+            Maintenance::StartMoved,
+            Maintenance::Compacted,
+        ];
+        let maintenance = *fates.choose(random).unwrap();
         let config = LogConfig {
             durability: *[Memory, Written, Sync].choose(random).unwrap(),
-            segment_bytes: match fate {
-                Fate::Compacted => 4 << 10,
+            segment_bytes: match maintenance {
+                Maintenance::Compacted => 4 << 10,
                 _ => 512 << 10,
             },
             segment_index_bytes: *[200, 1 << 20].choose(random).unwrap(),
             file_delete_delay: Duration::from_millis(10),
-            compaction: (fate == Fate::Compacted).then(|| CompactionConfig {
+            compaction: (maintenance == Maintenance::Compacted).then(|| CompactionConfig {
                 min_dirty_ratio: 0.01,
                 delete_retention: Duration::ZERO,
                 ..CompactionConfig::default()
@@ -73,7 +77,7 @@ impl Partition {
         };
         Partition {
             config,
-            fate,
+            maintenance,
             history: RefCell::default(),
             decided: Cell::new(0),
             cuts: Cell::new(0),
@@ -102,21 +106,21 @@ impl Partition {
 
     async fn write(&self, log: &PartitionLog, shard: &ShardLog, mut random: StdRng) -> String {
         loop {
-            match (random.random_range(0..100), self.fate) {
+            match (random.random_range(0..100), self.maintenance) {
                 (0..80, _) => self.append(log, &mut random).await,
                 (80..92, _) => sleep(Duration::from_micros(random.random_range(1..5000))).await,
                 (92..95, _) => shard.checkpoint_now().await.unwrap(),
                 (95..98, _) => drop(log.roll_idle()),
-                (_, Fate::StartMoved) => {
+                (_, Maintenance::StartMoved) => {
                     let to = random.random_range(0..=log.log_end_offset().get());
                     log.advance_log_start(Offset::new(to)).await.unwrap();
                 }
-                (_, Fate::CutBack) => {
+                (_, Maintenance::Truncated) => {
                     if let Err(fault) = self.cut(log, &mut random).await {
                         return format!("after a cut: {fault}");
                     }
                 }
-                (_, Fate::Compacted) => {}
+                (_, Maintenance::Compacted) => {}
             }
         }
     }
@@ -145,7 +149,7 @@ impl Partition {
             kind,
             key: random.random_range(0..60),
         };
-        let is_large = self.fate != Fate::Compacted && random.random_bool(0.02);
+        let is_large = self.maintenance != Maintenance::Compacted && random.random_bool(0.02);
         let value_bytes = if is_large {
             140_000
         } else {
@@ -185,12 +189,12 @@ impl Partition {
             }
             let checked = seen.map_err(|error| error.to_string()).and_then(|seen| {
                 let history = self.history.borrow();
-                history.check_seen(from, &seen, self.fate == Fate::Compacted)
+                history.check_seen(from, &seen, self.maintenance == Maintenance::Compacted)
             });
             if let Err(fault) = checked {
                 return format!(
                     "a read from {from} of a log that is {:?}: {fault}",
-                    self.fate
+                    self.maintenance
                 );
             }
         }
@@ -234,7 +238,7 @@ async fn round(disk: &Storage, partitions: &[Partition], mut random: StdRng) -> 
 }
 
 /// Empties, lengthens or damages some of the lists.
-fn spoil_lists(disk: &SimulatedDisk, random: &mut StdRng) {
+fn corrupt_txn_indexes(disk: &SimulatedDisk, random: &mut StdRng) {
     for (path, length) in disk.files() {
         if length == 0 || path.extension().is_none_or(|it| it != EXTENSION) {
             continue;
@@ -268,7 +272,7 @@ fn run_seed(seed: u64) -> Result<(), String> {
             false => simulator.kill(),
         }
         if spoils_lists {
-            spoil_lists(&simulator.disk(), &mut random);
+            corrupt_txn_indexes(&simulator.disk(), &mut random);
         }
     }
     let checked = simulator.run(async {
@@ -292,8 +296,8 @@ fn a_log_that_is_stable_past_an_unflushed_marker_is_caught() {
 }
 
 #[test]
-fn a_checkpoint_that_loses_a_list_is_caught() {
-    assert_is_caught(Canary::AbortedListLostAtCheckpoint, "is not committed");
+fn a_checkpoint_that_loses_a_txn_index_is_caught() {
+    assert_is_caught(Canary::TxnIndexLostAtCheckpoint, "is not committed");
 }
 
 #[test]
@@ -302,11 +306,8 @@ fn a_start_that_loses_an_open_transaction_is_caught() {
 }
 
 #[test]
-fn a_compacted_segment_with_an_old_list_is_caught() {
-    assert_is_caught(
-        Canary::OldListWithNewSegment,
-        "is committed, and is not read",
-    );
+fn a_compacted_segment_with_an_old_txn_index_is_caught() {
+    assert_is_caught(Canary::StaleTxnIndexKept, "is committed, and is not read");
 }
 
 /// Some seed shows this fault with the planted bug, and none without it.

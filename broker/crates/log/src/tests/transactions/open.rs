@@ -137,7 +137,7 @@ fn a_marker_leaves_its_epoch_and_the_last_one_leaves_nothing() {
 }
 
 #[test]
-fn a_cut_opens_a_transaction_again_that_began_segments_ago() {
+fn a_truncation_opens_a_transaction_again_that_began_segments_ago() {
     let mut simulator = Simulator::new(5);
     let (disk, configs) = (storage(&simulator), [LogConfig::default()]);
     let history = &mut History::default();

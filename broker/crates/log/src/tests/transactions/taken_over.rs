@@ -38,7 +38,7 @@ fn foreign_folder(simulator: &mut Simulator) -> History {
     let disk = storage(simulator);
     simulator.run(async { drop(start(disk, small_options(), &[]).await) });
     simulator.kill();
-    let (platter, mut history) = (simulator.disk(), History::default());
+    let (sim_disk, mut history) = (simulator.disk(), History::default());
     let first = [
         (2, Transactional),
         (1, Transactional),
@@ -49,8 +49,10 @@ fn foreign_folder(simulator: &mut Simulator) -> History {
     let second = [(2, Transactional), (4, Transactional), (2, COMMIT)];
     let second = segment(&mut history, &second);
     let torn = [&second[..], &second[..40]].concat();
-    platter.put(&list(0).with_extension("log"), &first).unwrap();
-    platter.put(&list(4).with_extension("log"), &torn).unwrap();
+    sim_disk
+        .put(&list(0).with_extension("log"), &first)
+        .unwrap();
+    sim_disk.put(&list(4).with_extension("log"), &torn).unwrap();
     segment(&mut history, &[(1, ABORT), (4, ABORT)]);
     history
 }
@@ -68,22 +70,22 @@ async fn assert_is_served(disk: &Storage, history: &History) -> Rig {
 }
 
 #[test]
-fn open_transactions_are_aborted_and_the_lists_are_what_the_batches_say() {
+fn open_transactions_are_aborted_and_the_txn_indexes_are_what_the_batches_say() {
     let right = bytes_of(&[[2, 0, 2, 1]]);
     for theirs in [None, Some(right.clone()), Some(bytes_of(&[[3, 0, 2, 1]]))] {
         let mut simulator = Simulator::new(1);
         let history = foreign_folder(&mut simulator);
-        let (disk, platter) = (storage(&simulator), simulator.disk());
+        let (disk, sim_disk) = (storage(&simulator), simulator.disk());
         if let Some(theirs) = theirs {
-            platter.put(&list(0), &theirs).unwrap();
+            sim_disk.put(&list(0), &theirs).unwrap();
         }
-        platter.put(&list(4), &bytes_of(&[[2, 4, 6, 1]])).unwrap();
+        sim_disk.put(&list(4), &bytes_of(&[[2, 4, 6, 1]])).unwrap();
         simulator.run(async {
             drop(start(disk.clone(), small_options(), &[LogConfig::default()]).await)
         });
         simulator.crash();
         let ours = bytes_of(&[[1, 1, 7, 5], [4, 5, 8, 9]]);
-        let found = [0, 4, 7].map(|base| platter.contents(&list(base)));
+        let found = [0, 4, 7].map(|base| sim_disk.contents(&list(base)));
         assert_eq!(found, [Some(right.clone()), None, Some(ours)]);
         simulator.run(async { drop(assert_is_served(&disk, &history).await) });
     }
@@ -110,23 +112,23 @@ fn the_power_may_go_between_any_two_steps_of_taking_over() {
 }
 
 #[test]
-fn lists_that_no_checkpoint_names_are_made_anew_and_named() {
+fn txn_indexes_that_no_checkpoint_names_are_rebuilt_and_named() {
     let mut simulator = Simulator::new(3);
     let history = foreign_folder(&mut simulator);
-    let (disk, platter) = (storage(&simulator), simulator.disk());
+    let (disk, sim_disk) = (storage(&simulator), simulator.disk());
     let serve_and_close = async || {
         let rig = assert_is_served(&disk, &history).await;
         rig.shard.close().await.unwrap();
         let path = ShardFile::Checkpoint.path(rig.logs[&0].resources.shard);
         (
-            Checkpoint::decode(&platter.contents(&path).unwrap()).unwrap(),
+            Checkpoint::decode(&sim_disk.contents(&path).unwrap()).unwrap(),
             path,
         )
     };
     let (mut checkpoint, path) = simulator.run(serve_and_close());
     let start = checkpoint.partitions.get_mut(&partition(0)).unwrap();
     let named = std::mem::take(&mut start.transactions);
-    platter.put(&path, &checkpoint.encode()).unwrap();
+    sim_disk.put(&path, &checkpoint.encode()).unwrap();
     let (checkpoint, _) = simulator.run(serve_and_close());
     assert_eq!(checkpoint.partitions[&partition(0)].transactions, named);
 }
@@ -142,7 +144,7 @@ fn from_format_3_with(
     config: LogConfig,
     batches: &[(i64, Kind)],
 ) -> History {
-    let (disk, platter) = (storage(simulator), simulator.disk());
+    let (disk, sim_disk) = (storage(simulator), simulator.disk());
     let mut history = History::default();
     simulator.run(async {
         let rig = start(disk, small_options(), &[config]).await;
@@ -151,11 +153,11 @@ fn from_format_3_with(
     });
     simulator.kill();
     let path = ShardFile::Checkpoint.path(ShardId::new(0));
-    let mut checkpoint = Checkpoint::decode(&platter.contents(&path).unwrap()).unwrap();
+    let mut checkpoint = Checkpoint::decode(&sim_disk.contents(&path).unwrap()).unwrap();
     let start = checkpoint.partitions.get_mut(&partition(0)).unwrap();
     start.transactions = Checkpointed::unknown();
     start.producers.clear();
-    platter.put(&path, &checkpoint.encode()).unwrap();
+    sim_disk.put(&path, &checkpoint.encode()).unwrap();
     history
 }
 
@@ -284,12 +286,12 @@ fn damage_stops_an_upgrade_only_where_there_is_a_sign_of_transactions() {
             one_batch_each,
             &[(3, Plain), (3, Plain), (1, last)],
         );
-        let (disk, platter) = (storage(&simulator), simulator.disk());
+        let (disk, sim_disk) = (storage(&simulator), simulator.disk());
         let (sign, first) = (list(0).with_extension(file), list(0).with_extension("log"));
-        platter.put(&sign, &bytes_of(&[[2, 0, 0, 1]])).unwrap();
-        let mut bytes = platter.contents(&first).unwrap();
+        sim_disk.put(&sign, &bytes_of(&[[2, 0, 0, 1]])).unwrap();
+        let mut bytes = sim_disk.contents(&first).unwrap();
         bytes[16] = 9; // the batch's version
-        platter.put(&first, &bytes).unwrap();
+        sim_disk.put(&first, &bytes).unwrap();
         let opened = simulator.run(async {
             let open = before_opening(disk).await;
             open().await
@@ -298,7 +300,7 @@ fn damage_stops_an_upgrade_only_where_there_is_a_sign_of_transactions() {
             assert_eq!(opened.unwrap(), 3);
         } else {
             let error = opened.unwrap_err();
-            assert!(matches!(error, LogError::Io { .. }) && !error.may_pass());
+            assert!(matches!(error, LogError::Io { .. }) && !error.is_retriable());
             assert!(
                 error.to_string().contains("`corelog log repair`"),
                 "{error}"
@@ -316,16 +318,16 @@ fn on_a_full_disk_an_upgrade_postpones_only_logs_with_transactions() {
     ] {
         let mut simulator = Simulator::new(10);
         from_format_3(&mut simulator, batches);
-        let (disk, platter) = (storage(&simulator), simulator.disk());
+        let (disk, sim_disk) = (storage(&simulator), simulator.disk());
         let sign = list(1).with_extension("snapshot");
-        platter.put(&sign, b"producers").unwrap();
+        sim_disk.put(&sign, b"producers").unwrap();
         simulator.run(async {
             let open = before_opening(disk).await;
-            platter.leave_room(Some(0));
+            sim_disk.leave_room(Some(0));
             if is_postponed {
                 let error = open().await.unwrap_err();
-                assert!(error.may_pass(), "{error}");
-                platter.leave_room(None);
+                assert!(error.is_retriable(), "{error}");
+                sim_disk.leave_room(None);
             }
             assert_eq!(open().await.unwrap(), end);
         });
@@ -333,14 +335,14 @@ fn on_a_full_disk_an_upgrade_postpones_only_logs_with_transactions() {
 }
 
 #[test]
-fn the_transactions_of_another_broker_s_coordinator_are_refused() {
+fn the_transactions_of_another_broker_s_coordinator_are_rejected() {
     let mut simulator = Simulator::new(4);
-    let (disk, platter) = (storage(&simulator), simulator.disk());
+    let (disk, sim_disk) = (storage(&simulator), simulator.disk());
     let path = Path::new("data/__transaction_state-7/00000000000000000000.log");
     let theirs = segment(&mut History::default(), &[(1, Plain)]);
     simulator.run(async {
         let rig = start(disk, small_options(), &[]).await;
-        platter.put(path, &theirs).unwrap();
+        sim_disk.put(path, &theirs).unwrap();
         let (id, config) = (partition(7), LogConfig::default());
         let opened = rig
             .shard
@@ -350,5 +352,5 @@ fn the_transactions_of_another_broker_s_coordinator_are_refused() {
         };
         assert!(reason.contains("move the folder away"), "{reason}");
     });
-    assert_eq!(platter.contents(path), Some(theirs));
+    assert_eq!(sim_disk.contents(path), Some(theirs));
 }

@@ -4,9 +4,9 @@ use corelog_protocol::record::{
     BATCH_HEADER_BYTES, BatchBuilder, ProducerStamp, patch_max_timestamp, split_batches,
 };
 use corelog_protocol::{Compression, ErrorCode, Timestamp, TimestampType};
-use corelog_types::Refusal;
+use corelog_types::ApiError;
 
-use super::{AppendRules, Writer};
+use super::{AppendOrigin, AppendRules};
 use crate::partition::rewriting::{Codec, Rewriting};
 
 pub(crate) const NOW: Timestamp = Timestamp::new(1_700_000_000_000);
@@ -34,14 +34,17 @@ pub(crate) fn batch() -> Vec<u8> {
     batch_at(NOW, Some(b"key"))
 }
 
-fn refused(rules: &AppendRules, batches: &[u8]) -> ErrorCode {
-    rules.check(Writer::Client, batches, NOW).unwrap_err().code
+fn rejected(rules: &AppendRules, batches: &[u8]) -> ErrorCode {
+    rules
+        .check(AppendOrigin::Client, batches, NOW)
+        .unwrap_err()
+        .code
 }
 
 #[test]
 fn good_batches_are_counted_and_keep_their_timestamps() {
     let two = [batch(), batch()].concat();
-    let checked = rules().check(Writer::Client, &two, NOW).unwrap();
+    let checked = rules().check(AppendOrigin::Client, &two, NOW).unwrap();
     assert_eq!(checked.records, 4);
     assert_eq!(checked.append_time, None);
     let stamping = AppendRules {
@@ -49,31 +52,31 @@ fn good_batches_are_counted_and_keep_their_timestamps() {
         ..rules()
     };
     let future = batch_at(NOW.saturating_add(i64::MAX / 2), Some(b"key"));
-    let checked = stamping.check(Writer::Client, &future, NOW).unwrap();
+    let checked = stamping.check(AppendOrigin::Client, &future, NOW).unwrap();
     assert_eq!(checked.append_time, Some(NOW));
 }
 
 #[test]
-fn bad_batches_are_refused_for_what_they_are() {
+fn bad_batches_are_rejected_for_what_they_are() {
     let rules = rules();
-    assert_eq!(refused(&rules, &[]), ErrorCode::InvalidRecord);
+    assert_eq!(rejected(&rules, &[]), ErrorCode::InvalidRecord);
     let mut flipped = batch();
     *flipped.last_mut().unwrap() ^= 1;
-    assert_eq!(refused(&rules, &flipped), ErrorCode::CorruptMessage);
+    assert_eq!(rejected(&rules, &flipped), ErrorCode::CorruptMessage);
     let cut = &batch()[..80];
-    assert_eq!(refused(&rules, cut), ErrorCode::CorruptMessage);
+    assert_eq!(rejected(&rules, cut), ErrorCode::CorruptMessage);
     let second_bad = [batch(), flipped].concat();
-    assert_eq!(refused(&rules, &second_bad), ErrorCode::CorruptMessage);
+    assert_eq!(rejected(&rules, &second_bad), ErrorCode::CorruptMessage);
     let small = AppendRules {
         max_batch_bytes: batch().len() - 1,
         ..rules.clone()
     };
-    assert_eq!(refused(&small, &batch()), ErrorCode::MessageTooLarge);
+    assert_eq!(rejected(&small, &batch()), ErrorCode::MessageTooLarge);
     let exact = AppendRules {
         max_batch_bytes: batch().len(),
         ..rules
     };
-    assert!(exact.check(Writer::Client, &batch(), NOW).is_ok());
+    assert!(exact.check(AppendOrigin::Client, &batch(), NOW).is_ok());
 }
 
 #[test]
@@ -89,32 +92,36 @@ fn transactions_and_sequences_are_told_of() {
         };
         builder.finish(Some(stamp)).to_vec()
     };
-    let checked = rules().check(Writer::Client, &stamped(true), NOW).unwrap();
+    let checked = rules()
+        .check(AppendOrigin::Client, &stamped(true), NOW)
+        .unwrap();
     assert!(checked.has_transactional);
-    let checked = rules().check(Writer::Client, &stamped(false), NOW).unwrap();
+    let checked = rules()
+        .check(AppendOrigin::Client, &stamped(false), NOW)
+        .unwrap();
     assert!(checked.has_sequences);
     assert!(
         !rules()
-            .check(Writer::Client, &batch(), NOW)
+            .check(AppendOrigin::Client, &batch(), NOW)
             .unwrap()
             .has_sequences
     );
 }
 
 #[test]
-fn timestamps_outside_the_topics_range_are_refused() {
+fn timestamps_outside_the_topics_range_are_rejected() {
     let rules = AppendRules {
         timestamp_before_max_ms: 1000,
         timestamp_after_max_ms: 2000,
         ..rules()
     };
     let at = |milliseconds| batch_at(NOW.saturating_add(milliseconds), Some(b"key"));
-    assert!(rules.check(Writer::Client, &at(-1000), NOW).is_ok());
-    assert!(rules.check(Writer::Client, &at(2000), NOW).is_ok());
-    assert_eq!(refused(&rules, &at(-1001)), ErrorCode::InvalidTimestamp);
-    assert_eq!(refused(&rules, &at(2001)), ErrorCode::InvalidTimestamp);
+    assert!(rules.check(AppendOrigin::Client, &at(-1000), NOW).is_ok());
+    assert!(rules.check(AppendOrigin::Client, &at(2000), NOW).is_ok());
+    assert_eq!(rejected(&rules, &at(-1001)), ErrorCode::InvalidTimestamp);
+    assert_eq!(rejected(&rules, &at(2001)), ErrorCode::InvalidTimestamp);
     let without = batch_at(Timestamp::NONE, Some(b"key"));
-    assert!(rules.check(Writer::Client, &without, NOW).is_ok());
+    assert!(rules.check(AppendOrigin::Client, &without, NOW).is_ok());
 }
 
 /// A batch's header holds its first and its largest timestamp: an old record between two young ones
@@ -139,20 +146,20 @@ fn the_timestamp_of_every_record_counts() {
         let now = NOW.get();
         assert!(
             rules
-                .check(Writer::Client, &batch(&[now, now - 1000, now]), NOW)
+                .check(AppendOrigin::Client, &batch(&[now, now - 1000, now]), NOW)
                 .is_ok()
         );
         let without_time = [now, Timestamp::NONE.get(), now];
         assert!(
             rules
-                .check(Writer::Client, &batch(&without_time), NOW)
+                .check(AppendOrigin::Client, &batch(&without_time), NOW)
                 .is_ok()
         );
         let old = batch(&[now, now - 1001, now]);
-        let refusal = rules.check(Writer::Client, &old, NOW).unwrap_err();
-        assert_eq!(refusal.code, ErrorCode::InvalidTimestamp);
+        let rejection = rules.check(AppendOrigin::Client, &old, NOW).unwrap_err();
+        assert_eq!(rejection.code, ErrorCode::InvalidTimestamp);
         assert_eq!(
-            refusal.message,
+            rejection.message,
             format!(
                 "record 1: timestamp {} is more than message.timestamp.before.max.ms=1000 before \
                  the broker's {now}",
@@ -168,33 +175,37 @@ fn a_compacted_topic_wants_a_key_on_every_record() {
         compacted: true,
         ..rules()
     };
-    assert!(compacted.check(Writer::Client, &batch(), NOW).is_ok());
+    assert!(compacted.check(AppendOrigin::Client, &batch(), NOW).is_ok());
     let keyless = batch_at(NOW, None);
-    let refusal = compacted.check(Writer::Client, &keyless, NOW).unwrap_err();
-    assert_eq!(refusal.code, ErrorCode::InvalidRecord);
-    assert_eq!(refusal.records.unwrap()[0].index, 0);
-    assert!(rules().check(Writer::Client, &keyless, NOW).is_ok());
+    let rejection = compacted
+        .check(AppendOrigin::Client, &keyless, NOW)
+        .unwrap_err();
+    assert_eq!(rejection.code, ErrorCode::InvalidRecord);
+    assert_eq!(rejection.records.unwrap()[0].index, 0);
+    assert!(rules().check(AppendOrigin::Client, &keyless, NOW).is_ok());
 }
 
 /// Such a batch would block consumers at its offset forever.
 #[test]
-fn records_that_do_not_fill_their_batch_are_refused_under_a_right_crc() {
+fn records_that_do_not_fill_their_batch_are_rejected_under_a_right_crc() {
     const FIRST_LENGTH: usize = BATCH_HEADER_BYTES;
     let right = batch();
     for length in [right[FIRST_LENGTH] + 2, right[FIRST_LENGTH] - 2, 1, 0xff] {
         let mut wrong = right.clone();
         wrong[FIRST_LENGTH] = length;
         patch_max_timestamp(&mut wrong, NOW);
-        let refusal = rules().check(Writer::Client, &wrong, NOW).unwrap_err();
-        assert_eq!(refusal.code, ErrorCode::InvalidRecord);
-        let blamed = refusal.records.unwrap();
+        let rejection = rules()
+            .check(AppendOrigin::Client, &wrong, NOW)
+            .unwrap_err();
+        assert_eq!(rejection.code, ErrorCode::InvalidRecord);
+        let blamed = rejection.records.unwrap();
         assert!(blamed[0].index <= 2, "{blamed:?}");
         assert!(blamed[0].reason.starts_with("it cannot be read: "));
     }
 }
 
 /// The batches as a topic with these rules stores them.
-fn stored(rules: &AppendRules, batches: &[u8]) -> Result<Vec<u8>, Refusal> {
+fn stored(rules: &AppendRules, batches: &[u8]) -> Result<Vec<u8>, ApiError> {
     let mut out = Vec::new();
     for batch in split_batches(batches) {
         rules.rewrite(&batch.unwrap(), NOW, &mut out)?;
@@ -223,7 +234,7 @@ fn a_batch_without_its_largest_timestamp_gets_it() {
         );
         let rewriting = |batches: &[u8]| {
             rules()
-                .check(Writer::Client, batches, NOW)
+                .check(AppendOrigin::Client, batches, NOW)
                 .unwrap()
                 .rewriting
         };
@@ -241,15 +252,15 @@ fn a_batch_without_its_largest_timestamp_gets_it() {
             timestamp_before_max_ms: 5000,
             ..rules()
         };
-        let refused = stored(&strict, &wrong).unwrap_err();
-        assert_eq!(refused.code, ErrorCode::InvalidTimestamp);
+        let rejected = stored(&strict, &wrong).unwrap_err();
+        assert_eq!(rejected.code, ErrorCode::InvalidTimestamp);
         let stamping = AppendRules {
             timestamp_type: TimestampType::LogAppendTime,
             ..rules()
         };
         assert_eq!(
             stamping
-                .check(Writer::Client, &wrong, NOW)
+                .check(AppendOrigin::Client, &wrong, NOW)
                 .unwrap()
                 .rewriting,
             Rewriting::None
@@ -272,12 +283,15 @@ fn a_topic_with_a_codec_stores_every_batch_in_it() {
         };
         let same = of(compression);
         assert_eq!(
-            rules.check(Writer::Client, &same, NOW).unwrap().rewriting,
+            rules
+                .check(AppendOrigin::Client, &same, NOW)
+                .unwrap()
+                .rewriting,
             Rewriting::None
         );
         for &other in Compression::ALL {
             let both = [of(other), of(compression)].concat();
-            let checked = rules.check(Writer::Client, &both, NOW).unwrap();
+            let checked = rules.check(AppendOrigin::Client, &both, NOW).unwrap();
             assert_eq!(checked.rewriting == Rewriting::None, other == compression);
             for batch in split_batches(&stored(&rules, &both).unwrap()) {
                 let batch = batch.unwrap();

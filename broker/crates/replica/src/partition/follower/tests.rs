@@ -3,7 +3,7 @@
 use corelog_protocol::record::BatchView;
 
 use super::*;
-use crate::partition::Reached;
+use crate::partition::FollowerOffsets;
 use crate::partition::append_rules::tests::batch;
 
 const EPOCH: LeaderEpoch = LeaderEpoch::new(9);
@@ -38,10 +38,10 @@ impl Log {
         }
     }
 
-    fn position(&self) -> Position {
+    fn position(&self) -> FollowerPosition {
         let end = Offset::new(self.end);
-        Position {
-            reached: Reached {
+        FollowerPosition {
+            reached: FollowerOffsets {
                 leader_epoch: EPOCH,
                 log_start_offset: Offset::new(self.start),
                 log_end_offset: end,
@@ -49,14 +49,14 @@ impl Log {
                 flushed_end_offset: end,
                 is_at_memory: false,
             },
-            last_epoch: self.epochs().of_the_last_record(),
+            last_epoch: self.epochs().last_record_epoch(),
             dropped_tombstones_end: Offset::new(self.dropped_tombstones_end),
         }
     }
 
-    fn verdict_on(&self, follower: &Log) -> Verdict {
+    fn verdict_on(&self, follower: &Log) -> DivergenceCheck {
         let dropped = Offset::new(self.dropped_tombstones_end);
-        Verdict {
+        DivergenceCheck {
             leader_epoch: EPOCH,
             asked_end_offset: Offset::new(follower.end),
             log_start_offset: Offset::new(self.start),
@@ -65,29 +65,29 @@ impl Log {
     }
 
     /// The repairs applied until this log is a prefix of the leader's, or is quarantined.
-    fn mend(mut self, leader: &Log, is_recovering: bool) -> Vec<Mending> {
+    fn repair(mut self, leader: &Log, is_recovering: bool) -> Vec<RepairAction> {
         let (mut follower, mut done) = (follower(is_recovering), Vec::new());
         while done.len() < 10 {
             let high_watermark = Offset::new(self.high_watermark.min(self.end));
             let verdict = leader.verdict_on(&self);
-            let mending = follower
-                .obey(&verdict, self.epochs(), high_watermark)
+            let action = follower
+                .apply_divergence_check(&verdict, self.epochs(), high_watermark)
                 .unwrap();
-            match mending {
-                Mending::Nothing => break,
-                Mending::CutTo(end) => {
+            match action {
+                RepairAction::Nothing => break,
+                RepairAction::TruncateTo(end) => {
                     self.end = end.get();
                     self.epochs.retain(|(_, first)| *first < end);
                 }
-                Mending::StartAnewAt(start) => {
+                RepairAction::ResetTo(start) => {
                     self = Log {
                         start: start.get(),
                         ..Log::new(&[], start.get())
                     }
                 }
-                Mending::SetAside(_) => return [done, vec![mending]].concat(),
+                RepairAction::Quarantine(_) => return [done, vec![action]].concat(),
             }
-            done.push(mending);
+            done.push(action);
         }
         done
     }
@@ -100,12 +100,12 @@ fn follower(is_recovering: bool) -> Follower {
     })
 }
 
-fn cut_to(end: i64) -> Mending {
-    Mending::CutTo(Offset::new(end))
+fn truncate_to(end: i64) -> RepairAction {
+    RepairAction::TruncateTo(Offset::new(end))
 }
 
-fn anew_at(start: i64) -> Mending {
-    Mending::StartAnewAt(Offset::new(start))
+fn anew_at(start: i64) -> RepairAction {
+    RepairAction::ResetTo(Offset::new(start))
 }
 
 #[test]
@@ -118,9 +118,12 @@ fn a_beginning_of_the_leaders_log_stays_whatever_its_high_watermark() {
         // It was leader in epoch 3 but appended nothing.
         Log::new(&[(1, 0), (3, 30)], 30),
     ] {
-        assert_eq!(log.mend(&leader, false), []);
+        assert_eq!(log.repair(&leader, false), []);
     }
-    assert_eq!(Log::new(&[(1, 0)], 60).mend(&leader, false), [cut_to(50)]);
+    assert_eq!(
+        Log::new(&[(1, 0)], 60).repair(&leader, false),
+        [truncate_to(50)]
+    );
 }
 
 /// Leadership alternated between two brokers with no replication in between (KAFKA-6361).
@@ -128,14 +131,20 @@ fn a_beginning_of_the_leaders_log_stays_whatever_its_high_watermark() {
 fn three_leaders_in_three_epochs() {
     let leader = Log::new(&[(1, 0), (3, 20), (5, 40)], 60);
     let log = Log::new(&[(1, 0), (2, 10), (4, 30)], 50);
-    assert_eq!(log.mend(&leader, false), [cut_to(30), cut_to(10)]);
+    assert_eq!(
+        log.repair(&leader, false),
+        [truncate_to(30), truncate_to(10)]
+    );
 }
 
 #[test]
 fn an_unknown_old_epoch_ends_where_the_first_known_one_begins() {
     let leader = Log::new(&[(4, 50)], 80);
-    assert_eq!(Log::new(&[(2, 0)], 60).mend(&leader, false), [cut_to(50)]);
-    assert_eq!(Log::new(&[], 60).mend(&leader, false), [cut_to(50)]);
+    assert_eq!(
+        Log::new(&[(2, 0)], 60).repair(&leader, false),
+        [truncate_to(50)]
+    );
+    assert_eq!(Log::new(&[], 60).repair(&leader, false), [truncate_to(50)]);
 }
 
 #[test]
@@ -146,17 +155,20 @@ fn committed_records_are_given_up_only_in_a_recovery() {
     };
     let short = Log::new(&[(1, 0), (9, 30)], 35);
     assert_eq!(
-        log().mend(&short, false),
-        [Mending::SetAside(Offset::new(30))]
+        log().repair(&short, false),
+        [RepairAction::Quarantine(Offset::new(30))]
     );
-    assert_eq!(log().mend(&short, true), [cut_to(30)]);
+    assert_eq!(log().repair(&short, true), [truncate_to(30)]);
     let wiped = Log::new(&[(9, 0)], 0);
-    assert_eq!(log().mend(&wiped, false), [Mending::SetAside(Offset::ZERO)]);
-    assert_eq!(log().mend(&wiped, true), [anew_at(0)]);
+    assert_eq!(
+        log().repair(&wiped, false),
+        [RepairAction::Quarantine(Offset::ZERO)]
+    );
+    assert_eq!(log().repair(&wiped, true), [anew_at(0)]);
 }
 
 #[test]
-fn a_log_that_ends_before_the_leaders_start_is_copied_anew() {
+fn a_log_that_ends_before_the_leaders_start_is_recopied() {
     let leader = Log {
         start: 60,
         ..Log::new(&[(1, 0), (4, 50)], 80)
@@ -166,12 +178,12 @@ fn a_log_that_ends_before_the_leaders_start_is_copied_anew() {
         Log::new(&[(1, 0)], 40),
         Log::new(&[(1, 0)], 70),
     ] {
-        assert_eq!(log.mend(&leader, false), [anew_at(60)]);
+        assert_eq!(log.repair(&leader, false), [anew_at(60)]);
     }
 }
 
 #[test]
-fn a_log_that_has_missed_tombstones_is_copied_anew_but_once() {
+fn a_log_that_has_missed_tombstones_is_recopied_but_once() {
     let leader = Log {
         dropped_tombstones_end: 70,
         ..Log::new(&[(1, 0)], 80)
@@ -181,17 +193,17 @@ fn a_log_that_has_missed_tombstones_is_copied_anew_but_once() {
         dropped_tombstones_end,
         ..Log::new(&[(1, 0)], end)
     };
-    assert_eq!(log(69, 0).mend(&leader, false), [anew_at(0)]);
-    assert_eq!(log(70, 0).mend(&leader, false), []);
+    assert_eq!(log(69, 0).repair(&leader, false), [anew_at(0)]);
+    assert_eq!(log(70, 0).repair(&leader, false), []);
     assert_eq!(
-        log(30, 70).mend(&leader, false),
+        log(30, 70).repair(&leader, false),
         [],
         "its copy was interrupted"
     );
 }
 
 #[test]
-fn a_share_is_taken_only_behind_an_agreement_and_in_its_place() {
+fn a_replica_batch_is_taken_only_behind_an_agreement_and_in_its_place() {
     let share = |from, base_offset: i64, epoch: i32| {
         let mut bytes = batch();
         bytes[..8].copy_from_slice(&base_offset.to_be_bytes());
@@ -200,7 +212,7 @@ fn a_share_is_taken_only_behind_an_agreement_and_in_its_place() {
             BatchView::parse(&bytes).unwrap().0.base_offset().get(),
             base_offset
         );
-        Share {
+        ReplicaBatch {
             leader_epoch: EPOCH,
             from: Offset::new(from),
             batches: bytes::Bytes::from(bytes),
@@ -230,14 +242,14 @@ fn a_share_is_taken_only_behind_an_agreement_and_in_its_place() {
     };
     let verdict = leader.verdict_on(&log);
     assert_eq!(
-        follower.obey(&verdict, log.epochs(), Offset::new(61)),
-        Ok(Mending::Nothing)
+        follower.apply_divergence_check(&verdict, log.epochs(), Offset::new(61)),
+        Ok(RepairAction::Nothing)
     );
     assert_eq!(check(&follower, share(61, 61, 4)), Ok(None));
     assert_eq!(check(&follower, share(61, 65, 4)), Ok(None), "a gap");
     let gapless = |bases: &[i64]| {
         let batches = bases.iter().flat_map(|base| share(61, *base, 4).batches);
-        Share {
+        ReplicaBatch {
             batches: batches.collect::<bytes::Bytes>(),
             is_gapless: true,
             ..share(61, 61, 4)

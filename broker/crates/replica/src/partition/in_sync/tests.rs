@@ -13,23 +13,23 @@ const BROKER_EPOCH: i64 = 77;
 const LAG_MAX: Duration = Duration::from_millis(1000);
 
 /// Broker 1 has led since offset 100.
-struct Bench {
-    in_sync: InSync,
-    leader: LeaderMarks,
+struct Fixture {
+    in_sync: IsrTracker,
+    leader: LeaderOffsets,
     partition_epoch: i32,
     minimum: usize,
     clock: Instant,
     is_live: bool,
 }
 
-impl Bench {
+impl Fixture {
     fn new(members: usize, minimum: usize) -> Self {
         let mut bench = Self {
-            in_sync: InSync {
+            in_sync: IsrTracker {
                 durability: Durability::Written,
-                ..InSync::default()
+                ..IsrTracker::default()
             },
-            leader: LeaderMarks {
+            leader: LeaderOffsets {
                 log_start: Offset::ZERO,
                 epoch_start: Offset::new(100),
                 high_watermark: Offset::new(90),
@@ -70,7 +70,7 @@ impl Bench {
         assert!(self.in_sync.compared(follower, Some(agreed)));
     }
 
-    fn reach(&mut self, follower: BrokerId, reached: Reached) -> bool {
+    fn reach(&mut self, follower: BrokerId, reached: FollowerOffsets) -> bool {
         self.in_sync
             .reached(follower, reached, self.leader.log_end, self.clock)
     }
@@ -97,8 +97,8 @@ impl Bench {
     }
 }
 
-fn durable_to(end: i64) -> Reached {
-    Reached {
+fn durable_to(end: i64) -> FollowerOffsets {
+    FollowerOffsets {
         leader_epoch: EPOCH,
         log_start_offset: Offset::ZERO,
         log_end_offset: Offset::new(end),
@@ -110,22 +110,22 @@ fn durable_to(end: i64) -> Reached {
 
 #[test]
 fn the_slowest_member_sets_the_mark_with_what_is_durable() {
-    let mut bench = Bench::new(3, 2);
+    let mut bench = Fixture::new(3, 2);
     bench.agree(SECOND, 100);
     assert_eq!(bench.limit(), 0, "the third has not said a word");
     bench.agree(THIRD, 95);
     assert_eq!(bench.limit(), 95);
-    let unflushed = Reached {
+    let fsync_waiters = FollowerOffsets {
         log_end_offset: Offset::new(100),
         ..durable_to(97)
     };
-    assert!(bench.reach(THIRD, unflushed));
+    assert!(bench.reach(THIRD, fsync_waiters));
     assert_eq!(bench.limit(), 97);
 }
 
 #[test]
 fn a_diverged_follower_acknowledges_nothing() {
-    let mut bench = Bench::new(2, 1);
+    let mut bench = Fixture::new(2, 1);
     assert!(!bench.reach(SECOND, durable_to(100)));
     bench.agree(SECOND, 95);
     bench.in_sync.compared(SECOND, None);
@@ -139,16 +139,19 @@ fn a_diverged_follower_acknowledges_nothing() {
 
 #[test]
 fn the_mark_stands_still_below_the_minimum() {
-    let mut bench = Bench::new(1, 2);
-    assert_eq!((bench.limit(), bench.in_sync.shortage()), (0, Some((1, 2))));
+    let mut bench = Fixture::new(1, 2);
+    assert_eq!(
+        (bench.limit(), bench.in_sync.under_min_isr()),
+        (0, Some((1, 2)))
+    );
     bench.agree(SECOND, 100);
     bench.commit(2);
-    assert_eq!((bench.limit(), bench.in_sync.shortage()), (100, None));
+    assert_eq!((bench.limit(), bench.in_sync.under_min_isr()), (100, None));
 }
 
 #[test]
 fn a_shrink_is_awaited() {
-    let mut bench = Bench::new(2, 1);
+    let mut bench = Fixture::new(2, 1);
     bench.agree(SECOND, 100);
     assert_eq!(
         bench.review(60_000, 100),
@@ -179,7 +182,7 @@ fn a_shrink_is_awaited() {
 
 #[test]
 fn a_follower_that_is_always_one_round_behind_stays() {
-    let mut bench = Bench::new(2, 1);
+    let mut bench = Fixture::new(2, 1);
     bench.agree(SECOND, 100);
     for end in (110..200).step_by(10) {
         assert_eq!(bench.review(900, end), (vec![], vec![]));
@@ -189,7 +192,7 @@ fn a_follower_that_is_always_one_round_behind_stays() {
 
 #[test]
 fn a_follower_joins_under_load_because_it_holds_the_mark_back() {
-    let mut bench = Bench::new(1, 1);
+    let mut bench = Fixture::new(1, 1);
     bench.agree(SECOND, 20);
     bench.review(10, 200);
     assert_eq!(bench.limit(), i64::MAX, "far behind, it holds nobody up");
@@ -209,13 +212,13 @@ fn a_follower_joins_under_load_because_it_holds_the_mark_back() {
 }
 
 #[test]
-fn a_joiner_that_stalls_or_is_refused_lets_the_mark_go() {
-    let mut bench = Bench::new(1, 1);
+fn a_joiner_that_stalls_or_is_rejected_lets_the_mark_go() {
+    let mut bench = Fixture::new(1, 1);
     bench.agree(SECOND, 100);
     assert_eq!(bench.review(1, 100).0, [SECOND]);
     let change = bench.in_sync.proposed.clone().unwrap();
     assert_eq!(change.joining, [(SECOND, BROKER_EPOCH)]);
-    bench.in_sync.refused(&change);
+    bench.in_sync.rejected(&change);
     bench.leader.high_watermark = Offset::new(110);
     assert_eq!((bench.review(1, 110).0, bench.limit()), (vec![], 100));
     assert_eq!(
@@ -228,7 +231,7 @@ fn a_joiner_that_stalls_or_is_refused_lets_the_mark_go() {
 /// (KAFKA-19996).
 #[test]
 fn joining_below_the_minimum() {
-    let mut bench = Bench::new(1, 2);
+    let mut bench = Fixture::new(1, 2);
     bench.agree(SECOND, 95);
     assert_eq!(bench.review(1, 500).0, []);
     bench.reach(SECOND, durable_to(100));
@@ -242,11 +245,11 @@ fn joining_below_the_minimum() {
 #[test]
 fn a_follower_joins_only_when_it_has_flushed_what_transactions_rely_on() {
     for (transactions_end, needed) in [(0, 100), (150, 150)] {
-        let flushed_to = |end| Reached {
+        let flushed_to = |end| FollowerOffsets {
             flushed_end_offset: Offset::new(end),
             ..durable_to(200)
         };
-        let mut bench = Bench::new(1, 1);
+        let mut bench = Fixture::new(1, 1);
         bench.leader.transactions_end = Offset::new(transactions_end);
         bench.agree(SECOND, 20);
         bench.review(1, 200);
@@ -259,7 +262,7 @@ fn a_follower_joins_only_when_it_has_flushed_what_transactions_rely_on() {
 
 #[test]
 fn a_fenced_broker_does_not_join() {
-    let mut bench = Bench::new(1, 1);
+    let mut bench = Fixture::new(1, 1);
     bench.agree(SECOND, 100);
     bench.is_live = false;
     assert_eq!((bench.review(1, 100).0, bench.limit()), (vec![], i64::MAX));
@@ -267,7 +270,7 @@ fn a_fenced_broker_does_not_join() {
 
 #[test]
 fn the_log_start_moves_on_the_followers_first() {
-    let mut bench = Bench::new(2, 1);
+    let mut bench = Fixture::new(2, 1);
     bench.agree(SECOND, 100);
     bench.agree(THIRD, 100);
     assert!(bench.in_sync.ask_for_log_start(Offset::new(50)));
@@ -276,7 +279,7 @@ fn the_log_start_moves_on_the_followers_first() {
         50
     );
     assert_eq!(bench.in_sync.confirmed_log_start().get(), 0);
-    let deleted = Reached {
+    let deleted = FollowerOffsets {
         log_start_offset: Offset::new(50),
         ..durable_to(100)
     };
@@ -295,12 +298,12 @@ fn the_log_start_moves_on_the_followers_first() {
 /// receives.
 #[test]
 fn a_follower_joins_after_compaction_has_removed_the_last_transaction() {
-    let mut bench = Bench::new(1, 1);
+    let mut bench = Fixture::new(1, 1);
     bench.leader.transactions_end = Offset::new(150);
     bench.leader.high_watermark = Offset::new(200);
     bench.agree(SECOND, 120);
     assert_eq!(bench.review(1, 200).0, []);
-    let behind_the_gap = Reached {
+    let behind_the_gap = FollowerOffsets {
         flushed_end_offset: Offset::new(120),
         ..durable_to(200)
     };
@@ -316,9 +319,9 @@ fn a_follower_joins_only_when_it_has_flushed_what_was_appended_in_part() {
     use corelog_config::TopicConfig;
 
     use crate::partition::Produced;
-    use crate::partition::replica::{Answers, Appended, LogMarks, Replica, ReplicaConfig};
+    use crate::partition::replica::{Appended, Completions, LogOffsets, Replica, ReplicaConfig};
 
-    let log = |end: i64| LogMarks {
+    let log = |end: i64| LogOffsets {
         log_start_offset: Offset::ZERO,
         log_end_offset: Offset::new(end),
         durable_end_offset: Offset::new(end),
@@ -344,21 +347,21 @@ fn a_follower_joins_only_when_it_has_flushed_what_was_appended_in_part() {
         bytes: 5000,
         is_transactional: true,
     });
-    let mut answers = Answers::default();
-    replica.advance(log(150), &mut answers);
-    replica.retried_in_transaction(part, now() + LAG_MAX, 1, &mut answers);
-    assert_eq!(answers.produces.len(), 1);
-    assert!(answers.produces[0].1.result.is_ok());
+    let mut completions = Completions::default();
+    replica.advance(log(150), &mut completions);
+    replica.retried_in_transaction(part, now() + LAG_MAX, 1, &mut completions);
+    assert_eq!(completions.produces.len(), 1);
+    assert!(completions.produces[0].1.result.is_ok());
 
-    let mut bench = Bench::new(1, 1);
+    let mut bench = Fixture::new(1, 1);
     bench.leader.transactions_end = replica.flushed_transactions_end();
     bench.agree(SECOND, 20);
     bench.review(1, 150);
-    let unflushed = Reached {
+    let fsync_waiters = FollowerOffsets {
         flushed_end_offset: Offset::new(149),
         ..durable_to(150)
     };
-    assert!(bench.reach(SECOND, unflushed));
+    assert!(bench.reach(SECOND, fsync_waiters));
     assert_eq!(bench.review(1, 150).0, []);
     assert!(bench.reach(SECOND, durable_to(150)));
     assert_eq!(bench.review(1, 150).0, [SECOND]);
@@ -366,24 +369,24 @@ fn a_follower_joins_only_when_it_has_flushed_what_was_appended_in_part() {
 
 #[test]
 fn at_sync_a_follower_joins_and_stays_only_with_what_it_has_flushed() {
-    let unflushed = |end| Reached {
+    let fsync_waiters = |end| FollowerOffsets {
         flushed_end_offset: Offset::new(100),
         ..durable_to(end)
     };
-    let mut bench = Bench::new(1, 1);
+    let mut bench = Fixture::new(1, 1);
     bench.in_sync.durability = Durability::Sync;
     bench.leader.high_watermark = Offset::new(200);
     bench.agree(SECOND, 100);
     bench.review(1, 200);
-    assert!(bench.reach(SECOND, unflushed(200)));
+    assert!(bench.reach(SECOND, fsync_waiters(200)));
     assert_eq!(bench.review(1, 200).0, []);
     assert!(bench.reach(SECOND, durable_to(200)));
     assert_eq!(bench.review(1, 200).0, [SECOND]);
 
-    let mut bench = Bench::new(2, 1);
+    let mut bench = Fixture::new(2, 1);
     bench.in_sync.durability = Durability::Sync;
     bench.agree(ALL[1], 100);
     bench.review(1, 200);
-    assert!(bench.reach(ALL[1], unflushed(200)));
+    assert!(bench.reach(ALL[1], fsync_waiters(200)));
     assert_eq!(bench.review(60_000, 200).1, [ALL[1]]);
 }

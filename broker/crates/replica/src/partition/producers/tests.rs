@@ -15,7 +15,7 @@ use corelog_runtime::testing::seeds_for_steps;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use super::{Held, judge};
+use super::{Duplicates, judge};
 use crate::partition::canary::{Canary, plant};
 
 /// Total random steps, unless overridden by `CORELOG_TEST_STEPS`.
@@ -82,11 +82,11 @@ impl Log {
     /// disk. Returns the base offset or the error.
     fn produce(&mut self, batches: &[Sent], only: usize) -> Result<i64, ErrorCode> {
         let bytes = encode(batches);
-        let held = judge(&mut self.producers, &bytes).map_err(|refusal| refusal.code)?;
+        let held = judge(&mut self.producers, &bytes).map_err(|rejection| rejection.code)?;
         let (first, from) = match held {
-            Held::All(held) => return Ok(held.base_offset.get()),
-            Held::First { held, rest_from } => (Some(held.base_offset.get()), rest_from),
-            Held::Nothing => (None, 0),
+            Duplicates::All(held) => return Ok(held.base_offset.get()),
+            Duplicates::First { held, rest_from } => (Some(held.base_offset.get()), rest_from),
+            Duplicates::Nothing => (None, 0),
         };
         let base = first.unwrap_or(self.end);
         let rest: Vec<_> = split_batches(&bytes[from..]).map(Result::unwrap).collect();
@@ -200,7 +200,7 @@ fn run_seed(seed: u64) -> Result<(), Fault> {
 }
 
 fn step(log: &mut Log, client: &mut Client, random: &mut StdRng) -> Result<(), Fault> {
-    let convict = |batches: &[Sent], answer| Err(Fault::WrongAnswer(batches.to_vec(), answer));
+    let convict = |batches: &[Sent], response| Err(Fault::WrongAnswer(batches.to_vec(), response));
     match random.random_range(0..100) {
         // One or more new batches. A full disk may take only some, and then the whole produce is
         // retried.
@@ -218,12 +218,12 @@ fn step(log: &mut Log, client: &mut Client, random: &mut StdRng) -> Result<(), F
                 true => random.random_range(0..count),
                 false => count,
             };
-            let mut answer = log.produce(&batches, only);
-            if only < count && answer == Err(ErrorCode::KafkaStorageError) {
-                answer = log.produce(&batches, count);
+            let mut response = log.produce(&batches, only);
+            if only < count && response == Err(ErrorCode::KafkaStorageError) {
+                response = log.produce(&batches, count);
             }
-            if answer != Ok(end) {
-                return convict(&batches, answer);
+            if response != Ok(end) {
+                return convict(&batches, response);
             }
             *client = ahead;
         }
@@ -235,11 +235,11 @@ fn step(log: &mut Log, client: &mut Client, random: &mut StdRng) -> Result<(), F
             }
             let back = random.random_range(1..=retriable);
             let batch = client.taken[client.taken.len() - back];
-            let answer = log.produce(&[batch], 1);
+            let response = log.produce(&[batch], 1);
             // If it was treated as new, `check` finds the duplicate in the log.
-            if answer != log.offset_of(batch).ok_or(ErrorCode::None) {
+            if response != log.offset_of(batch).ok_or(ErrorCode::None) {
                 log.check()?;
-                return convict(&[batch], answer);
+                return convict(&[batch], response);
             }
         }
         // A sequence gap.
@@ -247,24 +247,24 @@ fn step(log: &mut Log, client: &mut Client, random: &mut StdRng) -> Result<(), F
             let mut batch = client.next(random);
             let gap = random.random_range(1..100);
             batch.sequence = Sequence::new(batch.sequence).advance(gap).get();
-            let answer = log.produce(&[batch], 1);
+            let response = log.produce(&[batch], 1);
             // An unknown producer may start at any sequence.
             if log.holds(batch) && client.taken.is_empty() && client.over.is_empty() {
                 client.took(batch);
                 return Ok(());
             }
             log.check()?;
-            if answer != Err(ErrorCode::OutOfOrderSequenceNumber) {
-                return convict(&[batch], answer);
+            if response != Err(ErrorCode::OutOfOrderSequenceNumber) {
+                return convict(&[batch], response);
             }
         }
         // An overlapping batch with a different record count is not a duplicate.
         80..85 => {
             if let Some(batch) = client.taken.last() {
                 let longer = sent(batch.id, batch.epoch, batch.sequence, batch.records + 1);
-                let answer = log.produce(&[longer], 1);
-                if answer != Err(ErrorCode::OutOfOrderSequenceNumber) {
-                    return convict(&[longer], answer);
+                let response = log.produce(&[longer], 1);
+                if response != Err(ErrorCode::OutOfOrderSequenceNumber) {
+                    return convict(&[longer], response);
                 }
             }
         }
@@ -277,10 +277,10 @@ fn step(log: &mut Log, client: &mut Client, random: &mut StdRng) -> Result<(), F
                 }
                 let next = sent(batch.id, batch.epoch, batch.next_sequence(), 1);
                 let batch = *[batch, next].get(random.random_range(0..2)).unwrap();
-                let answer = log.produce(&[batch], 1);
+                let response = log.produce(&[batch], 1);
                 log.check()?;
-                if answer != Err(ErrorCode::InvalidProducerEpoch) {
-                    return convict(&[batch], answer);
+                if response != Err(ErrorCode::InvalidProducerEpoch) {
+                    return convict(&[batch], response);
                 }
             }
         }
@@ -335,8 +335,8 @@ fn a_producer_without_a_past_may_begin_anywhere() {
 fn a_new_epoch_begins_at_sequence_zero() {
     let mut log = Log::default();
     log.produce(&[sent(1, 0, 0, 3)], 1).unwrap();
-    let refused = log.produce(&[sent(1, 1, 3, 1)], 1);
-    assert_eq!(refused, Err(ErrorCode::OutOfOrderSequenceNumber));
+    let rejected = log.produce(&[sent(1, 1, 3, 1)], 1);
+    assert_eq!(rejected, Err(ErrorCode::OutOfOrderSequenceNumber));
     assert_eq!(log.produce(&[sent(1, 1, 0, 1)], 1), Ok(3));
     assert_eq!(
         log.produce(&[sent(1, 4, 0, 1)], 1),
@@ -354,8 +354,8 @@ fn a_batch_older_than_the_last_five_runs_is_out_of_order() {
         log.produce(&both, 2).unwrap();
     }
     assert_eq!(log.produce(&[sent(1, 0, 1, 1)], 1), Ok(2));
-    let refused = log.produce(&[sent(1, 0, 0, 1)], 1);
-    assert_eq!(refused, Err(ErrorCode::OutOfOrderSequenceNumber));
+    let rejected = log.produce(&[sent(1, 0, 0, 1)], 1);
+    assert_eq!(rejected, Err(ErrorCode::OutOfOrderSequenceNumber));
 }
 
 #[test]
@@ -374,27 +374,27 @@ fn what_was_sent_in_one_produce_is_recognised_in_others() {
 }
 
 #[test]
-fn a_refusal_names_the_producer_and_what_was_to_come() {
+fn a_rejection_names_the_producer_and_what_was_to_come() {
     let mut log = Log::default();
     log.produce(&[sent(9, 2, 0, 3)], 1).unwrap();
-    let refused = judge(&mut log.producers, &encode(&[sent(9, 2, 5, 1)])).unwrap_err();
+    let rejected = judge(&mut log.producers, &encode(&[sent(9, 2, 5, 1)])).unwrap_err();
     assert_eq!(
-        refused.message,
+        rejected.message,
         "the batch of producer 9 (epoch 2) begins at sequence 5 and 3 is to come next in this \
          partition: records before it are missing, or it is older than what is remembered"
     );
-    let refused = judge(&mut log.producers, &encode(&[sent(9, 1, 3, 1)])).unwrap_err();
+    let rejected = judge(&mut log.producers, &encode(&[sent(9, 1, 3, 1)])).unwrap_err();
     assert_eq!(
-        refused.message,
+        rejected.message,
         "epoch 1 of producer 9 is over: epoch 2 has taken its place in this partition"
     );
 }
 
 #[test]
-fn a_gap_within_a_produce_refuses_all_of_it() {
+fn a_gap_within_a_produce_rejects_all_of_it() {
     let mut log = Log::default();
-    let refused = log.produce(&[sent(1, 0, 0, 2), sent(1, 0, 3, 1)], 2);
-    assert_eq!(refused, Err(ErrorCode::OutOfOrderSequenceNumber));
+    let rejected = log.produce(&[sent(1, 0, 0, 2), sent(1, 0, 3, 1)], 2);
+    assert_eq!(rejected, Err(ErrorCode::OutOfOrderSequenceNumber));
     let twice = log.produce(&[sent(1, 0, 0, 2), sent(1, 0, 0, 2)], 2);
     assert_eq!(twice, Err(ErrorCode::OutOfOrderSequenceNumber));
     let fenced = log.produce(&[sent(1, 1, 0, 2), sent(1, 0, 0, 2)], 2);
@@ -405,11 +405,11 @@ fn a_gap_within_a_produce_refuses_all_of_it() {
 }
 
 #[test]
-fn a_retry_behind_what_is_new_is_refused() {
+fn a_retry_behind_what_is_new_is_rejected() {
     let mut log = Log::default();
     log.produce(&[sent(1, 0, 0, 2)], 1).unwrap();
-    let refused = log.produce(&[sent(2, 0, 0, 1), sent(1, 0, 0, 2)], 2);
-    assert_eq!(refused, Err(ErrorCode::InvalidRecord));
+    let rejected = log.produce(&[sent(2, 0, 0, 1), sent(1, 0, 0, 2)], 2);
+    assert_eq!(rejected, Err(ErrorCode::InvalidRecord));
     let whole = [sent(1, 0, 0, 2), sent(2, 0, 0, 1)];
     assert_eq!(log.produce(&whole, 2), Ok(0), "the first part is there");
     assert_eq!(log.end, 3);

@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 
 use corelog_protocol::Offset;
 
-use super::LogMarks;
+use super::LogOffsets;
 
 #[derive(Debug, Default)]
 pub(super) struct EndedTransactions {
@@ -24,7 +24,7 @@ impl EndedTransactions {
     /// The first offset of the earliest transaction that is open or whose marker is not committed.
     pub(super) fn first_unstable(
         &mut self,
-        log: LogMarks,
+        log: LogOffsets,
         high_watermark: Offset,
     ) -> Option<Offset> {
         let in_log = log.first_unstable_offset;

@@ -2,7 +2,7 @@
 //! stable offset, and delayed produces and fetches.
 //!
 //! Synchronous and without I/O. The caller passes in the time, reports the log's offsets through
-//! [`Replica::advance`], and acts on the return values and [`Answers`].
+//! [`Replica::advance`], and acts on the return values and [`Completions`].
 //!
 //! Invariants:
 //!
@@ -25,43 +25,43 @@
 //! | `ended` | transactions whose markers are not committed yet |
 
 mod ended;
+mod fsync_waiters;
 mod produces;
 mod reads;
 mod role;
 mod start;
 #[cfg(test)]
 mod tests;
-mod unflushed;
 
 use std::collections::VecDeque;
 
 use corelog_protocol::{Durability, ErrorCode, LeaderEpoch, Offset};
 use corelog_runtime::Instant;
-use corelog_types::Refusal;
+use corelog_types::ApiError;
 
 pub(crate) use produces::{Appended, Retry};
-pub(crate) use reads::{More, ReadDecision, ReadRequest, WaitTicket};
-pub(crate) use role::{Change, Tenure};
+pub(crate) use reads::{DelayedFetchId, FetchCondition, ReadDecision, ReadRequest};
+pub(crate) use role::{RoleChange, RoleGeneration};
 
 use super::append_rules::AppendRules;
 use super::assignment::Assignment;
-use super::request::{Marks, Outcome, ProduceOutcome, Produced};
+use super::request::{Outcome, PartitionOffsets, ProduceOutcome, Produced};
 use ended::EndedTransactions;
-use produces::{UnreachedAppend, WaitingRetry};
-use reads::WaitingFetch;
+use fsync_waiters::FsyncWaiters;
+use produces::{DelayedRetry, PendingAppend};
+use reads::DelayedFetch;
 use role::Role;
-use unflushed::Unflushed;
 
 /// One replica of a partition.
 #[derive(Debug)]
 pub(crate) struct Replica<P, F> {
     leader_epoch: LeaderEpoch,
     role: Role,
-    tenure: Tenure,
+    role_generation: RoleGeneration,
     /// The partition has a single replica, so locally durable means committed.
     is_alone: bool,
     /// The partition is a group or transaction coordinator's log.
-    is_ledger: bool,
+    is_coordinator_log: bool,
     config: ReplicaConfig,
     log_start_offset: Offset,
     /// Every electable replica has deleted the records below this offset.
@@ -75,23 +75,23 @@ pub(crate) struct Replica<P, F> {
     readable_bytes: u64,
     /// Appends above the high watermark, in offset order. Bounded by the log's memory, which an
     /// append waits for before it gets here, and by [`Replica::waits_for_followers`].
-    unreached: VecDeque<UnreachedAppend<P>>,
+    pending_appends: VecDeque<PendingAppend<P>>,
     /// Number of leading `pending_appends` that are locally durable.
     durable_here: usize,
     /// Retries of appends above the high watermark.
-    retries: Vec<WaitingRetry<P>>,
-    unflushed: Unflushed<P>,
+    retries: Vec<DelayedRetry<P>>,
+    fsync_waiters: FsyncWaiters<P>,
     /// The last append that was, or may have been, transactional.
     last_transactional: Option<Produced>,
     /// Everything below is fsynced on the whole ISR.
     flushed_end_offset: Offset,
-    fetches: Vec<WaitingFetch<F>>,
+    fetches: Vec<DelayedFetch<F>>,
     next_ticket: u64,
     /// A lower bound on the deadlines of pending requests. Completing a request does not update it,
     /// which avoids a scan; the next `expire` does.
     earliest_deadline: Option<Instant>,
     /// Once closed, the error for all requests.
-    closed: Option<Refusal>,
+    closed: Option<ApiError>,
 }
 
 /// The topic settings that a replica uses.
@@ -105,7 +105,7 @@ pub(crate) struct ReplicaConfig {
 
 /// The local log's offsets.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct LogMarks {
+pub(crate) struct LogOffsets {
     pub(crate) log_start_offset: Offset,
     pub(crate) log_end_offset: Offset,
     /// Everything below has reached the topic's durability.
@@ -118,13 +118,13 @@ pub(crate) struct LogMarks {
 
 /// Produce responses to send and fetches to wake after a call into the replica.
 #[derive(Debug)]
-pub(crate) struct Answers<P, F> {
+pub(crate) struct Completions<P, F> {
     pub(crate) produces: Vec<(P, ProduceOutcome)>,
     /// Fetches to retry because data arrived, they timed out, or the partition closed.
     pub(crate) fetches: Vec<F>,
 }
 
-impl<P, F> Default for Answers<P, F> {
+impl<P, F> Default for Completions<P, F> {
     fn default() -> Self {
         Self {
             produces: Vec::new(),
@@ -139,16 +139,16 @@ impl<P, F> Replica<P, F> {
     pub(crate) fn new(
         assignment: &Assignment<'_>,
         config: ReplicaConfig,
-        log: LogMarks,
+        log: LogOffsets,
         high_watermark: Offset,
     ) -> Self {
         assert!(log.log_start_offset <= log.durable_end_offset);
         let mut replica = Self {
             leader_epoch: assignment.leader_epoch,
             role: Role::new(assignment),
-            tenure: Tenure::default(),
+            role_generation: RoleGeneration::default(),
             is_alone: assignment.is_alone(),
-            is_ledger: false,
+            is_coordinator_log: false,
             config,
             log_start_offset: log.log_start_offset,
             settled_start: Offset::ZERO,
@@ -158,10 +158,10 @@ impl<P, F> Replica<P, F> {
             ended: EndedTransactions::default(),
             appended_bytes: 0,
             readable_bytes: 0,
-            unreached: VecDeque::new(),
+            pending_appends: VecDeque::new(),
             durable_here: 0,
             retries: Vec::new(),
-            unflushed: Unflushed::default(),
+            fsync_waiters: FsyncWaiters::default(),
             last_transactional: None,
             flushed_end_offset: Offset::ZERO,
             fetches: Vec::new(),
@@ -169,12 +169,12 @@ impl<P, F> Replica<P, F> {
             earliest_deadline: None,
             closed: None,
         };
-        replica.advance(log, &mut Answers::default());
+        replica.advance(log, &mut Completions::default());
         replica
     }
 
-    pub(crate) fn marks(&self) -> Marks {
-        Marks {
+    pub(crate) fn marks(&self) -> PartitionOffsets {
+        PartitionOffsets {
             log_start_offset: self.log_start_offset,
             high_watermark: self.high_watermark,
             last_stable_offset: self.last_stable_offset,
@@ -206,12 +206,12 @@ impl<P, F> Replica<P, F> {
     ///
     /// The high watermark is the lowest durable end offset of this replica, the ISR and any joining
     /// followers.
-    pub(crate) fn advance(&mut self, log: LogMarks, answers: &mut Answers<P, F>) {
+    pub(crate) fn advance(&mut self, log: LogOffsets, completions: &mut Completions<P, F>) {
         assert!(log.durable_end_offset <= log.log_end_offset);
         let began_at = self.epoch_start();
         match self.knows_its_log_end() {
             true => self.log_start_offset = self.log_start_offset.max(log.log_start_offset),
-            false => self.take_ends(log),
+            false => self.reset_offsets(log),
         }
         if self.settled_start < self.log_start_offset {
             self.settle_start_by_followers();
@@ -221,10 +221,10 @@ impl<P, F> Replica<P, F> {
         let durable_end = log.durable_end_offset.min(self.log_end_offset);
         let flushed_end = log.flushed_end_offset.min(self.log_end_offset);
         let durability = self.config.durability;
-        if let Some(in_sync) = self.in_sync_mut() {
+        if let Some(in_sync) = self.isr_mut() {
             in_sync.durability = durability;
         }
-        let elsewhere = self.ends_elsewhere();
+        let elsewhere = self.replicated_offsets();
         let shown = self.high_watermark;
         // After the durability is raised, the new level's end offset may be below the high
         // watermark. The high watermark stays, and produces wait for the new level.
@@ -239,27 +239,27 @@ impl<P, F> Replica<P, F> {
             self.high_watermark <= self.log_end_offset,
             "the high watermark is at most the log end offset"
         );
-        self.answer_produces(durable_end, answers);
+        self.complete_produces(durable_end, completions);
         // `readable_bytes` excludes records from earlier epochs, so exposing those wakes every
         // fetch.
         let (has_risen, leads) = (shown < self.high_watermark, self.leads());
         let shows_inherited = has_risen && Some(shown) < began_at;
         let (bytes, stable) = (self.readable_bytes, self.last_stable_offset);
-        self.wake_fetches(answers, |fetch| match leads {
-            true => shows_inherited || fetch.more.has_come(bytes, stable),
-            false => fetch.more.has_some(has_risen, stable),
+        self.wake_fetches(completions, |fetch| match leads {
+            true => shows_inherited || fetch.more.is_satisfied(bytes, stable),
+            false => fetch.more.is_satisfied_on_follower(has_risen, stable),
         });
     }
 
     /// Adopts the log's offsets even if they decreased: a follower's log may be truncated or reset.
-    fn take_ends(&mut self, log: LogMarks) {
+    fn reset_offsets(&mut self, log: LogOffsets) {
         (self.log_start_offset, self.log_end_offset) = (log.log_start_offset, log.log_end_offset);
         self.high_watermark = (self.high_watermark).clamp(log.log_start_offset, log.log_end_offset);
         self.last_stable_offset = log.log_start_offset;
         self.settled_start = self.settled_start.min(log.log_start_offset);
     }
 
-    fn raise_last_stable_offset(&mut self, log: LogMarks) {
+    fn raise_last_stable_offset(&mut self, log: LogOffsets) {
         let unstable = match self.is_alone {
             true => log.first_unstable_offset,
             false => self.ended.first_unstable(log, self.high_watermark),
@@ -279,63 +279,63 @@ impl<P, F> Replica<P, F> {
 
     /// Completes the requests whose deadline has passed. The records of a timed-out produce stay in
     /// the log and may still be committed.
-    pub(crate) fn expire(&mut self, now: Instant, answers: &mut Answers<P, F>) {
-        let of_produces = self.expire_produces(now, answers);
-        self.wake_fetches(answers, |fetch| fetch.deadline <= now);
+    pub(crate) fn expire(&mut self, now: Instant, completions: &mut Completions<P, F>) {
+        let of_produces = self.expire_produces(now, completions);
+        self.wake_fetches(completions, |fetch| fetch.deadline <= now);
         let of_fetches = self.fetches.iter().map(|fetch| fetch.deadline);
         self.earliest_deadline = of_fetches.chain(of_produces).min();
     }
 
     /// Fails all pending and future requests with `rejection`.
-    pub(crate) fn close(&mut self, refusal: Refusal, answers: &mut Answers<P, F>) {
-        self.send_everybody_away(&refusal, answers);
-        self.closed = Some(refusal);
+    pub(crate) fn close(&mut self, rejection: ApiError, completions: &mut Completions<P, F>) {
+        self.fail_all_waiters(&rejection, completions);
+        self.closed = Some(rejection);
     }
 
     /// The error for all requests, if the replica is closed.
-    pub(crate) fn closed(&self) -> Option<&Refusal> {
+    pub(crate) fn closed(&self) -> Option<&ApiError> {
         self.closed.as_ref()
     }
 
     /// Builds an error response. A leader attaches its offsets. A follower attaches a leader hint
     /// or, for OFFSET_OUT_OF_RANGE, the leader's log start offset.
-    pub(crate) fn refused<T>(&self, refusal: Refusal) -> Outcome<T> {
+    pub(crate) fn rejected<T>(&self, rejection: ApiError) -> Outcome<T> {
         match &self.role {
-            Role::Leader(_) => Outcome::refused(refusal, Some(self.marks())),
-            Role::Follower(follower) if refusal.code == ErrorCode::OffsetOutOfRange => {
-                let marks = Marks {
+            Role::Leader(_) => Outcome::rejected(rejection, Some(self.marks())),
+            Role::Follower(follower) if rejection.code == ErrorCode::OffsetOutOfRange => {
+                let marks = PartitionOffsets {
                     log_start_offset: follower.leader_log_start(),
                     ..self.marks()
                 };
-                Outcome::refused(refusal, Some(marks))
+                Outcome::rejected(rejection, Some(marks))
             }
             Role::Follower(follower) => Outcome {
                 hint: follower.leader(),
-                ..Outcome::refused(refusal, None)
+                ..Outcome::rejected(rejection, None)
             },
         }
     }
 
-    fn send_everybody_away(&mut self, refusal: &Refusal, answers: &mut Answers<P, F>) {
-        self.refuse_waiting_produces(refusal, answers);
-        self.wake_fetches(answers, |_| true);
+    fn fail_all_waiters(&mut self, rejection: &ApiError, completions: &mut Completions<P, F>) {
+        self.reject_waiting_produces(rejection, completions);
+        self.wake_fetches(completions, |_| true);
         self.earliest_deadline = None;
     }
 
     /// Leader epoch fencing (KIP-320). An older epoch means that the caller missed a leader change;
     /// a newer one, that this broker has not applied it yet.
-    pub(crate) fn check_leader_epoch(&self, epoch: Option<LeaderEpoch>) -> Result<(), Refusal> {
+    pub(crate) fn check_leader_epoch(&self, epoch: Option<LeaderEpoch>) -> Result<(), ApiError> {
         let Some(epoch) = epoch else {
             return Ok(());
         };
         let current = self.leader_epoch;
         match epoch.cmp(&current) {
             std::cmp::Ordering::Equal => Ok(()),
-            std::cmp::Ordering::Less => Err(Refusal::new(
+            std::cmp::Ordering::Less => Err(ApiError::new(
                 ErrorCode::FencedLeaderEpoch,
                 format!("leader epoch {epoch} is stale, the current one is {current}"),
             )),
-            std::cmp::Ordering::Greater => Err(Refusal::new(
+            std::cmp::Ordering::Greater => Err(ApiError::new(
                 ErrorCode::UnknownLeaderEpoch,
                 format!("leader epoch {epoch} is not known here yet, the current one is {current}"),
             )),

@@ -3,10 +3,10 @@
 
 use corelog_protocol::{Acks, Durability, ErrorCode, LeaderEpoch, Offset, Timestamp};
 use corelog_runtime::Instant;
-use corelog_types::Refusal;
+use corelog_types::ApiError;
 
-use super::{Answers, Replica};
-use crate::partition::append_rules::{CheckedBatches, Writer};
+use super::{Completions, Replica};
+use crate::partition::append_rules::{AppendOrigin, CheckedBatches};
 use crate::partition::canary::{Canary, is_planted};
 use crate::partition::request::{Outcome, ProduceOutcome, Produced};
 
@@ -43,7 +43,7 @@ pub(crate) struct Retry {
 }
 
 #[derive(Debug)]
-pub(super) struct UnreachedAppend<P> {
+pub(super) struct PendingAppend<P> {
     produced: Produced,
     /// `appended_bytes` after this append.
     appended_bytes: u64,
@@ -53,7 +53,7 @@ pub(super) struct UnreachedAppend<P> {
 }
 
 #[derive(Debug)]
-pub(super) struct WaitingRetry<P> {
+pub(super) struct DelayedRetry<P> {
     held: Produced,
     acks: Acks,
     reply: P,
@@ -65,24 +65,24 @@ impl<P, F> Replica<P, F> {
     pub(crate) fn check_append(
         &self,
         leader_epoch: Option<LeaderEpoch>,
-        writer: Writer,
+        writer: AppendOrigin,
         acks: Acks,
         batches: &[u8],
         now: Timestamp,
-    ) -> Result<CheckedBatches, Refusal> {
+    ) -> Result<CheckedBatches, ApiError> {
         self.check_leads()?;
         self.check_leader_epoch(leader_epoch)?;
         if acks == Acks::All {
-            self.check_enough_in_sync()?;
+            self.check_min_isr()?;
         }
         self.config.rules.check(writer, batches, now)
     }
 
     /// Checks that a marker may be appended now. The topic's validation rules do not apply.
-    pub(crate) fn check_marker(&self, leader_epoch: Option<LeaderEpoch>) -> Result<(), Refusal> {
+    pub(crate) fn check_marker(&self, leader_epoch: Option<LeaderEpoch>) -> Result<(), ApiError> {
         self.check_leads()?;
         self.check_leader_epoch(leader_epoch)?;
-        self.check_enough_in_sync()
+        self.check_min_isr()
     }
 
     /// Records an append, and completes `reply` once `acks` is satisfied.
@@ -92,7 +92,7 @@ impl<P, F> Replica<P, F> {
         acks: Acks,
         deadline: Instant,
         reply: P,
-        answers: &mut Answers<P, F>,
+        completions: &mut Completions<P, F>,
     ) {
         let produced = append.produced;
         // The base offset may be below the log end offset if an earlier attempt was partially
@@ -105,16 +105,16 @@ impl<P, F> Replica<P, F> {
         self.log_end_offset = next_offset(produced.last_offset);
         self.appended_bytes += append.bytes;
         let waiting = if let Some(closed) = &self.closed {
-            let refused = Outcome::refused(closed.clone(), Some(self.marks()));
-            answers.produces.push((reply, refused));
+            let rejected = Outcome::rejected(closed.clone(), Some(self.marks()));
+            completions.produces.push((reply, rejected));
             None
         } else if append.is_transactional {
             self.note_deadline(deadline);
             self.last_transactional = Some(produced);
-            self.unflushed.push(produced, reply, deadline);
+            self.fsync_waiters.push(produced, reply, deadline);
             None
         } else if acks == Acks::None {
-            answers
+            completions
                 .produces
                 .push((reply, Outcome::ok(produced, self.marks())));
             None
@@ -122,7 +122,7 @@ impl<P, F> Replica<P, F> {
             self.note_deadline(deadline);
             Some((reply, deadline))
         };
-        self.unreached.push_back(UnreachedAppend {
+        self.pending_appends.push_back(PendingAppend {
             produced,
             appended_bytes: self.appended_bytes,
             acks,
@@ -138,7 +138,7 @@ impl<P, F> Replica<P, F> {
         if append.is_transactional {
             self.last_transactional = Some(append.produced);
         }
-        self.unreached.push_back(UnreachedAppend {
+        self.pending_appends.push_back(PendingAppend {
             produced: append.produced,
             appended_bytes: self.appended_bytes,
             acks: Acks::None,
@@ -147,7 +147,7 @@ impl<P, F> Replica<P, F> {
     }
 
     /// Acknowledges a duplicate produce once the original has reached the topic's durability.
-    pub(crate) fn retried(&mut self, retry: Retry, reply: P, answers: &mut Answers<P, F>) {
+    pub(crate) fn retried(&mut self, retry: Retry, reply: P, completions: &mut Completions<P, F>) {
         let Retry {
             held,
             durable_end,
@@ -163,14 +163,14 @@ impl<P, F> Replica<P, F> {
             _ => held.last_offset < durable_end,
         };
         let outcome = if let Some(closed) = &self.closed {
-            Outcome::refused(closed.clone(), Some(marks))
+            Outcome::rejected(closed.clone(), Some(marks))
         } else if acks == Acks::None || is_durable {
             Outcome::ok(held, marks)
         } else if self.retries.len() >= MAX_WAITING_RETRIES {
-            Outcome::refused(too_many_retries(held), Some(marks))
+            Outcome::rejected(too_many_retries(held), Some(marks))
         } else {
             self.note_deadline(deadline);
-            self.retries.push(WaitingRetry {
+            self.retries.push(DelayedRetry {
                 held,
                 acks,
                 reply,
@@ -178,7 +178,7 @@ impl<P, F> Replica<P, F> {
             });
             return;
         };
-        answers.produces.push((reply, outcome));
+        completions.produces.push((reply, outcome));
     }
 
     /// Acknowledges a duplicate transactional produce once the original is fsynced on the ISR.
@@ -187,20 +187,20 @@ impl<P, F> Replica<P, F> {
         held: Produced,
         deadline: Instant,
         reply: P,
-        answers: &mut Answers<P, F>,
+        completions: &mut Completions<P, F>,
     ) {
         let marks = self.marks();
         let outcome = if let Some(closed) = &self.closed {
-            Outcome::refused(closed.clone(), Some(marks))
+            Outcome::rejected(closed.clone(), Some(marks))
         } else if held.last_offset < self.flushed_end_offset {
             Outcome::ok(held, marks)
-        } else if self.unflushed.len() >= MAX_WAITING_RETRIES {
-            Outcome::refused(too_many_retries(held), Some(marks))
+        } else if self.fsync_waiters.len() >= MAX_WAITING_RETRIES {
+            Outcome::rejected(too_many_retries(held), Some(marks))
         } else {
             self.note_deadline(deadline);
-            return self.unflushed.push(held, reply, deadline);
+            return self.fsync_waiters.push(held, reply, deadline);
         };
-        answers.produces.push((reply, outcome));
+        completions.produces.push((reply, outcome));
     }
 
     /// The end of the transactional batches and markers that may have been acknowledged as fsynced.
@@ -216,17 +216,17 @@ impl<P, F> Replica<P, F> {
         &mut self,
         deadline: Instant,
         reply: P,
-        answers: &mut Answers<P, F>,
+        completions: &mut Completions<P, F>,
     ) {
         if let Some(last) = self.last_transactional {
-            return self.retried_in_transaction(last, deadline, reply, answers);
+            return self.retried_in_transaction(last, deadline, reply, completions);
         }
         let nothing = Produced {
             base_offset: self.log_end_offset,
             last_offset: self.log_end_offset,
             log_append_time: None,
         };
-        answers
+        completions
             .produces
             .push((reply, Outcome::ok(nothing, self.marks())));
     }
@@ -234,15 +234,19 @@ impl<P, F> Replica<P, F> {
     /// Whether followers lag so far that the task must stop taking produces from the mailbox.
     pub(crate) fn waits_for_followers(&self) -> bool {
         !self.is_alone
-            && (self.unreached.len() >= MAX_UNREPLICATED_APPENDS
+            && (self.pending_appends.len() >= MAX_UNREPLICATED_APPENDS
                 || self.appended_bytes - self.readable_bytes >= MAX_UNREPLICATED_BYTES)
     }
 
     /// Completes the produces whose `acks` are satisfied. `durable_end` is the local durable end
     /// offset.
-    pub(super) fn answer_produces(&mut self, durable_end: Offset, answers: &mut Answers<P, F>) {
+    pub(super) fn complete_produces(
+        &mut self,
+        durable_end: Offset,
+        completions: &mut Completions<P, F>,
+    ) {
         debug_assert!(
-            self.durable_here <= self.unreached.len(),
+            self.durable_here <= self.pending_appends.len(),
             "locally durable appends are a prefix of the pending ones"
         );
         debug_assert!(
@@ -251,36 +255,39 @@ impl<P, F> Replica<P, F> {
         );
         let marks = self.marks();
         let committed_end = durable_end.min(self.high_watermark);
-        let is_committed = |it: &UnreachedAppend<P>| it.produced.last_offset < committed_end;
-        while self.unreached.front().is_some_and(is_committed)
-            && let Some(append) = self.unreached.pop_front()
+        let is_committed = |it: &PendingAppend<P>| it.produced.last_offset < committed_end;
+        while self.pending_appends.front().is_some_and(is_committed)
+            && let Some(append) = self.pending_appends.pop_front()
         {
             self.readable_bytes = append.appended_bytes;
             self.durable_here = self.durable_here.saturating_sub(1);
             if let Some((reply, _)) = append.waiting {
                 let outcome = Outcome::ok(append.produced, marks);
-                answers.produces.push((reply, outcome));
+                completions.produces.push((reply, outcome));
             }
         }
-        while let Some(append) = self.unreached.get_mut(self.durable_here)
+        while let Some(append) = self.pending_appends.get_mut(self.durable_here)
             && append.produced.last_offset < durable_end
         {
             self.durable_here += 1;
             let is_enough = append.acks == Acks::Leader || is_planted(Canary::AcknowledgedAtOnce);
             if let Some((reply, _)) = append.waiting.take_if(|_| is_enough) {
                 let outcome = Outcome::ok(append.produced, marks);
-                answers.produces.push((reply, outcome));
+                completions.produces.push((reply, outcome));
             }
         }
-        self.answer_retries(answers, |retry| {
+        self.complete_retries(completions, |retry| {
             let end = match retry.acks {
                 Acks::All => committed_end,
                 Acks::None | Acks::Leader => durable_end,
             };
             (retry.held.last_offset < end).then(|| Outcome::ok(retry.held, marks))
         });
-        while let Some((produced, reply)) = self.unflushed.pop_flushed(self.flushed_end_offset) {
-            answers.produces.push((reply, Outcome::ok(produced, marks)));
+        while let Some((produced, reply)) = self.fsync_waiters.pop_flushed(self.flushed_end_offset)
+        {
+            completions
+                .produces
+                .push((reply, Outcome::ok(produced, marks)));
         }
     }
 
@@ -288,76 +295,85 @@ impl<P, F> Replica<P, F> {
     pub(super) fn expire_produces(
         &mut self,
         now: Instant,
-        answers: &mut Answers<P, F>,
+        completions: &mut Completions<P, F>,
     ) -> Option<Instant> {
         let (marks, is_alone) = (self.marks(), self.is_alone);
         let late = |produced, durability, acks| {
             let everywhere = !is_alone && acks == Acks::All;
-            let refusal = not_durable_in_time(produced, durability, everywhere);
-            Outcome::refused(refusal, Some(marks))
+            let rejection = not_durable_in_time(produced, durability, everywhere);
+            Outcome::rejected(rejection, Some(marks))
         };
-        for (produced, reply) in self.unflushed.take(|deadline| deadline <= now) {
+        for (produced, reply) in self.fsync_waiters.take(|deadline| deadline <= now) {
             let outcome = late(produced, Durability::Sync, Acks::All);
-            answers.produces.push((reply, outcome));
+            completions.produces.push((reply, outcome));
         }
-        for append in &mut self.unreached {
+        for append in &mut self.pending_appends {
             if let Some((reply, _)) = append.waiting.take_if(|(_, deadline)| *deadline <= now) {
                 let outcome = late(append.produced, marks.durability, append.acks);
-                answers.produces.push((reply, outcome));
+                completions.produces.push((reply, outcome));
             }
         }
-        self.answer_retries(answers, |retry| {
+        self.complete_retries(completions, |retry| {
             (retry.deadline <= now).then(|| late(retry.held, marks.durability, retry.acks))
         });
-        let appends = self.unreached.iter().filter_map(|it| it.waiting.as_ref());
+        let appends = self
+            .pending_appends
+            .iter()
+            .filter_map(|it| it.waiting.as_ref());
         let deadlines = appends.map(|(_, deadline)| *deadline);
         let deadlines = deadlines.chain(self.retries.iter().map(|retry| retry.deadline));
-        deadlines.chain(self.unflushed.earliest_deadline()).min()
+        deadlines
+            .chain(self.fsync_waiters.earliest_deadline())
+            .min()
     }
 
     /// Fails all pending produces, when nothing more can become durable under this leader. Reads
     /// are unaffected.
-    pub(crate) fn refuse_waiting_produces(
+    pub(crate) fn reject_waiting_produces(
         &mut self,
-        refusal: &Refusal,
-        answers: &mut Answers<P, F>,
+        rejection: &ApiError,
+        completions: &mut Completions<P, F>,
     ) {
         if !self.has_waiting_produces() {
             return;
         }
-        let refused: ProduceOutcome = self.refused(refusal.clone());
-        for append in &mut self.unreached {
+        let rejected: ProduceOutcome = self.rejected(rejection.clone());
+        for append in &mut self.pending_appends {
             if let Some((reply, _)) = append.waiting.take() {
-                answers.produces.push((reply, refused.clone()));
+                completions.produces.push((reply, rejected.clone()));
             }
         }
-        for (_, reply) in self.unflushed.take(|_| true) {
-            answers.produces.push((reply, refused.clone()));
+        for (_, reply) in self.fsync_waiters.take(|_| true) {
+            completions.produces.push((reply, rejected.clone()));
         }
-        self.answer_retries(answers, |_| Some(refused.clone()));
+        self.complete_retries(completions, |_| Some(rejected.clone()));
     }
 
     /// If the ISR is below `min.insync.replicas`, fails the produces that wait for followers with
     /// NOT_ENOUGH_REPLICAS_AFTER_APPEND. Coordinator writes and markers have no timeout and would
     /// otherwise hang. acks=1 produces are unaffected.
-    pub(super) fn refuse_below_the_minimum(&mut self, answers: &mut Answers<P, F>) {
-        let Err(refusal) = self.check_enough_in_sync() else {
+    pub(super) fn reject_if_under_min_isr(&mut self, completions: &mut Completions<P, F>) {
+        let Err(rejection) = self.check_min_isr() else {
             return;
         };
-        let refused: ProduceOutcome = self.refused(Refusal {
+        let rejected: ProduceOutcome = self.rejected(ApiError {
             code: ErrorCode::NotEnoughReplicasAfterAppend,
-            ..refusal
+            ..rejection
         });
-        for append in self.unreached.iter_mut().filter(|it| it.acks == Acks::All) {
+        for append in self
+            .pending_appends
+            .iter_mut()
+            .filter(|it| it.acks == Acks::All)
+        {
             if let Some((reply, _)) = append.waiting.take() {
-                answers.produces.push((reply, refused.clone()));
+                completions.produces.push((reply, rejected.clone()));
             }
         }
-        for (_, reply) in self.unflushed.take(|_| true) {
-            answers.produces.push((reply, refused.clone()));
+        for (_, reply) in self.fsync_waiters.take(|_| true) {
+            completions.produces.push((reply, rejected.clone()));
         }
-        self.answer_retries(answers, |it| {
-            (it.acks == Acks::All).then(|| refused.clone())
+        self.complete_retries(completions, |it| {
+            (it.acks == Acks::All).then(|| rejected.clone())
         });
     }
 
@@ -367,8 +383,8 @@ impl<P, F> Replica<P, F> {
             !self.has_waiting_produces(),
             "no produce stays pending across a role change"
         );
-        self.unreached.clear();
-        self.unreached.shrink_to(KEPT_APPENDS);
+        self.pending_appends.clear();
+        self.pending_appends.shrink_to(KEPT_APPENDS);
         self.durable_here = 0;
         self.readable_bytes = self.appended_bytes;
         self.last_transactional = None;
@@ -378,15 +394,18 @@ impl<P, F> Replica<P, F> {
     /// Whether any produce is still waiting for its response.
     pub(crate) fn has_waiting_produces(&self) -> bool {
         !self.retries.is_empty()
-            || self.unflushed.len() > 0
-            || self.unreached.iter().any(|append| append.waiting.is_some())
+            || self.fsync_waiters.len() > 0
+            || self
+                .pending_appends
+                .iter()
+                .any(|append| append.waiting.is_some())
     }
 
     /// Fails fast below `min.insync.replicas`, where the high watermark cannot advance.
-    fn check_enough_in_sync(&self) -> Result<(), Refusal> {
-        match self.in_sync().and_then(|in_sync| in_sync.shortage()) {
+    fn check_min_isr(&self) -> Result<(), ApiError> {
+        match self.in_sync().and_then(|in_sync| in_sync.under_min_isr()) {
             None => Ok(()),
-            Some((in_sync, minimum)) => Err(Refusal::new(
+            Some((in_sync, minimum)) => Err(ApiError::new(
                 ErrorCode::NotEnoughReplicas,
                 format!(
                     "acks=all needs {minimum} replicas in sync (min.insync.replicas), and the \
@@ -397,10 +416,10 @@ impl<P, F> Replica<P, F> {
     }
 
     /// Completes, in arrival order, the retries for which `outcome` returns a result.
-    fn answer_retries(
+    fn complete_retries(
         &mut self,
-        answers: &mut Answers<P, F>,
-        outcome: impl Fn(&WaitingRetry<P>) -> Option<ProduceOutcome>,
+        completions: &mut Completions<P, F>,
+        outcome: impl Fn(&DelayedRetry<P>) -> Option<ProduceOutcome>,
     ) {
         if self.retries.is_empty() {
             return;
@@ -408,15 +427,15 @@ impl<P, F> Replica<P, F> {
         let waiting = std::mem::take(&mut self.retries);
         for retry in waiting {
             match outcome(&retry) {
-                Some(outcome) => answers.produces.push((retry.reply, outcome)),
+                Some(outcome) => completions.produces.push((retry.reply, outcome)),
                 None => self.retries.push(retry),
             }
         }
     }
 }
 
-fn too_many_retries(held: Produced) -> Refusal {
-    Refusal::new(
+fn too_many_retries(held: Produced) -> ApiError {
+    ApiError::new(
         ErrorCode::RequestTimedOut,
         format!(
             "the records are in the log at offset {} and {MAX_WAITING_RETRIES} retries wait \
@@ -426,12 +445,12 @@ fn too_many_retries(held: Produced) -> Refusal {
     )
 }
 
-fn not_durable_in_time(produced: Produced, durability: Durability, everywhere: bool) -> Refusal {
+fn not_durable_in_time(produced: Produced, durability: Durability, everywhere: bool) -> ApiError {
     let place = match everywhere {
         true => " on every replica in sync",
         false => "",
     };
-    Refusal::new(
+    ApiError::new(
         ErrorCode::RequestTimedOut,
         format!(
             "the records were appended at offset {} but did not reach durability {durability}{place} in time",

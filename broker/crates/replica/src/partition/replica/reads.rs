@@ -2,10 +2,10 @@
 
 use corelog_protocol::{DeleteUntil, ErrorCode, IsolationLevel, LeaderEpoch, Offset};
 use corelog_runtime::Instant;
-use corelog_types::Refusal;
+use corelog_types::ApiError;
 
 use super::role::Role;
-use super::{Answers, Replica};
+use super::{Completions, Replica};
 use crate::partition::assignment::not_leader;
 use crate::partition::canary::{Canary, is_planted};
 
@@ -26,14 +26,14 @@ pub(crate) struct ReadRequest {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ReadDecision {
     /// Read up to `until`.
-    Read { until: Offset, more: More },
+    Read { until: Offset, more: FetchCondition },
     /// The consumer has diverged from this log: the last common epoch, and its end offset here.
     Diverged { epoch: LeaderEpoch, end: Offset },
 }
 
 /// The condition that completes a delayed fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct More {
+pub(crate) struct FetchCondition {
     /// The value that the replica's `readable_bytes` must reach. `None` if an open transaction
     /// blocks the consumer, since its data is already below the high watermark.
     readable_bytes: Option<u64>,
@@ -41,7 +41,7 @@ pub(crate) struct More {
     stable_beyond: Option<Offset>,
 }
 
-impl More {
+impl FetchCondition {
     /// Raises the threshold by `missing` bytes.
     pub(crate) fn bytes(self, missing: u64) -> Self {
         Self {
@@ -51,11 +51,15 @@ impl More {
     }
 
     /// A follower does not count bytes, so any newly readable record completes the fetch.
-    pub(super) fn has_some(self, has_risen: bool, last_stable_offset: Offset) -> bool {
+    pub(super) fn is_satisfied_on_follower(
+        self,
+        has_risen: bool,
+        last_stable_offset: Offset,
+    ) -> bool {
         (self.stable_beyond).map_or(has_risen, |it| it < last_stable_offset)
     }
 
-    pub(super) fn has_come(self, readable_bytes: u64, last_stable_offset: Offset) -> bool {
+    pub(super) fn is_satisfied(self, readable_bytes: u64, last_stable_offset: Offset) -> bool {
         self.readable_bytes.is_none_or(|it| it <= readable_bytes)
             && self.stable_beyond.is_none_or(|it| it < last_stable_offset)
     }
@@ -63,13 +67,13 @@ impl More {
 
 /// Identifies a delayed fetch, for cancellation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct WaitTicket(u64);
+pub(crate) struct DelayedFetchId(u64);
 
 #[derive(Debug)]
-pub(super) struct WaitingFetch<F> {
-    ticket: WaitTicket,
+pub(super) struct DelayedFetch<F> {
+    ticket: DelayedFetchId,
     wake: F,
-    pub(super) more: More,
+    pub(super) more: FetchCondition,
     pub(super) deadline: Instant,
 }
 
@@ -81,7 +85,7 @@ impl<P, F> Replica<P, F> {
         &self,
         request: ReadRequest,
         end_of_epoch: impl FnOnce(LeaderEpoch) -> Option<(LeaderEpoch, Offset)>,
-    ) -> Result<ReadDecision, Refusal> {
+    ) -> Result<ReadDecision, ApiError> {
         self.check_leads()?;
         self.check_leader_epoch(request.leader_epoch)?;
         self.bound_read(request, end_of_epoch)
@@ -93,11 +97,11 @@ impl<P, F> Replica<P, F> {
     /// A follower's log may be shorter than the leader's at both ends, and OFFSET_OUT_OF_RANGE
     /// makes a consumer reset its position. So that error is returned only for offsets that the
     /// leader has deleted too; otherwise the consumer is redirected to the leader.
-    pub(crate) fn check_near_read(
+    pub(crate) fn check_follower_read(
         &self,
         request: ReadRequest,
         end_of_epoch: impl FnOnce(LeaderEpoch) -> Option<(LeaderEpoch, Offset)>,
-    ) -> Result<ReadDecision, Refusal> {
+    ) -> Result<ReadDecision, ApiError> {
         let follower = match &self.role {
             Role::Follower(follower) if self.closed.is_none() && follower.agrees() => follower,
             _ => return self.check_read(request, end_of_epoch),
@@ -105,7 +109,7 @@ impl<P, F> Replica<P, F> {
         self.check_leader_epoch(request.leader_epoch)?;
         let (from, start) = (request.fetch_offset, follower.leader_log_start());
         if from < start {
-            return Err(Refusal::new(
+            return Err(ApiError::new(
                 ErrorCode::OffsetOutOfRange,
                 format!("offset {from} is below the log start offset {start}"),
             ));
@@ -120,12 +124,12 @@ impl<P, F> Replica<P, F> {
         &self,
         request: ReadRequest,
         end_of_epoch: impl FnOnce(LeaderEpoch) -> Option<(LeaderEpoch, Offset)>,
-    ) -> Result<ReadDecision, Refusal> {
+    ) -> Result<ReadDecision, ApiError> {
         if let Some(last_fetched) = request.last_fetched_epoch
             && request.fetch_offset >= self.log_start_offset
         {
             let Some((epoch, end)) = end_of_epoch(last_fetched) else {
-                return Err(Refusal::new(
+                return Err(ApiError::new(
                     ErrorCode::OffsetOutOfRange,
                     format!(
                         "offset {} follows a record of leader epoch {last_fetched}, and this log \
@@ -146,7 +150,7 @@ impl<P, F> Replica<P, F> {
         }
         let end = self.read_end(request.isolation);
         let until = end.max(from);
-        let more = More {
+        let more = FetchCondition {
             readable_bytes: (end == self.high_watermark).then_some(self.readable_bytes),
             stable_beyond: (request.isolation == IsolationLevel::ReadCommitted).then_some(until),
         };
@@ -158,7 +162,7 @@ impl<P, F> Replica<P, F> {
         &self,
         leader_epoch: Option<LeaderEpoch>,
         isolation: IsolationLevel,
-    ) -> Result<Offset, Refusal> {
+    ) -> Result<Offset, ApiError> {
         self.check_leads()?;
         self.check_leader_epoch(leader_epoch)?;
         Ok(self.read_end(isolation))
@@ -166,11 +170,11 @@ impl<P, F> Replica<P, F> {
 
     /// Fails with OFFSET_NOT_AVAILABLE until a new leader's high watermark reaches its epoch's
     /// start offset. Before that, the latest offset could appear to move backwards (KIP-207).
-    pub(crate) fn check_end_is_known(&self) -> Result<(), Refusal> {
+    pub(crate) fn check_end_is_known(&self) -> Result<(), ApiError> {
         let is_known = |start| start <= self.high_watermark || is_planted(Canary::EndListedEarly);
         match self.is_alone || self.epoch_start().is_some_and(is_known) {
             true => Ok(()),
-            false => Err(Refusal::new(
+            false => Err(ApiError::new(
                 ErrorCode::OffsetNotAvailable,
                 "the leader is new, and its high watermark has not caught up yet: try again",
             )),
@@ -183,11 +187,11 @@ impl<P, F> Replica<P, F> {
         &self,
         leader_epoch: Option<LeaderEpoch>,
         until: DeleteUntil,
-    ) -> Result<Offset, Refusal> {
+    ) -> Result<Offset, ApiError> {
         self.check_leads()?;
         self.check_leader_epoch(leader_epoch)?;
         if !self.config.deletes {
-            return Err(Refusal::new(
+            return Err(ApiError::new(
                 ErrorCode::PolicyViolation,
                 "the topic's cleanup.policy does not hold `delete`: its records are only compacted",
             ));
@@ -200,7 +204,7 @@ impl<P, F> Replica<P, F> {
         self.check_end_is_known()?;
         match until {
             DeleteUntil::HighWatermark => Ok(self.high_watermark),
-            DeleteUntil::Offset(offset) => Err(Refusal::new(
+            DeleteUntil::Offset(offset) => Err(ApiError::new(
                 ErrorCode::OffsetOutOfRange,
                 format!(
                     "the log cannot start at offset {offset}: it can start from {} up to the high \
@@ -211,13 +215,13 @@ impl<P, F> Replica<P, F> {
         }
     }
 
-    pub(crate) fn out_of_range(&self, offset: Offset) -> Refusal {
+    pub(crate) fn out_of_range(&self, offset: Offset) -> ApiError {
         if offset < self.log_start_offset
-            && let Err(refusal) = self.check_start_is_settled(ErrorCode::NotLeaderOrFollower)
+            && let Err(rejection) = self.check_start_is_settled(ErrorCode::NotLeaderOrFollower)
         {
-            return refusal;
+            return rejection;
         }
-        Refusal::new(
+        ApiError::new(
             ErrorCode::OffsetOutOfRange,
             format!(
                 "offset {offset} is outside the readable range {} to {}",
@@ -230,19 +234,19 @@ impl<P, F> Replica<P, F> {
     /// reached.
     pub(crate) fn wait_for(
         &mut self,
-        more: More,
+        more: FetchCondition,
         deadline: Instant,
         wake: F,
-    ) -> Option<WaitTicket> {
-        if more.has_come(self.readable_bytes, self.last_stable_offset)
+    ) -> Option<DelayedFetchId> {
+        if more.is_satisfied(self.readable_bytes, self.last_stable_offset)
             || self.fetches.len() >= MAX_WAITING_FETCHES
         {
             return None;
         }
-        let ticket = WaitTicket(self.next_ticket);
+        let ticket = DelayedFetchId(self.next_ticket);
         self.next_ticket += 1;
         self.note_deadline(deadline);
-        self.fetches.push(WaitingFetch {
+        self.fetches.push(DelayedFetch {
             ticket,
             wake,
             more,
@@ -252,10 +256,10 @@ impl<P, F> Replica<P, F> {
     }
 
     /// Removes a cancelled fetch.
-    pub(crate) fn forget_fetch(&mut self, ticket: WaitTicket) {
+    pub(crate) fn forget_fetch(&mut self, ticket: DelayedFetchId) {
         if let Some(index) = self.fetches.iter().position(|f| f.ticket == ticket) {
             self.fetches.swap_remove(index);
-            self.give_back_memory();
+            self.shrink_fetches();
         }
     }
 
@@ -273,8 +277,8 @@ impl<P, F> Replica<P, F> {
 
     pub(super) fn wake_fetches(
         &mut self,
-        answers: &mut Answers<P, F>,
-        ready: impl Fn(&WaitingFetch<F>) -> bool,
+        completions: &mut Completions<P, F>,
+        ready: impl Fn(&DelayedFetch<F>) -> bool,
     ) {
         if self.fetches.is_empty() {
             return;
@@ -282,16 +286,18 @@ impl<P, F> Replica<P, F> {
         let mut index = 0;
         while index < self.fetches.len() {
             if ready(&self.fetches[index]) {
-                answers.fetches.push(self.fetches.swap_remove(index).wake);
+                completions
+                    .fetches
+                    .push(self.fetches.swap_remove(index).wake);
             } else {
                 index += 1;
             }
         }
-        self.give_back_memory();
+        self.shrink_fetches();
     }
 
     /// Frees the list after a burst of fetches, so that an idle partition does not retain it.
-    fn give_back_memory(&mut self) {
+    fn shrink_fetches(&mut self) {
         const KEPT: usize = 64;
         if self.fetches.is_empty() && self.fetches.capacity() > KEPT {
             self.fetches = Vec::new();

@@ -9,44 +9,44 @@
 //! keeps.
 
 use corelog_protocol::{ErrorCode, Offset, RouteHint};
-use corelog_types::Refusal;
+use corelog_types::ApiError;
 
-use super::{Answers, LogMarks, Replica};
+use super::{Completions, LogOffsets, Replica};
 use crate::partition::assignment::{Assignment, Leader, not_leader};
 use crate::partition::canary::{Canary, is_planted};
 use crate::partition::follower::Follower;
-use crate::partition::in_sync::{Ends, InSync};
+use crate::partition::in_sync::{IsrTracker, ReplicatedOffsets};
 use crate::partition::request::Produced;
 
 #[derive(Debug)]
 pub(super) enum Role {
-    Leader(Leadership),
+    Leader(LeaderState),
     /// Also the role while the partition has no leader.
     Follower(Follower),
 }
 
 #[derive(Debug)]
-pub(super) struct Leadership {
+pub(super) struct LeaderState {
     /// The epoch's start offset. `None` while a write of the previous role or epoch is in progress.
     began_at: Option<Offset>,
     /// The replica also led the previous epoch, so any append in progress is its own.
-    goes_on: bool,
+    continues_leading: bool,
     /// `None` for a single-replica partition.
-    in_sync: Option<Box<InSync>>,
+    in_sync: Option<Box<IsrTracker>>,
 }
 
 /// Incremented on each role change. Compare it after an `.await` to detect one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Tenure(u64);
+pub(crate) struct RoleGeneration(u64);
 
 /// The effect of applying an assignment.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Change {
+pub(crate) enum RoleChange {
     None,
     /// Still the leader, in a new epoch, with no other leader in between.
     Epoch,
     /// The role changed. Pending requests fail with this error.
-    Role(Refusal),
+    Role(ApiError),
 }
 
 impl Role {
@@ -54,9 +54,9 @@ impl Role {
         if assignment.leader != Leader::This {
             return Self::Follower(Follower::new(assignment));
         }
-        let mut leadership = Leadership {
+        let mut leadership = LeaderState {
             began_at: None,
-            goes_on: false,
+            continues_leading: false,
             in_sync: None,
         };
         leadership.update(assignment);
@@ -64,7 +64,7 @@ impl Role {
     }
 }
 
-impl Leadership {
+impl LeaderState {
     fn update(&mut self, assignment: &Assignment<'_>) {
         if assignment.is_alone() {
             self.in_sync = None;
@@ -81,8 +81,8 @@ impl<P, F> Replica<P, F> {
     pub(crate) fn assign(
         &mut self,
         assignment: &Assignment<'_>,
-        answers: &mut Answers<P, F>,
-    ) -> Change {
+        completions: &mut Completions<P, F>,
+    ) -> RoleChange {
         let is_same_epoch = assignment.leader_epoch == self.leader_epoch;
         let is_next_epoch =
             self.leader_epoch.get().checked_add(1) == Some(assignment.leader_epoch.get());
@@ -92,31 +92,31 @@ impl<P, F> Replica<P, F> {
         match &mut self.role {
             Role::Leader(leadership) if is_to_lead && is_same_epoch => {
                 leadership.update(assignment);
-                self.refuse_below_the_minimum(answers);
-                Change::None
+                self.reject_if_under_min_isr(completions);
+                RoleChange::None
             }
-            Role::Leader(_) if is_to_lead && stays_alone => Change::Epoch,
+            Role::Leader(_) if is_to_lead && stays_alone => RoleChange::Epoch,
             // Followers repeat the divergence check, as in any new epoch.
-            Role::Leader(leadership) if is_to_lead && is_next_epoch && !self.is_ledger => {
-                leadership.goes_on |= leadership.began_at.take().is_some();
+            Role::Leader(leadership) if is_to_lead && is_next_epoch && !self.is_coordinator_log => {
+                leadership.continues_leading |= leadership.began_at.take().is_some();
                 leadership.in_sync = None;
                 leadership.update(assignment);
-                self.refuse_below_the_minimum(answers);
-                Change::Epoch
+                self.reject_if_under_min_isr(completions);
+                RoleChange::Epoch
             }
             Role::Follower(follower) if !is_to_lead && is_same_epoch => {
                 follower.update(assignment);
-                Change::None
+                RoleChange::None
             }
             _ => {
                 self.role = Role::new(assignment);
-                self.tenure.0 += 1;
-                let refusal = self.role_has_changed();
-                if !is_planted(Canary::WaitersNotRefused) {
-                    self.send_everybody_away(&refusal, answers);
+                self.role_generation.0 += 1;
+                let rejection = self.role_has_changed();
+                if !is_planted(Canary::WaitersNotRejected) {
+                    self.fail_all_waiters(&rejection, completions);
                     self.forget_appends();
                 }
-                Change::Role(refusal)
+                RoleChange::Role(rejection)
             }
         }
     }
@@ -124,14 +124,14 @@ impl<P, F> Replica<P, F> {
     /// Makes every epoch bump of a replicated partition fail its pending produces. A coordinator
     /// ends with its epoch, and the shard waits for that before it applies the next image, which
     /// may be the one that removes a dead follower from the ISR.
-    pub(crate) fn become_ledger(&mut self) {
-        self.is_ledger = true;
+    pub(crate) fn become_coordinator_log(&mut self) {
+        self.is_coordinator_log = true;
     }
 
     /// Whether every append is reported through `appended`, which can hold before the epoch has
     /// begun.
     pub(super) fn knows_its_log_end(&self) -> bool {
-        matches!(&self.role, Role::Leader(it) if it.began_at.is_some() || it.goes_on)
+        matches!(&self.role, Role::Leader(it) if it.began_at.is_some() || it.continues_leading)
     }
 
     /// Becomes a follower because the replica was reassigned. Later errors carry `leader` as their
@@ -141,13 +141,13 @@ impl<P, F> Replica<P, F> {
             leader: leader.map_or(Leader::Nobody, Leader::Other),
             ..Assignment::alone(self.leader_epoch)
         }));
-        self.tenure.0 += 1;
+        self.role_generation.0 += 1;
     }
 
     /// Starts the leader's epoch at the log end offset. No write of an earlier role may be in
     /// progress.
-    pub(crate) fn begin_epoch(&mut self, log: LogMarks) {
-        let Role::Leader(Leadership {
+    pub(crate) fn begin_epoch(&mut self, log: LogOffsets) {
+        let Role::Leader(LeaderState {
             began_at: began_at @ None,
             ..
         }) = &mut self.role
@@ -155,7 +155,7 @@ impl<P, F> Replica<P, F> {
             return;
         };
         *began_at = Some(log.log_end_offset);
-        self.take_ends(log);
+        self.reset_offsets(log);
         // The log may end in a marker that is not yet replicated or fsynced. A duplicate of it must
         // wait.
         if !self.is_alone || log.flushed_end_offset < log.log_end_offset {
@@ -182,8 +182,8 @@ impl<P, F> Replica<P, F> {
         self.leads() || self.is_alone
     }
 
-    pub(crate) fn tenure(&self) -> Tenure {
-        self.tenure
+    pub(crate) fn role_generation(&self) -> RoleGeneration {
+        self.role_generation
     }
 
     /// The start offset of the leader's epoch, once it has begun.
@@ -195,7 +195,7 @@ impl<P, F> Replica<P, F> {
     }
 
     /// NOT_LEADER_OR_FOLLOWER, if this replica is a follower.
-    pub(crate) fn not_leading(&self) -> Option<Refusal> {
+    pub(crate) fn not_leading(&self) -> Option<ApiError> {
         match &self.role {
             Role::Leader(_) => None,
             Role::Follower(follower) => Some(not_leader(follower.leader())),
@@ -203,30 +203,33 @@ impl<P, F> Replica<P, F> {
     }
 
     /// Fails unless the replica is open and is the leader.
-    pub(crate) fn check_leads(&self) -> Result<(), Refusal> {
+    pub(crate) fn check_leads(&self) -> Result<(), ApiError> {
         match &self.closed {
-            Some(refusal) => Err(refusal.clone()),
+            Some(rejection) => Err(rejection.clone()),
             None => self.not_leading().map_or(Ok(()), Err),
         }
     }
 
     /// Fails if the role has changed since `role_generation` was read.
-    pub(crate) fn check_tenure(&self, tenure: Tenure) -> Result<(), Refusal> {
-        match tenure == self.tenure {
+    pub(crate) fn check_role_generation(
+        &self,
+        role_generation: RoleGeneration,
+    ) -> Result<(), ApiError> {
+        match role_generation == self.role_generation {
             true => Ok(()),
             false => Err(self.role_has_changed()),
         }
     }
 
     /// The ISR state, on the leader of a replicated partition.
-    pub(in crate::partition) fn in_sync(&self) -> Option<&InSync> {
+    pub(in crate::partition) fn in_sync(&self) -> Option<&IsrTracker> {
         match &self.role {
             Role::Leader(leadership) => leadership.in_sync.as_deref(),
             Role::Follower(_) => None,
         }
     }
 
-    pub(in crate::partition) fn in_sync_mut(&mut self) -> Option<&mut InSync> {
+    pub(in crate::partition) fn isr_mut(&mut self) -> Option<&mut IsrTracker> {
         match &mut self.role {
             Role::Leader(leadership) => leadership.in_sync.as_deref_mut(),
             Role::Follower(_) => None,
@@ -234,11 +237,11 @@ impl<P, F> Replica<P, F> {
     }
 
     /// The follower state. Fails if the replica is closed or is the leader.
-    pub(in crate::partition) fn follower(&mut self) -> Result<&mut Follower, Refusal> {
+    pub(in crate::partition) fn follower(&mut self) -> Result<&mut Follower, ApiError> {
         match (&self.closed, &mut self.role) {
-            (Some(refusal), _) => Err(refusal.clone()),
+            (Some(rejection), _) => Err(rejection.clone()),
             (None, Role::Follower(follower)) => Ok(follower),
-            (None, Role::Leader(_)) => Err(Refusal::new(
+            (None, Role::Leader(_)) => Err(ApiError::new(
                 ErrorCode::FencedLeaderEpoch,
                 format!("this replica leads, in epoch {}", self.leader_epoch),
             )),
@@ -246,25 +249,25 @@ impl<P, F> Replica<P, F> {
     }
 
     /// The limit that the other replicas put on this one's high watermark.
-    pub(super) fn ends_elsewhere(&self) -> Ends {
+    pub(super) fn replicated_offsets(&self) -> ReplicatedOffsets {
         match &self.role {
             // A truncation may still be in progress.
-            Role::Leader(Leadership { began_at: None, .. }) => Ends::NONE,
-            _ if self.is_alone => Ends::ALL,
+            Role::Leader(LeaderState { began_at: None, .. }) => ReplicatedOffsets::NONE,
+            _ if self.is_alone => ReplicatedOffsets::ALL,
             Role::Leader(leadership) => leadership
                 .in_sync
                 .as_ref()
-                .map_or(Ends::ALL, |it| it.ends()),
-            Role::Follower(follower) => Ends {
+                .map_or(ReplicatedOffsets::ALL, |it| it.ends()),
+            Role::Follower(follower) => ReplicatedOffsets {
                 durable: follower.high_watermark(),
-                ..Ends::NONE
+                ..ReplicatedOffsets::NONE
             },
         }
     }
 
-    fn role_has_changed(&self) -> Refusal {
+    fn role_has_changed(&self) -> ApiError {
         self.not_leading().unwrap_or_else(|| {
-            Refusal::new(
+            ApiError::new(
                 ErrorCode::NotLeaderOrFollower,
                 format!(
                     "the partition's leader epoch has changed to {}: try again",

@@ -6,7 +6,7 @@
 //! rarely has to wait.
 
 use corelog_protocol::{ErrorCode, Offset};
-use corelog_types::Refusal;
+use corelog_types::ApiError;
 
 use super::Replica;
 
@@ -32,10 +32,10 @@ impl<P, F> Replica<P, F> {
 
     /// Fails with `code`, which the client must treat as retriable, until the log start offset is
     /// settled.
-    pub(crate) fn check_start_is_settled(&self, code: ErrorCode) -> Result<(), Refusal> {
+    pub(crate) fn check_start_is_settled(&self, code: ErrorCode) -> Result<(), ApiError> {
         match self.is_alone || self.settled_start >= self.log_start_offset {
             true => Ok(()),
-            false => Err(Refusal::new(
+            false => Err(ApiError::new(
                 code,
                 "the leader is new, and `min.insync.replicas` replicas have not confirmed its log \
                  start offset yet: try again",

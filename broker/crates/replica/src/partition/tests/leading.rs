@@ -7,12 +7,13 @@ use corelog_protocol::record::ProducerStamp;
 use corelog_protocol::{
     BrokerId, OffsetQuery, ProducerEpoch, ProducerId, RouteHint, Sequence, TransactionOutcome,
 };
-use corelog_types::{Freshness, Identity, LEASE, Marker};
+use corelog_types::{LEASE_DURATION, Marker, ProducerIdAndEpoch, ReadIndex};
 
 use super::*;
 use crate::partition::{
-    Beginning, Echo, Finding, Leader, ListOffsetsCommand, OffsetQuestion, Position, Reached, Share,
-    Source, Step, SubmittedProduce, Terms, Verdict,
+    Divergence, DivergenceCheck, Echo, FollowerCommand, FollowerOffsets, FollowerPosition, Leader,
+    LeadershipOrigin, LeaseInputs, ListOffsetsCommand, OffsetSpec, ReadFrom, ReplicaBatch,
+    SubmittedProduce,
 };
 
 const ALL: [BrokerId; 3] = [BrokerId::new(0), BrokerId::new(1), BrokerId::new(2)];
@@ -22,30 +23,30 @@ const EPOCH: LeaderEpoch = LeaderEpoch::new(4);
 const NOT_LEADER: ErrorCode = ErrorCode::NotLeaderOrFollower;
 const MOMENT: Duration = Duration::from_millis(100);
 
-struct Led {
+struct LeaderFixture {
     rig: Rig,
-    freshness: Rc<RefCell<Freshness>>,
+    read_index: Rc<RefCell<ReadIndex>>,
     echoes: [Echo; 2],
 }
 
-impl Led {
+impl LeaderFixture {
     /// Both followers have passed the divergence check on the empty log, and have echoed nothing.
-    fn new(rig: Rig, beginning: Beginning) -> Self {
+    fn new(rig: Rig, beginning: LeadershipOrigin) -> Self {
         let led = Self {
             rig,
-            freshness: Rc::default(),
+            read_index: Rc::default(),
             echoes: Default::default(),
         };
-        led.freshness.borrow_mut().reach(0);
+        led.read_index.borrow_mut().reach(0);
         led.assign(Leader::This, &ALL, 1, beginning);
         for (follower, echo) in [FIRST, SECOND].into_iter().zip(&led.echoes) {
-            let position = Position {
+            let position = FollowerPosition {
                 reached: reached(0),
                 last_epoch: None,
                 dropped_tombstones_end: Offset::ZERO,
             };
             led.partition().judge(follower, 0, &position).unwrap();
-            led.partition().follower_listens(follower, EPOCH, echo);
+            led.partition().follower_connected(follower, EPOCH, echo);
         }
         led
     }
@@ -54,7 +55,13 @@ impl Led {
         &self.rig.partition
     }
 
-    fn assign(&self, leader: Leader, in_sync: &[BrokerId], epoch: i32, beginning: Beginning) {
+    fn assign(
+        &self,
+        leader: Leader,
+        in_sync: &[BrokerId],
+        epoch: i32,
+        beginning: LeadershipOrigin,
+    ) {
         let assignment = Assignment {
             leader,
             partition_epoch: epoch,
@@ -64,16 +71,16 @@ impl Led {
             ..Assignment::alone(EPOCH)
         };
         self.partition().assign(&assignment, &config("sync"));
-        self.partition().take_terms(Some(Terms {
-            freshness: &self.freshness,
+        self.partition().update_lease(Some(LeaseInputs {
+            read_index: &self.read_index,
             partition_epoch: epoch,
-            rivals: vec![FIRST, SECOND],
+            electable_replicas: vec![FIRST, SECOND],
             beginning,
         }));
     }
 
-    fn voters_vouch(&self) {
-        self.freshness.borrow_mut().vouch(now(), 0);
+    fn voters_confirm(&self) {
+        self.read_index.borrow_mut().add_confirmation(now(), 0);
     }
 
     fn followers_confirm(&self) {
@@ -95,7 +102,7 @@ impl Led {
             topic_partition: ID,
             leader_epoch: None,
             isolation: IsolationLevel::ReadUncommitted,
-            query: OffsetQuestion::Listed(query),
+            query: OffsetSpec::Listed(query),
         };
         self.partition().list_offsets(command).await.error_code()
     }
@@ -121,7 +128,7 @@ impl Led {
     fn mark(&self, leader_epoch: LeaderEpoch) -> SubmittedProduce {
         let (id, epoch) = (ProducerId::new(1), ProducerEpoch::ZERO);
         self.partition().end_transaction(Marker {
-            producer: Identity { id, epoch },
+            producer: ProducerIdAndEpoch { id, epoch },
             epoch_after: epoch,
             outcome: TransactionOutcome::Commit,
             coordinator_epoch: Some(LeaderEpoch::ZERO),
@@ -130,8 +137,8 @@ impl Led {
     }
 }
 
-fn reached(end: i64) -> Reached {
-    Reached {
+fn reached(end: i64) -> FollowerOffsets {
+    FollowerOffsets {
         leader_epoch: EPOCH,
         log_start_offset: Offset::ZERO,
         log_end_offset: Offset::new(end),
@@ -153,45 +160,51 @@ fn numbered(sequence: i32) -> ProduceCommand {
     })))
 }
 
-fn lead<Fut: Future<Output = ()>>(beginning: Beginning, test: impl Fn(Led) -> Fut) {
-    simulate("sync", |rig| test(Led::new(rig, beginning)));
+fn lead<Fut: Future<Output = ()>>(
+    beginning: LeadershipOrigin,
+    test: impl Fn(LeaderFixture) -> Fut,
+) {
+    simulate("sync", |rig| test(LeaderFixture::new(rig, beginning)));
 }
 
 #[test]
-fn the_voters_or_all_rivals_make_a_leader_certain_for_a_lease() {
-    lead(Beginning::Undisputed, |led| async move {
-        let is_certain = || led.partition().check_certain().is_ok();
+fn the_voters_or_all_electable_replicas_make_a_leader_certain_for_a_lease() {
+    lead(LeadershipOrigin::Uncontested, |led| async move {
+        let has_lease = || led.partition().check_lease().is_ok();
         led.echoes[0].set(Some(now()));
-        led.freshness.borrow_mut().vouch(now(), 1);
-        assert!(!is_certain(), "one rival, and an image that it lacks");
-        for confirm in [Led::followers_confirm, Led::voters_vouch] {
+        led.read_index.borrow_mut().add_confirmation(now(), 1);
+        assert!(!has_lease(), "one rival, and an image that it lacks");
+        for confirm in [
+            LeaderFixture::followers_confirm,
+            LeaderFixture::voters_confirm,
+        ] {
             confirm(&led);
-            sleep(LEASE - MOMENT).await;
-            assert!(is_certain());
+            sleep(LEASE_DURATION - MOMENT).await;
+            assert!(has_lease());
             sleep(MOMENT).await;
-            assert!(!is_certain());
+            assert!(!has_lease());
         }
     });
 }
 
 #[test]
-fn a_broker_that_reports_trouble_is_in_doubt_until_it_is_confirmed_afterwards() {
-    lead(Beginning::Undisputed, |led| async move {
-        let is_certain = || led.partition().check_certain().is_ok();
-        led.voters_vouch();
-        led.freshness.borrow_mut().note_trouble(now() + MOMENT);
+fn a_broker_that_reports_trouble_is_without_a_lease_until_it_is_confirmed_afterwards() {
+    lead(LeadershipOrigin::Uncontested, |led| async move {
+        let has_lease = || led.partition().check_lease().is_ok();
+        led.voters_confirm();
+        led.read_index.borrow_mut().note_fault(now() + MOMENT);
         led.followers_confirm();
-        assert!(!is_certain());
+        assert!(!has_lease());
         sleep(2 * MOMENT).await;
-        assert!(!is_certain(), "it may have been deposed meanwhile");
-        led.voters_vouch();
-        assert!(is_certain());
+        assert!(!has_lease(), "it may have been deposed meanwhile");
+        led.voters_confirm();
+        assert!(has_lease());
     });
 }
 
 #[test]
-fn a_leader_in_doubt_says_nothing_on_its_own_word() {
-    lead(Beginning::Undisputed, |led| async move {
+fn a_leader_without_a_lease_says_nothing_on_its_own_word() {
+    lead(LeadershipOrigin::Uncontested, |led| async move {
         led.commit(numbered(0)).await;
         let out_of_order = || async { led.partition().produce(numbered(7)).await.error_code() };
         assert_eq!(out_of_order().await, NOT_LEADER);
@@ -203,7 +216,7 @@ fn a_leader_in_doubt_says_nothing_on_its_own_word() {
         assert_eq!(led.read(0).await, ErrorCode::None);
         assert_eq!(led.log_end(), 1);
 
-        led.voters_vouch();
+        led.voters_confirm();
         assert_eq!(led.read(9).await, ErrorCode::OffsetOutOfRange);
         assert_eq!(led.list(OffsetQuery::Latest).await, ErrorCode::None);
     });
@@ -212,8 +225,8 @@ fn a_leader_in_doubt_says_nothing_on_its_own_word() {
 /// During this lease, a new leader may have accepted the batches that appear to be missing.
 #[test]
 fn a_gap_in_a_sequence_is_told_only_by_a_leader_that_is_confirmed_afterwards() {
-    lead(Beginning::Undisputed, |led| async move {
-        led.voters_vouch();
+    lead(LeadershipOrigin::Uncontested, |led| async move {
+        led.voters_confirm();
         led.commit(numbered(0)).await;
         let mut gap = led.partition().produce(numbered(7));
         assert!(timeout(MOMENT, &mut gap).await.is_err());
@@ -231,8 +244,8 @@ fn a_gap_in_a_sequence_is_told_only_by_a_leader_that_is_confirmed_afterwards() {
 #[test]
 fn the_second_batch_of_an_unknown_producer_does_not_overtake_its_first() {
     for first in [0, 7] {
-        lead(Beginning::Undisputed, |led| async move {
-            led.voters_vouch();
+        lead(LeadershipOrigin::Uncontested, |led| async move {
+            led.voters_confirm();
             for sequence in [first + 1, first].into_iter().filter(|it| *it > 0) {
                 let early = led.partition().produce(numbered(sequence)).await;
                 assert_eq!(early.error_code(), ErrorCode::NotEnoughReplicas);
@@ -246,41 +259,41 @@ fn the_second_batch_of_an_unknown_producer_does_not_overtake_its_first() {
 
 #[test]
 fn a_produce_waits_for_a_late_heartbeat() {
-    lead(Beginning::Undisputed, |led| async move {
+    lead(LeadershipOrigin::Uncontested, |led| async move {
         let sent = led.send(Acks::Leader);
         sleep(3 * MOMENT).await;
         assert_eq!(led.log_end(), 0);
-        led.voters_vouch();
+        led.voters_confirm();
         sent.await.result.unwrap();
     });
 }
 
 #[test]
 fn an_elected_leader_takes_records_at_once_and_neither_tells_its_end_nor_hands_over() {
-    lead(Beginning::Elected, |led| async move {
+    lead(LeadershipOrigin::Elected, |led| async move {
         led.followers_confirm();
         led.commit(produce(1)).await;
-        led.assign(Leader::This, &ALL, 2, Beginning::Earlier);
+        led.assign(Leader::This, &ALL, 2, LeadershipOrigin::Continued);
         let latest = led.list(OffsetQuery::Latest).await;
         assert_eq!(latest, ErrorCode::OffsetNotAvailable);
         assert_eq!(led.list(OffsetQuery::Earliest).await, ErrorCode::None);
-        assert!(led.partition().hold_for(FIRST).await.is_none());
+        assert!(led.partition().begin_transfer(FIRST).await.is_none());
 
         let began = now();
-        led.partition().quiet_is_over().await;
-        assert!(began.elapsed() >= LEASE);
+        led.partition().wait_for_previous_lease().await;
+        assert!(began.elapsed() >= LEASE_DURATION);
         led.followers_confirm();
         assert_eq!(led.list(OffsetQuery::Latest).await, ErrorCode::None);
-        assert!(led.partition().hold_for(FIRST).await.is_some());
+        assert!(led.partition().begin_transfer(FIRST).await.is_some());
     });
 }
 
 #[test]
 fn the_lead_is_offered_only_to_a_successor_that_has_all() {
-    lead(Beginning::Undisputed, |led| async move {
+    lead(LeadershipOrigin::Uncontested, |led| async move {
         led.followers_confirm();
         led.send(Acks::Leader).await.result.unwrap();
-        let hold = led.partition().hold_for(FIRST).await.unwrap();
+        let hold = led.partition().begin_transfer(FIRST).await.unwrap();
         let held = led.send(Acks::Leader);
         sleep(MOMENT).await;
         assert_eq!((hold.offer(FIRST), led.log_end()), (None, 1));
@@ -289,7 +302,7 @@ fn the_lead_is_offered_only_to_a_successor_that_has_all() {
 
         led.followers_confirm();
         led.has(FIRST, 2);
-        let hold = led.partition().hold_for(FIRST).await.unwrap();
+        let hold = led.partition().begin_transfer(FIRST).await.unwrap();
         let held = led.send(Acks::All);
         assert_eq!(hold.offer(SECOND), None, "it was not waited for");
         assert_eq!(hold.offer(FIRST).unwrap().leader_epoch, EPOCH);
@@ -298,44 +311,44 @@ fn the_lead_is_offered_only_to_a_successor_that_has_all() {
             broker: FIRST,
             shard: ShardId::new(0),
         };
-        led.assign(Leader::Other(next), &ALL, 2, Beginning::Undisputed);
+        led.assign(Leader::Other(next), &ALL, 2, LeadershipOrigin::Uncontested);
         assert_eq!((held.await.hint, led.log_end()), (Some(next), 2));
     });
 }
 
 /// The first offer gets no response and the second is rejected. The first may still be accepted.
 #[test]
-fn an_unanswered_offer_leaves_doubt_until_the_partition_has_changed() {
-    lead(Beginning::Undisputed, |led| async move {
-        let is_certain = || {
+fn an_unanswered_offer_suspends_the_lease_until_the_partition_has_changed() {
+    lead(LeadershipOrigin::Uncontested, |led| async move {
+        let has_lease = || {
             led.followers_confirm();
-            led.partition().check_certain().is_ok()
+            led.partition().check_lease().is_ok()
         };
         let offer = async || {
             led.followers_confirm();
-            led.partition().hold_for(FIRST).await?.offer(FIRST)
+            led.partition().begin_transfer(FIRST).await?.offer(FIRST)
         };
-        led.partition().offer_refused(offer().await.unwrap());
-        assert!(is_certain());
+        led.partition().offer_rejected(offer().await.unwrap());
+        assert!(has_lease());
         offer().await.unwrap();
-        led.partition().offer_refused(offer().await.unwrap());
-        led.assign(Leader::This, &ALL, 1, Beginning::Earlier);
-        assert!(!is_certain());
+        led.partition().offer_rejected(offer().await.unwrap());
+        led.assign(Leader::This, &ALL, 1, LeadershipOrigin::Continued);
+        assert!(!has_lease());
         led.commit(produce(1)).await;
-        led.assign(Leader::This, &ALL, 2, Beginning::Earlier);
-        assert!(is_certain());
+        led.assign(Leader::This, &ALL, 2, LeadershipOrigin::Continued);
+        assert!(has_lease());
     });
 }
 
 /// This leader may be deposed, with the transaction open on its successor.
 #[test]
 fn a_marker_with_nothing_to_end_is_confirmed_by_the_followers_and_only_in_its_epoch() {
-    lead(Beginning::Undisputed, |led| async move {
+    lead(LeadershipOrigin::Uncontested, |led| async move {
         led.commit(numbered(0)).await;
         let late = led.mark(LeaderEpoch::new(3)).await;
         assert_eq!(late.error_code(), ErrorCode::FencedLeaderEpoch);
         let mut marker = led.mark(EPOCH);
-        assert!(timeout(LEASE, &mut marker).await.is_err());
+        assert!(timeout(LEASE_DURATION, &mut marker).await.is_err());
         led.has(FIRST, 2);
         led.has(SECOND, 2);
         marker.await.result.unwrap();
@@ -344,10 +357,10 @@ fn a_marker_with_nothing_to_end_is_confirmed_by_the_followers_and_only_in_its_ep
 
 #[test]
 fn below_the_minimum_nobody_goes_on_waiting_for_followers() {
-    lead(Beginning::Undisputed, |led| async move {
+    lead(LeadershipOrigin::Uncontested, |led| async move {
         let waiting = [led.send(Acks::All), led.mark(EPOCH)];
         sleep(MOMENT).await;
-        led.assign(Leader::This, &ALL[..1], 2, Beginning::Earlier);
+        led.assign(Leader::This, &ALL[..1], 2, LeadershipOrigin::Continued);
         for one in waiting {
             let code = one.await.error_code();
             assert_eq!(code, ErrorCode::NotEnoughReplicasAfterAppend);
@@ -360,16 +373,16 @@ fn below_the_minimum_nobody_goes_on_waiting_for_followers() {
 /// Simulates a deletion that the previous leader requested and only this replica executed.
 #[test]
 fn a_start_is_told_only_when_all_who_may_lead_have_it() {
-    lead(Beginning::Undisputed, |led| async move {
+    lead(LeadershipOrigin::Uncontested, |led| async move {
         led.commit(produce(1)).await;
         let start = Offset::new(1);
         led.partition().shared.move_log_start(start).await.unwrap();
         for follower in [FIRST, SECOND] {
-            led.voters_vouch();
+            led.voters_confirm();
             let listed = led.list(OffsetQuery::Earliest).await;
             assert_eq!(listed, ErrorCode::OffsetNotAvailable);
             assert_eq!(led.read(0).await, NOT_LEADER);
-            let deleted = Reached {
+            let deleted = FollowerOffsets {
                 log_start_offset: start,
                 ..reached(1)
             };
@@ -377,7 +390,7 @@ fn a_start_is_told_only_when_all_who_may_lead_have_it() {
         }
         assert_eq!(led.list(OffsetQuery::Earliest).await, ErrorCode::None);
         assert_eq!(led.read(0).await, ErrorCode::OffsetOutOfRange);
-        let share = led.partition().share_marks(FIRST, EPOCH, start).unwrap();
+        let share = led.partition().batch_metadata(FIRST, EPOCH, start).unwrap();
         assert_eq!(share.settled_start_offset, start);
     });
 }
@@ -389,9 +402,9 @@ fn on_a_full_disk_retention_waits_neither_for_followers_nor_for_a_leader() {
         shard: ShardId::new(0),
     });
     for (leader, in_sync) in [(Leader::This, &ALL[..1]), (other, &ALL[..])] {
-        lead(Beginning::Undisputed, |led| async move {
+        lead(LeadershipOrigin::Uncontested, |led| async move {
             led.commit(produce(1)).await;
-            led.assign(leader, in_sync, 2, Beginning::Earlier);
+            led.assign(leader, in_sync, 2, LeadershipOrigin::Continued);
             let brief = TopicConfig {
                 retention_ms: Some(Duration::from_secs(1)),
                 ..config("sync")
@@ -410,31 +423,36 @@ fn on_a_full_disk_retention_waits_neither_for_followers_nor_for_a_leader() {
 
 #[test]
 fn a_follower_shows_what_it_knows_to_be_committed_and_judges_no_position_beyond_it() {
-    lead(Beginning::Undisputed, |led| async move {
+    lead(LeadershipOrigin::Uncontested, |led| async move {
         let leader = RouteHint {
             broker: FIRST,
             shard: ShardId::new(0),
         };
-        led.assign(Leader::Other(leader), &ALL, 2, Beginning::Undisputed);
-        led.voters_vouch();
+        led.assign(
+            Leader::Other(leader),
+            &ALL,
+            2,
+            LeadershipOrigin::Uncontested,
+        );
+        led.voters_confirm();
         let read = |offset, wait| {
             let partition = Rc::clone(led.partition());
             spawn(async move {
                 partition
-                    .fetch_from(Source::AnyReplica, fetch(offset, wait))
+                    .fetch_from(ReadFrom::AnyReplica, fetch(offset, wait))
                     .await
             })
         };
         let unagreed = read(0, Duration::ZERO).await;
         assert_eq!(unagreed.error_code(), NOT_LEADER);
-        let agreed = Step::Obey(Verdict {
+        let agreed = FollowerCommand::Obey(DivergenceCheck {
             leader_epoch: EPOCH,
             asked_end_offset: Offset::ZERO,
             log_start_offset: Offset::ZERO,
-            finding: Finding::Agreed,
+            finding: Divergence::Agreed,
         });
         let share = |from, batches, high_watermark| {
-            Step::Take(Share {
+            FollowerCommand::Take(ReplicaBatch {
                 leader_epoch: EPOCH,
                 from: Offset::new(from),
                 batches,
@@ -484,20 +502,20 @@ fn assign_to_follow(rig: &Rig, durability: &str) {
 
 async fn follow_at(rig: &Rig, durability: &str) {
     assign_to_follow(rig, durability);
-    let agreed = Step::Obey(Verdict {
+    let agreed = FollowerCommand::Obey(DivergenceCheck {
         leader_epoch: EPOCH,
         asked_end_offset: Offset::ZERO,
         log_start_offset: Offset::ZERO,
-        finding: Finding::Agreed,
+        finding: Divergence::Agreed,
     });
     rig.partition.follow(agreed).await.unwrap();
 }
 
 /// Three records starting at `base`, from a leader whose high watermark is 13.
-fn share_of_three(from: i64, base: i64) -> Share<Bytes> {
+fn batch_of_three(from: i64, base: i64) -> ReplicaBatch<Bytes> {
     let mut bytes = batch(3, 10).to_vec();
     corelog_protocol::record::patch_base_offset(&mut bytes, Offset::new(base), EPOCH);
-    Share {
+    ReplicaBatch {
         leader_epoch: EPOCH,
         from: Offset::new(from),
         batches: Bytes::from(bytes),
@@ -518,8 +536,11 @@ fn a_follower_says_out_of_range_only_below_the_log_start_of_its_leader() {
     simulate("sync", |rig| async move {
         follow_at(&rig, "sync").await;
         for from in [0, 3, 6] {
-            let share = share_of_three(from, from);
-            rig.partition.follow(Step::Take(share)).await.unwrap();
+            let share = batch_of_three(from, from);
+            rig.partition
+                .follow(FollowerCommand::Take(share))
+                .await
+                .unwrap();
         }
         let out_of_range = ErrorCode::OffsetOutOfRange;
         for (leader_start, offset, code, told_start) in [
@@ -529,15 +550,21 @@ fn a_follower_says_out_of_range_only_below_the_log_start_of_its_leader() {
             (6, 5, out_of_range, Some(6)),
             (6, 6, ErrorCode::None, Some(6)),
         ] {
-            let share = Share {
+            let share = ReplicaBatch {
                 batches: Bytes::new(),
                 log_start_offset: Offset::new(6),
                 settled_start_offset: Offset::new(leader_start),
-                ..share_of_three(9, 9)
+                ..batch_of_three(9, 9)
             };
-            rig.partition.follow(Step::Take(share)).await.unwrap();
+            rig.partition
+                .follow(FollowerCommand::Take(share))
+                .await
+                .unwrap();
             let command = fetch(offset, Duration::ZERO);
-            let read = rig.partition.fetch_from(Source::AnyReplica, command).await;
+            let read = rig
+                .partition
+                .fetch_from(ReadFrom::AnyReplica, command)
+                .await;
             let start = read.marks.map(|it| it.log_start_offset.get());
             assert_eq!(
                 (read.error_code(), start),
@@ -554,8 +581,11 @@ fn a_follower_says_out_of_range_only_below_the_log_start_of_its_leader() {
 fn a_follower_that_has_caught_up_flushes_though_it_got_no_transaction() {
     simulate("written", |rig| async move {
         follow_at(&rig, "written").await;
-        for share in [share_of_three(0, 0), share_of_three(3, 10)] {
-            rig.partition.follow(Step::Take(share)).await.unwrap();
+        for share in [batch_of_three(0, 0), batch_of_three(3, 10)] {
+            rig.partition
+                .follow(FollowerCommand::Take(share))
+                .await
+                .unwrap();
             sleep(10 * MOMENT).await;
         }
         assert_eq!(rig.partition.reached(), Some(reached(13)));
@@ -564,15 +594,17 @@ fn a_follower_that_has_caught_up_flushes_though_it_got_no_transaction() {
 
 #[test]
 fn a_leader_at_sync_waits_for_the_flush_of_a_follower_with_a_weaker_setting() {
-    lead(Beginning::Earlier, |led| async move {
+    lead(LeadershipOrigin::Continued, |led| async move {
         let sent = led.send(Acks::All);
         sleep(MOMENT).await;
-        let unflushed = Reached {
+        let fsync_waiters = FollowerOffsets {
             flushed_end_offset: Offset::ZERO,
             ..reached(led.log_end())
         };
         led.has(FIRST, led.log_end());
-        led.partition().follower_reached(SECOND, unflushed).unwrap();
+        led.partition()
+            .follower_reached(SECOND, fsync_waiters)
+            .unwrap();
         assert_eq!(led.rig.high_watermark(), 0);
         led.has(SECOND, led.log_end());
         sent.await.result.unwrap();
@@ -584,11 +616,14 @@ fn a_follower_with_a_weaker_setting_flushes_for_a_leader_at_sync() {
     for (is_sync, flushed) in [(false, 0), (true, 3)] {
         simulate("written", |rig| async move {
             follow_at(&rig, "written").await;
-            let share = Share {
+            let share = ReplicaBatch {
                 is_sync,
-                ..share_of_three(0, 0)
+                ..batch_of_three(0, 0)
             };
-            rig.partition.follow(Step::Take(share)).await.unwrap();
+            rig.partition
+                .follow(FollowerCommand::Take(share))
+                .await
+                .unwrap();
             sleep(10 * MOMENT).await;
             let reached = rig.partition.reached().unwrap();
             assert_eq!(reached.flushed_end_offset.get(), flushed);
@@ -600,11 +635,14 @@ fn a_follower_with_a_weaker_setting_flushes_for_a_leader_at_sync() {
 fn a_follower_that_is_lowered_still_flushes_what_it_took_at_sync() {
     simulate("sync", |rig| async move {
         follow_at(&rig, "sync").await;
-        let share = Share {
+        let share = ReplicaBatch {
             is_sync: true,
-            ..share_of_three(0, 0)
+            ..batch_of_three(0, 0)
         };
-        rig.partition.follow(Step::Take(share)).await.unwrap();
+        rig.partition
+            .follow(FollowerCommand::Take(share))
+            .await
+            .unwrap();
         let flushed = || rig.partition.reached().unwrap().flushed_end_offset.get();
         assert_eq!(flushed(), 0);
         assign_to_follow(&rig, "written");
@@ -619,15 +657,17 @@ fn a_follower_that_is_lowered_still_flushes_what_it_took_at_sync() {
 
 #[test]
 fn a_leader_at_sync_offers_the_lead_only_to_a_successor_that_has_flushed() {
-    lead(Beginning::Undisputed, |led| async move {
+    lead(LeadershipOrigin::Uncontested, |led| async move {
         led.followers_confirm();
         led.send(Acks::Leader).await.result.unwrap();
-        let unflushed = Reached {
+        let fsync_waiters = FollowerOffsets {
             flushed_end_offset: Offset::ZERO,
             ..reached(led.log_end())
         };
-        led.partition().follower_reached(FIRST, unflushed).unwrap();
-        let hold = led.partition().hold_for(FIRST).await.unwrap();
+        led.partition()
+            .follower_reached(FIRST, fsync_waiters)
+            .unwrap();
+        let hold = led.partition().begin_transfer(FIRST).await.unwrap();
         assert_eq!(hold.offer(FIRST), None);
         led.has(FIRST, led.log_end());
         assert!(hold.offer(FIRST).is_some());
@@ -636,18 +676,21 @@ fn a_leader_at_sync_offers_the_lead_only_to_a_successor_that_has_flushed() {
 
 #[test]
 fn the_end_is_told_only_by_a_leader_that_is_confirmed_after_the_request() {
-    lead(Beginning::Undisputed, |led| async move {
+    lead(LeadershipOrigin::Uncontested, |led| async move {
         let list = |query, asked| {
             let command = ListOffsetsCommand {
                 topic_partition: ID,
                 leader_epoch: None,
                 isolation: IsolationLevel::ReadUncommitted,
-                query: OffsetQuestion::Listed(query),
+                query: OffsetSpec::Listed(query),
             };
             Box::pin(led.partition().list_confirmed_offsets(command, asked))
         };
-        for confirm in [Led::followers_confirm, Led::voters_vouch] {
-            led.voters_vouch();
+        for confirm in [
+            LeaderFixture::followers_confirm,
+            LeaderFixture::voters_confirm,
+        ] {
+            led.voters_confirm();
             sleep(MOMENT).await;
             let asked = now();
             list(OffsetQuery::Earliest, asked).await.result.unwrap();
@@ -665,27 +708,30 @@ fn the_end_is_told_only_by_a_leader_that_is_confirmed_after_the_request() {
 }
 
 /// Follows with offsets 0 to 6 of [`EPOCH`], then is told by the next leader to truncate to 3.
-async fn cut_for_the_next_leader(rig: &Rig, unproven_before: Option<LeaderEpoch>) -> ErrorCode {
+async fn truncate_for_next_leader(rig: &Rig, unproven_before: Option<LeaderEpoch>) -> ErrorCode {
     follow_at(rig, "sync").await;
     for from in [0, 3] {
-        let share = Share {
+        let share = ReplicaBatch {
             high_watermark: Offset::ZERO,
-            ..share_of_three(from, from)
+            ..batch_of_three(from, from)
         };
-        rig.partition.follow(Step::Take(share)).await.unwrap();
+        rig.partition
+            .follow(FollowerCommand::Take(share))
+            .await
+            .unwrap();
     }
     rig.partition.set_unproven_before(unproven_before);
-    let verdict = Step::Obey(Verdict {
+    let verdict = FollowerCommand::Obey(DivergenceCheck {
         leader_epoch: EPOCH,
         asked_end_offset: Offset::new(6),
         log_start_offset: Offset::ZERO,
-        finding: Finding::Diverged {
+        finding: Divergence::Diverged {
             epoch: Some(EPOCH),
             end: Offset::new(3),
         },
     });
     let obeyed = rig.partition.follow(verdict).await;
-    obeyed.map_or_else(|refusal| refusal.code, |_| ErrorCode::None)
+    obeyed.map_or_else(|rejection| rejection.code, |_| ErrorCode::None)
 }
 
 const NEXT_EPOCH: Option<LeaderEpoch> = Some(LeaderEpoch::new(5));
@@ -695,7 +741,7 @@ const NEXT_EPOCH: Option<LeaderEpoch> = Some(LeaderEpoch::new(5));
 fn records_that_are_cut_without_proof_are_kept_in_the_quarantine() {
     simulate("sync", |rig| async move {
         assert_eq!(
-            cut_for_the_next_leader(&rig, NEXT_EPOCH).await,
+            truncate_for_next_leader(&rig, NEXT_EPOCH).await,
             ErrorCode::None
         );
         assert_eq!(rig.partition.log_end_offset().get(), 3);
@@ -720,7 +766,7 @@ fn records_that_are_cut_without_proof_are_kept_in_the_quarantine() {
 fn a_cut_with_proof_leaves_nothing_in_the_quarantine() {
     for unproven_before in [None, Some(EPOCH)] {
         simulate("sync", |rig| async move {
-            cut_for_the_next_leader(&rig, unproven_before).await;
+            truncate_for_next_leader(&rig, unproven_before).await;
             assert_eq!(rig.partition.log_end_offset().get(), 3);
             assert!(rig.log.quarantined().await.unwrap().is_empty());
         });
@@ -736,9 +782,9 @@ fn a_log_whose_end_cannot_be_copied_stays_whole() {
             .replace_file("quarantine".as_ref(), b"")
             .await
             .unwrap();
-        let refused = cut_for_the_next_leader(&rig, NEXT_EPOCH).await;
-        assert_eq!(refused, ErrorCode::KafkaStorageError);
-        assert!(rig.partition.has_refused_to_cut());
+        let rejected = truncate_for_next_leader(&rig, NEXT_EPOCH).await;
+        assert_eq!(rejected, ErrorCode::KafkaStorageError);
+        assert!(rig.partition.has_rejected_truncation());
         assert_eq!(rig.partition.log_end_offset().get(), 6);
     });
 }
@@ -766,7 +812,7 @@ fn a_long_end_is_copied_in_several_segments_up_to_the_limit() {
 
 #[test]
 fn a_leader_at_written_has_a_follower_at_memory_flush_and_counts_only_that() {
-    lead(Beginning::Earlier, |led| async move {
+    lead(LeadershipOrigin::Continued, |led| async move {
         let assignment = Assignment {
             partition_epoch: 1,
             replicas: &ALL,
@@ -778,13 +824,15 @@ fn a_leader_at_written_has_a_follower_at_memory_flush_and_counts_only_that() {
         let sent = led.send(Acks::All);
         sleep(MOMENT).await;
         let report = |follower, is_at_memory, flushed| {
-            let report = Reached {
+            let report = FollowerOffsets {
                 flushed_end_offset: Offset::new(flushed),
                 is_at_memory,
                 ..reached(1)
             };
             led.partition().follower_reached(follower, report).unwrap();
-            let marks = led.partition().share_marks(follower, EPOCH, Offset::new(1));
+            let marks = led
+                .partition()
+                .batch_metadata(follower, EPOCH, Offset::new(1));
             marks.unwrap().is_sync
         };
         assert!(!report(FIRST, false, 0));

@@ -114,7 +114,7 @@ fn a_retry_of_a_durable_batch_is_answered_at_once() {
 }
 
 #[test]
-fn when_the_log_fails_a_waiting_retry_is_refused_as_the_first_attempt_is() {
+fn when_the_log_fails_a_waiting_retry_is_rejected_as_the_first_attempt_is() {
     simulate("sync", |rig| async move {
         // From here on every fsync fails.
         rig.disk.set_fault_hook(|operation, _| {
@@ -165,7 +165,7 @@ fn without_acks_a_retry_is_answered_before_it_is_durable() {
 }
 
 #[test]
-fn gaps_and_epochs_that_are_over_are_refused_and_the_next_batch_is_taken() {
+fn gaps_and_epochs_that_are_over_are_rejected_and_the_next_batch_is_taken() {
     simulate("sync", |rig| async move {
         rig.partition.produce(retriable(0, 2)).await.result.unwrap();
         let gap = rig.partition.produce(retriable(3, 1)).await;
@@ -217,8 +217,8 @@ fn what_a_full_disk_cut_short_is_completed_by_its_retry() {
             (operation == Operation::Allocate && is_segment && segments > 1)
                 .then_some(Fault::NoSpace)
         });
-        let refused = rig.partition.produce(command.clone()).await;
-        assert_eq!(refused.error_code(), ErrorCode::KafkaStorageError);
+        let rejected = rig.partition.produce(command.clone()).await;
+        assert_eq!(rejected.error_code(), ErrorCode::KafkaStorageError);
         assert_eq!(log_end(&rig), 2, "the first batch is there");
         rig.disk.clear_faults();
         let outcome = rig.partition.produce(command.clone()).await;

@@ -3,10 +3,10 @@
 use corelog_protocol::{
     BrokerId, DeleteUntil, ProducerEpoch, ProducerId, RouteHint, TransactionOutcome,
 };
-use corelog_types::{Identity, Marker, Protocol, Sender};
+use corelog_types::{Marker, ProducerIdAndEpoch, Protocol, Sender};
 
 use super::*;
-use crate::partition::{Claim, DeleteRecordsCommand, Leader};
+use crate::partition::{DeleteRecordsCommand, Leader, TransactionContext};
 
 const OTHER: RouteHint = RouteHint {
     broker: BrokerId::new(2),
@@ -44,7 +44,7 @@ fn a_demoted_leader_sends_everybody_to_the_next() {
         };
         rig.partition.assign(&replicated, &config("sync"));
         let appended = rig.partition.produce(produce(1));
-        let fetch = rig.waiting_fetch(5, Duration::from_secs(60)).await;
+        let fetch = rig.delayed_fetch(5, Duration::from_secs(60)).await;
         let partition = Rc::clone(&rig.partition);
         let deletion = spawn(async move {
             let command = DeleteRecordsCommand {
@@ -56,8 +56,8 @@ fn a_demoted_leader_sends_everybody_to_the_next() {
             partition.delete_records(command).await
         });
         let partition = Rc::clone(&rig.partition);
-        let enlisting = spawn(async move {
-            let producer = Identity {
+        let verification = spawn(async move {
+            let producer = ProducerIdAndEpoch {
                 id: ProducerId::new(1),
                 epoch: ProducerEpoch::ZERO,
             };
@@ -67,11 +67,11 @@ fn a_demoted_leader_sends_everybody_to_the_next() {
                 connected: now(),
             };
             partition
-                .enlist(
+                .add_to_transaction(
                     producer,
-                    &Claim {
+                    &TransactionContext {
                         sender,
-                        questions: Rc::default(),
+                        verification_queue: Rc::default(),
                     },
                 )
                 .await
@@ -97,7 +97,7 @@ fn a_demoted_leader_sends_everybody_to_the_next() {
             );
         }
         assert_eq!(
-            enlisting.await.unwrap_err().code,
+            verification.await.unwrap_err().code,
             ErrorCode::NotLeaderOrFollower
         );
         assert!(
@@ -121,7 +121,7 @@ fn a_repeated_marker_is_answered_behind_a_change_of_role_on_a_topic_that_does_no
             rig.partition.assign(&assignment, &config("written"));
         }
         let marker = rig.partition.end_transaction(Marker {
-            producer: Identity {
+            producer: ProducerIdAndEpoch {
                 id: ProducerId::new(1),
                 epoch: ProducerEpoch::ZERO,
             },
@@ -137,17 +137,17 @@ fn a_repeated_marker_is_answered_behind_a_change_of_role_on_a_topic_that_does_no
 
 /// The log's first append waits for the disk, and completes after leadership was lost and regained.
 #[test]
-fn an_epoch_begins_behind_the_append_that_is_under_way() {
+fn an_epoch_begins_behind_the_append_that_is_in_flight() {
     simulate("sync", |rig| async move {
         rig.disk.stall();
-        let under_way = rig.partition.produce(produce(5));
+        let in_flight = rig.partition.produce(produce(5));
         sleep(Duration::from_millis(10)).await;
         assert!(rig.partition.shared.is_writing.get());
         rig.assign(Leader::Nobody, 4);
         rig.assign(Leader::This, 5);
         let next = rig.partition.produce(produce(1));
         rig.disk.resume();
-        assert_eq!(under_way.await.error_code(), ErrorCode::NotLeaderOrFollower);
+        assert_eq!(in_flight.await.error_code(), ErrorCode::NotLeaderOrFollower);
         assert_eq!(next.await.result.unwrap().base_offset.get(), 5);
         assert_eq!(
             (rig.epochs(), rig.high_watermark()),

@@ -3,23 +3,24 @@
 use corelog_protocol::native::AbortedTransaction;
 use corelog_protocol::record::{ProducerStamp, coordinator_batch};
 use corelog_protocol::{ProducerEpoch, ProducerId, Sequence, TransactionOutcome};
-use corelog_types::{Identity, Marker, Protocol, Refusal, Sender, TransactionalId};
+use corelog_types::{ApiError, Marker, ProducerIdAndEpoch, Protocol, Sender, TransactionalId};
 
 use super::*;
 use crate::partition::{
-    Batches, Claim, Origin, Question, Questions, SubmittedProduce, next_offset,
+    Batches, Origin, SubmittedProduce, TransactionContext, Verification, VerificationQueue,
+    next_offset,
 };
 
 const LONG: Duration = Duration::from_secs(10);
 
-fn producer(id: i64, epoch: i16) -> Identity {
-    Identity {
+fn producer(id: i64, epoch: i16) -> ProducerIdAndEpoch {
+    ProducerIdAndEpoch {
         id: ProducerId::new(id),
         epoch: ProducerEpoch::new(epoch),
     }
 }
 
-fn one_record(producer: Identity, sequence: i32, transactional: bool) -> Bytes {
+fn one_record(producer: ProducerIdAndEpoch, sequence: i32, transactional: bool) -> Bytes {
     let mut builder = BatchBuilder::new(Compression::None, 128);
     let timestamp = Timestamp::new(corelog_runtime::unix_millis());
     builder.append(timestamp, None, Some(b"x"), &[]).unwrap();
@@ -32,47 +33,47 @@ fn one_record(producer: Identity, sequence: i32, transactional: bool) -> Bytes {
 }
 
 /// A partition and its verification queue.
-struct Asking {
+struct TransactionFixture {
     rig: Rig,
-    questions: Rc<Questions>,
+    verification_queue: Rc<VerificationQueue>,
 }
 
-impl Asking {
+impl TransactionFixture {
     fn submit(&self, command: ProduceCommand) -> SubmittedProduce {
         self.submit_by(Protocol::V2, command)
     }
 
     fn submit_by(&self, protocol: Protocol, command: ProduceCommand) -> SubmittedProduce {
-        let claim = Claim {
+        let claim = TransactionContext {
             sender: Sender {
                 transactional_id: TransactionalId::try_from("id").unwrap(),
                 protocol,
                 connected: now(),
             },
-            questions: Rc::clone(&self.questions),
+            verification_queue: Rc::clone(&self.verification_queue),
         };
         let origin = Origin::Transaction(Box::new(claim));
         (self.rig.partition).produce_batches(command.map(Batches::from), origin)
     }
 
-    fn send(&self, producer: Identity, sequence: i32) -> SubmittedProduce {
+    fn send(&self, producer: ProducerIdAndEpoch, sequence: i32) -> SubmittedProduce {
         self.submit(produce_bytes(one_record(producer, sequence, true)))
     }
 
-    async fn question(&self) -> Question {
-        let mut asked = self.questions.take().await;
+    async fn request(&self) -> Verification {
+        let mut asked = self.verification_queue.take().await;
         assert_eq!(asked.len(), 1);
         asked.remove(0)
     }
 
     /// Opens a transaction with one record, and returns its offset.
-    async fn open(&self, producer: Identity) -> i64 {
+    async fn open(&self, producer: ProducerIdAndEpoch) -> i64 {
         let sent = self.send(producer, 0);
-        self.question().await.answer(&Ok(()));
+        self.request().await.answer(&Ok(()));
         offset(sent).await
     }
 
-    fn end(&self, producer: Identity, outcome: TransactionOutcome) -> SubmittedProduce {
+    fn end(&self, producer: ProducerIdAndEpoch, outcome: TransactionOutcome) -> SubmittedProduce {
         self.rig.partition.end_transaction(Marker {
             producer,
             epoch_after: ProducerEpoch::new(producer.epoch.get() + 1),
@@ -101,28 +102,31 @@ async fn offset(sent: SubmittedProduce) -> i64 {
 }
 
 /// Runs a test at every durability.
-fn simulate_asking<Fut: Future<Output = ()>>(test: impl Fn(Asking) -> Fut) {
+fn simulate_asking<Fut: Future<Output = ()>>(test: impl Fn(TransactionFixture) -> Fut) {
     for durability in ["memory", "written", "sync"] {
         simulate(durability, |rig| {
-            let questions = Rc::default();
-            test(Asking { rig, questions })
+            let verification_queue = Rc::default();
+            test(TransactionFixture {
+                rig,
+                verification_queue,
+            })
         });
     }
 }
 
 #[test]
-fn batches_wait_for_their_enlisting_in_order_and_others_pass() {
+fn batches_wait_for_their_verification_in_order_and_others_pass() {
     simulate_asking(|it| async move {
         let waiting = [0, 1].map(|sequence| it.send(producer(1, 0), sequence));
-        let question = it.question().await;
+        let request = it.request().await;
         assert_eq!(offset(it.rig.partition.produce(produce(1))).await, 0);
-        question.answer(&Ok(()));
+        request.answer(&Ok(()));
         let later = it.send(producer(1, 0), 2);
         for (sent, expected) in waiting.into_iter().chain([later]).zip(1..) {
             assert_eq!(offset(sent).await, expected);
         }
         assert!(
-            timeout(LONG, it.questions.take()).await.is_err(),
+            timeout(LONG, it.verification_queue.take()).await.is_err(),
             "one question is enough"
         );
     });
@@ -134,19 +138,19 @@ fn batches_that_wait_count_for_the_mailbox_and_keep_their_deadlines() {
         let waiting: Vec<_> = (0..MAILBOX as i32)
             .map(|n| it.send(producer(1, 0), n))
             .collect();
-        let _unanswered = it.question().await;
+        let _unanswered = it.request().await;
         sleep(LONG).await;
-        let crowded = waiting[0].crowded().unwrap();
+        let backpressure = waiting[0].backpressure().unwrap();
         for sent in waiting {
             assert_eq!(sent.await.error_code(), ErrorCode::RequestTimedOut);
         }
-        crowded.room().await;
+        backpressure.room().await;
         assert_eq!(it.rig.high_watermark(), 0);
     });
 }
 
 #[test]
-fn a_coordinator_s_refusal_reaches_all_that_waited_as_clients_expect_it() {
+fn a_coordinator_s_rejection_reaches_all_that_waited_as_clients_expect_it() {
     simulate_asking(|it| async move {
         for (said, told) in [
             (ErrorCode::ProducerFenced, ErrorCode::InvalidProducerEpoch),
@@ -157,7 +161,7 @@ fn a_coordinator_s_refusal_reaches_all_that_waited_as_clients_expect_it() {
             (ErrorCode::InvalidTxnState, ErrorCode::InvalidTxnState),
         ] {
             let waiting = [0, 1].map(|sequence| it.send(producer(1, 0), sequence));
-            it.question().await.answer(&Err(Refusal::new(said, "no")));
+            it.request().await.answer(&Err(ApiError::new(said, "no")));
             for sent in waiting {
                 assert_eq!(sent.await.error_code(), told);
             }
@@ -177,11 +181,11 @@ fn a_second_batch_does_not_take_the_place_of_a_first_that_was_sent_away() {
                 )
             };
             let first = send(0);
-            let loading = Refusal::new(ErrorCode::CoordinatorNotAvailable, "loading");
-            it.question().await.answer(&Err(loading));
+            let loading = ApiError::new(ErrorCode::CoordinatorNotAvailable, "loading");
+            it.request().await.answer(&Err(loading));
             assert_eq!(first.await.error_code(), ErrorCode::NotEnoughReplicas);
             let second = send(1);
-            it.question().await.answer(&Ok(()));
+            it.request().await.answer(&Ok(()));
             assert_eq!(
                 second.await.error_code(),
                 ErrorCode::OutOfOrderSequenceNumber
@@ -194,17 +198,17 @@ fn a_second_batch_does_not_take_the_place_of_a_first_that_was_sent_away() {
 /// The coordinator verifies the transaction and then aborts it, and the marker overtakes the
 /// response. The batch would open a hanging transaction.
 #[test]
-fn an_answer_from_before_the_marker_admits_no_batch() {
+fn a_response_from_before_the_marker_admits_no_batch() {
     simulate_asking(|it| async move {
         let sent = it.send(producer(1, 0), 0);
-        let before = it.question().await;
+        let before = it.request().await;
         it.end(producer(1, 0), TransactionOutcome::Abort)
             .await
             .result
             .unwrap();
         before.answer(&Ok(()));
-        let fenced = Refusal::new(ErrorCode::ProducerFenced, "over");
-        it.question().await.answer(&Err(fenced));
+        let fenced = ApiError::new(ErrorCode::ProducerFenced, "over");
+        it.request().await.answer(&Err(fenced));
         assert_eq!(sent.await.error_code(), ErrorCode::InvalidProducerEpoch);
         assert_eq!(it.rig.high_watermark(), 0);
     });
@@ -249,7 +253,7 @@ fn what_belongs_to_a_transaction_is_acknowledged_when_it_is_flushed() {
         };
         let sent = it.send(producer(1, 0), 0);
         let retry = it.send(producer(1, 0), 0);
-        it.question().await.answer(&Ok(()));
+        it.request().await.answer(&Ok(()));
         assert_eq!((offset(retry).await, flushed()), (0, 1));
         assert_eq!(offset(sent).await, 0);
         let marker = it.end(producer(1, 0), TransactionOutcome::Commit);
@@ -292,7 +296,7 @@ fn committed_readers_wait_for_the_end_and_are_told_what_was_aborted() {
 }
 
 #[test]
-fn batches_that_cannot_be_a_part_of_a_transaction_are_refused() {
+fn batches_that_cannot_be_a_part_of_a_transaction_are_rejected() {
     simulate_asking(|it| async move {
         let (one, partition) = (producer(1, 0), &it.rig.partition);
         let unnamed = partition.produce(produce_bytes(one_record(one, 0, true)));
@@ -314,7 +318,7 @@ fn batches_that_cannot_be_a_part_of_a_transaction_are_refused() {
         assert_eq!(outside.await.error_code(), ErrorCode::InvalidTxnState);
         // The previous epoch's transaction never got a marker.
         let behind_a_hanging_one = it.send(producer(1, 1), 0);
-        it.question().await.answer(&Ok(()));
+        it.request().await.answer(&Ok(()));
         assert_eq!(
             behind_a_hanging_one.await.error_code(),
             ErrorCode::InvalidTxnState
@@ -324,7 +328,7 @@ fn batches_that_cannot_be_a_part_of_a_transaction_are_refused() {
 }
 
 #[test]
-fn only_a_coordinator_writes_without_sequences_and_only_for_who_is_enlisted() {
+fn only_a_coordinator_writes_without_sequences_and_only_for_who_is_verified() {
     simulate_asking(|it| async move {
         let (one, partition) = (producer(1, 0), &it.rig.partition);
         let offsets = || produce_bytes(coordinator_batch(&batch(1, 1), one.id, one.epoch));
@@ -342,8 +346,11 @@ fn only_a_coordinator_writes_without_sequences_and_only_for_who_is_enlisted() {
 #[test]
 fn retention_passes_an_open_transaction_only_while_the_disk_is_full() {
     simulate("sync", |rig| async move {
-        let questions = Rc::default();
-        let it = Asking { rig, questions };
+        let verification_queue = Rc::default();
+        let it = TransactionFixture {
+            rig,
+            verification_queue,
+        };
         let partition = &it.rig.partition;
         let config = TopicConfig {
             retention_ms: Some(Duration::from_secs(1)),

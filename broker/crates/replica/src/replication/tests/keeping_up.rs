@@ -10,7 +10,7 @@ use corelog_runtime::{now, sleep};
 use futures_util::future::join_all;
 
 use super::rig::{Node, Roles, SECOND, Shard, TWO, assert_equal, id, start, until};
-use crate::partition::{Beginning, ListOffsetsCommand, OffsetQuestion, Terms};
+use crate::partition::{LeadershipOrigin, LeaseInputs, ListOffsetsCommand, OffsetSpec};
 
 async fn in_sync(world: &World, partitions: usize) -> (Node, Node) {
     let (leader, follower) = start(world, partitions, &[]).await;
@@ -61,7 +61,7 @@ fn an_append_costs_one_frame_each_way_and_many_share_theirs() {
 }
 
 #[test]
-fn large_shares_are_received_where_they_are_written() {
+fn large_batches_are_received_where_they_are_written() {
     World::run(1, async |world| {
         let (leader, follower) = in_sync(&world, 1).await;
         leader.produce(0, Acks::All, 10, 200_000).await;
@@ -131,19 +131,19 @@ fn all_who_ask_for_the_end_share_one_round_trip() {
         let frames = || follower.shard.metrics.replication_frames.get();
         let before = frames();
         let list = async |it: &Shard| {
-            let (freshness, asked) = (Rc::default(), now());
+            let (read_index, asked) = (Rc::default(), now());
             let ends = it.partitions.iter().enumerate().map(|(index, partition)| {
-                partition.take_terms(Some(Terms {
-                    freshness: &freshness,
+                partition.update_lease(Some(LeaseInputs {
+                    read_index: &read_index,
                     partition_epoch: 0,
-                    rivals: vec![TWO],
-                    beginning: Beginning::Undisputed,
+                    electable_replicas: vec![TWO],
+                    beginning: LeadershipOrigin::Uncontested,
                 }));
                 let command = ListOffsetsCommand {
                     topic_partition: id(index),
                     leader_epoch: None,
                     isolation: IsolationLevel::ReadUncommitted,
-                    query: OffsetQuestion::Listed(OffsetQuery::Latest),
+                    query: OffsetSpec::Listed(OffsetQuery::Latest),
                 };
                 partition.list_confirmed_offsets(command, asked)
             });

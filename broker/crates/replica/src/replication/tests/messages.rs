@@ -4,21 +4,25 @@ use corelog_protocol::{LeaderEpoch, Offset};
 use corelog_types::FieldReader;
 
 use super::rig::id;
-use crate::partition::{Finding, Position, Reached, Share, Verdict};
-use crate::replication::messages::{Cause, Lane, Opening, Push, Report, ReportHead};
+use crate::partition::{
+    Divergence, DivergenceCheck, FollowerOffsets, FollowerPosition, ReplicaBatch,
+};
+use crate::replication::messages::{
+    EndReason, FollowerFrameHeader, FollowerMessage, LeaderMessage, Priority, StreamHandshake,
+};
 
 const OPENING: &[u8] = include_bytes!("fixtures/opening.bin");
 const REPORTS: &[u8] = include_bytes!("fixtures/reports.bin");
 const PUSHES: &[u8] = include_bytes!("fixtures/pushes.bin");
 
 const EPOCH: LeaderEpoch = LeaderEpoch::new(5);
-const HEAD: ReportHead = ReportHead {
+const HEAD: FollowerFrameHeader = FollowerFrameHeader {
     echo: Some(250_000_000),
     credit: 4096,
 };
 
-fn reports() -> Vec<(u64, Report)> {
-    let reached = Reached {
+fn reports() -> Vec<(u64, FollowerMessage)> {
+    let reached = FollowerOffsets {
         leader_epoch: EPOCH,
         log_start_offset: Offset::new(10),
         log_end_offset: Offset::new(40),
@@ -26,40 +30,40 @@ fn reports() -> Vec<(u64, Report)> {
         flushed_end_offset: Offset::new(20),
         is_at_memory: false,
     };
-    let position = Position {
+    let position = FollowerPosition {
         reached,
         last_epoch: Some(LeaderEpoch::new(4)),
         dropped_tombstones_end: Offset::new(15),
     };
     let reports = [
-        Report::Follow(id(3), position),
-        Report::Reached(reached),
-        Report::Forget(Cause::MovesOn),
-        Report::Forget(Cause::GivesUp),
-        Report::Forget(Cause::Damage(Offset::new(40))),
+        FollowerMessage::Follow(id(3), position),
+        FollowerMessage::FollowerOffsets(reached),
+        FollowerMessage::Forget(EndReason::Restarting),
+        FollowerMessage::Forget(EndReason::Failed),
+        FollowerMessage::Forget(EndReason::Corruption(Offset::new(40))),
     ];
     (1..).zip(reports).collect()
 }
 
-fn pushes() -> Vec<(u64, Push)> {
+fn pushes() -> Vec<(u64, LeaderMessage)> {
     let verdict = |finding| {
-        Push::Verdict(Verdict {
+        LeaderMessage::DivergenceCheck(DivergenceCheck {
             leader_epoch: EPOCH,
             asked_end_offset: Offset::new(40),
             log_start_offset: Offset::new(10),
             finding,
         })
     };
-    let outdated = |lacks_tombstones| verdict(Finding::Outdated { lacks_tombstones });
+    let outdated = |lacks_tombstones| verdict(Divergence::Outdated { lacks_tombstones });
     let pushes = [
-        verdict(Finding::Agreed),
-        verdict(Finding::Diverged {
+        verdict(Divergence::Agreed),
+        verdict(Divergence::Diverged {
             epoch: None,
             end: Offset::new(35),
         }),
         outdated(false),
         outdated(true),
-        Push::Share(Share {
+        LeaderMessage::ReplicaBatch(ReplicaBatch {
             leader_epoch: EPOCH,
             from: Offset::new(40),
             batches: 700,
@@ -71,8 +75,8 @@ fn pushes() -> Vec<(u64, Push)> {
             settled_start_offset: Offset::new(5),
             dropped_tombstones_end: Offset::new(15),
         }),
-        Push::Again,
-        Push::Move(Lane::Throttled),
+        LeaderMessage::Retry,
+        LeaderMessage::Move(Priority::Throttled),
     ];
     (1..).zip(pushes).collect()
 }
@@ -88,14 +92,17 @@ fn items<T>(bytes: &[u8], read: impl Fn(&mut FieldReader<'_>) -> Option<T>) -> O
 
 #[test]
 fn an_opening_is_its_fixture_and_of_one_version() {
-    let opening = Opening {
-        lane: Lane::Far,
+    let opening = StreamHandshake {
+        priority: Priority::CatchUp,
         broker_epoch: 77,
         credit: 4 << 20,
     };
     assert_eq!(opening.encode(), OPENING);
-    assert_eq!(Opening::decode(OPENING), Some(opening));
-    assert_eq!(Opening::decode(&[&[2], &OPENING[1..]].concat()), None);
+    assert_eq!(StreamHandshake::decode(OPENING), Some(opening));
+    assert_eq!(
+        StreamHandshake::decode(&[&[2], &OPENING[1..]].concat()),
+        None
+    );
 }
 
 #[test]
@@ -104,11 +111,11 @@ fn reports_are_their_fixture() {
     HEAD.put(&mut bytes);
     reports()
         .iter()
-        .for_each(|(attempt, it)| it.put(*attempt, &mut bytes));
+        .for_each(|(session, it)| it.put(*session, &mut bytes));
     assert_eq!(bytes, REPORTS);
     let mut fields = FieldReader::new(REPORTS);
-    assert_eq!(ReportHead::read(&mut fields), Some(HEAD));
-    assert_eq!(items(fields.rest(), Report::read), Some(reports()));
+    assert_eq!(FollowerFrameHeader::read(&mut fields), Some(HEAD));
+    assert_eq!(items(fields.rest(), FollowerMessage::read), Some(reports()));
 }
 
 #[test]
@@ -116,62 +123,71 @@ fn pushes_are_their_fixture() {
     let mut bytes = Vec::new();
     pushes()
         .iter()
-        .for_each(|(attempt, it)| it.put(*attempt, &mut bytes));
+        .for_each(|(session, it)| it.put(*session, &mut bytes));
     assert_eq!(bytes, PUSHES);
-    assert_eq!(items(PUSHES, Push::read), Some(pushes()));
+    assert_eq!(items(PUSHES, LeaderMessage::read), Some(pushes()));
 }
 
 #[test]
-fn a_share_at_sync_or_without_gaps_differs_in_its_kind_alone() {
-    let (attempt, Push::Share(share)) = pushes().remove(4) else {
+fn a_replica_batch_at_sync_or_without_gaps_differs_in_its_kind_alone() {
+    let (session, LeaderMessage::ReplicaBatch(share)) = pushes().remove(4) else {
         unreachable!()
     };
     for (is_sync, is_gapless, kind) in [(true, false, 5), (false, true, 6), (true, true, 7)] {
-        let marked = Push::Share(Share {
+        let marked = LeaderMessage::ReplicaBatch(ReplicaBatch {
             is_sync,
             is_gapless,
             ..share
         });
         let (mut plain, mut bytes) = (Vec::new(), Vec::new());
-        Push::Share(share).put(attempt, &mut plain);
-        marked.put(attempt, &mut bytes);
+        LeaderMessage::ReplicaBatch(share).put(session, &mut plain);
+        marked.put(session, &mut bytes);
         assert_eq!(bytes, [&[kind], &plain[1..]].concat());
-        assert_eq!(items(&bytes, Push::read), Some(vec![(attempt, marked)]));
+        assert_eq!(
+            items(&bytes, LeaderMessage::read),
+            Some(vec![(session, marked)])
+        );
     }
 }
 
 #[test]
 fn a_report_at_memory_differs_in_its_kind_alone() {
-    for ((attempt, mut report), kind) in reports().into_iter().zip([6, 7]) {
+    for ((session, mut report), kind) in reports().into_iter().zip([6, 7]) {
         let (mut durable, mut bytes) = (Vec::new(), Vec::new());
-        report.put(attempt, &mut durable);
-        let (Report::Follow(_, Position { reached, .. }) | Report::Reached(reached)) = &mut report
+        report.put(session, &mut durable);
+        let (FollowerMessage::Follow(_, FollowerPosition { reached, .. })
+        | FollowerMessage::FollowerOffsets(reached)) = &mut report
         else {
             unreachable!()
         };
         reached.is_at_memory = true;
-        report.put(attempt, &mut bytes);
+        report.put(session, &mut bytes);
         assert_eq!(bytes, [&[kind], &durable[1..]].concat());
-        assert_eq!(items(&bytes, Report::read), Some(vec![(attempt, report)]));
+        assert_eq!(
+            items(&bytes, FollowerMessage::read),
+            Some(vec![(session, report)])
+        );
     }
 }
 
 #[test]
-fn items_that_are_cut_short_are_refused() {
-    let whole = (0..=PUSHES.len()).filter(|end| items(&PUSHES[..*end], Push::read).is_some());
+fn items_that_are_cut_short_are_rejected() {
+    let whole =
+        (0..=PUSHES.len()).filter(|end| items(&PUSHES[..*end], LeaderMessage::read).is_some());
     assert_eq!(whole.count(), pushes().len() + 1);
     let bytes = &REPORTS[12..];
-    let whole = (0..=bytes.len()).filter(|end| items(&bytes[..*end], Report::read).is_some());
+    let whole =
+        (0..=bytes.len()).filter(|end| items(&bytes[..*end], FollowerMessage::read).is_some());
     assert_eq!(whole.count(), reports().len() + 1);
 }
 
 #[test]
 fn a_log_is_not_durable_beyond_its_end() {
-    let (attempt, Report::Reached(mut reached)) = reports()[1] else {
+    let (session, FollowerMessage::FollowerOffsets(mut reached)) = reports()[1] else {
         unreachable!()
     };
     reached.durable_end_offset = Offset::new(41);
     let mut bytes = Vec::new();
-    Report::Reached(reached).put(attempt, &mut bytes);
-    assert_eq!(items(&bytes, Report::read), None);
+    FollowerMessage::FollowerOffsets(reached).put(session, &mut bytes);
+    assert_eq!(items(&bytes, FollowerMessage::read), None);
 }

@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod catching_up;
+mod faults;
 mod keeping_up;
 mod messages;
 mod rig;
-mod troubles;

@@ -26,9 +26,9 @@ use corelog_telemetry::metrics::ShardMetrics;
 use corelog_types::TopicPartition;
 
 use crate::partition::{
-    Assignment, InSyncChange, Leader, Partition, ProduceCommand, SubmittedProduce,
+    Assignment, IsrChange, Leader, Partition, ProduceCommand, SubmittedProduce,
 };
-use crate::replication::{Damaged, Duty, Replication, ReplicationParts};
+use crate::replication::{Damaged, Replication, ReplicationParts, ReplicationRole};
 
 pub(super) const ONE: BrokerId = BrokerId::new(1);
 pub(super) const TWO: BrokerId = BrokerId::new(2);
@@ -188,7 +188,7 @@ impl Node {
         self.run(produce).await;
     }
 
-    pub(super) async fn next_proposal(&self) -> InSyncChange {
+    pub(super) async fn next_proposal(&self) -> IsrChange {
         let next = async |it: &Shard| it.replication.proposals(1).await;
         let next = corelog_runtime::timeout(120 * SECOND, self.run(next)).await;
         next.unwrap().unwrap().remove(0).1
@@ -267,14 +267,18 @@ impl Shard {
             damaged: Rc::clone(&self.damaged),
             throttles: Arc::default(),
             lag_max: LAG_MAX,
-            share_budget: 32 << 20,
+            receive_budget: 32 << 20,
         };
         self.replication.start(parts, self.image.borrow().clone());
-        let (door, mut seats) = corelog_peer::door(1);
+        let (peer_acceptor, mut endpoints) = corelog_peer::peer_acceptor(1);
         let address = SocketAddr::from(([10, 0, 0, self.broker.get() as u8], 9190));
-        spawn(corelog_peer::accept(Listener::bind(address).unwrap(), door)).detach();
+        spawn(corelog_peer::accept(
+            Listener::bind(address).unwrap(),
+            peer_acceptor,
+        ))
+        .detach();
         let welcome = async move {
-            while let Some(incoming) = seats.shards[0].next().await {
+            while let Some(incoming) = endpoints.shards[0].next().await {
                 let shard = Rc::clone(&self);
                 let feed = async move |stream| {
                     shard.streams.update(|count| count + 1);
@@ -299,16 +303,17 @@ impl Shard {
             broker: roles.leader,
             shard: ShardId::new(0),
         };
-        let (leader, duty) = match roles.leader == self.broker {
-            true => (Leader::This, Duty::Feed(epoch)),
-            false => (Leader::Other(route), Duty::Follow(route, epoch)),
+        let (leader, replication_role) = match roles.leader == self.broker {
+            true => (Leader::This, ReplicationRole::Lead(epoch)),
+            false => (Leader::Other(route), ReplicationRole::Follow(route, epoch)),
         };
         let image = self.image.borrow();
         self.replication.set_image(&image);
         let config = &image.topic_by_id(TOPIC).unwrap().config;
         for (index, partition) in self.partitions.iter().enumerate() {
             partition.assign(&assignment(self.broker, leader, roles), config);
-            self.replication.assign(id(index), partition, Some(duty));
+            self.replication
+                .assign(id(index), partition, Some(replication_role));
         }
     }
 

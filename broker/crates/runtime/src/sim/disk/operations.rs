@@ -14,14 +14,14 @@ use super::{DIRECTORY, Operation, SimulatedDisk, trace};
 pub(crate) struct SimulatedFile {
     disk: SimulatedDisk,
     inode: u64,
-    life: u64,
+    generation: u64,
     path: PathBuf,
 }
 
 impl SimulatedDisk {
     pub(crate) async fn open(&self, path: &Path, mode: OpenMode) -> io::Result<SimulatedFile> {
         let at = path.to_path_buf();
-        let (inode, life) = self
+        let (inode, generation) = self
             .operate(Operation::Open, path, move |state| {
                 let inode = match (state.namespace.file(&at), mode) {
                     (Ok(_), OpenMode::CreateNew) => {
@@ -34,13 +34,13 @@ impl SimulatedDisk {
                     }
                     (found, _) => found?,
                 };
-                Ok((inode, state.life))
+                Ok((inode, state.generation))
             })
             .await?;
         Ok(SimulatedFile {
             disk: self.clone(),
             inode,
-            life,
+            generation,
             path: path.to_path_buf(),
         })
     }
@@ -49,7 +49,7 @@ impl SimulatedDisk {
         let at = path.to_path_buf();
         self.operate(Operation::CreateDirectory, path, move |state| {
             if state.namespace.directory(&at).is_err() {
-                state.find_room(DIRECTORY)?;
+                state.ensure_space(DIRECTORY)?;
             }
             let sequence = state.next_sequence();
             state.namespace.create_directories(&at, sequence)
@@ -171,7 +171,7 @@ impl SimulatedDisk {
             bytes: state.capacity.map_or(u64::MAX, |capacity| {
                 capacity.saturating_sub(state.used_now())
             }),
-            files: state.most_files.map_or(u64::MAX, |most| {
+            files: state.files_max.map_or(u64::MAX, |most| {
                 most.saturating_sub(state.namespace.kept_files().len() as u64)
             }),
             total_bytes: state.capacity.unwrap_or(u64::MAX),
@@ -199,7 +199,7 @@ impl SimulatedDisk {
 impl SimulatedCachedFile {
     pub(crate) fn write_at(&self, bytes: &[u8], position: u64) -> io::Result<()> {
         let SimulatedFile { disk, inode, .. } = &self.0;
-        self.0.check_life()?;
+        self.0.check_generation()?;
         let fault = disk.fault(Operation::Write, &self.0.path);
         trace(position, bytes);
         unmetered(|| {
@@ -211,8 +211,8 @@ impl SimulatedCachedFile {
 }
 
 impl SimulatedFile {
-    fn check_life(&self) -> io::Result<()> {
-        if self.disk.0.borrow().life == self.life {
+    fn check_generation(&self) -> io::Result<()> {
+        if self.disk.0.borrow().generation == self.generation {
             return Ok(());
         }
         Err(io::Error::other("the file was opened before the crash"))
@@ -223,7 +223,7 @@ impl SimulatedFile {
     }
 
     pub(crate) fn len(&self) -> io::Result<u64> {
-        self.check_life()?;
+        self.check_generation()?;
         Ok(self.disk.0.borrow_mut().inode(self.inode).current.len())
     }
 
@@ -238,12 +238,12 @@ impl SimulatedFile {
     }
 
     pub(crate) fn links(&self) -> io::Result<u64> {
-        self.check_life()?;
+        self.check_generation()?;
         Ok(self.disk.0.borrow().namespace.links(self.inode))
     }
 
     pub(crate) async fn read_at(&self, position: u64, len: usize) -> io::Result<Vec<u8>> {
-        self.check_life()?;
+        self.check_generation()?;
         let inode = self.inode;
         let reader = heap::current();
         self.disk
@@ -258,7 +258,7 @@ impl SimulatedFile {
     pub(crate) async fn write_at(&self, bytes: &[u8], position: u64) -> io::Result<()> {
         let written = bytes.len() as u64;
         trace(position, bytes);
-        self.check_life()?;
+        self.check_generation()?;
         let bytes = unmetered(|| {
             self.disk
                 .bytes_kept((&self.path, self.inode), position, bytes)
@@ -288,7 +288,7 @@ impl SimulatedFile {
     }
 
     async fn change(&self, operation: Operation, change: Change) -> io::Result<()> {
-        self.check_life()?;
+        self.check_generation()?;
         let inode = self.inode;
         let fault = self.disk.fault(operation, &self.path);
         let id = {
@@ -309,7 +309,7 @@ impl SimulatedFile {
     }
 
     pub(crate) async fn sync_data(&self) -> io::Result<()> {
-        self.check_life()?;
+        self.check_generation()?;
         let inode = self.inode;
         let covered = self.disk.0.borrow().next_sequence;
         self.disk

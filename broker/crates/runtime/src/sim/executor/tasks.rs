@@ -66,7 +66,7 @@ impl Core {
         let Some(mut task) = task else {
             return; // It finished or was cancelled after it was woken.
         };
-        let (host, life) = (Rc::clone(&task.host), task.host.life.get());
+        let (host, generation) = (Rc::clone(&task.host), task.host.generation.get());
         if let Some(held) = &mut *host.held.borrow_mut() {
             held.push(id);
             self.tasks.borrow_mut().insert(id, task);
@@ -75,13 +75,15 @@ impl Core {
         self.on(&host, || {
             self.thread.set(task.thread);
             let mut context = Context::from_waker(&task.waker);
-            if task.future.as_mut().poll(&mut context).is_pending() && host.life.get() == life {
+            if task.future.as_mut().poll(&mut context).is_pending()
+                && host.generation.get() == generation
+            {
                 self.tasks.borrow_mut().insert(id, task);
             } else {
                 drop(task);
             }
         });
-        if host.life.get() != life {
+        if host.generation.get() != generation {
             // The task crashed its own machine, and may have spawned more tasks afterwards.
             self.end_tasks_of(&host);
         }
@@ -107,7 +109,7 @@ impl Core {
 
     /// Drops the tasks and the sockets of one machine, and the tasks that their destructors spawn.
     pub(in crate::sim) fn end_tasks_of(&self, host: &Rc<Host>) {
-        host.life.set(host.life.get() + 1);
+        host.generation.set(host.generation.get() + 1);
         host.held.take();
         loop {
             self.on(host, || self.network.clear_host(host));

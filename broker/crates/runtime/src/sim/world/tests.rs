@@ -5,7 +5,7 @@ use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::path::Path;
 
-use super::super::links::PATIENCE;
+use super::super::links::RETRANSMIT_TIMEOUT;
 use super::*;
 use crate::testing::seeds;
 use crate::{
@@ -76,8 +76,8 @@ async fn is_silent(connection: &mut Connection) -> bool {
     timeout(SECOND, receive(connection, 1)).await.is_err()
 }
 
-fn for_seeds(story: impl AsyncFn(World)) {
-    seeds(20).for_each(|seed| World::run(seed, &story));
+fn for_seeds(scenario: impl AsyncFn(World)) {
+    seeds(20).for_each(|seed| World::run(seed, &scenario));
 }
 
 #[test]
@@ -156,7 +156,7 @@ fn a_connection_gives_up_behind_a_long_cut() {
         world.cut(&client, &server);
         connection.write_all(b"a").await.unwrap();
         assert_eq!(receive(&mut connection, 1).await, Err(ErrorKind::TimedOut));
-        assert!((PATIENCE..PATIENCE + SECOND).contains(&world.age()));
+        assert!((RETRANSMIT_TIMEOUT..RETRANSMIT_TIMEOUT + SECOND).contains(&world.age()));
     });
 }
 

@@ -23,9 +23,9 @@ impl Broker {
     }
 
     /// Renews the shard's leader leases.
-    fn voters_vouch(&self) {
+    fn voters_confirm(&self) {
         let offset = self.router().image().offset;
-        self.shard.0.leadership.vouch(now(), offset);
+        self.shard.0.leadership.add_confirmation(now(), offset);
     }
 
     fn loads(&self) -> u64 {
@@ -73,12 +73,12 @@ fn a_fenced_broker_keeps_its_records_and_loads_them_anew() {
             committed(&router, 0).await.unwrap_err().code,
             ErrorCode::CoordinatorNotAvailable
         );
-        let refused = router.describe(FIRST).await;
+        let rejected = router.describe(FIRST).await;
         assert_eq!(
-            (refused.error_code(), refused.hint),
+            (rejected.error_code(), rejected.hint),
             (ErrorCode::NotLeaderOrFollower, None)
         );
-        assert!(refused.result.unwrap_err().message.contains("no leader"));
+        assert!(rejected.result.unwrap_err().message.contains("no leader"));
         broker.apply(&[changed(Some(BROKER), &[BROKER])]).await;
         assert_eq!(committed(&router, 0).await, Ok(42));
 
@@ -105,8 +105,8 @@ fn a_shard_leads_only_while_its_own_start_is_registered() {
     };
     simulate(async |broker, _| {
         broker.apply(&[registered(Incarnation::new(8))]).await;
-        let refused = broker.router().describe(FIRST).await;
-        assert_eq!(refused.error_code(), ErrorCode::NotLeaderOrFollower);
+        let rejected = broker.router().describe(FIRST).await;
+        assert_eq!(rejected.error_code(), ErrorCode::NotLeaderOrFollower);
         assert!(committed(&broker.router(), 0).await.is_err());
         broker.apply(&[registered(INCARNATION)]).await;
         assert_eq!(committed(&broker.router(), 0).await, Ok(42));
@@ -139,7 +139,7 @@ fn groups_are_not_loaded_before_the_log_end_is_committed() {
         broker
             .apply(&[other_registers(), changed(Some(BROKER), &both)])
             .await;
-        broker.voters_vouch();
+        broker.voters_confirm();
         let router = broker.router();
         let waiting = spawn(async move { commit(&router, 0, 43).await });
         sleep(Duration::from_secs(1)).await;
@@ -147,9 +147,12 @@ fn groups_are_not_loaded_before_the_log_end_is_committed() {
             .apply(&[changed(Some(OTHER), &both), changed(Some(BROKER), &both)])
             .await;
         assert!(waiting.await.is_err(), "the follower has never answered");
-        broker.voters_vouch();
-        let refusal = committed(&broker.router(), 0).await.unwrap_err();
-        assert!(refusal.message.contains("not committed yet"), "{refusal:?}");
+        broker.voters_confirm();
+        let rejection = committed(&broker.router(), 0).await.unwrap_err();
+        assert!(
+            rejection.message.contains("not committed yet"),
+            "{rejection:?}"
+        );
         broker.apply(&[changed(Some(BROKER), &[BROKER])]).await;
         assert_eq!(committed(&broker.router(), 0).await, Ok(43));
     });
@@ -164,10 +167,10 @@ fn files_go_with_the_replica_and_clients_to_the_leaders_shard() {
         broker.apply(&[other_registers()]).await;
         for (replicas, has_files) in [(&[BROKER, OTHER][..], true), (&[OTHER], false)] {
             broker.apply(&[changed(Some(OTHER), replicas)]).await;
-            let refused = broker.router().describe_producers(FIRST).await;
-            assert_eq!(refused.error_code(), ErrorCode::NotLeaderOrFollower);
+            let rejected = broker.router().describe_producers(FIRST).await;
+            assert_eq!(rejected.error_code(), ErrorCode::NotLeaderOrFollower);
             assert_eq!(
-                refused.hint,
+                rejected.hint,
                 Some(RouteHint {
                     broker: OTHER,
                     shard

@@ -2,7 +2,7 @@
 
 use corelog_protocol::{ProducerEpoch, ProducerId, TransactionOutcome};
 use corelog_runtime::{Instant, spawn};
-use corelog_types::{Identity, Marker, Protocol, Sender};
+use corelog_types::{Marker, ProducerIdAndEpoch, Protocol, Sender};
 use futures_util::future::join;
 
 use super::*;
@@ -10,10 +10,10 @@ use super::*;
 /// Starts a broker on which every transaction verification succeeds.
 async fn start(storage: Storage) -> Router {
     let router = Broker::start(storage).await.unwrap().router();
-    let questions = Rc::clone(&router.shard.questions);
+    let verification_queue = Rc::clone(&router.shard.verification_queue);
     spawn(async move {
         loop {
-            for question in questions.take().await {
+            for question in verification_queue.take().await {
                 question.answer(&Ok(()));
             }
         }
@@ -22,8 +22,8 @@ async fn start(storage: Storage) -> Router {
     router
 }
 
-fn producer(id: usize) -> Identity {
-    Identity {
+fn producer(id: usize) -> ProducerIdAndEpoch {
+    ProducerIdAndEpoch {
         id: ProducerId::new(id as i64),
         epoch: ProducerEpoch::ZERO,
     }
@@ -37,7 +37,7 @@ async fn send_over(
     offset: i64,
 ) -> Result<(), ErrorCode> {
     let command = Command::CommitInTransaction {
-        by: Claim::default(),
+        by: MemberIdentity::default(),
         commits: vec![Commit {
             topic: OFFSETS_TOPIC.to_owned(),
             topic_id: OFFSETS,
@@ -54,7 +54,7 @@ async fn send_over(
         },
     };
     let outcome = router.group(group(0), command, Duration::ZERO).await;
-    outcome.result.map(drop).map_err(|refusal| refusal.code)
+    outcome.result.map(drop).map_err(|rejection| rejection.code)
 }
 
 async fn send(router: &Router, id: usize, offset: i64) -> Result<(), ErrorCode> {
@@ -135,12 +135,12 @@ fn offsets_that_stand_in_line_behind_the_marker_open_no_transaction() {
     simulator.run(async move {
         let router = start(storage).await;
         send(&router, 1, 5).await.unwrap();
-        let ((), late) = join(
+        let ((), stale_connections) = join(
             end(&router, 1, TransactionOutcome::Commit),
             send(&router, 1, 6),
         )
         .await;
-        assert_eq!(late, Err(ErrorCode::CoordinatorLoadInProgress));
+        assert_eq!(stale_connections, Err(ErrorCode::CoordinatorLoadInProgress));
         end(&router, 1, TransactionOutcome::Commit).await;
         assert_eq!(committed(&router, 0).await, Ok(5));
         assert_eq!(router.metrics().group_loads.get(), PARTITIONS as u64);
@@ -185,8 +185,8 @@ fn offsets_that_an_aborted_transaction_never_brought_do_not_join_the_next() {
         end(&router, 1, TransactionOutcome::Commit).await;
 
         end(&router, 1, TransactionOutcome::Abort).await;
-        let late = send_over(&router, given_up, 1, 9).await;
-        assert_eq!(late, Err(ErrorCode::NotCoordinator));
+        let stale_connections = send_over(&router, given_up, 1, 9).await;
+        assert_eq!(stale_connections, Err(ErrorCode::NotCoordinator));
         end(&router, 1, TransactionOutcome::Commit).await;
         assert_eq!(committed(&router, 0).await, Ok(5));
         send(&router, 1, 6).await.unwrap();

@@ -5,11 +5,11 @@ use std::time::Duration;
 use corelog_coordinator::group::consumer::{
     Heartbeat, HeartbeatEpoch, HeartbeatReply, Partitions, TopicPartition,
 };
-use corelog_coordinator::group::coordinator::{Answer, Command};
+use corelog_coordinator::group::coordinator::{Command, Response};
 use corelog_metadata::OFFSETS_TOPIC;
 use corelog_protocol::{ErrorCode, PartitionIndex};
 use corelog_runtime::{Instant, Task, now, sleep, sleep_until, spawn};
-use corelog_types::{MemberId, Refusal};
+use corelog_types::{ApiError, MemberId};
 
 use super::{Broker, OFFSETS, Simulator, Storage, commit, group};
 use crate::Router;
@@ -61,12 +61,12 @@ impl Member {
     async fn send(
         &self,
         heartbeat: Heartbeat,
-        patience: Duration,
-    ) -> Result<HeartbeatReply, Refusal> {
+        max_wait: Duration,
+    ) -> Result<HeartbeatReply, ApiError> {
         let command = Command::Heartbeat(heartbeat);
-        let outcome = self.router.group(group(0), command, patience).await;
+        let outcome = self.router.group(group(0), command, max_wait).await;
         match outcome.result? {
-            Answer::Heartbeat(reply) => Ok(reply),
+            Response::Heartbeat(reply) => Ok(reply),
             other => panic!("a heartbeat was sent, and it says {other:?}"),
         }
     }
@@ -75,17 +75,17 @@ impl Member {
         &self,
         epoch: HeartbeatEpoch,
         owned: Option<Partitions>,
-    ) -> Result<HeartbeatReply, Refusal> {
+    ) -> Result<HeartbeatReply, ApiError> {
         self.send(self.heartbeat(epoch, owned), Duration::ZERO)
             .await
     }
 
     /// Sends a long-polling heartbeat. The task returns the response and its arrival time.
-    fn wait(&self, epoch: i32, patience: Duration) -> Task<(HeartbeatReply, Instant)> {
+    fn wait(&self, epoch: i32, max_wait: Duration) -> Task<(HeartbeatReply, Instant)> {
         let member = self.clone();
         spawn(async move {
             let heartbeat = member.heartbeat(HeartbeatEpoch::At(epoch), None);
-            (member.send(heartbeat, patience).await.unwrap(), now())
+            (member.send(heartbeat, max_wait).await.unwrap(), now())
         })
     }
 }
@@ -136,13 +136,13 @@ fn a_rebalance_reaches_those_who_wait_when_it_is_decided() {
 fn a_heartbeat_with_nothing_to_hear_waits_as_long_as_it_says_and_no_longer_than_the_interval() {
     run(|router| async move {
         let (a, _) = Member::join(&router, "a", 2).await;
-        for (patience, waited) in [
+        for (max_wait, waited) in [
             (Duration::ZERO, Duration::ZERO),
             (Duration::from_secs(2), Duration::from_secs(2)),
             (Duration::from_secs(600), INTERVAL),
         ] {
             let began = now();
-            let (told, at) = a.wait(1, patience).await;
+            let (told, at) = a.wait(1, max_wait).await;
             assert_eq!((told.member_epoch, told.assignment), (1, None));
             assert!(at - began >= waited && at - began < waited + SOON);
         }

@@ -7,10 +7,10 @@ use bytes::Bytes;
 use corelog_coordinator::group::classic::{
     Assignment, HeartbeatRequest, JoinRequest, Joined, Protocol, SyncRequest, Synced,
 };
-use corelog_coordinator::group::coordinator::{Answer, Command};
+use corelog_coordinator::group::coordinator::{Command, Response};
 use corelog_protocol::ErrorCode;
 use corelog_runtime::{Task, now, sleep, spawn};
-use corelog_types::{MemberId, Refusal};
+use corelog_types::{ApiError, MemberId};
 use uuid::Uuid;
 
 use super::{Broker, GROUPS, Simulator, Storage, commit, group};
@@ -22,12 +22,12 @@ const ROUND: Duration = Duration::from_secs(5);
 /// Longer than a coordinator write takes to become durable.
 const SOON: Duration = Duration::from_millis(100);
 
-async fn ask(router: &Router, command: Command) -> Result<Answer, Refusal> {
+async fn ask(router: &Router, command: Command) -> Result<Response, ApiError> {
     router.group(group(0), command, Duration::ZERO).await.result
 }
 
 /// Sends JoinGroup, as a new member if `member_id` is `None`.
-fn join(router: &Router, member_id: Option<&MemberId>) -> Task<Result<Joined, Refusal>> {
+fn join(router: &Router, member_id: Option<&MemberId>) -> Task<Result<Joined, ApiError>> {
     let router = router.clone();
     let request = JoinRequest {
         member_id: member_id.cloned(),
@@ -41,13 +41,13 @@ fn join(router: &Router, member_id: Option<&MemberId>) -> Task<Result<Joined, Re
             name: "range".to_owned(),
             metadata: Bytes::new(),
         }],
-        takes_member_id_first: false,
-        knows_skip_assignment: true,
+        requires_known_member_id: false,
+        supports_skip_assignment: true,
         reason: None,
     };
     spawn(async move {
         match ask(&router, Command::Join(request, Uuid::new_v4())).await? {
-            Answer::Joined(joined) => Ok(joined),
+            Response::Joined(joined) => Ok(joined),
             other => panic!("a member joins, and is told {other:?}"),
         }
     })
@@ -57,7 +57,7 @@ fn sync(
     router: &Router,
     joined: &Joined,
     shares: &[(&MemberId, &'static str)],
-) -> Task<Result<Synced, Refusal>> {
+) -> Task<Result<Synced, ApiError>> {
     let router = router.clone();
     let shares = shares.iter();
     let request = SyncRequest {
@@ -75,7 +75,7 @@ fn sync(
     };
     spawn(async move {
         match ask(&router, Command::Sync(request)).await? {
-            Answer::Synced(synced) => Ok(synced),
+            Response::Synced(synced) => Ok(synced),
             other => panic!("a member asks for its share, and is told {other:?}"),
         }
     })
@@ -87,8 +87,8 @@ async fn heartbeat(router: &Router, joined: &Joined) -> Result<(), ErrorCode> {
         instance_id: None,
         generation: joined.generation,
     };
-    let answer = ask(router, Command::ClassicHeartbeat(request)).await;
-    answer.map(drop).map_err(|refusal| refusal.code)
+    let response = ask(router, Command::ClassicHeartbeat(request)).await;
+    response.map(drop).map_err(|rejection| rejection.code)
 }
 
 /// Two members of one generation, the leader first. Neither has an assignment yet.
@@ -190,11 +190,11 @@ fn members_who_wait_are_sent_away_when_a_change_is_not_recorded_and_meet_again()
 fn members_who_wait_are_sent_elsewhere_when_the_coordinator_closes() {
     async fn sent_away<T: 'static>(
         broker: &Broker,
-        waiting: Task<Result<T, Refusal>>,
+        waiting: Task<Result<T, ApiError>>,
     ) -> Option<ErrorCode> {
         sleep(SOON).await;
         broker.shard.close_logs().await.unwrap();
-        waiting.await.err().map(|refusal| refusal.code)
+        waiting.await.err().map(|rejection| rejection.code)
     }
     for waits_for_its_share in [true, false] {
         let mut simulator = Simulator::new(14);

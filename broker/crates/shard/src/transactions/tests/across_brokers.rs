@@ -50,10 +50,12 @@ impl Node {
                 broker_id: id,
                 ..BrokerConfig::default()
             };
-            let (door, mut seats) = corelog_peer::door(1);
+            let (peer_acceptor, mut endpoints) = corelog_peer::peer_acceptor(1);
             let listener = Listener::bind(SocketAddr::new(address, 9190)).unwrap();
-            spawn(corelog_peer::accept(listener, door)).detach();
-            broker.shard.meet_peers(&config, seats.shards.remove(0));
+            spawn(corelog_peer::accept(listener, peer_acceptor)).detach();
+            broker
+                .shard
+                .serve_peer_connections(&config, endpoints.shards.remove(0));
             Rc::new(broker)
         };
         let broker = machine.run(start).await.unwrap();
@@ -68,7 +70,7 @@ impl Node {
             .unwrap()
     }
 
-    async fn init(&self) -> Identity {
+    async fn init(&self) -> ProducerIdAndEpoch {
         self.run(async |it| it.init("a").await.unwrap()).await
     }
 
@@ -76,7 +78,7 @@ impl Node {
     async fn write(
         &self,
         to: TopicPartition,
-        (producer, protocol): (Identity, Protocol),
+        (producer, protocol): (ProducerIdAndEpoch, Protocol),
         number: i32,
     ) -> Result<(), ErrorCode> {
         let write = async move |broker: &Broker| {
@@ -90,26 +92,30 @@ impl Node {
                 .router
                 .produce(append_of(to, None, batch), Some(sender))
                 .await;
-            outcome.result.map(drop).map_err(|refusal| refusal.code)
+            outcome.result.map(drop).map_err(|rejection| rejection.code)
         };
         self.run(write).await
     }
 
     /// Sends AddPartitionsToTxn, as a V1 producer does.
-    async fn enlist(&self, producer: Identity) {
-        let enlist = async move |broker: &Broker| {
-            let enlist = Command::Enlist {
+    async fn add_to_transaction(&self, producer: ProducerIdAndEpoch) {
+        let add_to_transaction = async move |broker: &Broker| {
+            let add_to_transaction = Command::AddPartitions {
                 producer,
                 partitions: vec![FAR],
                 protocol: Protocol::V1,
                 connected: now(),
             };
-            broker.ask("a", enlist).await.unwrap();
+            broker.ask("a", add_to_transaction).await.unwrap();
         };
-        self.run(enlist).await;
+        self.run(add_to_transaction).await;
     }
 
-    async fn end(&self, (producer, protocol): (Identity, Protocol), outcome: TransactionOutcome) {
+    async fn end(
+        &self,
+        (producer, protocol): (ProducerIdAndEpoch, Protocol),
+        outcome: TransactionOutcome,
+    ) {
         let end = async move |broker: &Broker| {
             let end = Command::End {
                 producer,
@@ -131,9 +137,9 @@ impl Node {
             .await
     }
 
-    async fn abort(&self, producer: Identity) -> Result<(), ErrorCode> {
+    async fn abort(&self, producer: ProducerIdAndEpoch) -> Result<(), ErrorCode> {
         let abort = async move |it: &Broker| it.router.abort_transaction(FAR, producer).await;
-        self.run(abort).await.map_err(|refusal| refusal.code)
+        self.run(abort).await.map_err(|rejection| rejection.code)
     }
 }
 
@@ -175,7 +181,7 @@ fn a_batch_needs_its_coordinator_and_is_sent_again_while_that_is_away() {
             far.write(FAR, by, 0).await,
             Err(ErrorCode::TransactionAbortable)
         );
-        near.enlist(by.0).await;
+        near.add_to_transaction(by.0).await;
         world.cut(&near.machine, &far.machine);
         assert_eq!(
             far.write(FAR, by, 0).await,
@@ -212,7 +218,7 @@ fn delay_a_marker() {
     with_two_brokers(1, async |world, near, far| {
         let by = (near.init().await, Protocol::V1);
         let begin = async |number| {
-            near.enlist(by.0).await;
+            near.add_to_transaction(by.0).await;
             far.write(FAR, by, number).await.unwrap();
         };
         begin(0).await;
@@ -287,7 +293,7 @@ fn a_transaction_whose_coordinator_has_lost_its_disk_is_aborted_as_hanging() {
 }
 
 #[test]
-fn a_producer_id_of_a_block_that_is_not_known_here_yet_is_not_refused() {
+fn a_producer_id_of_a_block_that_is_not_known_here_yet_is_not_rejected() {
     with_two_brokers(1, async |_, _near, far| {
         let theirs = (ProducerId::new(5000), ProducerEpoch::new(3));
         let next = far.run(async move |it| it.router.init_producer_id(Some(theirs)).await);

@@ -1,6 +1,6 @@
 //! Transactions that an operator or the housekeeping aborts.
 
-use corelog_replica::partition::{Claim, Questions};
+use corelog_replica::partition::{TransactionContext, VerificationQueue};
 use futures_util::future::join;
 
 use super::*;
@@ -9,31 +9,38 @@ const MINUTE: Duration = Duration::from_secs(60);
 
 impl Broker {
     /// Opens a transaction in both partitions that no coordinator has heard of.
-    async fn hang(&self, producer_id: i64) -> Identity {
-        let producer = Identity {
+    async fn hang(&self, producer_id: i64) -> ProducerIdAndEpoch {
+        let producer = ProducerIdAndEpoch {
             id: ProducerId::new(producer_id),
             epoch: corelog_protocol::ProducerEpoch::ZERO,
         };
-        let claim = Claim {
+        let claim = TransactionContext {
             sender: Sender {
                 transactional_id: "lost".try_into().unwrap(),
                 protocol: Protocol::V2,
                 connected: now(),
             },
-            questions: Rc::<Questions>::default(),
+            verification_queue: Rc::<VerificationQueue>::default(),
         };
         for id in BOTH {
             let partition = local(&self.shard.0, id).unwrap();
-            let agree = async { claim.questions.take().await.remove(0).answer(&Ok(())) };
-            let (enlisted, ()) = join(partition.enlist(producer, &claim), agree).await;
-            enlisted.unwrap();
+            let agree = async {
+                claim
+                    .verification_queue
+                    .take()
+                    .await
+                    .remove(0)
+                    .answer(&Ok(()))
+            };
+            let (added, ()) = join(partition.add_to_transaction(producer, &claim), agree).await;
+            added.unwrap();
         }
         self.write("lost", producer, "never").await;
         producer
     }
 
     /// The producers with an open transaction in a partition, sorted.
-    fn open(&self, id: TopicPartition) -> Vec<Identity> {
+    fn open(&self, id: TopicPartition) -> Vec<ProducerIdAndEpoch> {
         let partition = local(&self.shard.0, id).unwrap();
         let open = partition.transactions_idle_since(i64::MAX).into_iter();
         let mut open: Vec<_> = open.map(|(producer, _)| producer).collect();
@@ -69,7 +76,7 @@ fn housekeeping_aborts_an_old_transaction_that_nobody_knows_and_no_other() {
             ..TransactionConfig::default()
         };
         let broker = Broker::start_with(&disk, 1, &STATE, config).await;
-        broker.shard.keep_house(MINUTE / 6);
+        broker.shard.run_housekeeping(MINUTE / 6);
         let old = broker.hang(7_000).await;
         sleep(MINUTE * 2).await;
         let young = broker.hang(7_001).await;
@@ -98,15 +105,15 @@ fn without_one_coordinator_those_of_the_others_are_aborted_and_none_is_called_ha
         };
         let broker = Broker::start_with(&disk, 0, &state, TransactionConfig::default()).await;
         // The id "a" belongs to the other coordinator.
-        broker.shard.0.transactions.end(LEDGER).await;
-        broker.shard.keep_house(MINUTE);
+        broker.shard.0.transactions.end(COORDINATOR_LOG).await;
+        broker.shard.run_housekeeping(MINUTE);
         let known = broker.init("a").await.unwrap();
         broker.write("a", known, "never").await;
         let unknown = broker.hang(7_000).await;
         let abort = |producer| broker.router.abort_transaction(BOTH[0], producer);
         abort(known).await.unwrap();
-        let refused = abort(unknown).await.unwrap_err();
-        assert_eq!(refused.code, ErrorCode::NotCoordinator);
+        let rejected = abort(unknown).await.unwrap_err();
+        assert_eq!(rejected.code, ErrorCode::NotCoordinator);
         sleep(MINUTE * 22).await;
         assert_eq!(BOTH.map(|id| broker.open(id)), [[unknown]; 2]);
         assert_eq!(broker.hanging_aborted(), 0);

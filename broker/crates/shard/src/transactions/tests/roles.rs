@@ -34,8 +34,8 @@ fn an_open_transaction_is_loaded_anew_when_its_broker_leads_again() {
         broker.write("id", producer, "a").await;
         broker.elect(None).await;
         assert_eq!(broker.shard.0.transactions.present().open, 0);
-        let refusal = broker.enlist("id", producer).await.unwrap_err();
-        assert_eq!(refusal.code, ErrorCode::CoordinatorNotAvailable);
+        let rejection = broker.add_to_transaction("id", producer).await.unwrap_err();
+        assert_eq!(rejection.code, ErrorCode::CoordinatorNotAvailable);
         broker.elect(Some(BROKER)).await;
         let listed = broker.router.list_transactions(|_| true).await.unwrap();
         assert_eq!(

@@ -8,9 +8,9 @@ use corelog_protocol::native::{
     DeleteTopicsRequest, DeleteTopicsResponse, MorePartitions, NewTopic, TopicSelector,
 };
 
-use super::super::chance::{draw, once_in, pause, pick};
 use super::super::model::Change;
-use super::client::{Client, FOR_EVER, TIMEOUT_MS, Target};
+use super::super::random::{draw, once_in, pause, pick};
+use super::client::{Client, TIMEOUT_MS, Target, UNLIMITED_TRIES};
 
 /// The name prefix of topics that are never deleted or compacted, and do not allow unclean
 /// elections.
@@ -68,7 +68,7 @@ pub(super) async fn create_lasting(client: &mut Client) {
         ];
         topics.push(topic("unclean", 2, most.min(pick(&[2, 3])), &configs));
     }
-    create(client, FOR_EVER, topics).await;
+    create(client, UNLIMITED_TRIES, topics).await;
 }
 
 /// Creates, alters and deletes one topic after another.
@@ -110,7 +110,7 @@ pub(crate) async fn create(client: &mut Client, tries: u32, topics: Vec<NewTopic
         }
     };
     let Some(answer) = client
-        .ask(tries, (Target::Any, &request, &[]), error_of)
+        .call(tries, (Target::Any, &request, &[]), error_of)
         .await
     else {
         return false;
@@ -147,7 +147,7 @@ async fn alter(client: &mut Client, name: &str, retention: u64) {
         .commands
         .asks_for_retention(retention);
     let error_of = |it: &AlterTopicConfigsResponse| it.topics[0].error;
-    if let Some(answer) = client.ask(1, (Target::Any, &request, &[]), error_of).await
+    if let Some(answer) = client.call(1, (Target::Any, &request, &[]), error_of).await
         && client.expect("a change of settings", error_of(&answer.message), &[])
     {
         answered(client, name, Change::Retention(retention));
@@ -165,7 +165,7 @@ async fn grow(client: &mut Client, name: &str) {
     };
     let error_of = |it: &CreatePartitionsResponse| it.topics[0].error;
     let possible = [ErrorCode::InvalidReplicationFactor];
-    if let Some(answer) = client.ask(1, (Target::Any, &request, &[]), error_of).await
+    if let Some(answer) = client.call(1, (Target::Any, &request, &[]), error_of).await
         && client.expect("a partition more", error_of(&answer.message), &possible)
     {
         answered(client, name, Change::Partitions(2));
@@ -179,7 +179,7 @@ async fn delete(client: &mut Client, name: &str) {
     };
     client.cluster.model().metadata.may_be_deleted(name);
     let error_of = |it: &DeleteTopicsResponse| it.topics[0].error;
-    if let Some(answer) = client.ask(2, (Target::Any, &request, &[]), error_of).await
+    if let Some(answer) = client.call(2, (Target::Any, &request, &[]), error_of).await
         && client.expect("the deletion of a topic", error_of(&answer.message), &[])
     {
         answered(client, name, Change::Deleted);
@@ -187,5 +187,5 @@ async fn delete(client: &mut Client, name: &str) {
 }
 
 fn answered(client: &Client, topic: &str, change: Change) {
-    client.cluster.judge(|model| model.answered(topic, change));
+    client.cluster.verify(|model| model.answered(topic, change));
 }

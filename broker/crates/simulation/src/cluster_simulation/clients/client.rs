@@ -14,17 +14,17 @@ use corelog_protocol::native::{
 };
 use corelog_runtime::timeout;
 
-use super::super::chance::{any, pause};
 use super::super::cluster::Cluster;
-use super::super::model::{Life, Place};
+use super::super::model::{PartitionId, ProcessRun};
 use super::super::plan::{Node, id_of, node_of, rack_of};
-use super::wire::Wire;
+use super::super::random::{any, pause};
+use super::connection::ClientConnection;
 
 /// How long past the request timeout a client waits before it drops the connection.
 const GRACE_MS: u32 = 100;
 /// The default request timeout.
 pub(super) const TIMEOUT_MS: u32 = 500;
-pub(crate) const FOR_EVER: u32 = u32::MAX;
+pub(crate) const UNLIMITED_TRIES: u32 = u32::MAX;
 
 /// The destination of a request.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -32,29 +32,29 @@ pub(crate) enum Target {
     Any,
     /// This node, whatever its role.
     Node(Node),
-    Leader(Place),
+    Leader(PartitionId),
     Group(&'static str),
     Transaction(&'static str),
 }
 
-pub(super) struct Answer<A> {
+pub(super) struct Response<A> {
     pub(super) message: A,
     pub(super) payload: Bytes,
-    pub(super) by: Life,
+    pub(super) by: ProcessRun,
 }
 
 /// A client's idle connections.
-pub(crate) type Wires = RefCell<BTreeMap<Node, (Wire, Life)>>;
+pub(crate) type ConnectionPool = RefCell<BTreeMap<Node, (ClientConnection, ProcessRun)>>;
 
 pub(crate) struct Client {
     pub(super) cluster: Rc<Cluster>,
     /// The timeout of its produce requests.
     pub(crate) timeout_ms: u32,
     /// A request without a response by its deadline is a fault.
-    pub(crate) insists_on_answers: bool,
+    pub(crate) requires_responses: bool,
     /// Claim the rack of whichever broker it connects to, so that followers serve its fetches.
     is_in_every_rack: bool,
-    wires: Rc<Wires>,
+    idle_connections: Rc<ConnectionPool>,
     /// Cached metadata, which may be stale.
     topics: Option<Vec<TopicMetadata>>,
     coordinators: BTreeMap<Target, Node>,
@@ -62,14 +62,17 @@ pub(crate) struct Client {
 
 impl Client {
     pub(crate) fn new(cluster: &Rc<Cluster>) -> Self {
-        let wires = Rc::default();
-        cluster.wires.borrow_mut().push(Rc::downgrade(&wires));
+        let idle_connections = Rc::default();
+        cluster
+            .idle_connections
+            .borrow_mut()
+            .push(Rc::downgrade(&idle_connections));
         Self {
             cluster: Rc::clone(cluster),
             timeout_ms: TIMEOUT_MS,
-            insists_on_answers: false,
+            requires_responses: false,
             is_in_every_rack: false,
-            wires,
+            idle_connections,
             topics: None,
             coordinators: BTreeMap::new(),
         }
@@ -84,16 +87,16 @@ impl Client {
 
     /// Sends a request up to `tries` times, retrying transient errors. `None` means that the
     /// outcome is unknown: the request may have taken effect, or may do so later.
-    pub(super) async fn ask<A: Message>(
+    pub(super) async fn call<A: Message>(
         &mut self,
         tries: u32,
         (target, request, payload): (Target, &impl EncodeMessage, &[u8]),
         error_of: impl Fn(&A) -> ErrorCode,
-    ) -> Option<Answer<A>> {
+    ) -> Option<Response<A>> {
         for _ in 0..tries {
             if let Some(node) = self.find(target).await
-                && let Some(answer) = self.ask_node::<A>(node, request, payload).await
-                && !passes(error_of(&answer.message))
+                && let Some(answer) = self.call_node::<A>(node, request, payload).await
+                && !is_transient(error_of(&answer.message))
             {
                 return Some(answer);
             }
@@ -104,20 +107,22 @@ impl Client {
         None
     }
 
-    async fn ask_node<A: Message>(
+    async fn call_node<A: Message>(
         &mut self,
         node: Node,
         request: &impl EncodeMessage,
         payload: &[u8],
-    ) -> Option<Answer<A>> {
-        if self.insists_on_answers {
+    ) -> Option<Response<A>> {
+        if self.requires_responses {
             return self.ask_by_deadline(node, request, payload).await;
         }
-        let asked = timeout(self.patience(), async {
-            let (mut wire, by) = self.take_wire(node).await?;
-            let (message, payload) = wire.ask(request, payload).await?;
-            self.wires.borrow_mut().insert(node, (wire, by));
-            Some(Answer {
+        let asked = timeout(self.response_timeout(), async {
+            let (mut connection, by) = self.take_connection(node).await?;
+            let (message, payload) = connection.call(request, payload).await?;
+            self.idle_connections
+                .borrow_mut()
+                .insert(node, (connection, by));
+            Some(Response {
                 message,
                 payload,
                 by,
@@ -133,28 +138,30 @@ impl Client {
         node: Node,
         request: &impl EncodeMessage,
         payload: &[u8],
-    ) -> Option<Answer<A>> {
-        let allowed = self.patience();
-        let Ok(connected) = timeout(allowed, self.take_wire(node)).await else {
+    ) -> Option<Response<A>> {
+        let allowed = self.response_timeout();
+        let Ok(connected) = timeout(allowed, self.take_connection(node)).await else {
             return self.miss_deadline(node);
         };
-        let (mut wire, by) = connected?;
-        wire.send(request, payload).await?;
+        let (mut connection, by) = connected?;
+        connection.send(request, payload).await?;
         let (_, message, payload) = loop {
-            let is_due = payload.len() < 1_000 || wire.is_read_by_broker();
+            let is_due = payload.len() < 1_000 || connection.is_read_by_broker();
             let wait = if is_due {
                 allowed
             } else {
                 Duration::from_millis(20)
             };
-            match timeout(wait, wire.receive()).await {
+            match timeout(wait, connection.receive()).await {
                 Ok(response) => break response?,
                 Err(_) if is_due => return self.miss_deadline(node),
                 Err(_) => {}
             }
         };
-        self.wires.borrow_mut().insert(node, (wire, by));
-        Some(Answer {
+        self.idle_connections
+            .borrow_mut()
+            .insert(node, (connection, by));
+        Some(Response {
             message,
             payload,
             by,
@@ -174,63 +181,66 @@ impl Client {
         let request = MetadataRequest {
             topics: Some(Vec::new()),
         };
-        self.ask_node::<MetadataResponse>(node, &request, &[])
+        self.call_node::<MetadataResponse>(node, &request, &[])
             .await
             .is_some()
     }
 
     /// Sends all requests before reading any response. Returns the responses in request order, with
     /// `None` for missing ones.
-    pub(super) async fn ask_at_once<A: Message>(
+    pub(super) async fn call_pipelined<A: Message>(
         &mut self,
         target: Target,
         requests: &[(impl EncodeMessage, &[u8])],
-    ) -> Vec<Option<Answer<A>>> {
+    ) -> Vec<Option<Response<A>>> {
         let mut answers: Vec<_> = requests.iter().map(|_| None).collect();
         let Some(node) = self.find(target).await else {
             return answers;
         };
-        let asked = timeout(self.patience(), async {
-            let (mut wire, by) = self.take_wire(node).await?;
+        let asked = timeout(self.response_timeout(), async {
+            let (mut connection, by) = self.take_connection(node).await?;
             let mut ids = Vec::new();
             for (request, payload) in requests {
-                ids.push(wire.send(request, payload).await?);
+                ids.push(connection.send(request, payload).await?);
             }
             for _ in requests {
-                let (id, message, payload) = wire.receive().await?;
+                let (id, message, payload) = connection.receive().await?;
                 let place = ids.iter().position(|it| *it == id).unwrap();
-                answers[place] = Some(Answer {
+                answers[place] = Some(Response {
                     message,
                     payload,
                     by,
                 });
             }
-            self.wires.borrow_mut().insert(node, (wire, by));
+            self.idle_connections
+                .borrow_mut()
+                .insert(node, (connection, by));
             Some(())
         });
         let _ = asked.await;
         answers
     }
 
-    fn patience(&self) -> Duration {
+    fn response_timeout(&self) -> Duration {
         Duration::from_millis((self.timeout_ms + GRACE_MS).into())
     }
 
     /// Reuses an idle connection, or opens one.
-    async fn take_wire(&mut self, node: Node) -> Option<(Wire, Life)> {
-        if let Some(connected) = self.wires.borrow_mut().remove(&node) {
+    async fn take_connection(&mut self, node: Node) -> Option<(ClientConnection, ProcessRun)> {
+        if let Some(connected) = self.idle_connections.borrow_mut().remove(&node) {
             return Some(connected);
         }
-        let mut wire = Wire::dial(self.cluster.address(node)).await?;
-        let life = self.cluster.model().lives.now(node);
-        wire.greet(self.is_in_every_rack.then(|| rack_of(node)))
+        let mut connection = ClientConnection::dial(self.cluster.address(node)).await?;
+        let process_run = self.cluster.model().process_runs.now(node);
+        connection
+            .handshake(self.is_in_every_rack.then(|| rack_of(node)))
             .await?;
-        Some((wire, life))
+        Some((connection, process_run))
     }
 
-    async fn ask_any<A: Message>(&mut self, request: &impl EncodeMessage) -> Option<A> {
+    async fn call_any<A: Message>(&mut self, request: &impl EncodeMessage) -> Option<A> {
         let node = any(self.cluster.brokers())?;
-        Some(self.ask_node(node, request, &[]).await?.message)
+        Some(self.call_node(node, request, &[]).await?.message)
     }
 
     async fn find(&mut self, target: Target) -> Option<Node> {
@@ -248,13 +258,13 @@ impl Client {
             Target::Group(group) => {
                 let groups = vec![group.to_owned()];
                 let found: FindCoordinatorResponse =
-                    self.ask_any(&FindCoordinatorRequest { groups }).await?;
+                    self.call_any(&FindCoordinatorRequest { groups }).await?;
                 (found.coordinators[0].error, found.coordinators[0].broker)
             }
             Target::Transaction(id) => {
                 let transactional_ids = vec![id.to_owned()];
                 let request = FindTransactionCoordinatorRequest { transactional_ids };
-                let found: FindTransactionCoordinatorResponse = self.ask_any(&request).await?;
+                let found: FindTransactionCoordinatorResponse = self.call_any(&request).await?;
                 (found.coordinators[0].error, found.coordinators[0].broker)
             }
         };
@@ -270,7 +280,7 @@ impl Client {
     async fn topics(&mut self) -> Option<&[TopicMetadata]> {
         if self.topics.is_none() {
             let mut told: MetadataResponse =
-                self.ask_any(&MetadataRequest { topics: None }).await?;
+                self.call_any(&MetadataRequest { topics: None }).await?;
             told.topics.retain(|topic| !topic.internal);
             self.topics = Some(told.topics);
         }
@@ -283,16 +293,16 @@ impl Client {
 
     /// Waits for and picks a partition that has a leader, among the topics whose name starts with
     /// `prefix`.
-    pub(super) async fn any_place(&mut self, prefix: &str) -> Place {
+    pub(super) async fn any_partition(&mut self, prefix: &str) -> PartitionId {
         loop {
             let topics = self.topics().await.into_iter().flatten();
-            let places = topics
+            let partition_ids = topics
                 .filter(|it| it.name.starts_with(prefix))
                 .flat_map(|topic| {
                     let led = topic.partitions.iter().filter(|it| it.leader.is_some());
                     led.map(|partition| (topic.id, partition.index))
                 });
-            if let Some(place) = any(places) {
+            if let Some(place) = any(partition_ids) {
                 return place;
             }
             self.forget_topics();
@@ -303,7 +313,7 @@ impl Client {
     /// Returns true on success. Fails the run on an error that is neither transient nor in
     /// `possible`.
     pub(super) fn expect(&self, what: &str, error: ErrorCode, possible: &[ErrorCode]) -> bool {
-        if error != ErrorCode::None && !passes(error) && !possible.contains(&error) {
+        if error != ErrorCode::None && !is_transient(error) && !possible.contains(&error) {
             self.cluster
                 .fail(format!("{what} is answered with {error:?}"));
         }
@@ -311,6 +321,6 @@ impl Client {
     }
 }
 
-fn passes(error: ErrorCode) -> bool {
+fn is_transient(error: ErrorCode) -> bool {
     error.is_retriable() || [ErrorCode::NotCoordinator, ErrorCode::NotController].contains(&error)
 }

@@ -7,14 +7,14 @@ use corelog_protocol::native::{
 };
 use corelog_protocol::{ErrorCode, Offset, PartitionIndex, TopicId};
 
-use super::super::chance::{once_in, pause, pick};
+use super::super::random::{once_in, pause, pick};
 use super::admin::LASTING;
 use super::client::{Client, Target};
 
 pub(crate) const GROUPS: [&str; 2] = ["readers", "archivists"];
 
 pub(super) async fn run(mut client: Client) {
-    let (topic, _) = client.any_place(LASTING).await;
+    let (topic, _) = client.any_partition(LASTING).await;
     for offset in 0.. {
         let group = pick(&GROUPS);
         commit(&mut client, Target::Group(group), group, topic, offset).await;
@@ -41,7 +41,7 @@ pub(crate) async fn commit(
         topics: commit_of(topic, offset),
     };
     client.cluster.model().groups.sent(group, offset);
-    let answer = client.ask(1, (target, &request, &[]), error_of).await;
+    let answer = client.call(1, (target, &request, &[]), error_of).await;
     let is_acknowledged =
         answer.is_some_and(|it| client.expect("a commit", error_of(&it.message), &[]));
     if is_acknowledged {
@@ -54,7 +54,7 @@ pub(crate) async fn commit(
 /// Compares the group's offset with what was acknowledged.
 pub(crate) async fn check(client: &mut Client, tries: u32, target: Target, group: &str) {
     if let Some(found) = fetch(client, tries, target, group).await {
-        client.cluster.judge(|model| model.fetched(group, found));
+        client.cluster.verify(|model| model.fetched(group, found));
     }
 }
 
@@ -77,12 +77,12 @@ pub(super) async fn fetch(
     };
     let told = if may_hang {
         let asked = (target, &request, &[][..]);
-        client.ask(tries, asked, error_of_fetch).await?.message
+        client.call(tries, asked, error_of_fetch).await?.message
     } else {
         let request = StableOffsetFetchRequest(request);
         let error_of = |it: &StableOffsetFetchResponse| error_of_fetch(&it.0);
         let asked = (target, &request, &[][..]);
-        client.ask(tries, asked, error_of).await?.message.0
+        client.call(tries, asked, error_of).await?.message.0
     };
     client.expect(
         "a fetch of offsets",

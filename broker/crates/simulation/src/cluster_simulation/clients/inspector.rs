@@ -11,48 +11,50 @@ use corelog_metadata::{MetadataImage, OFFSETS_TOPIC, PartitionImage};
 use corelog_protocol::record::split_batches;
 use corelog_protocol::{BrokerId, IsolationLevel, Offset};
 
-use super::super::chance::pause;
 use super::super::cluster::Cluster;
-use super::super::model::{Place, Stored};
+use super::super::model::{FetchedRecord, PartitionId};
 use super::super::plan::{Node, id_of, node_of};
-use super::client::{Client, FOR_EVER, Target};
+use super::super::random::pause;
+use super::client::{Client, Target, UNLIMITED_TRIES};
 use super::log::Log;
 use super::{committer, moves, producer, reader, scrubber, transactions};
 
 /// Keeps a description of the current wait in `waits_for`, to be reported on a timeout.
 pub(in super::super) async fn inspect(cluster: &Rc<Cluster>, waits_for: &RefCell<String>) {
     let mut client = Client::new(cluster);
-    let mut image = until_whole(&mut client, waits_for).await;
+    let mut image = until_healthy(&mut client, waits_for).await;
     if cluster.plan.bad_disks > 0 {
         // Abort the open transaction without waiting for its timeout.
         waits_for.replace("the last transaction is not aborted".to_owned());
         transactions::take_over(&mut client).await;
         scrubber::read_bad_disks(cluster, &image, waits_for).await;
-        image = until_whole(&mut client, waits_for).await;
+        image = until_healthy(&mut client, waits_for).await;
     }
     let mut stored = Vec::new();
     for topic in image.topics().filter(|topic| !topic.internal) {
         for (index, _) in topic.indexed_partitions() {
-            let (place, name) = ((topic.id, index), &topic.name);
+            let (partition_id, name) = ((topic.id, index), &topic.name);
             waits_for.replace(format!("{name}-{index} takes no produce"));
-            while cluster.state(place).is_some()
-                && !producer::produce(&mut client, place, None, None).await
+            while cluster.state(partition_id).is_some()
+                && !producer::produce(&mut client, partition_id, None, None).await
             {}
             waits_for.replace(format!(
                 "{name}-{index} is not read, or a transaction stays open"
             ));
-            stored.extend(read(&mut client, place).await);
+            stored.extend(read(&mut client, partition_id).await);
         }
     }
     waits_for.replace("a group has no coordinator, or an offset stays pending".to_owned());
     for group in committer::GROUPS {
         if cluster.model().groups.has_commits(group) {
-            committer::check(&mut client, FOR_EVER, Target::Group(group), group).await;
+            committer::check(&mut client, UNLIMITED_TRIES, Target::Group(group), group).await;
         }
     }
     let group = transactions::GROUP;
     let offset = match image.topic(OFFSETS_TOPIC) {
-        Some(_) => committer::fetch(&mut client, FOR_EVER, Target::Group(group), group).await,
+        Some(_) => {
+            committer::fetch(&mut client, UNLIMITED_TRIES, Target::Group(group), group).await
+        }
         None => None,
     };
     // Before the comparison, which copies the logs on the brokers' machines.
@@ -64,16 +66,16 @@ pub(in super::super) async fn inspect(cluster: &Rc<Cluster>, waits_for: &RefCell
             cluster.check(compared);
         }
     }
-    cluster.judge(|model| {
+    cluster.verify(|model| {
         model.check_records(&stored)?;
         model.check_transactions(&stored, offset.flatten())?;
         model.check_commands()
     });
 }
 
-async fn until_whole(client: &mut Client, waits_for: &RefCell<String>) -> Arc<MetadataImage> {
+async fn until_healthy(client: &mut Client, waits_for: &RefCell<String>) -> Arc<MetadataImage> {
     loop {
-        match whole_image(&client.cluster) {
+        match healthy_image(&client.cluster) {
             Ok(image) => return image,
             Err(missing) => drop(waits_for.replace(missing)),
         }
@@ -84,7 +86,7 @@ async fn until_whole(client: &mut Client, waits_for: &RefCell<String>) -> Arc<Me
 
 /// Returns the newest image if all nodes serve, all brokers are unfenced and have applied it, and
 /// every partition has a leader, a full ISR, and no move or recovery in progress.
-pub(in super::super) fn whole_image(cluster: &Cluster) -> Result<Arc<MetadataImage>, String> {
+pub(in super::super) fn healthy_image(cluster: &Cluster) -> Result<Arc<MetadataImage>, String> {
     let image = served_image(cluster)?;
     for topic in image.topics() {
         for (index, state) in topic.indexed_partitions() {
@@ -114,7 +116,10 @@ pub(in super::super) fn whole_image(cluster: &Cluster) -> Result<Arc<MetadataIma
 
 fn served_image(cluster: &Cluster) -> Result<Arc<MetadataImage>, String> {
     let model = cluster.model();
-    if let Some(node) = cluster.nodes().find(|node| !model.lives.serves(*node)) {
+    if let Some(node) = cluster
+        .nodes()
+        .find(|node| !model.process_runs.serves(*node))
+    {
         return Err(format!("node {} does not start", id_of(node)));
     }
     // A pending power loss could still drop records read from a topic below `sync`.
@@ -137,9 +142,9 @@ async fn rescue(client: &mut Client) {
     };
     for topic in image.topics() {
         for (index, state) in topic.indexed_partitions() {
-            let place = (topic.id, index);
-            if has_no_candidate(state) && client.cluster.model().may_need_rescue(place) {
-                moves::elect(client, place, true).await;
+            let partition_id = (topic.id, index);
+            if has_no_candidate(state) && client.cluster.model().may_need_rescue(partition_id) {
+                moves::elect(client, partition_id, true).await;
             }
         }
     }
@@ -150,18 +155,21 @@ fn has_no_candidate(state: &PartitionImage) -> bool {
 }
 
 /// All records of a partition, once no transaction is open there.
-pub(in super::super) async fn read(client: &mut Client, place: Place) -> Vec<Stored> {
+pub(in super::super) async fn read(
+    client: &mut Client,
+    partition_id: PartitionId,
+) -> Vec<FetchedRecord> {
     let mut log = Log::default();
     // A delayed request may delete the topic meanwhile.
-    while client.cluster.state(place).is_some() {
+    while client.cluster.state(partition_id).is_some() {
         let (source, isolation) = (
-            (Target::Leader(place), place),
+            (Target::Leader(partition_id), partition_id),
             IsolationLevel::ReadUncommitted,
         );
         let told = reader::fetch(client, source, &mut log, isolation, 200).await;
         let model = client.cluster.model();
-        let is_stable = !log.has_open_transactions() || model.may_hang(place);
-        if told.is_some() && log.end >= model.partitions.committed_end(place) && is_stable {
+        let is_stable = !log.has_open_transactions() || model.may_hang(partition_id);
+        if told.is_some() && log.end >= model.partitions.committed_end(partition_id) && is_stable {
             break;
         }
     }
@@ -175,18 +183,18 @@ type Content = BTreeMap<Vec<u8>, (Offset, Vec<u8>)>;
 /// from compaction.
 pub(in super::super) async fn compare_replicas(
     cluster: &Cluster,
-    place: Place,
+    partition_id: PartitionId,
     name: &str,
     waits_for: &RefCell<String>,
 ) -> Result<(), String> {
-    let end = cluster.model().partitions.committed_end(place);
+    let end = cluster.model().partitions.committed_end(partition_id);
     'again: loop {
-        let Some(state) = cluster.state(place) else {
+        let Some(state) = cluster.state(partition_id) else {
             return Ok(());
         };
         let mut first: Option<(Node, Content)> = None;
         for node in state.replicas.iter().copied().map(node_of) {
-            let content = match content_at(cluster, place, node, end).await {
+            let content = match content_at(cluster, partition_id, node, end).await {
                 Ok(content) => content,
                 Err(why) => {
                     waits_for.replace(format!(
@@ -213,16 +221,19 @@ pub(in super::super) async fn compare_replicas(
 
 async fn content_at(
     cluster: &Cluster,
-    place: Place,
+    partition_id: PartitionId,
     node: Node,
     end: Offset,
 ) -> Result<Content, String> {
     let reading = {
         let model = cluster.model();
-        let log = model.replicas.log(place, node).ok_or("is not open")?;
+        let log = model
+            .replicas
+            .log(partition_id, node)
+            .ok_or("is not open")?;
         let (start, is_compacted) = (
-            model.partitions.doomed_below(place),
-            model.partitions.is_compacted(place),
+            model.partitions.deletable_below(partition_id),
+            model.partitions.is_compacted(partition_id),
         );
         async move { content(&log, start, end, is_compacted).await }
     };

@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use corelog_protocol::record::{EndMarker, split_batches};
 use corelog_protocol::{Offset, ProducerId, TransactionOutcome};
 
-use super::super::model::{Fate, Place, Stored, Value};
+use super::super::model::{FetchedRecord, PartitionId, TransactionStatus, Value};
 
 #[derive(Default)]
 pub(super) struct Log {
-    pub(super) records: Vec<Stored>,
+    pub(super) records: Vec<FetchedRecord>,
     /// Where the next fetch begins.
     pub(super) end: Offset,
     /// The abort markers.
@@ -33,7 +33,7 @@ impl Log {
     /// Appends the batches of a fetch at `end`. Offset gaps are allowed only in compacted topics.
     pub(super) fn take(
         &mut self,
-        place: Place,
+        partition_id: PartitionId,
         batches: &[u8],
         is_compacted: bool,
     ) -> Result<(), String> {
@@ -50,8 +50,8 @@ impl Log {
                 if marker.outcome == TransactionOutcome::Abort {
                     self.aborts.push((marker.producer_id, offsets.start));
                 }
-                for place in self.open.remove(&marker.producer_id).unwrap_or_default() {
-                    self.records[place].fate = Fate::Ended(marker.outcome);
+                for partition_id in self.open.remove(&marker.producer_id).unwrap_or_default() {
+                    self.records[partition_id].status = TransactionStatus::Ended(marker.outcome);
                 }
                 continue;
             }
@@ -67,12 +67,13 @@ impl Log {
                         .or_default()
                         .push(self.records.len());
                 }
-                self.records.push(Stored {
-                    place,
+                self.records.push(FetchedRecord {
+                    partition_id,
                     offset: record.offset,
                     value: Value::from_le_bytes(*record.value.unwrap().first_chunk().unwrap()),
                     producer: batch.producer_id(),
-                    fate: transaction.map_or(Fate::Plain, |_| Fate::Open),
+                    status: transaction
+                        .map_or(TransactionStatus::Plain, |_| TransactionStatus::Open),
                 });
             }
         }

@@ -3,7 +3,7 @@
 use corelog_protocol::ErrorCode;
 use corelog_protocol::native::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 
-use super::super::chance::{once_in, pause};
+use super::super::random::{once_in, pause};
 use super::admin::SAFEST;
 use super::client::{Client, Target};
 
@@ -11,7 +11,7 @@ const GROUP: &str = "members";
 const JOINS: i32 = 0;
 const LEAVES: i32 = -1;
 /// Errors after an expired session or a lost response. The member must rejoin.
-const ENDS_A_MEMBER: [ErrorCode; 3] = [
+const MEMBER_FATAL_ERRORS: [ErrorCode; 3] = [
     ErrorCode::UnknownMemberId,
     ErrorCode::FencedMemberEpoch,
     ErrorCode::GroupIdNotFound,
@@ -36,13 +36,13 @@ pub(super) async fn run(mut client: Client, name: &str) {
         };
         let error_of = |it: &ConsumerGroupHeartbeatResponse| it.error;
         let Some(answer) = client
-            .ask(1, (Target::Group(GROUP), &request, &[]), error_of)
+            .call(1, (Target::Group(GROUP), &request, &[]), error_of)
             .await
         else {
             continue;
         };
         let told = answer.message;
-        if !client.expect("a member's heartbeat", told.error, &ENDS_A_MEMBER) || leaves {
+        if !client.expect("a member's heartbeat", told.error, &MEMBER_FATAL_ERRORS) || leaves {
             epoch = JOINS;
             continue;
         }
@@ -50,7 +50,7 @@ pub(super) async fn run(mut client: Client, name: &str) {
         for topic in told.assignment.iter().flatten() {
             for index in &topic.partitions {
                 (client.cluster)
-                    .judge(|model| model.assigned(name, epoch, (topic.topic_id, *index)));
+                    .verify(|model| model.assigned(name, epoch, (topic.topic_id, *index)));
             }
         }
         owned = told.assignment.unwrap_or(owned);

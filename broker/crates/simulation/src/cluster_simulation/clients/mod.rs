@@ -5,6 +5,7 @@ pub(super) mod admin;
 pub(super) mod auditor;
 pub(super) mod client;
 pub(super) mod committer;
+mod connection;
 pub(super) mod inspector;
 mod log;
 mod member;
@@ -16,15 +17,14 @@ pub(super) mod reader;
 mod scrubber;
 pub(super) mod topics;
 mod transactions;
-mod wire;
 
 use std::rc::Rc;
 
 use corelog_runtime::{Task, spawn, timeout};
 
-use super::chance::once_in;
 use super::cluster::Cluster;
-use super::story::PATIENCE;
+use super::random::once_in;
+use super::runner::SETTLE_TIMEOUT;
 use client::Client;
 
 /// Starts the clients, which run until dropped. The seed omits some of them.
@@ -32,7 +32,7 @@ pub(super) async fn start(cluster: &Rc<Cluster>) -> Vec<Task<()>> {
     let (client, plan) = (|| Client::new(cluster), &cluster.plan);
     let mut first = client();
     let mut creation = spawn(async move { admin::create_lasting(&mut first).await });
-    if !plan.has_early_faults && timeout(PATIENCE, &mut creation).await.is_err() {
+    if !plan.has_early_faults && timeout(SETTLE_TIMEOUT, &mut creation).await.is_err() {
         cluster.fail("no topic can be created".to_owned());
     }
     let mut clients = vec![
@@ -52,7 +52,7 @@ pub(super) async fn start(cluster: &Rc<Cluster>) -> Vec<Task<()>> {
     if once_in(2) {
         clients.extend(["one", "other"].map(|name| spawn(member::run(client(), name))));
     }
-    if plan.nodes > 1 && !plan.is_gentle && once_in(2) {
+    if plan.nodes > 1 && !plan.is_planned_only && once_in(2) {
         clients.push(spawn(operator::change_voters(client())));
     }
     if plan.has_moves {

@@ -11,13 +11,13 @@ use corelog_protocol::native::{
 };
 use corelog_runtime::timeout;
 
-use super::super::chance::{any, draw, once_in, pause, pick};
 use super::super::cluster::Cluster;
-use super::super::model::Place;
+use super::super::model::PartitionId;
 use super::super::plan::{Node, id_of};
-use super::super::story::PATIENCE;
+use super::super::random::{any, draw, once_in, pause, pick};
+use super::super::runner::SETTLE_TIMEOUT;
 use super::client::{Client, Target};
-use super::inspector::whole_image;
+use super::inspector::healthy_image;
 
 pub(super) async fn run(mut client: Client) {
     let cluster = Rc::clone(&client.cluster);
@@ -26,16 +26,19 @@ pub(super) async fn run(mut client: Client) {
         // Includes the internal topics.
         let image = cluster.model().metadata.newest();
         let topics = image.iter().flat_map(|image| image.topics());
-        let places = topics.flat_map(|topic| topic.indexed_partitions().map(|it| (topic.id, it.0)));
-        let Some(place) = any(places) else { continue };
-        match draw(0..if cluster.plan.is_gentle { 5 } else { 7 }) {
+        let partition_ids =
+            topics.flat_map(|topic| topic.indexed_partitions().map(|it| (topic.id, it.0)));
+        let Some(partition_id) = any(partition_ids) else {
+            continue;
+        };
+        match draw(0..if cluster.plan.is_planned_only { 5 } else { 7 }) {
             0..3 => {
-                reassign(&mut client, place, Some(any_replicas(&cluster))).await;
+                reassign(&mut client, partition_id, Some(any_replicas(&cluster))).await;
                 if once_in(4) {
-                    reassign(&mut client, place, None).await;
+                    reassign(&mut client, partition_id, None).await;
                 }
             }
-            3..5 => elect(&mut client, place, false).await,
+            3..5 => elect(&mut client, partition_id, false).await,
             _ => {
                 let node = any(cluster.brokers()).unwrap();
                 drain(&mut client, node, Drain::any()).await;
@@ -56,25 +59,27 @@ pub(crate) async fn roll(cluster: &Rc<Cluster>) {
     while cluster.world.age() < until {
         pause(50..400).await;
         let node = any(cluster.brokers()).unwrap();
-        let life = cluster.model().lives.now(node);
+        let process_run = cluster.model().process_runs.now(node);
         if once_in(3) {
             drain(&mut client, node, Drain::any()).await;
             pause(1..1_000).await;
             while !drain(&mut client, node, Drain::Ends).await {}
         } else {
             cluster.ask_to_stop(node);
-            wait(cluster, || match cluster.model().lives.now(node) == life {
-                true => Err(format!("broker {} does not stop", id_of(node))),
-                false => Ok(()),
+            wait(cluster, || {
+                match cluster.model().process_runs.now(node) == process_run {
+                    true => Err(format!("broker {} does not stop", id_of(node))),
+                    false => Ok(()),
+                }
             })
             .await;
         }
-        wait(cluster, || whole_image(cluster).map(drop)).await;
+        wait(cluster, || healthy_image(cluster).map(drop)).await;
     }
 }
 
 async fn wait(cluster: &Cluster, check: impl Fn() -> Result<(), String>) {
-    let waited = timeout(PATIENCE, async {
+    let waited = timeout(SETTLE_TIMEOUT, async {
         while check().is_err() {
             pause(10..20).await;
         }
@@ -86,7 +91,7 @@ async fn wait(cluster: &Cluster, check: impl Fn() -> Result<(), String>) {
 
 /// A random replica set, usually of three.
 fn any_replicas(cluster: &Cluster) -> Vec<Node> {
-    let fewest = if cluster.plan.is_gentle { 2 } else { 1 };
+    let fewest = if cluster.plan.is_planned_only { 2 } else { 1 };
     let mut replicas = Vec::new();
     for _ in 0..pick(&[fewest, 2, 3, 3, 3, 3, 3, 4]) {
         replicas.extend(any(cluster.brokers().filter(|it| !replicas.contains(it))));
@@ -95,24 +100,28 @@ fn any_replicas(cluster: &Cluster) -> Vec<Node> {
 }
 
 /// `None` cancels the reassignment in progress.
-pub(crate) async fn reassign(client: &mut Client, place: Place, replicas: Option<Vec<Node>>) {
-    let Some(topic) = name_of(client, place) else {
+pub(crate) async fn reassign(
+    client: &mut Client,
+    partition_id: PartitionId,
+    replicas: Option<Vec<Node>>,
+) {
+    let Some(topic) = name_of(client, partition_id) else {
         return;
     };
     let replicas: Option<Vec<_>> = replicas.map(|nodes| nodes.into_iter().map(id_of).collect());
-    let what = format!("{topic}-{} is to be on {replicas:?}", place.1);
+    let what = format!("{topic}-{} is to be on {replicas:?}", partition_id.1);
     let request = ReassignRequest {
         validate_only: false,
         partitions: vec![Reassignment {
             topic,
-            partition: place.1,
+            partition: partition_id.1,
             replicas,
         }],
     };
     client.cluster.model().metadata.has_moves = true;
     client.cluster.note(&what);
     let error_of = |it: &ReassignResponse| it.partitions[0].error;
-    let answer = client.ask(1, (Target::Any, &request, &[]), error_of).await;
+    let answer = client.call(1, (Target::Any, &request, &[]), error_of).await;
     answered(
         client,
         &what,
@@ -121,20 +130,20 @@ pub(crate) async fn reassign(client: &mut Client, place: Place, replicas: Option
     );
 }
 
-pub(crate) async fn elect(client: &mut Client, place: Place, unclean: bool) {
-    let Some(topic) = name_of(client, place) else {
+pub(crate) async fn elect(client: &mut Client, partition_id: PartitionId, unclean: bool) {
+    let Some(topic) = name_of(client, partition_id) else {
         return;
     };
     let what = format!(
         "{topic}-{} is to elect a leader; uncleanly: {unclean}",
-        place.1
+        partition_id.1
     );
     let request = ElectLeadersRequest {
         unclean,
         validate_only: false,
         partitions: vec![Election {
             topic,
-            partition: place.1,
+            partition: partition_id.1,
             leader: None,
         }],
     };
@@ -143,11 +152,11 @@ pub(crate) async fn elect(client: &mut Client, place: Place, unclean: bool) {
             .cluster
             .model()
             .partitions
-            .may_be_elected_uncleanly(place);
+            .may_be_elected_uncleanly(partition_id);
     }
     client.cluster.note(&what);
     let error_of = |it: &ElectLeadersResponse| it.partitions[0].error;
-    let answer = client.ask(1, (Target::Any, &request, &[]), error_of).await;
+    let answer = client.call(1, (Target::Any, &request, &[]), error_of).await;
     answered(
         client,
         &what,
@@ -181,7 +190,7 @@ pub(crate) async fn drain(client: &mut Client, node: Node, drain: Drain) -> bool
     client.cluster.model().metadata.has_moves |= request.replicas;
     client.cluster.note(&what);
     let error_of = |it: &DrainBrokerResponse| it.error;
-    let answer = client.ask(1, (Target::Any, &request, &[]), error_of).await;
+    let answer = client.call(1, (Target::Any, &request, &[]), error_of).await;
     answered(
         client,
         &what,
@@ -190,7 +199,7 @@ pub(crate) async fn drain(client: &mut Client, node: Node, drain: Drain) -> bool
     )
 }
 
-fn name_of(client: &Client, (topic, _): Place) -> Option<String> {
+fn name_of(client: &Client, (topic, _): PartitionId) -> Option<String> {
     let image = client.cluster.model().metadata.newest()?;
     Some(image.topic_by_id(topic)?.name.to_string())
 }

@@ -7,9 +7,9 @@ use corelog_protocol::native::{
 };
 use corelog_protocol::{BrokerId, ErrorCode};
 
-use super::super::chance::{any, pause};
 use super::super::cluster::Cluster;
 use super::super::plan::{Node, id_of};
+use super::super::random::{any, pause};
 use super::client::{Client, Target};
 
 pub(super) async fn change_voters(mut client: Client) {
@@ -34,7 +34,7 @@ pub(crate) async fn change_voter(client: &mut Client, id: BrokerId, votes: bool)
     cluster.note(format_args!("node {id} is to vote: {votes}"));
     let request = ChangeVoterRequest { id, votes };
     let error_of = |it: &ChangeVoterResponse| it.error;
-    let answer = client.ask(1, (Target::Any, &request, &[]), error_of).await;
+    let answer = client.call(1, (Target::Any, &request, &[]), error_of).await;
     let answer = answer.map(|it| (it.message.error, it.message.error_message));
     cluster.note(format_args!("that is answered with {answer:?}"));
 }
@@ -49,7 +49,7 @@ pub(in super::super) async fn give_up(cluster: Rc<Cluster>, node: Node) {
         let image = cluster.model().metadata.newest();
         let registered = image.and_then(|it| Some(it.brokers.get(&id)?.directory));
         let is_there = registered.is_some_and(|it| it != cluster.servers[node].directory.get());
-        if cluster.model().lives.serves(node) {
+        if cluster.model().process_runs.serves(node) {
             return;
         } else if !is_there {
             continue;
@@ -62,7 +62,7 @@ pub(in super::super) async fn give_up(cluster: Rc<Cluster>, node: Node) {
             abandon_partitions: true,
         };
         let error_of = |it: &RemoveBrokerResponse| it.error;
-        let Some(answer) = client.ask(1, (Target::Any, &request, &[]), error_of).await else {
+        let Some(answer) = client.call(1, (Target::Any, &request, &[]), error_of).await else {
             continue;
         };
         let RemoveBrokerResponse {

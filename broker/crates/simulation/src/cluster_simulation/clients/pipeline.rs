@@ -3,10 +3,10 @@
 use corelog_protocol::Acks;
 use corelog_protocol::native::ProduceRequest;
 
-use super::super::chance::{draw, pause, pick};
-use super::super::model::Place;
+use super::super::model::PartitionId;
+use super::super::random::{draw, pause, pick};
 use super::client::{Client, Target};
-use super::producer::{Batch, TRIES, judge, new_producer};
+use super::producer::{Batch, TRIES, new_producer, verify};
 
 /// The number of batches per producer that a broker can deduplicate.
 const IN_FLIGHT_MAX: u64 = 5;
@@ -15,11 +15,11 @@ pub(super) async fn run(mut client: Client) {
     loop {
         let mut sequences = new_producer(&mut client).await;
         loop {
-            let place = client.any_place("").await;
+            let partition_id = client.any_partition("").await;
             let batches = (0..draw(1..IN_FLIGHT_MAX + 1))
-                .map(|_| Batch::new(&client, place, Some(&mut sequences), None))
+                .map(|_| Batch::new(&client, partition_id, Some(&mut sequences), None))
                 .collect();
-            if !send_all(&mut client, place, batches).await {
+            if !send_all(&mut client, partition_id, batches).await {
                 break;
             }
             pause(1..pick(&[10, 80])).await;
@@ -28,7 +28,7 @@ pub(super) async fn run(mut client: Client) {
 }
 
 /// Resends unacknowledged batches in order. Returns true once all are acknowledged.
-async fn send_all(client: &mut Client, place: Place, mut batches: Vec<Batch>) -> bool {
+async fn send_all(client: &mut Client, partition_id: PartitionId, mut batches: Vec<Batch>) -> bool {
     for _ in 0..TRIES {
         let partitions: Vec<_> = batches.iter().map(|it| [it.partition()]).collect();
         let request = |partitions| ProduceRequest {
@@ -44,12 +44,14 @@ async fn send_all(client: &mut Client, place: Place, mut batches: Vec<Batch>) ->
         for _ in 1..requests.len() {
             client.cluster.model().count("batches sent ahead");
         }
-        let asked = client.cluster.model().asks(place);
-        let answers = client.ask_at_once(Target::Leader(place), &requests).await;
+        let asked = client.cluster.model().request_context(partition_id);
+        let answers = client
+            .call_pipelined(Target::Leader(partition_id), &requests)
+            .await;
         let mut answers = answers.into_iter();
         batches.retain(|batch| {
             let answer = answers.next().unwrap();
-            !answer.is_some_and(|it| judge(client, batch, Acks::All, &asked, &it))
+            !answer.is_some_and(|it| verify(client, batch, Acks::All, &asked, &it))
         });
         if batches.is_empty() {
             return true;

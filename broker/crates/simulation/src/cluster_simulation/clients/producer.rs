@@ -13,9 +13,11 @@ use corelog_protocol::{
 };
 use corelog_runtime::unix_millis;
 
-use super::super::chance::{draw, once_in, pause, pick};
-use super::super::model::{Asked, Place, Promise, PromiseKind, Transaction, Value, key_of};
-use super::client::{Answer, Client, FOR_EVER, Target};
+use super::super::model::{
+    Observation, ObservationKind, PartitionId, RequestContext, Transaction, Value, key_of,
+};
+use super::super::random::{draw, once_in, pause, pick};
+use super::client::{Client, Response, Target, UNLIMITED_TRIES};
 
 /// How often a batch with a sequence number is sent before its producer gives up.
 pub(super) const TRIES: u32 = 8;
@@ -25,7 +27,7 @@ pub(crate) struct Sequences {
     pub(super) id: ProducerId,
     pub(super) epoch: ProducerEpoch,
     /// The next sequence number, and the last record sent.
-    next: BTreeMap<Place, (Sequence, Value)>,
+    next: BTreeMap<PartitionId, (Sequence, Value)>,
 }
 
 impl Sequences {
@@ -37,7 +39,7 @@ impl Sequences {
 
 /// New records for one partition, which may be sent more than once.
 pub(crate) struct Batch {
-    place: Place,
+    partition_id: PartitionId,
     values: Vec<Value>,
     pub(super) bytes: Vec<u8>,
     transactional_id: Option<&'static str>,
@@ -48,10 +50,10 @@ pub(crate) struct Batch {
 /// A non-idempotent producer, which never retries.
 pub(super) async fn run_plain(mut client: Client) {
     loop {
-        let place = client.any_place("").await;
-        let batch = Batch::new(&client, place, None, None);
+        let partition_id = client.any_partition("").await;
+        let batch = Batch::new(&client, partition_id, None, None);
         let acks = pick(&[Acks::All, Acks::Leader]);
-        send(&mut client, 1, Target::Leader(place), &batch, acks).await;
+        send(&mut client, 1, Target::Leader(partition_id), &batch, acks).await;
         rest(&mut client).await;
     }
 }
@@ -60,8 +62,8 @@ pub(super) async fn run_idempotent(mut client: Client) {
     loop {
         let mut sequences = new_producer(&mut client).await;
         loop {
-            let place = client.any_place("").await;
-            if !produce(&mut client, place, Some(&mut sequences), None).await {
+            let partition_id = client.any_partition("").await;
+            if !produce(&mut client, partition_id, Some(&mut sequences), None).await {
                 break;
             }
             rest(&mut client).await;
@@ -72,12 +74,12 @@ pub(super) async fn run_idempotent(mut client: Client) {
 pub(crate) async fn new_producer(client: &mut Client) -> Sequences {
     let request = InitProducerIdRequest { current: None };
     let error_of = |it: &InitProducerIdResponse| it.error;
-    let answer = client.ask(FOR_EVER, (Target::Any, &request, &[]), error_of);
+    let answer = client.call(UNLIMITED_TRIES, (Target::Any, &request, &[]), error_of);
     let given = answer.await.unwrap().message;
     client.expect("the request for a producer id", given.error, &[]);
     client
         .cluster
-        .judge(|model| model.commands.new_producer(given.producer_id));
+        .verify(|model| model.commands.new_producer(given.producer_id));
     Sequences::new(given.producer_id, given.producer_epoch)
 }
 
@@ -92,30 +94,37 @@ async fn rest(client: &mut Client) {
 /// must discard `sequences`.
 pub(crate) async fn produce(
     client: &mut Client,
-    place: Place,
+    partition_id: PartitionId,
     sequences: Option<&mut Sequences>,
     transaction: Option<(&'static str, Transaction)>,
 ) -> bool {
     let tries = if sequences.is_some() { TRIES } else { 1 };
-    let batch = Batch::new(client, place, sequences, transaction);
-    send(client, tries, Target::Leader(place), &batch, Acks::All).await
+    let batch = Batch::new(client, partition_id, sequences, transaction);
+    send(
+        client,
+        tries,
+        Target::Leader(partition_id),
+        &batch,
+        Acks::All,
+    )
+    .await
 }
 
 impl Batch {
     pub(crate) fn new(
         client: &Client,
-        place: Place,
+        partition_id: PartitionId,
         sequences: Option<&mut Sequences>,
         transaction: Option<(&'static str, Transaction)>,
     ) -> Self {
         let sizes = (0..draw(1..3)).map(|_| if once_in(10) { 6_000 } else { 20 });
-        Self::of_sizes(client, place, sequences, transaction, sizes)
+        Self::of_sizes(client, partition_id, sequences, transaction, sizes)
     }
 
     /// Builds a batch with one record for each value size.
     pub(crate) fn of_sizes(
         client: &Client,
-        place: Place,
+        partition_id: PartitionId,
         sequences: Option<&mut Sequences>,
         transaction: Option<(&'static str, Transaction)>,
         sizes: impl IntoIterator<Item = usize>,
@@ -124,7 +133,7 @@ impl Batch {
         let mut values = Vec::new();
         for size in sizes {
             let number = transaction.map(|(_, number)| number);
-            let value = client.cluster.model().records.send(place, number);
+            let value = client.cluster.model().records.send(partition_id, number);
             let mut bytes = vec![1; size];
             bytes[..size_of::<Value>()].copy_from_slice(&value.to_le_bytes());
             let time = Timestamp::new(unix_millis());
@@ -135,13 +144,13 @@ impl Batch {
         }
         let mut follows = None;
         let stamp = sequences.map(|sequences| {
-            let before = sequences.next.get(&place).copied();
+            let before = sequences.next.get(&partition_id).copied();
             follows = before.map(|(_, last)| last);
             let base_sequence = before.map_or(Sequence::ZERO, |(next, _)| next);
             let next = base_sequence.advance(values.len() as i32);
             sequences
                 .next
-                .insert(place, (next, values[values.len() - 1]));
+                .insert(partition_id, (next, values[values.len() - 1]));
             ProducerStamp {
                 id: sequences.id,
                 epoch: sequences.epoch,
@@ -150,7 +159,7 @@ impl Batch {
             }
         });
         Self {
-            place,
+            partition_id,
             values,
             bytes: batch.finish(stamp).to_vec(),
             transactional_id: transaction.map(|(id, _)| id),
@@ -161,8 +170,8 @@ impl Batch {
     /// The batch's entry in a produce request.
     pub(super) fn partition(&self) -> ProducePartition {
         ProducePartition {
-            topic_id: self.place.0,
-            partition: self.place.1,
+            topic_id: self.partition_id.0,
+            partition: self.partition_id.1,
             leader_epoch: None,
             length: self.bytes.len() as u32,
         }
@@ -183,55 +192,55 @@ pub(crate) async fn send(
         transactional_id: batch.transactional_id,
         partitions: &[batch.partition()],
     };
-    let asked = client.cluster.model().asks(batch.place);
+    let asked = client.cluster.model().request_context(batch.partition_id);
     let error_of = |it: &ProduceResponse| it.partitions[0].error;
     let Some(answer) = client
-        .ask(tries, (target, &request, &batch.bytes), error_of)
+        .call(tries, (target, &request, &batch.bytes), error_of)
         .await
     else {
         return false;
     };
-    judge(client, batch, acks, &asked, &answer)
+    verify(client, batch, acks, &asked, &answer)
 }
 
 /// Checks a produce response against the model, and returns whether it acknowledges the batch.
-pub(super) fn judge(
+pub(super) fn verify(
     client: &Client,
     batch: &Batch,
     acks: Acks,
-    asked: &Asked,
-    answer: &Answer<ProduceResponse>,
+    asked: &RequestContext,
+    answer: &Response<ProduceResponse>,
 ) -> bool {
     let (told, cluster) = (&answer.message.partitions[0], &client.cluster);
     let mut possible = Vec::new();
-    if (batch.follows).is_some_and(|last| !cluster.model().must_stand(last)) {
+    if (batch.follows).is_some_and(|last| !cluster.model().must_survive(last)) {
         possible.extend([
             ErrorCode::OutOfOrderSequenceNumber,
             ErrorCode::UnknownProducerId,
         ]);
     }
     if batch.transactional_id.is_some() {
-        possible.extend(super::transactions::ENDS_A_PRODUCER);
+        possible.extend(super::transactions::PRODUCER_FATAL_ERRORS);
     }
     if !client.expect("a produce", told.error, &possible) {
         return false;
     }
     let kind = match acks {
-        Acks::All => PromiseKind::AcksAll,
-        _ => PromiseKind::AcksOne,
+        Acks::All => ObservationKind::AcksAll,
+        _ => ObservationKind::AcksOne,
     };
-    if kind == PromiseKind::AcksOne {
-        cluster.judge(|model| model.answered_as_certain(asked, told.leader_epoch));
+    if kind == ObservationKind::AcksOne {
+        cluster.verify(|model| model.check_lease(asked, told.leader_epoch));
     }
     for (value, offset) in batch.values.iter().zip(told.base_offset.get()..) {
-        let promise = Promise {
+        let observation = Observation {
             kind,
             offset: Offset::new(offset),
             epoch: told.leader_epoch,
             durability: (batch.transactional_id).map_or(told.durability, |_| Durability::Sync),
             by: answer.by,
         };
-        cluster.judge(|model| model.promised(*value, promise));
+        cluster.verify(|model| model.record_observation(*value, observation));
     }
     true
 }

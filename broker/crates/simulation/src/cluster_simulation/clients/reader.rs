@@ -11,32 +11,34 @@ use corelog_protocol::{
     DeleteUntil, ErrorCode, FetchPartition, IsolationLevel, Offset, OffsetQuery, TransactionOutcome,
 };
 
-use super::super::chance::{any, draw, once_in, pause, pick};
-use super::super::model::{Fate, Place, Promise, PromiseKind, Stored};
+use super::super::model::{
+    FetchedRecord, Observation, ObservationKind, PartitionId, TransactionStatus,
+};
 use super::super::plan::{id_of, node_of};
+use super::super::random::{any, draw, once_in, pause, pick};
 use super::admin::LASTING;
 use super::client::{Client, TIMEOUT_MS, Target};
 use super::log::Log;
 
 pub(super) async fn run(mut client: Client) {
-    let mut positions: BTreeMap<Place, Offset> = BTreeMap::new();
+    let mut positions: BTreeMap<PartitionId, Offset> = BTreeMap::new();
     loop {
-        let place = client.any_place("").await;
-        let replica = (client.cluster.state(place)).and_then(|it| any(it.replicas));
+        let partition_id = client.any_partition("").await;
+        let replica = (client.cluster.state(partition_id)).and_then(|it| any(it.replicas));
         let target = match replica.filter(|_| once_in(2)) {
             Some(replica) => Target::Node(node_of(replica)),
-            None => Target::Leader(place),
+            None => Target::Leader(partition_id),
         };
         if once_in(3) {
-            list_end(&mut client, 1, target, place).await;
+            list_end(&mut client, 1, target, partition_id).await;
         } else {
-            let position = positions.entry(place).or_default();
+            let position = positions.entry(partition_id).or_default();
             let mut log = Log::from(if once_in(8) { Offset::ZERO } else { *position });
             let isolation = pick(&[
                 IsolationLevel::ReadCommitted,
                 IsolationLevel::ReadUncommitted,
             ]);
-            fetch(&mut client, (target, place), &mut log, isolation, 0).await;
+            fetch(&mut client, (target, partition_id), &mut log, isolation, 0).await;
             *position = log.end;
         }
         pause(1..60).await;
@@ -47,53 +49,58 @@ pub(super) async fn run(mut client: Client) {
 /// watermark.
 pub(super) async fn fetch(
     client: &mut Client,
-    (target, place): (Target, Place),
+    (target, partition_id): (Target, PartitionId),
     log: &mut Log,
     isolation: IsolationLevel,
     max_wait_ms: u32,
 ) -> Option<Offset> {
-    let request = request_for(place, log.end, isolation, max_wait_ms);
+    let request = request_for(partition_id, log.end, isolation, max_wait_ms);
     let error_of = |it: &FetchResponse| it.partitions[0].error;
-    let answer = client.ask(1, (target, &request, &[]), error_of).await?;
+    let answer = client.call(1, (target, &request, &[]), error_of).await?;
     let (told, cluster) = (&answer.message.partitions[0], &client.cluster);
     if !client.expect("a fetch", told.error, &[ErrorCode::OffsetOutOfRange]) {
-        cluster.judge(|model| model.told_start(place, told.log_start_offset));
+        cluster.verify(|model| model.told_start(partition_id, told.log_start_offset));
         *log = Log::from(told.log_start_offset);
         return None;
     }
     let known = log.records.len();
-    let is_compacted = cluster.model().partitions.is_compacted(place);
+    let is_compacted = cluster.model().partitions.is_compacted(partition_id);
     let (taken, broker) = (
-        log.take(place, &answer.payload, is_compacted),
+        log.take(partition_id, &answer.payload, is_compacted),
         id_of(answer.by.node),
     );
-    cluster.judge(|model| {
-        taken.map_err(|why| format!("{why}, by broker {broker} of {}", model.name_of(place)))
+    cluster.verify(|model| {
+        taken.map_err(|why| {
+            format!(
+                "{why}, by broker {broker} of {}",
+                model.name_of(partition_id)
+            )
+        })
     });
-    let leader = cluster.state(place).and_then(|it| it.leader);
+    let leader = cluster.state(partition_id).and_then(|it| it.leader);
     if log.records.len() > known && leader.is_some_and(|it| it != broker) {
         cluster.model().count("reads from followers");
     }
-    let durability = cluster.model().partitions.weakest_durability(place);
+    let durability = cluster.model().partitions.weakest_durability(partition_id);
     for record in &log.records[known..] {
-        let promise = Promise {
-            kind: PromiseKind::Read,
+        let observation = Observation {
+            kind: ObservationKind::Read,
             offset: record.offset,
             epoch: told.leader_epoch,
             durability,
             by: answer.by,
         };
-        cluster.judge(|model| model.read(record, promise));
-        if isolation == IsolationLevel::ReadCommitted && record.fate != Fate::Plain {
-            let fate = fate_as_told(record, log, told);
-            cluster.judge(|model| model.read(&Stored { fate, ..*record }, promise));
+        cluster.verify(|model| model.read(record, observation));
+        if isolation == IsolationLevel::ReadCommitted && record.status != TransactionStatus::Plain {
+            let status = status_from_response(record, log, told);
+            cluster.verify(|model| model.read(&FetchedRecord { status, ..*record }, observation));
         }
     }
     Some(told.high_watermark)
 }
 
 pub(super) fn request_for(
-    place: Place,
+    partition_id: PartitionId,
     from: Offset,
     isolation: IsolationLevel,
     max_wait_ms: u32,
@@ -104,8 +111,8 @@ pub(super) fn request_for(
         max_bytes: 1 << 20,
         isolation,
         partitions: vec![FetchPartition {
-            topic_id: place.0,
-            partition: place.1,
+            topic_id: partition_id.0,
+            partition: partition_id.1,
             leader_epoch: None,
             last_fetched_epoch: None,
             fetch_offset: from,
@@ -117,7 +124,11 @@ pub(super) fn request_for(
 /// Classifies a transactional record as a `read_committed` consumer would. It is aborted if the
 /// response lists an aborted transaction of its producer that began at or before it, with no abort
 /// marker in between.
-fn fate_as_told(record: &Stored, log: &Log, told: &FetchPartitionResponse) -> Fate {
+fn status_from_response(
+    record: &FetchedRecord,
+    log: &Log,
+    told: &FetchPartitionResponse,
+) -> TransactionStatus {
     let aborted = told
         .aborted
         .iter()
@@ -134,7 +145,7 @@ fn fate_as_told(record: &Stored, log: &Log, told: &FetchPartitionResponse) -> Fa
         aborts.any(|(_, at)| (began..record.offset).contains(at))
     };
     let is_aborted = began.is_some_and(|began| !is_ended(began));
-    Fate::Ended(match is_aborted {
+    TransactionStatus::Ended(match is_aborted {
         true => TransactionOutcome::Abort,
         false => TransactionOutcome::Commit,
     })
@@ -145,47 +156,51 @@ pub(crate) async fn list_end(
     client: &mut Client,
     tries: u32,
     target: Target,
-    place: Place,
+    partition_id: PartitionId,
 ) -> bool {
     let request = ListOffsetsRequest {
         isolation: IsolationLevel::ReadUncommitted,
         partitions: vec![ListOffsetsPartition {
-            topic_id: place.0,
-            partition: place.1,
+            topic_id: partition_id.0,
+            partition: partition_id.1,
             leader_epoch: None,
             query: OffsetQuery::Latest,
         }],
     };
-    let asked = client.cluster.model().asks(place);
+    let asked = client.cluster.model().request_context(partition_id);
     let error_of = |it: &ListOffsetsResponse| it.partitions[0].error;
-    let Some(answer) = client.ask(tries, (target, &request, &[]), error_of).await else {
+    let Some(answer) = client.call(tries, (target, &request, &[]), error_of).await else {
         return false;
     };
     let told = &answer.message.partitions[0];
     if client.expect("a ListOffsets request", told.error, &[]) {
         (client.cluster)
-            .judge(|model| model.listed(&asked, told.leader_epoch, told.offset.unwrap()));
+            .verify(|model| model.listed(&asked, told.leader_epoch, told.offset.unwrap()));
     }
     true
 }
 
 /// Deletes from one partition only, because deletion can mask data loss.
 pub(super) async fn delete_records(mut client: Client) {
-    let place = client.any_place(LASTING).await;
+    let partition_id = client.any_partition(LASTING).await;
     loop {
         pause(100..1_000).await;
-        let committed = client.cluster.model().partitions.committed_end(place);
+        let committed = client
+            .cluster
+            .model()
+            .partitions
+            .committed_end(partition_id);
         let below = Offset::new(draw(0..committed.get() as u64 + 1) as i64);
         client
             .cluster
             .model()
             .partitions
-            .may_be_deleted(place, below);
+            .may_be_deleted(partition_id, below);
         let request = DeleteRecordsRequest {
             timeout_ms: TIMEOUT_MS,
             partitions: vec![DeleteRecordsPartition {
-                topic_id: place.0,
-                partition: place.1,
+                topic_id: partition_id.0,
+                partition: partition_id.1,
                 leader_epoch: None,
                 until: DeleteUntil::Offset(below),
             }],
@@ -194,7 +209,7 @@ pub(super) async fn delete_records(mut client: Client) {
         // A new leader's high watermark may be lower.
         let possible = [ErrorCode::OffsetOutOfRange];
         if let Some(answer) = client
-            .ask(1, (Target::Leader(place), &request, &[]), error_of)
+            .call(1, (Target::Leader(partition_id), &request, &[]), error_of)
             .await
             && client.expect(
                 "a deletion of records",

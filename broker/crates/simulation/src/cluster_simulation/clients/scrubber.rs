@@ -10,10 +10,10 @@ use corelog_protocol::native::FetchResponse;
 use corelog_protocol::record::split_batches;
 use corelog_protocol::{IsolationLevel, Offset};
 
-use super::super::chance::pause;
 use super::super::cluster::Cluster;
-use super::super::model::Place;
+use super::super::model::PartitionId;
 use super::super::plan::{Node, id_of, node_of};
+use super::super::random::pause;
 use super::client::{Client, Target};
 use super::log::Log;
 use super::reader;
@@ -26,19 +26,21 @@ pub(super) async fn read_bad_disks(
     let mut client = Client::in_every_rack(cluster);
     for topic in image.topics() {
         for (index, state) in topic.indexed_partitions() {
-            let (place, name) = ((topic.id, index), topic.partition_folder(index));
+            let (partition_id, name) = ((topic.id, index), topic.partition_folder(index));
             let nodes = state.replicas.iter().copied().map(node_of);
-            for node in nodes.filter(|it| cluster.model().bad_disks.has_lied(*it)) {
-                let end = cluster.model().partitions.committed_end(place);
-                let mut log = Log::from(cluster.model().partitions.doomed_below(place));
-                while log.end < end && is_replica(cluster, place, node) {
+            for node in nodes.filter(|it| cluster.model().bad_disks.is_corrupted(*it)) {
+                let end = cluster.model().partitions.committed_end(partition_id);
+                let mut log = Log::from(cluster.model().partitions.deletable_below(partition_id));
+                while log.end < end && is_replica(cluster, partition_id, node) {
                     let (broker, from) = (id_of(node), log.end);
                     waits_for.replace(format!(
                         "broker {broker} does not serve {name} from offset {from} to {end}: {:?}",
-                        cluster.state(place)
+                        cluster.state(partition_id)
                     ));
-                    let (source, isolation) =
-                        ((Target::Node(node), place), IsolationLevel::ReadCommitted);
+                    let (source, isolation) = (
+                        (Target::Node(node), partition_id),
+                        IsolationLevel::ReadCommitted,
+                    );
                     if topic.internal {
                         log.end = read_internal(&mut client, source, from).await;
                     } else {
@@ -55,20 +57,20 @@ pub(super) async fn read_bad_disks(
     }
 }
 
-fn is_replica(cluster: &Cluster, place: Place, node: Node) -> bool {
-    (cluster.state(place)).is_some_and(|it| it.replicas.contains(&id_of(node)))
+fn is_replica(cluster: &Cluster, partition_id: PartitionId, node: Node) -> bool {
+    (cluster.state(partition_id)).is_some_and(|it| it.replicas.contains(&id_of(node)))
 }
 
 /// Fetches once from an internal topic, whose records the model does not track. Returns the next
 /// offset.
 pub(super) async fn read_internal(
     client: &mut Client,
-    (target, place): (Target, Place),
+    (target, partition_id): (Target, PartitionId),
     from: Offset,
 ) -> Offset {
-    let request = reader::request_for(place, from, IsolationLevel::ReadUncommitted, 0);
+    let request = reader::request_for(partition_id, from, IsolationLevel::ReadUncommitted, 0);
     let error_of = |it: &FetchResponse| it.partitions[0].error;
-    let Some(answer) = client.ask(1, (target, &request, &[]), error_of).await else {
+    let Some(answer) = client.call(1, (target, &request, &[]), error_of).await else {
         return from;
     };
     let mut next = from;

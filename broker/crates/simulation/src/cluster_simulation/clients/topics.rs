@@ -17,7 +17,7 @@ pub(crate) async fn create(client: &mut Client, target: Target, name: &str) -> O
         topics: vec![topic(name, 1, 2, &[("durability", "sync")])],
     };
     let never_again = |_: &CreateTopicsResponse| ErrorCode::None;
-    let answer = client.ask(1, (target, &request, &[]), never_again).await?;
+    let answer = client.call(1, (target, &request, &[]), never_again).await?;
     Some(answer.message.topics[0].error)
 }
 
@@ -32,7 +32,7 @@ pub(crate) async fn grow(client: &mut Client, target: Target, name: &str) -> Opt
         }],
     };
     let never_again = |_: &CreatePartitionsResponse| ErrorCode::None;
-    let answer = client.ask(1, (target, &request, &[]), never_again).await?;
+    let answer = client.call(1, (target, &request, &[]), never_again).await?;
     Some(answer.message.topics[0].error)
 }
 
@@ -46,7 +46,7 @@ pub(crate) async fn look_up(
         topics: Some(vec![TopicSelector::Name(name.to_owned())]),
     };
     let never_again = |_: &MetadataResponse| ErrorCode::None;
-    let answer = client.ask(1, (target, &request, &[]), never_again).await?;
+    let answer = client.call(1, (target, &request, &[]), never_again).await?;
     let told = &answer.message.topics[0];
     Some((told.error, told.partitions.len()))
 }

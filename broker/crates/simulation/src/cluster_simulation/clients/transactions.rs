@@ -6,9 +6,9 @@ use corelog_protocol::native::{
 };
 use corelog_protocol::{ErrorCode, TopicId, TransactionOutcome};
 
-use super::super::chance::{draw, once_in, pause};
+use super::super::random::{draw, once_in, pause};
 use super::admin::LASTING;
-use super::client::{Client, FOR_EVER, Target};
+use super::client::{Client, Target, UNLIMITED_TRIES};
 use super::committer::{commit_of, error_of};
 use super::producer::{Sequences, produce};
 
@@ -20,7 +20,7 @@ const TRANSACTION_TIMEOUT_MS: u32 = 1_500;
 
 /// Errors after a transaction timeout, or after the coordinator has lost data. The producer must
 /// reinitialise.
-pub(super) const ENDS_A_PRODUCER: [ErrorCode; 5] = [
+pub(super) const PRODUCER_FATAL_ERRORS: [ErrorCode; 5] = [
     ErrorCode::ProducerFenced,
     ErrorCode::InvalidProducerEpoch,
     ErrorCode::InvalidProducerIdMapping,
@@ -29,7 +29,7 @@ pub(super) const ENDS_A_PRODUCER: [ErrorCode; 5] = [
 ];
 
 pub(super) async fn run(mut client: Client) {
-    let (topic, _) = client.any_place(LASTING).await;
+    let (topic, _) = client.any_partition(LASTING).await;
     loop {
         let mut producer = take_over(&mut client).await;
         while let Some(next) = transact(&mut client, producer, topic).await {
@@ -47,7 +47,11 @@ pub(super) async fn take_over(client: &mut Client) -> Sequences {
         current: None,
     };
     let error_of = |it: &InitTransactionsResponse| it.error;
-    let answer = client.ask(FOR_EVER, (Target::Transaction(ID), &request, &[]), error_of);
+    let answer = client.call(
+        UNLIMITED_TRIES,
+        (Target::Transaction(ID), &request, &[]),
+        error_of,
+    );
     let given = answer.await.unwrap().message;
     client.expect("the start of a transactional producer", given.error, &[]);
     Sequences::new(given.producer_id, given.producer_epoch)
@@ -62,8 +66,14 @@ async fn transact(
 ) -> Option<Sequences> {
     let number = client.cluster.model().transactions.begin();
     for _ in 0..draw(1..4) {
-        let place = client.any_place(LASTING).await;
-        let is_written = produce(client, place, Some(&mut producer), Some((ID, number))).await;
+        let partition_id = client.any_partition(LASTING).await;
+        let is_written = produce(
+            client,
+            partition_id,
+            Some(&mut producer),
+            Some((ID, number)),
+        )
+        .await;
         is_written.then_some(())?;
     }
     let request = TransactionOffsetCommitRequest {
@@ -76,10 +86,10 @@ async fn transact(
     };
     let error_of = |it: &TransactionOffsetCommitResponse| error_of(&it.0);
     let answer = client
-        .ask(TRIES, (Target::Group(GROUP), &request, &[]), error_of)
+        .call(TRIES, (Target::Group(GROUP), &request, &[]), error_of)
         .await?;
     let error = error_of(&answer.message);
-    (client.expect("a commit in a transaction", error, &ENDS_A_PRODUCER)).then_some(())?;
+    (client.expect("a commit in a transaction", error, &PRODUCER_FATAL_ERRORS)).then_some(())?;
 
     let (outcome, counted) = match once_in(4) {
         true => (TransactionOutcome::Abort, "transactions aborted"),
@@ -96,11 +106,16 @@ async fn transact(
     };
     let error_of = |it: &EndTransactionResponse| it.error;
     let told = client
-        .ask(TRIES, (Target::Transaction(ID), &request, &[]), error_of)
+        .call(TRIES, (Target::Transaction(ID), &request, &[]), error_of)
         .await?
         .message;
-    (client.expect("the end of a transaction", told.error, &ENDS_A_PRODUCER)).then_some(())?;
-    client.cluster.judge(|model| model.ended(number, outcome));
+    (client.expect(
+        "the end of a transaction",
+        told.error,
+        &PRODUCER_FATAL_ERRORS,
+    ))
+    .then_some(())?;
+    client.cluster.verify(|model| model.ended(number, outcome));
     client.cluster.model().count(counted);
     Some(Sequences::new(told.producer_id, told.producer_epoch))
 }

@@ -6,17 +6,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use corelog_protocol::Offset;
 
 use super::super::plan::Node;
-use super::{Model, Place, ensure};
+use super::{Model, PartitionId, ensure};
 
 #[derive(Default)]
 pub(crate) struct BadDisks {
     nodes: BTreeSet<Node>,
     /// The offsets at which the final reads got stuck.
-    unreadable_from: BTreeMap<Place, Offset>,
+    unreadable_from: BTreeMap<PartitionId, Offset>,
 }
 
 impl BadDisks {
-    pub(crate) fn has_lied(&self, node: Node) -> bool {
+    pub(crate) fn is_corrupted(&self, node: Node) -> bool {
         self.nodes.contains(&node)
     }
 
@@ -25,47 +25,53 @@ impl BadDisks {
     }
 
     pub(super) fn is_one_of_several(&self, node: Node) -> bool {
-        self.are_several() && self.has_lied(node)
+        self.are_several() && self.is_corrupted(node)
     }
 
-    pub(crate) fn cannot_be_read(&mut self, place: Place, from: Offset) {
-        self.unreadable_from.insert(place, from);
+    pub(crate) fn cannot_be_read(&mut self, partition_id: PartitionId, from: Offset) {
+        self.unreadable_from.insert(partition_id, from);
     }
 
-    pub(super) fn is_unreadable(&self, place: Place, offset: Offset) -> bool {
-        (self.unreadable_from.get(&place)).is_some_and(|from| offset >= *from)
+    pub(super) fn is_unreadable(&self, partition_id: PartitionId, offset: Offset) -> bool {
+        (self.unreadable_from.get(&partition_id)).is_some_and(|from| offset >= *from)
     }
 }
 
 impl Model {
-    pub(crate) fn lied(&mut self, node: Node) {
+    pub(crate) fn record_corruption(&mut self, node: Node) {
         self.bad_disks.nodes.insert(node);
     }
 
     /// Checks that a log start offset given to a consumer skips only deleted records.
-    pub(crate) fn told_start(&self, place: Place, start: Offset) -> Result<(), String> {
-        let partition = &self.partitions.0[&place];
+    pub(crate) fn told_start(
+        &self,
+        partition_id: PartitionId,
+        start: Offset,
+    ) -> Result<(), String> {
+        let partition = &self.partitions.0[&partition_id];
         ensure!(
-            start <= partition.doomed_below || partition.is_compacted || !partition.is_unbroken(),
+            start <= partition.deletable_below
+                || partition.is_compacted
+                || !partition.is_lossless(),
             "a reader skips records: {} begins at {start}, and was deleted below {} at most",
             partition.name,
-            partition.doomed_below
+            partition.deletable_below
         );
         Ok(())
     }
 
     /// Whether a leader took over without all committed records, or the partition cannot be read to
     /// its end.
-    pub(crate) fn is_short(&self, place: Place) -> bool {
-        self.breaks(place) > 0 || self.bad_disks.unreadable_from.contains_key(&place)
+    pub(crate) fn is_short(&self, partition_id: PartitionId) -> bool {
+        self.breaks(partition_id) > 0 || self.bad_disks.unreadable_from.contains_key(&partition_id)
     }
 
     /// The number of leaders that took over with possible data loss.
-    pub(crate) fn breaks(&self, place: Place) -> usize {
-        self.partitions.0[&place].history.breaks.len()
+    pub(crate) fn breaks(&self, partition_id: PartitionId) -> usize {
+        self.partitions.0[&partition_id].history.breaks.len()
     }
 
-    pub(crate) fn was_recovering(&self, place: Place) -> bool {
-        !self.partitions.0[&place].recoveries.is_empty()
+    pub(crate) fn was_recovering(&self, partition_id: PartitionId) -> bool {
+        !self.partitions.0[&partition_id].recoveries.is_empty()
     }
 }

@@ -65,7 +65,7 @@ impl Model {
         change: &Change,
     ) -> Result<(), String> {
         let holds = match (image.topic(name), change) {
-            (None, _) => self.metadata.is_doomed(name),
+            (None, _) => self.metadata.is_deletion_requested(name),
             (Some(_), Change::Deleted) => false,
             (Some(topic), Change::Created(id)) => topic.id == *id,
             (Some(topic), Change::Partitions(count)) => topic.partitions.len() >= *count,

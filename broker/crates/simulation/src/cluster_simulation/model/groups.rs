@@ -5,13 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use corelog_metadata::OFFSETS_TOPIC;
 
-use super::{Model, Place, ensure};
+use super::{Model, PartitionId, ensure};
 
 #[derive(Default)]
 pub(crate) struct Groups {
     commits: BTreeMap<String, Commits>,
     /// The owner of each partition in each member epoch. Only one group has members.
-    owners: BTreeMap<(Place, i32), String>,
+    owners: BTreeMap<(PartitionId, i32), String>,
 }
 
 #[derive(Default)]
@@ -56,14 +56,17 @@ impl Model {
         &mut self,
         member: &str,
         epoch: i32,
-        place: Place,
+        partition_id: PartitionId,
     ) -> Result<(), String> {
         self.count("partitions assigned");
-        let other = self.groups.owners.insert((place, epoch), member.to_owned());
+        let other = self
+            .groups
+            .owners
+            .insert((partition_id, epoch), member.to_owned());
         ensure!(
             other.as_deref().is_none_or(|it| it == member) || self.has_lost_some_of(OFFSETS_TOPIC),
             "{} has two owners in epoch {epoch}: {other:?} and {member}",
-            self.name_of(place)
+            self.name_of(partition_id)
         );
         Ok(())
     }

@@ -14,7 +14,7 @@ use super::ensure;
 
 /// A range of a log, with the leader epochs that wrote it.
 #[derive(Clone, Default, Debug)]
-pub(super) struct Stretch {
+pub(super) struct LogRange {
     pub(super) start: Offset,
     pub(super) end: Offset,
     /// Each epoch with its start offset. Empty if compaction may have moved those offsets.
@@ -23,7 +23,7 @@ pub(super) struct Stretch {
 
 /// The offsets that the leader of one epoch has exposed.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Reign {
+pub(super) struct Leadership {
     /// In global time.
     pub(super) began: Duration,
     /// The log end offset when it became leader.
@@ -34,7 +34,7 @@ pub(super) struct Reign {
 
 /// Records committed before `epoch` may be lost from offset `kept` on.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Break {
+pub(super) struct LossPoint {
     pub(super) epoch: LeaderEpoch,
     pub(super) kept: Offset,
     pub(super) cause: Cause,
@@ -51,13 +51,13 @@ pub(super) enum Cause {
 #[derive(Default, Debug)]
 pub(super) struct History {
     /// Ends at the highest high watermark.
-    pub(super) committed: Stretch,
+    pub(super) committed: LogRange,
     /// Only those since the last loss point.
-    pub(super) reigns: BTreeMap<LeaderEpoch, Reign>,
-    pub(super) breaks: Vec<Break>,
+    pub(super) leaderships: BTreeMap<LeaderEpoch, Leadership>,
+    pub(super) breaks: Vec<LossPoint>,
 }
 
-impl Stretch {
+impl LogRange {
     /// The offset at which the two diverge, or the shorter one ends. Deleted prefixes are not
     /// compared.
     pub(super) fn agrees_until(&self, other: &Self) -> Offset {
@@ -91,15 +91,15 @@ impl History {
 
     /// The highest log start offset and high watermark exposed by leaders up to `epoch`.
     pub(super) fn shown_by(&self, epoch: LeaderEpoch) -> (Offset, Offset) {
-        let reigns = self.reigns.range(..=epoch).map(|(_, it)| it);
-        reigns.fold((Offset::ZERO, Offset::ZERO), |(start, end), it| {
+        let leaderships = self.leaderships.range(..=epoch).map(|(_, it)| it);
+        leaderships.fold((Offset::ZERO, Offset::ZERO), |(start, end), it| {
             (start.max(it.log_start), end.max(it.high_watermark))
         })
     }
 
     /// Checks that `log` has every record committed up to `epoch`, and none that was reported as
     /// deleted.
-    pub(super) fn check_holds(&self, log: &Stretch, epoch: LeaderEpoch) -> Result<(), String> {
+    pub(super) fn check_holds(&self, log: &LogRange, epoch: LeaderEpoch) -> Result<(), String> {
         let (start, end) = self.shown_by(epoch);
         let agreed = self.committed.agrees_until(log);
         ensure!(
@@ -116,25 +116,25 @@ impl History {
     }
 
     /// Truncates the committed history to its common prefix with `log`.
-    pub(super) fn break_at(&mut self, epoch: LeaderEpoch, log: Stretch, cause: Cause) {
+    pub(super) fn record_loss_point(&mut self, epoch: LeaderEpoch, log: LogRange, cause: Cause) {
         let kept = self.committed.agrees_until(&log);
-        self.breaks.push(Break { epoch, kept, cause });
+        self.breaks.push(LossPoint { epoch, kept, cause });
         self.committed = log.until(kept);
-        self.reigns.clear();
+        self.leaderships.clear();
     }
 
     pub(super) fn begin(&mut self, epoch: LeaderEpoch, inherited_end: Offset, now: Duration) {
-        let is_break = self.breaks.last().is_some_and(|it| it.epoch == epoch);
-        let reign = Reign {
+        let is_loss_point = self.breaks.last().is_some_and(|it| it.epoch == epoch);
+        let leadership = Leadership {
             began: now,
             inherited_end,
             log_start: Offset::ZERO,
-            high_watermark: match is_break {
+            high_watermark: match is_loss_point {
                 true => self.committed.end,
                 false => Offset::ZERO,
             },
         };
-        self.reigns.insert(epoch, reign);
+        self.leaderships.insert(epoch, leadership);
     }
 
     /// Records what the leader of `epoch` exposes to consumers, and returns whether either offset
@@ -142,15 +142,15 @@ impl History {
     pub(super) fn show(
         &mut self,
         epoch: LeaderEpoch,
-        shown: Stretch,
+        shown: LogRange,
         told_start: Offset,
     ) -> Result<bool, String> {
-        let reign = self.reigns.get_mut(&epoch).unwrap();
-        if told_start <= reign.log_start && shown.end <= reign.high_watermark {
+        let leadership = self.leaderships.get_mut(&epoch).unwrap();
+        if told_start <= leadership.log_start && shown.end <= leadership.high_watermark {
             return Ok(false);
         }
-        reign.log_start = reign.log_start.max(told_start);
-        reign.high_watermark = reign.high_watermark.max(shown.end);
+        leadership.log_start = leadership.log_start.max(told_start);
+        leadership.high_watermark = leadership.high_watermark.max(shown.end);
         let agreed = self.committed.agrees_until(&shown);
         ensure!(
             agreed == shown.end.min(self.committed.end),
@@ -165,7 +165,7 @@ impl History {
 
     /// When the first leader after this epoch took over.
     pub(super) fn deposed_at(&self, epoch: LeaderEpoch) -> Option<Duration> {
-        let later = self.reigns.iter().filter(|(it, _)| **it > epoch);
-        later.map(|(_, reign)| reign.began).min()
+        let later = self.leaderships.iter().filter(|(it, _)| **it > epoch);
+        later.map(|(_, leadership)| leadership.began).min()
     }
 }

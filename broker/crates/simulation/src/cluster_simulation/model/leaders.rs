@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use corelog_protocol::{LeaderEpoch, Offset};
 
-use super::{Model, Place, ensure, true_time};
+use super::{Model, PartitionId, ensure, true_time};
 
 /// The longest that a lease can last from its renewal request, on the slowest clock.
-const CERTAINTY: Duration = Duration::from_millis(1_100);
+const LEASE_MAX: Duration = Duration::from_millis(1_100);
 
 /// The model's state when a request was sent.
-pub(crate) struct Asked {
-    place: Place,
+pub(crate) struct RequestContext {
+    partition_id: PartitionId,
     at: Duration,
     listed_end: Offset,
     /// The highest exposed by any leader.
@@ -19,10 +19,10 @@ pub(crate) struct Asked {
 }
 
 impl Model {
-    pub(crate) fn asks(&self, place: Place) -> Asked {
-        let partition = &self.partitions.0[&place];
-        Asked {
-            place,
+    pub(crate) fn request_context(&self, partition_id: PartitionId) -> RequestContext {
+        let partition = &self.partitions.0[&partition_id];
+        RequestContext {
+            partition_id,
             at: true_time(),
             listed_end: partition.listed_end,
             high_watermark: partition.history.committed.end,
@@ -30,17 +30,17 @@ impl Model {
     }
 
     /// Checks that the leader of `epoch` could still hold its lease when the request was sent.
-    pub(crate) fn answered_as_certain(
+    pub(crate) fn check_lease(
         &self,
-        asked: &Asked,
+        asked: &RequestContext,
         epoch: LeaderEpoch,
     ) -> Result<(), String> {
-        let partition = &self.partitions.0[&asked.place];
+        let partition = &self.partitions.0[&asked.partition_id];
         let deposed_at = partition.history.deposed_at(epoch);
         let late = deposed_at.map_or(Duration::ZERO, |at| asked.at.saturating_sub(at));
         // A sole replica needs no lease.
         ensure!(
-            late <= CERTAINTY || partition.was_alone || !partition.is_unbroken(),
+            late <= LEASE_MAX || partition.was_alone || !partition.is_lossless(),
             "a deposed leader answers: that of {} in epoch {epoch}, {late:?} after the next took over",
             partition.name
         );
@@ -50,17 +50,17 @@ impl Model {
     /// Checks that the latest offset from ListOffsets never decreases, even across leaders.
     pub(crate) fn listed(
         &mut self,
-        asked: &Asked,
+        asked: &RequestContext,
         epoch: LeaderEpoch,
         end: Offset,
     ) -> Result<(), String> {
         self.count("ends listed");
-        self.answered_as_certain(asked, epoch)?;
-        let partition = self.partitions.0.get_mut(&asked.place).unwrap();
+        self.check_lease(asked, epoch)?;
+        let partition = self.partitions.0.get_mut(&asked.partition_id).unwrap();
         partition.listed_end = partition.listed_end.max(end);
         let known = asked.listed_end.max(asked.high_watermark);
         ensure!(
-            end >= known || !partition.is_unbroken(),
+            end >= known || !partition.is_lossless(),
             "an old end is listed: {end} for {} in epoch {epoch}, after {known} was shown",
             partition.name
         );
@@ -69,20 +69,20 @@ impl Model {
 
     /// Checks that a record acknowledged with acks=1 survived, if `epoch` ended in a leader
     /// transfer.
-    pub(super) fn check_handed_over(
+    pub(super) fn check_leader_transfer(
         &self,
-        place: Place,
+        partition_id: PartitionId,
         epoch: LeaderEpoch,
         offset: Offset,
     ) -> Result<(), String> {
         let (partition, next) = (
-            &self.partitions.0[&place],
+            &self.partitions.0[&partition_id],
             LeaderEpoch::new(epoch.get() + 1),
         );
-        let successor = partition.history.reigns.get(&next);
+        let successor = partition.history.leaderships.get(&next);
         let successor = successor.filter(|_| partition.handed_over.contains(&next));
         ensure!(
-            successor.is_none_or(|it| offset < it.inherited_end) || !partition.is_unbroken(),
+            successor.is_none_or(|it| offset < it.inherited_end) || !partition.is_lossless(),
             "a hand-over loses a record: offset {offset} of {} was acknowledged before {successor:?}",
             partition.name
         );

@@ -8,7 +8,7 @@ use corelog_metadata::MetadataImage;
 use corelog_protocol::{BrokerId, LeaderEpoch};
 
 use super::super::plan::{Node, id_of};
-use super::{Life, Place, ensure};
+use super::{PartitionId, ProcessRun, ensure};
 
 #[derive(Default)]
 pub(crate) struct Metadata {
@@ -22,13 +22,13 @@ pub(crate) struct Metadata {
     applied: BTreeMap<Node, Arc<MetadataImage>>,
     /// Each term's leader, and whether it ran on a replacement disk.
     terms: BTreeMap<u64, (Node, bool)>,
-    epochs: BTreeMap<(Place, LeaderEpoch), Life>,
+    epochs: BTreeMap<(PartitionId, LeaderEpoch), ProcessRun>,
     /// The latest voter set, with the index of its entry.
     voters: (u64, BTreeSet<BrokerId>),
     /// Voters whose removal was ever requested.
     doubtful_voters: BTreeSet<BrokerId>,
     lost_disk: Option<Node>,
-    doomed: BTreeSet<String>,
+    deletion_requested: BTreeSet<String>,
     /// Whether a reassignment was ever requested.
     pub(crate) has_moves: bool,
 }
@@ -76,10 +76,10 @@ impl Metadata {
             return Ok(false);
         }
         if let Some((_, (_, earlier))) = self.images.range(..offset).next_back() {
-            self.check_sequel(earlier, image)?;
+            self.check_successor(earlier, image)?;
         }
         if let Some((_, (_, later))) = self.images.range(offset..).next() {
-            self.check_sequel(image, later)?;
+            self.check_successor(image, later)?;
         }
         self.images.insert(offset, (digest, Arc::clone(image)));
         if self.drops_old_images && self.images.len() > 2 {
@@ -89,12 +89,16 @@ impl Metadata {
         Ok(true)
     }
 
-    fn check_sequel(&self, earlier: &MetadataImage, later: &MetadataImage) -> Result<(), String> {
-        let checked = self.check_nothing_is_taken_back(earlier, later);
+    fn check_successor(
+        &self,
+        earlier: &MetadataImage,
+        later: &MetadataImage,
+    ) -> Result<(), String> {
+        let checked = self.check_monotonic(earlier, later);
         checked.map_err(|why| format!("from offset {} to {}, {why}", earlier.offset, later.offset))
     }
 
-    fn check_nothing_is_taken_back(
+    fn check_monotonic(
         &self,
         earlier: &MetadataImage,
         later: &MetadataImage,
@@ -110,7 +114,10 @@ impl Metadata {
         for topic in earlier.topics() {
             let name = &topic.name;
             let Some(then) = later.topic_by_id(topic.id) else {
-                ensure!(self.doomed.contains(&**name), "topic {name} is lost");
+                ensure!(
+                    self.deletion_requested.contains(&**name),
+                    "topic {name} is lost"
+                );
                 continue;
             };
             ensure!(
@@ -146,15 +153,18 @@ impl Metadata {
     /// writes.
     pub(crate) fn leads_partition(
         &mut self,
-        life: Life,
-        place: Place,
+        process_run: ProcessRun,
+        partition_id: PartitionId,
         epoch: LeaderEpoch,
     ) -> Result<(), String> {
-        let first = *self.epochs.entry((place, epoch)).or_insert(life);
+        let first = *self
+            .epochs
+            .entry((partition_id, epoch))
+            .or_insert(process_run);
         ensure!(
-            first == life,
-            "two leaders of epoch {epoch} of {}: {first:?} and {life:?}",
-            self.name_of(place)
+            first == process_run,
+            "two leaders of epoch {epoch} of {}: {first:?} and {process_run:?}",
+            self.name_of(partition_id)
         );
         Ok(())
     }
@@ -200,11 +210,11 @@ impl Metadata {
     }
 
     pub(crate) fn may_be_deleted(&mut self, topic: &str) {
-        self.doomed.insert(topic.to_owned());
+        self.deletion_requested.insert(topic.to_owned());
     }
 
-    pub(super) fn is_doomed(&self, topic: &str) -> bool {
-        self.doomed.contains(topic)
+    pub(super) fn is_deletion_requested(&self, topic: &str) -> bool {
+        self.deletion_requested.contains(topic)
     }
 
     /// The leader of the latest term, which may be gone.
@@ -224,7 +234,7 @@ impl Metadata {
         self.images.values().map(|(_, image)| image)
     }
 
-    fn name_of(&self, (topic, index): Place) -> String {
+    fn name_of(&self, (topic, index): PartitionId) -> String {
         let name = self
             .images()
             .find_map(|it| Some(&*it.topic_by_id(topic)?.name));

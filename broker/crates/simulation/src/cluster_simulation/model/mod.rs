@@ -6,9 +6,9 @@ mod commands;
 mod groups;
 mod history;
 mod leaders;
-mod lives;
 mod metadata;
 mod partitions;
+mod process_runs;
 mod records;
 mod replicas;
 mod transactions;
@@ -17,31 +17,33 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use corelog_controller::witness::Sight as ControllerSight;
-use corelog_log::witness::Sight as LogSight;
+use corelog_controller::observer::ObservedEvent as ControllerSight;
+use corelog_log::observer::ObservedEvent as LogSight;
 use corelog_metadata::MetadataImage;
 use corelog_protocol::{PartitionIndex, TopicId};
-use corelog_replica::witness::Sight as ReplicaSight;
+use corelog_replica::observer::ObservedEvent as ReplicaSight;
 use corelog_runtime::sim::World;
-use corelog_shard::witness::Sight as ShardSight;
+use corelog_shard::observer::ObservedEvent as ShardSight;
 
 use super::plan::Node;
-use crate::witness::Sight;
+use crate::observer::ObservedEvent;
 pub(super) use commands::Change;
-pub(super) use leaders::Asked;
-pub(super) use lives::{Ending, Life};
-pub(super) use records::{Fate, Promise, PromiseKind, Stored, Value, key_of};
+pub(super) use leaders::RequestContext;
+pub(super) use process_runs::{ExitKind, ProcessRun};
+pub(super) use records::{
+    FetchedRecord, Observation, ObservationKind, TransactionStatus, Value, key_of,
+};
 pub(super) use transactions::Transaction;
 
 /// A topic's partition.
-pub(super) type Place = (TopicId, PartitionIndex);
+pub(super) type PartitionId = (TopicId, PartitionIndex);
 
 /// Event counts, for coverage checks.
 pub(super) type Counts = BTreeMap<&'static str, u64>;
 
 #[derive(Default)]
 pub(super) struct Model {
-    pub(super) lives: lives::Lives,
+    pub(super) process_runs: process_runs::ProcessRuns,
     pub(super) metadata: metadata::Metadata,
     pub(super) commands: commands::Commands,
     pub(super) partitions: partitions::Partitions,
@@ -59,65 +61,67 @@ impl Model {
     }
 
     /// Records the exit of the node's process.
-    pub(super) fn end(&mut self, node: Node, ending: Ending) {
-        self.lives.end(node, ending);
+    pub(super) fn end(&mut self, node: Node, exit_kind: ExitKind) {
+        self.process_runs.end(node, exit_kind);
         self.replicas.forget(node);
     }
 
     /// Checks a broker event, and returns whether it is a notable state change.
-    pub(super) fn see(&mut self, node: Node, sight: Sight) -> Result<bool, String> {
-        if let Sight::Controller(ControllerSight::Opened(image))
-        | Sight::Shard(ShardSight::Applied(image)) = &sight
+    pub(super) fn observe(&mut self, node: Node, event: ObservedEvent) -> Result<bool, String> {
+        if let ObservedEvent::Controller(ControllerSight::Opened(image))
+        | ObservedEvent::Shard(ShardSight::Applied(image)) = &event
         {
-            self.see_image(image)?;
+            self.observe_image(image)?;
         }
         let metadata = &mut self.metadata;
-        if matches!(sight, Sight::Controller(ControllerSight::Opened(_)))
-            && self.bad_disks.has_lied(node)
+        if matches!(event, ObservedEvent::Controller(ControllerSight::Opened(_)))
+            && self.bad_disks.is_corrupted(node)
         {
             metadata.may_have_forgotten(node);
         }
-        let (is_news, what) = match sight {
-            Sight::Controller(ControllerSight::Opened(image)) => {
+        let (is_new, what) = match event {
+            ObservedEvent::Controller(ControllerSight::Opened(image)) => {
                 return metadata.opened(node, &image).map(|()| true);
             }
-            Sight::Shard(ShardSight::Applied(image)) => {
+            ObservedEvent::Shard(ShardSight::Applied(image)) => {
                 (metadata.applied(node, &image), "images applied")
             }
-            Sight::Log(LogSight::Batch(batch)) => {
+            ObservedEvent::Log(LogSight::Batch(batch)) => {
                 return self.appended(node, &batch).map(|()| false);
             }
-            Sight::Replica(ReplicaSight::Marks {
+            ObservedEvent::Replica(ReplicaSight::PartitionOffsets {
                 log,
                 marks,
                 told_start,
                 leads,
             }) => {
                 let led = leads.then_some(told_start);
-                return self.marked(node, &log, marks, led).map(|()| false);
+                return self.offsets_changed(node, &log, marks, led).map(|()| false);
             }
-            Sight::Log(LogSight::Cut) => (true, "logs cut"),
-            Sight::Shard(ShardSight::Role(_, None)) => return Ok(false),
-            Sight::Shard(ShardSight::Role(id, Some(epoch))) => {
-                let life = self.lives.now(node);
-                metadata.leads_partition(life, (id.topic_id, id.partition), epoch)?;
+            ObservedEvent::Log(LogSight::Truncated) => (true, "logs cut"),
+            ObservedEvent::Shard(ShardSight::Role(_, None)) => return Ok(false),
+            ObservedEvent::Shard(ShardSight::Role(id, Some(epoch))) => {
+                let process_run = self.process_runs.now(node);
+                metadata.leads_partition(process_run, (id.topic_id, id.partition), epoch)?;
                 (true, "partitions taken over")
             }
-            Sight::Controller(ControllerSight::LeadsTerm(term)) => {
+            ObservedEvent::Controller(ControllerSight::LeadsTerm(term)) => {
                 (metadata.leads_term(node, term)?, "elections")
             }
-            Sight::Controller(ControllerSight::Voters(index, voters)) => {
+            ObservedEvent::Controller(ControllerSight::Voters(index, voters)) => {
                 (metadata.vote(index, voters), "changes of voters")
             }
-            Sight::Controller(ControllerSight::SnapshotInstalled) => (true, "snapshots installed"),
+            ObservedEvent::Controller(ControllerSight::SnapshotInstalled) => {
+                (true, "snapshots installed")
+            }
         };
-        if is_news {
+        if is_new {
             self.count(what);
         }
-        Ok(is_news)
+        Ok(is_new)
     }
 
-    fn see_image(&mut self, image: &Arc<MetadataImage>) -> Result<(), String> {
+    fn observe_image(&mut self, image: &Arc<MetadataImage>) -> Result<(), String> {
         match self.metadata.note(image)? {
             true => self.learn(image),
             false => Ok(()),

@@ -7,10 +7,10 @@ use corelog_protocol::{BrokerId, Durability, LeaderEpoch, Offset};
 
 use super::super::plan::{Node, node_of};
 use super::history::{Cause, History};
-use super::{Model, Place, ensure};
+use super::{Model, PartitionId, ensure};
 
 #[derive(Default)]
-pub(crate) struct Partitions(pub(super) BTreeMap<Place, Partition>);
+pub(crate) struct Partitions(pub(super) BTreeMap<PartitionId, Partition>);
 
 #[derive(Default)]
 pub(super) struct Partition {
@@ -34,46 +34,46 @@ pub(super) struct Partition {
     /// The leader epochs that began with a leader transfer.
     pub(super) handed_over: BTreeSet<LeaderEpoch>,
     /// The highest offset in any DeleteRecords request.
-    pub(super) doomed_below: Offset,
+    pub(super) deletable_below: Offset,
     /// The highest latest offset that ListOffsets has returned.
     pub(super) listed_end: Offset,
 }
 
 impl Partitions {
-    pub(crate) fn may_be_deleted(&mut self, place: Place, below: Offset) {
-        let partition = self.0.get_mut(&place).unwrap();
-        partition.doomed_below = partition.doomed_below.max(below);
+    pub(crate) fn may_be_deleted(&mut self, partition_id: PartitionId, below: Offset) {
+        let partition = self.0.get_mut(&partition_id).unwrap();
+        partition.deletable_below = partition.deletable_below.max(below);
     }
 
-    pub(crate) fn doomed_below(&self, place: Place) -> Offset {
-        self.0[&place].doomed_below
+    pub(crate) fn deletable_below(&self, partition_id: PartitionId) -> Offset {
+        self.0[&partition_id].deletable_below
     }
 
-    pub(crate) fn may_be_elected_uncleanly(&mut self, place: Place) {
-        self.0.get_mut(&place).unwrap().may_be_unclean = true;
+    pub(crate) fn may_be_elected_uncleanly(&mut self, partition_id: PartitionId) {
+        self.0.get_mut(&partition_id).unwrap().may_be_unclean = true;
     }
 
-    pub(crate) fn is_compacted(&self, place: Place) -> bool {
-        self.0[&place].is_compacted
+    pub(crate) fn is_compacted(&self, partition_id: PartitionId) -> bool {
+        self.0[&partition_id].is_compacted
     }
 
     /// The highest high watermark exposed by any leader.
-    pub(crate) fn committed_end(&self, place: Place) -> Offset {
-        self.0[&place].history.committed.end
+    pub(crate) fn committed_end(&self, partition_id: PartitionId) -> Offset {
+        self.0[&partition_id].history.committed.end
     }
 
-    pub(crate) fn weakest_durability(&self, place: Place) -> Durability {
-        self.0[&place].weakest_durability()
+    pub(crate) fn weakest_durability(&self, partition_id: PartitionId) -> Durability {
+        self.0[&partition_id].weakest_durability()
     }
 }
 
 impl Partition {
     fn learn(&mut self, topic: &TopicImage, state: &PartitionImage) {
         let config = &topic.config;
-        let holders = topic.min_in_sync(state);
+        let complete_replicas = topic.min_in_sync(state);
         self.fewest_holders = match self.hosts.is_empty() {
-            true => holders.min(state.in_sync_replicas.len()),
-            false => holders.min(self.fewest_holders),
+            true => complete_replicas.min(state.in_sync_replicas.len()),
+            false => complete_replicas.min(self.fewest_holders),
         };
         self.hosts
             .extend(state.replicas.iter().copied().map(node_of));
@@ -88,7 +88,7 @@ impl Partition {
         if let Some(since) = state.recovering_since {
             self.recoveries.insert(state.leader_epoch, since);
         }
-        if state.is_handed_over {
+        if state.is_leader_transferred {
             self.handed_over.insert(state.leader_epoch);
         }
     }
@@ -100,13 +100,13 @@ impl Partition {
     }
 
     /// Whether an image up to `epoch` began a recovery whose leader has not been observed yet.
-    pub(super) fn awaits_break(&self, epoch: LeaderEpoch) -> bool {
+    pub(super) fn awaits_loss_point(&self, epoch: LeaderEpoch) -> bool {
         let mut marks = self.recoveries.range(..=epoch);
         marks.any(|(_, since)| *since > self.history.since())
     }
 
     /// Whether no data loss has occurred or been permitted.
-    pub(super) fn is_unbroken(&self) -> bool {
+    pub(super) fn is_lossless(&self) -> bool {
         self.history.breaks.is_empty() && self.recoveries.is_empty()
     }
 }
@@ -116,18 +116,22 @@ impl Model {
     pub(super) fn learn(&mut self, image: &MetadataImage) -> Result<(), String> {
         for topic in image.topics() {
             for (index, state) in topic.indexed_partitions() {
-                let place = (topic.id, index);
-                let partition = self.partitions.0.entry(place).or_insert_with(|| Partition {
-                    name: topic.partition_folder(index),
-                    ..Partition::default()
-                });
+                let partition_id = (topic.id, index);
+                let partition =
+                    self.partitions
+                        .0
+                        .entry(partition_id)
+                        .or_insert_with(|| Partition {
+                            name: topic.partition_folder(index),
+                            ..Partition::default()
+                        });
                 partition.learn(topic, state);
-                let checked = self.check_state(image, place, state);
+                let checked = self.check_state(image, partition_id, state);
                 checked.map_err(|why| {
                     let (name, offset) = (&topic.name, image.offset);
                     format!("{name}-{index} {why}, at offset {offset}: {state:?}")
                 })?;
-                self.check_holders(place)?;
+                self.check_holders(partition_id)?;
             }
         }
         Ok(())
@@ -136,7 +140,7 @@ impl Model {
     fn check_state(
         &self,
         image: &MetadataImage,
-        place: Place,
+        partition_id: PartitionId,
         state: &PartitionImage,
     ) -> Result<(), String> {
         let is_in_sync = |it: &BrokerId| state.in_sync_replicas.contains(it);
@@ -145,42 +149,44 @@ impl Model {
             "has a leader that is fenced, or not in sync"
         );
         ensure!(
-            state.holders().all(|it| state.replicas.contains(&it))
+            state
+                .complete_replicas()
+                .all(|it| state.replicas.contains(&it))
                 && !state.eligible.iter().any(is_in_sync),
             "has sets that do not fit its replicas"
         );
-        let partition = &self.partitions.0[&place];
+        let partition = &self.partitions.0[&partition_id];
         ensure!(
             state.recovering_since.is_none()
                 || partition.may_be_unclean
-                || self.harmed_hosts(partition) >= partition.fewest_holders,
+                || self.lossy_hosts(partition) >= partition.fewest_holders,
             "is recovering, although a replica that held all has lost nothing"
         );
         Ok(())
     }
 
     /// How many of the partition's past and present replicas may have lost data.
-    fn harmed_hosts(&self, partition: &Partition) -> usize {
+    fn lossy_hosts(&self, partition: &Partition) -> usize {
         let durability = partition.weakest_durability();
-        let is_harmed = |node: &&Node| {
+        let is_lossy = |node: &&Node| {
             self.metadata.is_given_up(**node)
                 || self.bad_disks.is_one_of_several(**node)
-                || self.lives.may_have_lost(**node, durability)
+                || self.process_runs.may_have_lost(**node, durability)
         };
-        partition.hosts.iter().filter(is_harmed).count()
+        partition.hosts.iter().filter(is_lossy).count()
     }
 
     /// Whether the partition may lose records without being marked as recovering. That is possible
     /// if no other replica could detect the loss, or if the topic's durability changed after the
     /// write. It is also possible with several corrupted disks, but must then be
     /// [reported](Model::is_short) in another way.
-    pub(super) fn may_break_unmarked(&self, partition: &Partition) -> bool {
+    pub(super) fn may_lose_unmarked(&self, partition: &Partition) -> bool {
         (partition.was_alone || partition.durabilities.len() > 1 || self.bad_disks.are_several())
-            && self.harmed_hosts(partition) > 0
+            && self.lossy_hosts(partition) > 0
     }
 
     /// Why `node` may lack records when it becomes leader.
-    pub(super) fn cause_of_break(&self, partition: &Partition, node: Node) -> Cause {
+    pub(super) fn cause_of_loss(&self, partition: &Partition, node: Node) -> Cause {
         match partition.may_be_unclean || self.has_lost_a_disk_of(partition) {
             true => Cause::Unclean,
             false => Cause::Unflushed(node),
@@ -193,18 +199,18 @@ impl Model {
     }
 
     /// Whether the lost disk may have held the last complete copy.
-    pub(crate) fn may_need_rescue(&self, place: Place) -> bool {
-        let partition = &self.partitions.0[&place];
+    pub(crate) fn may_need_rescue(&self, partition_id: PartitionId) -> bool {
+        let partition = &self.partitions.0[&partition_id];
         self.has_lost_a_disk_of(partition)
-            && self.harmed_hosts(partition) >= partition.fewest_holders
+            && self.lossy_hosts(partition) >= partition.fewest_holders
     }
 
     /// Whether even records fsynced by the whole ISR may be lost.
-    pub(crate) fn may_have_lost_anything(&self, place: Place) -> bool {
-        let partition = &self.partitions.0[&place];
+    pub(crate) fn may_have_lost_anything(&self, partition_id: PartitionId) -> bool {
+        let partition = &self.partitions.0[&partition_id];
         let has_lost_a_disk = self.has_lost_a_disk_of(partition);
         has_lost_a_disk && partition.was_alone
-            || (has_lost_a_disk || partition.may_be_unclean) && !partition.is_unbroken()
+            || (has_lost_a_disk || partition.may_be_unclean) && !partition.is_lossless()
     }
 
     pub(crate) fn has_lost_some_of(&self, topic: &str) -> bool {
@@ -216,7 +222,7 @@ impl Model {
         })
     }
 
-    pub(crate) fn name_of(&self, place: Place) -> &str {
-        &self.partitions.0[&place].name
+    pub(crate) fn name_of(&self, partition_id: PartitionId) -> &str {
+        &self.partitions.0[&partition_id].name
     }
 }

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 
 use corelog_protocol::{Durability, LeaderEpoch, Offset, ProducerId, TransactionOutcome};
 
-use super::history::{Break, Cause};
-use super::{Life, Model, Place, Transaction, ensure};
+use super::history::{Cause, LossPoint};
+use super::{Model, PartitionId, ProcessRun, Transaction, ensure};
 
 /// The number of a record, which is also its content.
 pub(crate) type Value = usize;
@@ -20,32 +20,32 @@ pub(crate) fn key_of(value: Value) -> u8 {
 
 /// A broker's response that places a record at an offset.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Promise {
-    pub(crate) kind: PromiseKind,
+pub(crate) struct Observation {
+    pub(crate) kind: ObservationKind,
     pub(crate) offset: Offset,
     pub(crate) epoch: LeaderEpoch,
     pub(crate) durability: Durability,
-    pub(crate) by: Life,
+    pub(crate) by: ProcessRun,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum PromiseKind {
+pub(crate) enum ObservationKind {
     AcksAll,
     AcksOne,
     Read,
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Stored {
-    pub(crate) place: Place,
+pub(crate) struct FetchedRecord {
+    pub(crate) partition_id: PartitionId,
     pub(crate) offset: Offset,
     pub(crate) value: Value,
     pub(crate) producer: Option<ProducerId>,
-    pub(crate) fate: Fate,
+    pub(crate) status: TransactionStatus,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Fate {
+pub(crate) enum TransactionStatus {
     /// Not transactional.
     Plain,
     Open,
@@ -53,9 +53,9 @@ pub(crate) enum Fate {
 }
 
 pub(super) struct Sent {
-    place: Place,
+    partition_id: PartitionId,
     pub(super) transaction: Option<Transaction>,
-    promises: Vec<Promise>,
+    observations: Vec<Observation>,
 }
 
 #[derive(Default)]
@@ -66,138 +66,170 @@ pub(crate) struct Records {
 }
 
 impl Records {
-    pub(crate) fn send(&mut self, place: Place, transaction: Option<Transaction>) -> Value {
+    pub(crate) fn send(
+        &mut self,
+        partition_id: PartitionId,
+        transaction: Option<Transaction>,
+    ) -> Value {
         self.sent.push(Sent {
-            place,
+            partition_id,
             transaction,
-            promises: Vec::new(),
+            observations: Vec::new(),
         });
         self.sent.len() - 1
     }
 }
 
 impl Model {
-    pub(crate) fn promised(&mut self, value: Value, promise: Promise) -> Result<(), String> {
-        self.count(match promise.kind {
-            PromiseKind::AcksAll => "records acknowledged",
-            PromiseKind::AcksOne => "records acknowledged at acks=1",
-            PromiseKind::Read => "records read",
+    pub(crate) fn record_observation(
+        &mut self,
+        value: Value,
+        observation: Observation,
+    ) -> Result<(), String> {
+        self.count(match observation.kind {
+            ObservationKind::AcksAll => "records acknowledged",
+            ObservationKind::AcksOne => "records acknowledged at acks=1",
+            ObservationKind::Read => "records read",
         });
         let sent = &mut self.records.sent[value];
-        let is_it = |it: &Promise| (it.kind, it.offset) == (promise.kind, promise.offset);
-        if !sent.promises.iter().any(is_it) {
-            sent.promises.push(promise);
+        let is_it =
+            |it: &Observation| (it.kind, it.offset) == (observation.kind, observation.offset);
+        if !sent.observations.iter().any(is_it) {
+            sent.observations.push(observation);
         }
-        let partition = &self.partitions.0[&sent.place];
+        let partition = &self.partitions.0[&sent.partition_id];
         let committed_end = partition.history.committed.end;
         ensure!(
-            promise.kind == PromiseKind::AcksOne
-                || promise.offset < committed_end
-                || !partition.is_unbroken(),
+            observation.kind == ObservationKind::AcksOne
+                || observation.offset < committed_end
+                || !partition.is_lossless(),
             "an offset is told before its commit: {} is committed below {committed_end}, and {value} has \
-             {promise:?}",
+             {observation:?}",
             partition.name
         );
         Ok(())
     }
 
     /// Checks a fetched record.
-    pub(crate) fn read(&mut self, record: &Stored, promise: Promise) -> Result<(), String> {
+    pub(crate) fn read(
+        &mut self,
+        record: &FetchedRecord,
+        observation: Observation,
+    ) -> Result<(), String> {
         self.check_was_sent(record)?;
-        self.check_fate(record)?;
-        self.promised(record.value, promise)
+        self.check_transaction_status(record)?;
+        self.record_observation(record.value, observation)
     }
 
     /// Whether the record was acknowledged, and no fault permits its loss.
-    pub(crate) fn must_stand(&self, value: Value) -> bool {
+    pub(crate) fn must_survive(&self, value: Value) -> bool {
         let Sent {
-            place, promises, ..
+            partition_id,
+            observations,
+            ..
         } = &self.records.sent[value];
-        promises.iter().any(|it| self.excuse(*place, it).is_none())
+        observations
+            .iter()
+            .any(|it| self.loss_reason(*partition_id, it).is_none())
     }
 
     /// The reason why an observed record is allowed to be missing, if any.
-    fn excuse(&self, place: Place, promise: &Promise) -> Option<&'static str> {
-        let partition = &self.partitions.0[&place];
-        let is_lost_by = |it: &Break| {
+    fn loss_reason(
+        &self,
+        partition_id: PartitionId,
+        observation: &Observation,
+    ) -> Option<&'static str> {
+        let partition = &self.partitions.0[&partition_id];
+        let is_lost_by = |it: &LossPoint| {
             let is_hit = match it.cause {
                 Cause::Unclean => true,
-                Cause::Unflushed(node) if node == promise.by.node => {
-                    !self.lives.keep(promise.by, promise.durability)
-                }
-                Cause::Unflushed(_) => promise.durability != Durability::Sync,
+                Cause::Unflushed(node) if node == observation.by.node => !self
+                    .process_runs
+                    .keep(observation.by, observation.durability),
+                Cause::Unflushed(_) => observation.durability != Durability::Sync,
             };
-            is_hit && promise.epoch < it.epoch && promise.offset >= it.kept
+            is_hit && observation.epoch < it.epoch && observation.offset >= it.kept
         };
         let image = self.metadata.newest().unwrap();
-        if image.topic_by_id(place.0).is_none() || promise.offset < partition.doomed_below {
+        if image.topic_by_id(partition_id.0).is_none()
+            || observation.offset < partition.deletable_below
+        {
             Some("records deleted")
-        } else if self.bad_disks.is_unreadable(place, promise.offset) {
+        } else if self
+            .bad_disks
+            .is_unreadable(partition_id, observation.offset)
+        {
             Some("records offline")
         } else if partition.history.breaks.iter().any(is_lost_by) {
             Some("records lost as allowed")
         } else {
             let may_be_lost = partition.was_replicated && !self.records.are_moves_planned;
-            (promise.kind == PromiseKind::AcksOne && may_be_lost)
+            (observation.kind == ObservationKind::AcksOne && may_be_lost)
                 .then_some("records lost at acks=1")
         }
     }
 
-    fn check_was_sent(&self, record: &Stored) -> Result<(), String> {
+    fn check_was_sent(&self, record: &FetchedRecord) -> Result<(), String> {
         let sent = self.records.sent.get(record.value);
         ensure!(
-            sent.is_some_and(|it| it.place == record.place),
+            sent.is_some_and(|it| it.partition_id == record.partition_id),
             "{} holds {record:?}, which nobody sent there",
-            self.name_of(record.place)
+            self.name_of(record.partition_id)
         );
         Ok(())
     }
 
     /// Checks the final contents of all partitions. Each partition's records must be in offset
     /// order.
-    pub(crate) fn check_records(&mut self, stored: &[Stored]) -> Result<(), String> {
-        let mut found: BTreeMap<Value, &Stored> = BTreeMap::new();
+    pub(crate) fn check_records(&mut self, stored: &[FetchedRecord]) -> Result<(), String> {
+        let mut found: BTreeMap<Value, &FetchedRecord> = BTreeMap::new();
         let mut last_of_producers = BTreeMap::new();
         let mut last_of_keys = BTreeMap::new();
         for record in stored {
             self.check_was_sent(record)?;
-            let (place, name) = (record.place, self.name_of(record.place));
+            let (partition_id, name) = (record.partition_id, self.name_of(record.partition_id));
             let before = found.insert(record.value, record);
             ensure!(
                 before.is_none(),
                 "{name} holds a record twice: {before:?} and {record:?}"
             );
-            let before =
-                (record.producer).and_then(|id| last_of_producers.insert((place, id), record));
+            let before = (record.producer)
+                .and_then(|id| last_of_producers.insert((partition_id, id), record));
             ensure!(
                 before.is_none_or(|it| it.value < record.value),
                 "{name} holds records out of order: {before:?} and {record:?}"
             );
-            last_of_keys.insert((place, key_of(record.value)), record.offset);
+            last_of_keys.insert((partition_id, key_of(record.value)), record.offset);
         }
         for value in 0..self.records.sent.len() {
-            let (place, offset) = (
-                self.records.sent[value].place,
+            let (partition_id, offset) = (
+                self.records.sent[value].partition_id,
                 found.get(&value).map(|it| it.offset),
             );
-            for promise in std::mem::take(&mut self.records.sent[value].promises) {
-                if promise.kind == PromiseKind::AcksOne {
-                    self.check_handed_over(place, promise.epoch, promise.offset)?;
+            for observation in std::mem::take(&mut self.records.sent[value].observations) {
+                if observation.kind == ObservationKind::AcksOne {
+                    self.check_leader_transfer(
+                        partition_id,
+                        observation.epoch,
+                        observation.offset,
+                    )?;
                 }
-                if offset == Some(promise.offset) {
+                if offset == Some(observation.offset) {
                     continue;
                 }
-                let is_compacted_away = self.partitions.is_compacted(place)
+                let is_compacted_away = self.partitions.is_compacted(partition_id)
                     && offset.is_none()
-                    && last_of_keys.get(&(place, key_of(value))) > Some(&promise.offset);
-                let excuse = is_compacted_away.then_some("records compacted away");
-                let Some(excuse) = excuse.or_else(|| self.excuse(place, &promise)) else {
+                    && last_of_keys.get(&(partition_id, key_of(value))) > Some(&observation.offset);
+                let loss_reason = is_compacted_away.then_some("records compacted away");
+                let Some(loss_reason) =
+                    loss_reason.or_else(|| self.loss_reason(partition_id, &observation))
+                else {
                     return Err(format!(
-                        "a record of {} is lost: {value}, with {promise:?}, is at {offset:?}",
-                        self.name_of(place)
+                        "a record of {} is lost: {value}, with {observation:?}, is at {offset:?}",
+                        self.name_of(partition_id)
                     ));
                 };
-                self.count(excuse);
+                self.count(loss_reason);
             }
         }
         Ok(())

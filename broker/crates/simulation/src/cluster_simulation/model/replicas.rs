@@ -9,18 +9,18 @@ use std::collections::BTreeMap;
 use std::rc::{Rc, Weak};
 
 use corelog_log::PartitionLog;
-use corelog_log::witness::SeenBatch;
+use corelog_log::observer::ObservedBatch;
 use corelog_protocol::{Durability, LeaderEpoch, Offset};
-use corelog_replica::partition::Marks;
+use corelog_replica::partition::PartitionOffsets;
 
 use super::super::plan::{Node, id_of};
-use super::history::Stretch;
+use super::history::LogRange;
 use super::partitions::Partition;
-use super::{Model, Place, ensure, true_time};
+use super::{Model, PartitionId, ensure, true_time};
 
 #[derive(Default)]
 pub(crate) struct Replicas {
-    logs: BTreeMap<(Place, Node), Weak<PartitionLog>>,
+    logs: BTreeMap<(PartitionId, Node), Weak<PartitionLog>>,
     /// The CRC of every batch ever appended, by partition directory.
     batches: BTreeMap<String, BTreeMap<(Offset, Option<LeaderEpoch>), u32>>,
 }
@@ -32,14 +32,14 @@ impl Replicas {
     }
 
     /// The node's open log. Read from it only on that node's machine.
-    pub(crate) fn log(&self, place: Place, node: Node) -> Option<Rc<PartitionLog>> {
-        self.logs.get(&(place, node))?.upgrade()
+    pub(crate) fn log(&self, partition_id: PartitionId, node: Node) -> Option<Rc<PartitionLog>> {
+        self.logs.get(&(partition_id, node))?.upgrade()
     }
 }
 
 /// The part of a log that has reached this durability.
-fn stretch_of(log: &PartitionLog, partition: &Partition, durability: Durability) -> Stretch {
-    Stretch {
+fn log_range_of(log: &PartitionLog, partition: &Partition, durability: Durability) -> LogRange {
+    LogRange {
         start: log.log_start_offset(),
         end: log.end_offset_at(durability),
         epochs: match partition.is_compacted {
@@ -50,7 +50,7 @@ fn stretch_of(log: &PartitionLog, partition: &Partition, durability: Durability)
 }
 
 impl Model {
-    pub(super) fn appended(&mut self, node: Node, batch: &SeenBatch) -> Result<(), String> {
+    pub(super) fn appended(&mut self, node: Node, batch: &ObservedBatch) -> Result<(), String> {
         let (offset, epoch, folder) = (batch.base_offset, batch.leader_epoch, &batch.folder);
         let known = self.replicas.batches.entry(folder.clone()).or_default();
         let first = *known.entry((offset, epoch)).or_insert(batch.crc);
@@ -65,30 +65,34 @@ impl Model {
 
     /// Checks a replica after its offsets may have changed. `told_start` is `Some` for a leader:
     /// the log start offset that it reports.
-    pub(super) fn marked(
+    pub(super) fn offsets_changed(
         &mut self,
         node: Node,
         log: &Rc<PartitionLog>,
-        marks: Marks,
+        marks: PartitionOffsets,
         told_start: Option<Offset>,
     ) -> Result<(), String> {
-        let place = (log.id().topic_id, log.id().partition);
-        self.replicas.logs.insert((place, node), Rc::downgrade(log));
+        let partition_id = (log.id().topic_id, log.id().partition);
+        self.replicas
+            .logs
+            .insert((partition_id, node), Rc::downgrade(log));
         let checked = match told_start {
-            Some(start) => self.led(node, place, log, marks, start),
-            None => self.check_follower(place, log, marks).map(|()| false),
+            Some(start) => self.led(node, partition_id, log, marks, start),
+            None => self
+                .check_follower(partition_id, log, marks)
+                .map(|()| false),
         };
         let has_shown_more = checked.map_err(|why| {
             let (role, epoch) = (
                 told_start.map_or("follower", |_| "leader"),
                 marks.leader_epoch,
             );
-            let (broker, name) = (id_of(node), self.name_of(place));
+            let (broker, name) = (id_of(node), self.name_of(partition_id));
             format!("broker {broker}, {role} of {name} in epoch {epoch}, {why}")
         })?;
         match has_shown_more {
-            true => self.check_holders(place),
-            false => self.check_holder(place, node),
+            true => self.check_holders(partition_id),
+            false => self.check_holder(partition_id, node),
         }
     }
 
@@ -96,23 +100,26 @@ impl Model {
     fn led(
         &mut self,
         node: Node,
-        place: Place,
+        partition_id: PartitionId,
         log: &PartitionLog,
-        marks: Marks,
+        marks: PartitionOffsets,
         told_start: Offset,
     ) -> Result<bool, String> {
-        let (epoch, history) = (marks.leader_epoch, &self.partitions.0[&place].history);
+        let (epoch, history) = (
+            marks.leader_epoch,
+            &self.partitions.0[&partition_id].history,
+        );
         if epoch < history.since() {
             return Ok(false);
         }
-        if !history.reigns.contains_key(&epoch) {
-            self.take_over(node, place, log, epoch)?;
+        if !history.leaderships.contains_key(&epoch) {
+            self.take_over(node, partition_id, log, epoch)?;
         }
-        let partition = self.partitions.0.get_mut(&place).unwrap();
-        let shown = Stretch {
+        let partition = self.partitions.0.get_mut(&partition_id).unwrap();
+        let shown = LogRange {
             start: marks.log_start_offset,
             end: marks.high_watermark,
-            ..stretch_of(log, partition, Durability::Memory)
+            ..log_range_of(log, partition, Durability::Memory)
         };
         partition.history.show(epoch, shown, told_start)
     }
@@ -120,7 +127,7 @@ impl Model {
     fn take_over(
         &mut self,
         node: Node,
-        place: Place,
+        partition_id: PartitionId,
         log: &PartitionLog,
         epoch: LeaderEpoch,
     ) -> Result<(), String> {
@@ -128,37 +135,42 @@ impl Model {
             log.with_epochs(|it| it.last().is_some_and(|(last, _)| *last >= epoch)),
             "has not noted its epoch"
         );
-        let partition = &self.partitions.0[&place];
-        let held = stretch_of(log, partition, partition.weakest_durability());
+        let partition = &self.partitions.0[&partition_id];
+        let held = log_range_of(log, partition, partition.weakest_durability());
         let checked = partition.history.check_holds(&held, epoch);
-        let may_break =
-            partition.recoveries.contains_key(&epoch) || self.may_break_unmarked(partition);
-        let breaks = partition.awaits_break(epoch) || checked.is_err() && may_break;
-        let cause = self.cause_of_break(partition, node);
-        let is_handed_over = partition.handed_over.contains(&epoch);
-        let history = &mut self.partitions.0.get_mut(&place).unwrap().history;
+        let may_lose =
+            partition.recoveries.contains_key(&epoch) || self.may_lose_unmarked(partition);
+        let breaks = partition.awaits_loss_point(epoch) || checked.is_err() && may_lose;
+        let cause = self.cause_of_loss(partition, node);
+        let is_leader_transferred = partition.handed_over.contains(&epoch);
+        let history = &mut self.partitions.0.get_mut(&partition_id).unwrap().history;
         match breaks {
-            true => history.break_at(epoch, held, cause),
+            true => history.record_loss_point(epoch, held, cause),
             false => checked?,
         }
         history.begin(epoch, log.log_end_offset(), true_time());
         if breaks {
             self.count("leaders that may lack records");
         }
-        if is_handed_over {
+        if is_leader_transferred {
             self.count("hand-overs");
         }
         Ok(())
     }
 
-    fn check_follower(&self, place: Place, log: &PartitionLog, marks: Marks) -> Result<(), String> {
-        let partition = &self.partitions.0[&place];
+    fn check_follower(
+        &self,
+        partition_id: PartitionId,
+        log: &PartitionLog,
+        marks: PartitionOffsets,
+    ) -> Result<(), String> {
+        let partition = &self.partitions.0[&partition_id];
         // A sole replica commits its whole log, even when it is not the leader.
-        if partition.was_alone || !partition.is_unbroken() {
+        if partition.was_alone || !partition.is_lossless() {
             return Ok(());
         }
         let (held, mark) = (
-            stretch_of(log, partition, Durability::Memory),
+            log_range_of(log, partition, Durability::Memory),
             marks.high_watermark,
         );
         let committed = &partition.history.committed;
@@ -169,18 +181,24 @@ impl Model {
         Ok(())
     }
 
-    pub(super) fn check_holders(&self, place: Place) -> Result<(), String> {
-        let mut hosts = self.replicas.logs.range((place, 0)..=(place, Node::MAX));
-        hosts.try_for_each(|((_, node), _)| self.check_holder(place, *node))
+    pub(super) fn check_holders(&self, partition_id: PartitionId) -> Result<(), String> {
+        let mut hosts = self
+            .replicas
+            .logs
+            .range((partition_id, 0)..=(partition_id, Node::MAX));
+        hosts.try_for_each(|((_, node), _)| self.check_holder(partition_id, *node))
     }
 
     /// If the replica is in the ISR or ELR of the newest image, checks that it has all committed
     /// records.
-    fn check_holder(&self, place: Place, node: Node) -> Result<(), String> {
-        let (partition, image) = (&self.partitions.0[&place], self.metadata.newest().unwrap());
+    fn check_holder(&self, partition_id: PartitionId, node: Node) -> Result<(), String> {
+        let (partition, image) = (
+            &self.partitions.0[&partition_id],
+            self.metadata.newest().unwrap(),
+        );
         let (Some((_, state)), Some(log)) = (
-            image.partition(place.0, place.1),
-            self.replicas.log(place, node),
+            image.partition(partition_id.0, partition_id.1),
+            self.replicas.log(partition_id, node),
         ) else {
             return Ok(());
         };
@@ -188,21 +206,22 @@ impl Model {
         let durability = partition.weakest_durability();
         // A broker that has lost data leaves the ISR and ELR only when it registers again.
         let is_registered = (image.brokers.get(&broker))
-            .is_some_and(|it| Some(it.incarnation) == self.lives.incarnation(node));
+            .is_some_and(|it| Some(it.incarnation) == self.process_runs.incarnation(node));
         let is_vouched_for =
             is_registered || durability == Durability::Sync && !self.metadata.is_given_up(node);
-        let is_before_break = partition.awaits_break(epoch)
-            || state.recovering_since.is_some() && !partition.history.reigns.contains_key(&epoch);
-        if !state.holders().any(|it| it == broker)
+        let is_before_loss_point = partition.awaits_loss_point(epoch)
+            || state.recovering_since.is_some()
+                && !partition.history.leaderships.contains_key(&epoch);
+        if !state.complete_replicas().any(|it| it == broker)
             || !is_vouched_for
-            || is_before_break
+            || is_before_loss_point
             // Checked once it leads: until then it may be unaware of the corruption.
-            || self.bad_disks.has_lied(node)
-            || self.may_break_unmarked(partition)
+            || self.bad_disks.is_corrupted(node)
+            || self.may_lose_unmarked(partition)
         {
             return Ok(());
         }
-        let held = stretch_of(&log, partition, durability);
+        let held = log_range_of(&log, partition, durability);
         partition.history.check_holds(&held, epoch).map_err(|why| {
             let name = &partition.name;
             format!("broker {broker} may lead {name} next, and {why}\n{state:?}")

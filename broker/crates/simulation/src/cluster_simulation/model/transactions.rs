@@ -4,7 +4,7 @@
 use corelog_metadata::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use corelog_protocol::TransactionOutcome;
 
-use super::{Fate, Model, Place, Stored, ensure};
+use super::{FetchedRecord, Model, PartitionId, TransactionStatus, ensure};
 
 /// The number of a transaction, which is also the offset that it commits for its group.
 pub(crate) type Transaction = usize;
@@ -37,8 +37,8 @@ impl Model {
     }
 
     /// Whether the partition may be missing a transaction marker.
-    pub(crate) fn may_hang(&self, place: Place) -> bool {
-        self.has_lost_a_coordinator() || self.may_have_lost_anything(place)
+    pub(crate) fn may_hang(&self, partition_id: PartitionId) -> bool {
+        self.has_lost_a_coordinator() || self.may_have_lost_anything(partition_id)
     }
 
     /// Checks an outcome that was returned to the producer or seen in a partition.
@@ -58,13 +58,21 @@ impl Model {
         Ok(())
     }
 
-    pub(super) fn check_fate(&mut self, record: &Stored) -> Result<(), String> {
-        match (self.records.sent[record.value].transaction, record.fate) {
-            (None, Fate::Plain) | (Some(_), Fate::Open) => Ok(()),
-            (Some(_), Fate::Ended(_)) if self.may_hang(record.place) => Ok(()),
-            (Some(number), Fate::Ended(outcome)) => self
-                .ended(number, outcome)
-                .map_err(|why| format!("{why}: {} holds {record:?}", self.name_of(record.place))),
+    pub(super) fn check_transaction_status(
+        &mut self,
+        record: &FetchedRecord,
+    ) -> Result<(), String> {
+        match (self.records.sent[record.value].transaction, record.status) {
+            (None, TransactionStatus::Plain) | (Some(_), TransactionStatus::Open) => Ok(()),
+            (Some(_), TransactionStatus::Ended(_)) if self.may_hang(record.partition_id) => Ok(()),
+            (Some(number), TransactionStatus::Ended(outcome)) => {
+                self.ended(number, outcome).map_err(|why| {
+                    format!(
+                        "{why}: {} holds {record:?}",
+                        self.name_of(record.partition_id)
+                    )
+                })
+            }
             (transaction, _) => Err(format!("{record:?} is of {transaction:?}")),
         }
     }
@@ -73,12 +81,12 @@ impl Model {
     /// committed transaction.
     pub(crate) fn check_transactions(
         &mut self,
-        stored: &[Stored],
+        stored: &[FetchedRecord],
         offset: Option<i64>,
     ) -> Result<(), String> {
         stored
             .iter()
-            .try_for_each(|record| self.check_fate(record))?;
+            .try_for_each(|record| self.check_transaction_status(record))?;
         let attempts = &self.transactions.0;
         let last = (attempts.iter()).rposition(|it| it.outcome == Some(TransactionOutcome::Commit));
         let found = offset.map(|offset| offset as Transaction);

@@ -6,11 +6,11 @@ use std::rc::Rc;
 use corelog_protocol::ErrorCode;
 use futures_util::future::join;
 
-use super::super::chance::pause;
 use super::super::clients::client::Target;
 use super::super::clients::topics::{create, grow, look_up};
 use super::super::cluster::Cluster;
-use super::stage::Stage;
+use super::super::random::pause;
+use super::fixture::Fixture;
 
 /// Longer than a creation waits for a broker.
 const TIMEOUT_MS: u32 = 10_000;
@@ -18,10 +18,10 @@ const DONE: Option<ErrorCode> = Some(ErrorCode::None);
 
 /// The disk stalls for longer than other changes wait.
 pub(super) async fn partitions_are_added_beside_a_slow_disk(cluster: &Rc<Cluster>) {
-    let mut stage = Stage::set(cluster, "sync").await;
-    let [first, _, third] = stage.cast();
+    let mut fixture = Fixture::set(cluster, "sync").await;
+    let [first, _, third] = fixture.replicas_leader_first();
     let (fast, slow) = (Target::Node(first), Target::Node(third));
-    let client = &mut stage.client;
+    let client = &mut fixture.client;
     client.timeout_ms = TIMEOUT_MS;
     assert_eq!(create(client, fast, "events").await, DONE);
     cluster.machine(third).disk().stall();
@@ -39,10 +39,10 @@ pub(super) async fn partitions_are_added_beside_a_slow_disk(cluster: &Rc<Cluster
 
 /// The disk stalls for longer than a creation waits.
 pub(super) async fn a_topic_is_created_beside_a_stalled_disk(cluster: &Rc<Cluster>) {
-    let mut stage = Stage::set(cluster, "sync").await;
-    let [first, _, third] = stage.cast();
+    let mut fixture = Fixture::set(cluster, "sync").await;
+    let [first, _, third] = fixture.replicas_leader_first();
     let (fast, slow) = (Target::Node(first), Target::Node(third));
-    let client = &mut stage.client;
+    let client = &mut fixture.client;
     client.timeout_ms = TIMEOUT_MS;
     cluster.machine(third).disk().stall();
     assert_eq!(create(client, fast, "events").await, DONE);

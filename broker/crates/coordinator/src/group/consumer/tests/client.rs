@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use corelog_runtime::Instant;
 use corelog_types::MemberId;
 
-use super::rig::saying;
+use super::fixture::saying;
 use crate::group::consumer::{Heartbeat, HeartbeatEpoch, HeartbeatReply, Partitions};
 
 #[derive(Clone, Debug, PartialEq)]

@@ -3,7 +3,7 @@
 use corelog_protocol::ErrorCode;
 use corelog_types::MemberId;
 
-use super::rig::{Rig, as_instance, join, saying};
+use super::fixture::{Fixture, as_instance, join, saying};
 use crate::group::consumer::{GroupError, HeartbeatEpoch};
 
 fn code(checked: Result<(), GroupError>) -> Option<ErrorCode> {
@@ -12,10 +12,10 @@ fn code(checked: Result<(), GroupError>) -> Option<ErrorCode> {
 
 #[test]
 fn members_commit_and_fetch_at_their_epoch_only() {
-    let mut rig = Rig::new(&[("orders", 1)]);
-    rig.join("a", &["orders"]);
+    let mut fixture = Fixture::new(&[("orders", 1)]);
+    fixture.join("a", &["orders"]);
     let (a, b) = (MemberId::new("a"), MemberId::new("b"));
-    let group = &rig.group;
+    let group = &fixture.group;
     assert_eq!(group.check_commit(&a, 1), Ok(()));
     assert_eq!(group.check_fetch(Some(&a), 1), Ok(()));
     for epoch in [-1, 0, 2] {
@@ -30,36 +30,37 @@ fn members_commit_and_fetch_at_their_epoch_only() {
 
 #[test]
 fn consumers_without_a_group_commit_while_it_has_no_members() {
-    let mut rig = Rig::new(&[("orders", 1)]);
+    let mut fixture = Fixture::new(&[("orders", 1)]);
     let nobody = MemberId::new("");
-    assert_eq!(rig.group.check_commit(&nobody, -1), Ok(()));
-    rig.join("a", &["orders"]);
-    let refused = code(rig.group.check_commit(&nobody, -1));
+    assert_eq!(fixture.group.check_commit(&nobody, -1), Ok(()));
+    fixture.join("a", &["orders"]);
+    let refused = code(fixture.group.check_commit(&nobody, -1));
     assert_eq!(refused, Some(ErrorCode::UnknownMemberId));
-    rig.send(&saying("a", HeartbeatEpoch::Leave)).unwrap();
-    assert_eq!(rig.group.check_commit(&nobody, -1), Ok(()));
-    let refused = code(rig.group.check_commit(&nobody, 0));
+    fixture.send(&saying("a", HeartbeatEpoch::Leave)).unwrap();
+    assert_eq!(fixture.group.check_commit(&nobody, -1), Ok(()));
+    let refused = code(fixture.group.check_commit(&nobody, 0));
     assert_eq!(refused, Some(ErrorCode::UnknownMemberId));
 }
 
 #[test]
 fn an_administrator_fetches_without_being_a_member() {
-    let mut rig = Rig::new(&[("orders", 1)]);
-    rig.join("a", &["orders"]);
-    assert_eq!(rig.group.check_fetch(None, -1), Ok(()));
-    let refused = code(rig.group.check_fetch(None, 1));
+    let mut fixture = Fixture::new(&[("orders", 1)]);
+    fixture.join("a", &["orders"]);
+    assert_eq!(fixture.group.check_fetch(None, -1), Ok(()));
+    let refused = code(fixture.group.check_fetch(None, 1));
     assert_eq!(refused, Some(ErrorCode::InvalidRequest));
 }
 
 #[test]
 fn a_static_member_that_is_away_commits_nothing() {
-    let mut rig = Rig::new(&[("orders", 1)]);
-    rig.send(&as_instance("one", join("a", &["orders"])))
+    let mut fixture = Fixture::new(&[("orders", 1)]);
+    fixture
+        .send(&as_instance("one", join("a", &["orders"])))
         .unwrap();
-    let leaving = as_instance("one", saying("a", HeartbeatEpoch::LeaveForNow));
-    rig.send(&leaving).unwrap();
+    let leaving = as_instance("one", saying("a", HeartbeatEpoch::LeaveTemporarily));
+    fixture.send(&leaving).unwrap();
     for epoch in [1, -2] {
-        let refused = code(rig.group.check_commit(&MemberId::new("a"), epoch));
+        let refused = code(fixture.group.check_commit(&MemberId::new("a"), epoch));
         assert_eq!(refused, Some(ErrorCode::StaleMemberEpoch));
     }
 }

@@ -2,13 +2,13 @@
 
 use corelog_protocol::ErrorCode;
 
-use super::rig::{Rig, going_on, join, names, saying};
+use super::fixture::{Fixture, going_on, join, names, saying};
 use crate::group::consumer::{Assignor, Assignors, ConsumerGroupConfig, Heartbeat, HeartbeatEpoch};
 
 #[test]
-fn a_heartbeat_that_contradicts_itself_is_refused_by_name() {
+fn a_heartbeat_that_contradicts_itself_is_rejected_by_name() {
     let valid = join("a", &["orders"]);
-    let owned = Rig::new(&[("orders", 1)]).cluster.partitions("orders");
+    let owned = Fixture::new(&[("orders", 1)]).cluster.partitions("orders");
     let cases: [(&str, Heartbeat); 9] = [
         ("member id", join("", &["orders"])),
         (
@@ -60,81 +60,81 @@ fn a_heartbeat_that_contradicts_itself_is_refused_by_name() {
                 ..valid.clone()
             },
         ),
-        ("instance id", saying("a", HeartbeatEpoch::LeaveForNow)),
+        ("instance id", saying("a", HeartbeatEpoch::LeaveTemporarily)),
     ];
     for (word, heartbeat) in cases {
-        let mut rig = Rig::new(&[("orders", 1)]);
-        let error = rig.send(&heartbeat).expect_err(word);
+        let mut fixture = Fixture::new(&[("orders", 1)]);
+        let error = fixture.send(&heartbeat).expect_err(word);
         assert_eq!(error.code(), ErrorCode::InvalidRequest, "{error}");
         assert!(error.to_string().contains(word), "{error}");
-        assert!(rig.log.is_empty() && rig.group.is_gone());
+        assert!(fixture.log.is_empty() && fixture.group.is_gone());
     }
 }
 
 /// A Node.js client sends such a request.
 #[test]
 fn of_a_member_that_leaves_only_the_ids_count() {
-    let mut rig = Rig::new(&[("orders", 1)]);
-    rig.join("a", &["orders"]);
+    let mut fixture = Fixture::new(&[("orders", 1)]);
+    fixture.join("a", &["orders"]);
     let leaving = Heartbeat {
         rebalance_timeout_ms: Some(0),
         ..saying("a", HeartbeatEpoch::Leave)
     };
-    let left = rig.send(&leaving).expect("a departure");
+    let left = fixture.send(&leaving).expect("a departure");
     assert_eq!(left.member_epoch, -1);
-    assert!(rig.group.describe().members.is_empty());
+    assert!(fixture.group.describe().members.is_empty());
 }
 
 #[test]
-fn an_assignor_that_the_coordinator_does_not_have_is_refused() {
-    let mut rig = Rig::new(&[("orders", 1)]);
+fn an_assignor_that_the_coordinator_does_not_have_is_rejected() {
+    let mut fixture = Fixture::new(&[("orders", 1)]);
     let mut joining = join("a", &["orders"]);
     joining.server_assignor = Some("sticky".to_owned());
-    assert_eq!(rig.refusal(&joining), ErrorCode::UnsupportedAssignor);
+    assert_eq!(fixture.rejection(&joining), ErrorCode::UnsupportedAssignor);
 }
 
 #[test]
-fn an_assignor_that_is_not_configured_is_refused_by_name() {
-    let mut rig = Rig::with_config(&[("orders", 1)], only(Assignor::Range));
+fn an_assignor_that_is_not_configured_is_rejected_by_name() {
+    let mut fixture = Fixture::with_config(&[("orders", 1)], only(Assignor::Range));
     let mut joining = join("a", &["orders"]);
     joining.server_assignor = Some("uniform".to_owned());
-    let refused = rig.send(&joining).expect_err("refused");
+    let refused = fixture.send(&joining).expect_err("refused");
     assert_eq!(refused.code(), ErrorCode::UnsupportedAssignor);
     assert_eq!(
         refused.to_string(),
         "there is no assignor `uniform` in `group.consumer.assignors`: use one of `range`"
     );
-    assert!(rig.group.is_gone(), "nobody joined");
+    assert!(fixture.group.is_gone(), "nobody joined");
     joining.server_assignor = Some("range".to_owned());
-    rig.send(&joining).unwrap();
+    fixture.send(&joining).unwrap();
     // Nor can a member change over to it.
     let mut changing = going_on("a", 1);
     changing.server_assignor = Some("uniform".to_owned());
-    assert_eq!(rig.refusal(&changing), ErrorCode::UnsupportedAssignor);
+    assert_eq!(fixture.rejection(&changing), ErrorCode::UnsupportedAssignor);
 }
 
 #[test]
 fn the_first_assignor_is_used_where_nobody_asks_for_one() {
     for first in [Assignor::Uniform, Assignor::Range] {
-        let mut rig = Rig::with_config(&[("orders", 1)], only(first));
-        rig.join("a", &["orders"]);
-        assert_eq!(rig.group.describe().assignor, first);
+        let mut fixture = Fixture::with_config(&[("orders", 1)], only(first));
+        fixture.join("a", &["orders"]);
+        assert_eq!(fixture.group.describe().assignor, first);
     }
 }
 
 /// A broker that starts again with fewer assignors still has the members that asked for the others.
 #[test]
 fn an_assignor_that_is_not_configured_any_more_is_not_used() {
-    let mut rig = Rig::new(&[("orders", 4)]);
+    let mut fixture = Fixture::new(&[("orders", 4)]);
     let mut joining = join("a", &["orders"]);
     joining.server_assignor = Some("range".to_owned());
-    rig.send(&joining).unwrap();
-    assert_eq!(rig.group.describe().assignor, Assignor::Range);
-    rig.restart_with(only(Assignor::Uniform));
-    assert_eq!(rig.group.describe().assignor, Assignor::Uniform);
-    rig.beat("a");
-    rig.join("b", &["orders"]);
-    assert_eq!(rig.group.describe().assignor, Assignor::Uniform);
+    fixture.send(&joining).unwrap();
+    assert_eq!(fixture.group.describe().assignor, Assignor::Range);
+    fixture.restart_with(only(Assignor::Uniform));
+    assert_eq!(fixture.group.describe().assignor, Assignor::Uniform);
+    fixture.beat("a");
+    fixture.join("b", &["orders"]);
+    assert_eq!(fixture.group.describe().assignor, Assignor::Uniform);
 }
 
 fn only(assignor: Assignor) -> ConsumerGroupConfig {
@@ -145,27 +145,27 @@ fn only(assignor: Assignor) -> ConsumerGroupConfig {
 }
 
 #[test]
-fn a_member_that_says_too_much_about_itself_is_refused() {
+fn a_member_that_says_too_much_about_itself_is_rejected() {
     let config = ConsumerGroupConfig {
         member_metadata_bytes_max: 100,
         ..Default::default()
     };
-    let mut rig = Rig::with_config(&[("orders", 1)], config);
+    let mut fixture = Fixture::with_config(&[("orders", 1)], config);
     let mut joining = join("a", &["orders"]);
     joining.client_id = "c".repeat(100);
-    assert_eq!(rig.refusal(&joining), ErrorCode::InvalidRequest);
+    assert_eq!(fixture.rejection(&joining), ErrorCode::InvalidRequest);
     joining.client_id = "c".to_owned();
     joining.subscribed_topic_names = Some((0..60).map(|number| number.to_string()).collect());
-    assert_eq!(rig.refusal(&joining), ErrorCode::InvalidRequest);
-    rig.join("a", &["orders"]);
+    assert_eq!(fixture.rejection(&joining), ErrorCode::InvalidRequest);
+    fixture.join("a", &["orders"]);
 
     // The limit also applies across incremental updates.
     let mut more = going_on("a", 1);
     more.subscribed_topic_names = Some(names(&["n".repeat(70).as_str()]));
-    rig.send(&more).unwrap();
+    fixture.send(&more).unwrap();
     let mut more = going_on("a", 1);
     more.subscribed_topic_regex = Some("r".repeat(70));
-    assert_eq!(rig.refusal(&more), ErrorCode::InvalidRequest);
+    assert_eq!(fixture.rejection(&more), ErrorCode::InvalidRequest);
 }
 
 #[test]
@@ -174,7 +174,7 @@ fn the_epochs_of_the_wire_have_their_meanings() {
     assert_eq!(read(0), Ok(HeartbeatEpoch::Join));
     assert_eq!(read(3), Ok(HeartbeatEpoch::At(3)));
     assert_eq!(read(-1), Ok(HeartbeatEpoch::Leave));
-    assert_eq!(read(-2), Ok(HeartbeatEpoch::LeaveForNow));
+    assert_eq!(read(-2), Ok(HeartbeatEpoch::LeaveTemporarily));
     let refused = read(-3).expect_err("no such epoch");
     assert_eq!(refused.code(), ErrorCode::InvalidRequest);
 }

@@ -14,7 +14,7 @@ use regex::Regex;
 
 use super::client::{Client, Subscription};
 use super::cluster::Cluster;
-use super::rig::{REBALANCE_TIMEOUT, names};
+use super::fixture::{REBALANCE_TIMEOUT, names};
 use crate::group::consumer::{
     Assignor, Assignors, Change, ConsumerGroup, ConsumerGroupConfig, GroupState, HeartbeatEpoch,
     MemberState, Partitions, Record,
@@ -92,7 +92,7 @@ impl Simulation {
         match self.random.random_range(0..100) {
             0..9 => self.start_client(),
             9..12 => self.leave()?,
-            12..15 => self.leave_for_now()?,
+            12..15 => self.leave_temporarily()?,
             15..19 => self.change_client(|client| client.is_silent = true),
             19..23 => self.change_client(|client| client.is_silent = false),
             23..25 => self.change_client(|client| client.is_stubborn = client.is_member),
@@ -344,11 +344,11 @@ impl Simulation {
     }
 
     fn leave(&mut self) -> Result<(), Fault> {
-        self.send_farewell(HeartbeatEpoch::Leave).map(drop)
+        self.send_leave(HeartbeatEpoch::Leave).map(drop)
     }
 
-    fn leave_for_now(&mut self) -> Result<(), Fault> {
-        if let Some(client) = self.send_farewell(HeartbeatEpoch::LeaveForNow)?
+    fn leave_temporarily(&mut self) -> Result<(), Fault> {
+        if let Some(client) = self.send_leave(HeartbeatEpoch::LeaveTemporarily)?
             && let Some(instance) = client.instance_id
         {
             self.away.push((client.member_id, instance));
@@ -357,7 +357,7 @@ impl Simulation {
     }
 
     /// A random client leaves and ignores the response.
-    fn send_farewell(&mut self, epoch: HeartbeatEpoch) -> Result<Option<Client>, Fault> {
+    fn send_leave(&mut self, epoch: HeartbeatEpoch) -> Result<Option<Client>, Fault> {
         let Some(id) = self.somebody() else {
             return Ok(None);
         };

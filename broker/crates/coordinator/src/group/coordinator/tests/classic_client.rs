@@ -9,9 +9,9 @@ use corelog_protocol::kafka::{ConsumerAssignment, ConsumerSubscription, TopicPar
 use corelog_types::MemberId;
 use uuid::Uuid;
 
-use super::rig::partition;
+use super::fixture::partition;
 use crate::group::classic::*;
-use crate::group::coordinator::{Answer, Claim, Command, CoordinatorError};
+use crate::group::coordinator::{Command, CoordinatorError, MemberIdentity, Response};
 
 /// Partitions of the one topic.
 pub(super) type Owned = BTreeSet<i32>;
@@ -57,8 +57,8 @@ impl ClassicClient {
     }
 
     /// The identity for offset commits.
-    pub(super) fn claim(&self) -> Claim {
-        Claim {
+    pub(super) fn claim(&self) -> MemberIdentity {
+        MemberIdentity {
             member_id: self.member_id.clone(),
             instance_id: None,
             epoch: Some(self.generation),
@@ -111,14 +111,14 @@ impl ClassicClient {
                 name: "the one".to_owned(),
                 metadata: subscription.encode(1).unwrap(),
             }],
-            takes_member_id_first: true,
-            knows_skip_assignment: true,
+            requires_known_member_id: true,
+            supports_skip_assignment: true,
             reason: None,
         }
     }
 
     pub(super) fn leave(&self) -> Option<Command> {
-        let leaving = Leaving {
+        let leaving = LeavingMember {
             member_id: Some(self.member_id.clone()?),
             instance_id: None,
             reason: None,
@@ -135,13 +135,13 @@ impl ClassicClient {
         }
     }
 
-    pub(super) fn take(&mut self, answer: Result<Answer, CoordinatorError>) {
+    pub(super) fn take(&mut self, answer: Result<Response, CoordinatorError>) {
         self.stage = match answer {
-            Ok(Answer::MemberIdRequired(member_id)) => {
+            Ok(Response::MemberIdRequired(member_id)) => {
                 self.member_id = Some(member_id);
                 Stage::Joins
             }
-            Ok(Answer::Joined(joined)) => {
+            Ok(Response::Joined(joined)) => {
                 self.generation = joined.generation;
                 self.member_id = Some(joined.member_id.clone());
                 self.has_moved = false;
@@ -153,8 +153,8 @@ impl ClassicClient {
                     Vec::new()
                 })
             }
-            Ok(Answer::Synced(synced)) => self.read(&synced.assignment),
-            Ok(Answer::ClassicHeartbeatTaken) => Stage::Reads,
+            Ok(Response::Synced(synced)) => self.read(&synced.assignment),
+            Ok(Response::ClassicHeartbeatAccepted) => Stage::Reads,
             Ok(other) => panic!("{} asked for none of that: {other:?}", self.name),
             Err(error) => {
                 match error.code() {

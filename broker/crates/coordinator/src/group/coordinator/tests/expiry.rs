@@ -1,14 +1,14 @@
 use std::time::Duration;
 
-use super::rig::{Rig, SESSION, commit, go_on, join};
+use super::fixture::{Fixture, SESSION, commit, go_on, join};
 use crate::group::consumer::HeartbeatEpoch;
 use crate::group::coordinator::*;
 
 const MINUTE: Duration = Duration::from_secs(60);
 
 /// Offsets are kept for an hour and looked at every minute.
-fn rig() -> Rig {
-    Rig::with(CoordinatorConfig {
+fn fixture() -> Fixture {
+    Fixture::with(CoordinatorConfig {
         offsets_retention: 60 * MINUTE,
         offsets_retention_check_interval: MINUTE,
         ..CoordinatorConfig::default()
@@ -17,59 +17,65 @@ fn rig() -> Rig {
 
 #[test]
 fn an_offset_that_nobody_reads_on_from_expires_and_its_group_with_the_last_one() {
-    let mut rig = rig();
-    rig.commit("g", Claim::default(), &[commit("orders", 0, 5)])
+    let mut fixture = fixture();
+    fixture
+        .commit("g", MemberIdentity::default(), &[commit("orders", 0, 5)])
         .unwrap();
-    rig.turn_clock(30 * MINUTE);
-    rig.commit("g", Claim::default(), &[commit("orders", 1, 5)])
+    fixture.turn_clock(30 * MINUTE);
+    fixture
+        .commit("g", MemberIdentity::default(), &[commit("orders", 1, 5)])
         .unwrap();
-    rig.turn_clock(29 * MINUTE);
-    assert_eq!(rig.committed("g").len(), 2);
-    rig.turn_clock(MINUTE);
-    assert_eq!(rig.committed("g").len(), 1);
-    rig.turn_clock(31 * MINUTE);
+    fixture.turn_clock(29 * MINUTE);
+    assert_eq!(fixture.committed("g").len(), 2);
+    fixture.turn_clock(MINUTE);
+    assert_eq!(fixture.committed("g").len(), 1);
+    fixture.turn_clock(31 * MINUTE);
     for _ in 0..2 {
-        assert!(rig.names().is_empty());
-        rig.move_coordinator();
+        assert!(fixture.names().is_empty());
+        fixture.move_coordinator();
     }
 }
 
 #[test]
 fn what_a_member_reads_does_not_expire() {
-    let mut rig = rig();
+    let mut fixture = fixture();
     let all = [commit("orders", 0, 5), commit("payments", 0, 6)];
-    rig.commit("g", Claim::default(), &all).unwrap();
-    let mut epoch = rig
+    fixture
+        .commit("g", MemberIdentity::default(), &all)
+        .unwrap();
+    let mut epoch = fixture
         .heartbeat("g", join("a", &["orders"]))
         .unwrap()
         .member_epoch;
     for _ in 0..120 {
-        rig.turn_clock(SESSION - Duration::from_secs(1));
+        fixture.turn_clock(SESSION - Duration::from_secs(1));
         let at = HeartbeatEpoch::At(epoch);
-        epoch = rig
+        epoch = fixture
             .heartbeat("g", go_on("a", at, None))
             .unwrap()
             .member_epoch;
     }
-    let left: Vec<_> = rig.committed("g").into_keys().collect();
+    let left: Vec<_> = fixture.committed("g").into_keys().collect();
     assert_eq!(left, [("orders".to_owned(), 0)]);
     // Unread from now on.
-    rig.heartbeat("g", go_on("a", HeartbeatEpoch::Leave, None))
+    fixture
+        .heartbeat("g", go_on("a", HeartbeatEpoch::Leave, None))
         .unwrap();
-    rig.turn_clock(MINUTE);
-    assert!(rig.names().is_empty());
+    fixture.turn_clock(MINUTE);
+    assert!(fixture.names().is_empty());
 }
 
 #[test]
 fn a_group_whose_members_left_without_a_commit_is_forgotten() {
-    let mut rig = rig();
-    rig.heartbeat("g", join("a", &["orders"])).unwrap();
-    rig.heartbeat("g", go_on("a", HeartbeatEpoch::Leave, None))
+    let mut fixture = fixture();
+    fixture.heartbeat("g", join("a", &["orders"])).unwrap();
+    fixture
+        .heartbeat("g", go_on("a", HeartbeatEpoch::Leave, None))
         .unwrap();
-    assert!(rig.names().contains("g"));
-    rig.turn_clock(MINUTE);
+    assert!(fixture.names().contains("g"));
+    fixture.turn_clock(MINUTE);
     for _ in 0..2 {
-        assert!(rig.names().is_empty());
-        rig.move_coordinator();
+        assert!(fixture.names().is_empty());
+        fixture.move_coordinator();
     }
 }

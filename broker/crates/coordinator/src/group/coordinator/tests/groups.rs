@@ -4,10 +4,10 @@ use bytes::Bytes;
 use corelog_protocol::ErrorCode;
 use corelog_protocol::kafka::{ClassicMember, GroupMetadata, GroupRecord};
 
-use super::rig::{Rig, SESSION, commit, go_on, join, member};
+use super::fixture::{Fixture, SESSION, commit, go_on, join, member};
 use crate::group::classic;
 use crate::group::consumer::HeartbeatEpoch;
-use crate::group::coordinator::group::deleted_at_once;
+use crate::group::coordinator::group::max_tombstones_per_batch;
 use crate::group::coordinator::*;
 
 /// The record of a classic group as Kafka would have left it.
@@ -37,154 +37,168 @@ fn classic(members: &[&str]) -> GroupRecord {
 
 #[test]
 fn a_member_that_falls_silent_is_fenced_when_its_time_is_over() {
-    let mut rig = Rig::new();
-    let joined = rig.heartbeat("g", join("a", &["orders"])).unwrap();
-    assert_eq!(rig.coordinator.next_deadline(), Some(rig.now + SESSION));
-    rig.turn_clock(SESSION - Duration::from_millis(1));
+    let mut fixture = Fixture::new();
+    let joined = fixture.heartbeat("g", join("a", &["orders"])).unwrap();
+    assert_eq!(
+        fixture.coordinator.next_deadline(),
+        Some(fixture.now + SESSION)
+    );
+    fixture.turn_clock(SESSION - Duration::from_millis(1));
     let epoch = HeartbeatEpoch::At(joined.member_epoch);
-    rig.heartbeat("g", go_on("a", epoch, None)).unwrap();
+    fixture.heartbeat("g", go_on("a", epoch, None)).unwrap();
     // The first deadline has passed; the member has a new one.
-    rig.turn_clock(SESSION - Duration::from_millis(1));
-    rig.heartbeat("g", go_on("a", epoch, None)).unwrap();
-    rig.turn_clock(SESSION);
-    let fenced = rig.heartbeat("g", go_on("a", epoch, None)).unwrap_err();
+    fixture.turn_clock(SESSION - Duration::from_millis(1));
+    fixture.heartbeat("g", go_on("a", epoch, None)).unwrap();
+    fixture.turn_clock(SESSION);
+    let fenced = fixture.heartbeat("g", go_on("a", epoch, None)).unwrap_err();
     assert_eq!(fenced.code(), ErrorCode::UnknownMemberId);
 }
 
 #[test]
 fn members_have_their_whole_time_after_a_move() {
-    let mut rig = Rig::new();
-    let joined = rig.heartbeat("g", join("a", &["orders"])).unwrap();
-    rig.turn_clock(SESSION - Duration::from_millis(1));
-    rig.move_coordinator();
-    rig.turn_clock(SESSION - Duration::from_millis(1));
+    let mut fixture = Fixture::new();
+    let joined = fixture.heartbeat("g", join("a", &["orders"])).unwrap();
+    fixture.turn_clock(SESSION - Duration::from_millis(1));
+    fixture.move_coordinator();
+    fixture.turn_clock(SESSION - Duration::from_millis(1));
     let epoch = HeartbeatEpoch::At(joined.member_epoch);
-    rig.heartbeat("g", go_on("a", epoch, None)).unwrap();
+    fixture.heartbeat("g", go_on("a", epoch, None)).unwrap();
 }
 
 #[test]
 fn an_unknown_group_is_not_found() {
-    let mut rig = Rig::new();
+    let mut fixture = Fixture::new();
     for command in [Command::Describe, Command::Delete] {
-        let refused = rig.ask("g", command).unwrap_err();
+        let refused = fixture.ask("g", command).unwrap_err();
         assert_eq!(refused.code(), ErrorCode::GroupIdNotFound);
     }
-    assert!(rig.names().is_empty() && rig.log.is_empty());
+    assert!(fixture.names().is_empty() && fixture.log.is_empty());
 }
 
 #[test]
 fn a_group_with_members_is_not_deleted_and_one_without_is_with_its_offsets() {
-    let mut rig = Rig::new();
-    let joined = rig.heartbeat("g", join("a", &["orders"])).unwrap();
-    rig.commit(
-        "g",
-        member("a", joined.member_epoch),
-        &[commit("orders", 0, 5)],
-    )
-    .unwrap();
-    let refused = rig.ask("g", Command::Delete).unwrap_err();
-    assert_eq!(refused.code(), ErrorCode::NonEmptyGroup);
-    rig.heartbeat("g", go_on("a", HeartbeatEpoch::Leave, None))
+    let mut fixture = Fixture::new();
+    let joined = fixture.heartbeat("g", join("a", &["orders"])).unwrap();
+    fixture
+        .commit(
+            "g",
+            member("a", joined.member_epoch),
+            &[commit("orders", 0, 5)],
+        )
         .unwrap();
-    let deleted = Answer::Deleted { is_complete: true };
-    assert_eq!(rig.ask("g", Command::Delete), Ok(deleted));
+    let refused = fixture.ask("g", Command::Delete).unwrap_err();
+    assert_eq!(refused.code(), ErrorCode::NonEmptyGroup);
+    fixture
+        .heartbeat("g", go_on("a", HeartbeatEpoch::Leave, None))
+        .unwrap();
+    let deleted = Response::Deleted { is_complete: true };
+    assert_eq!(fixture.ask("g", Command::Delete), Ok(deleted));
     for _ in 0..2 {
-        assert!(rig.names().is_empty());
-        assert!(rig.committed("g").is_empty());
-        rig.move_coordinator();
+        assert!(fixture.names().is_empty());
+        assert!(fixture.committed("g").is_empty());
+        fixture.move_coordinator();
     }
 }
 
 /// The tombstones exceed one batch.
 #[test]
 fn a_group_with_very_many_offsets_is_deleted_in_several_goes() {
-    let mut rig = Rig::new();
+    let mut fixture = Fixture::new();
     let group = "g".repeat(1_000);
-    let at_once = deleted_at_once(&group.as_str().try_into().unwrap());
+    let at_once = max_tombstones_per_batch(&group.as_str().try_into().unwrap());
     let many = 0..=i32::try_from(at_once).unwrap();
     let offsets: Vec<Commit> = many.map(|index| commit("orders", index, 5)).collect();
-    rig.commit(&group, Claim::default(), &offsets).unwrap();
-    let before = rig.log.len();
-    let in_part = Answer::Deleted { is_complete: false };
-    assert_eq!(rig.ask(&group, Command::Delete), Ok(in_part));
-    assert_eq!(rig.log.len() - before, at_once);
-    assert_eq!(rig.committed(&group).len(), 1);
-    let whole = Answer::Deleted { is_complete: true };
-    assert_eq!(rig.ask(&group, Command::Delete), Ok(whole));
-    assert!(rig.names().is_empty());
+    fixture
+        .commit(&group, MemberIdentity::default(), &offsets)
+        .unwrap();
+    let before = fixture.log.len();
+    let in_part = Response::Deleted { is_complete: false };
+    assert_eq!(fixture.ask(&group, Command::Delete), Ok(in_part));
+    assert_eq!(fixture.log.len() - before, at_once);
+    assert_eq!(fixture.committed(&group).len(), 1);
+    let whole = Response::Deleted { is_complete: true };
+    assert_eq!(fixture.ask(&group, Command::Delete), Ok(whole));
+    assert!(fixture.names().is_empty());
 }
 
 #[test]
 fn an_empty_classic_group_becomes_a_consumer_group_and_keeps_its_offsets() {
-    let mut rig = Rig::new();
-    rig.write(&[classic(&[])]);
-    rig.move_coordinator();
-    rig.commit("g", Claim::default(), &[commit("orders", 0, 5)])
+    let mut fixture = Fixture::new();
+    fixture.write(&[classic(&[])]);
+    fixture.move_coordinator();
+    fixture
+        .commit("g", MemberIdentity::default(), &[commit("orders", 0, 5)])
         .unwrap();
-    rig.heartbeat("g", join("a", &["orders"])).unwrap();
+    fixture.heartbeat("g", join("a", &["orders"])).unwrap();
     for _ in 0..2 {
-        let described = rig.ask("g", Command::Describe).unwrap();
-        let Answer::Described(Description::Consumer(group)) = described else {
+        let described = fixture.ask("g", Command::Describe).unwrap();
+        let Response::Described(Description::Consumer(group)) = described else {
             panic!("not a consumer group: {described:?}");
         };
         assert_eq!(group.members.len(), 1);
-        assert_eq!(rig.committed("g").len(), 1);
-        rig.move_coordinator();
+        assert_eq!(fixture.committed("g").len(), 1);
+        fixture.move_coordinator();
     }
 }
 
 #[test]
 fn a_classic_group_with_members_takes_no_consumer() {
-    let mut rig = Rig::new();
-    rig.write(&[classic(&["c"])]);
-    rig.move_coordinator();
-    let refused = rig.heartbeat("g", join("a", &["orders"])).unwrap_err();
+    let mut fixture = Fixture::new();
+    fixture.write(&[classic(&["c"])]);
+    fixture.move_coordinator();
+    let refused = fixture.heartbeat("g", join("a", &["orders"])).unwrap_err();
     assert_eq!(
         refused,
         CoordinatorError::IsClassic("g".try_into().unwrap())
     );
-    let described = rig.ask("g", Command::Describe).unwrap();
+    let described = fixture.ask("g", Command::Describe).unwrap();
     assert!(matches!(
         described,
-        Answer::Described(Description::Classic(_))
+        Response::Described(Description::Classic(_))
     ));
 }
 
 #[test]
-fn one_group_more_than_allowed_is_refused_and_the_others_go_on() {
-    let mut rig = Rig::with(CoordinatorConfig {
+fn one_group_more_than_allowed_is_rejected_and_the_others_go_on() {
+    let mut fixture = Fixture::with(CoordinatorConfig {
         groups_max: 2,
         ..CoordinatorConfig::default()
     });
     let offset = [commit("orders", 0, 5)];
     for group in ["a", "b"] {
-        rig.commit(group, Claim::default(), &offset).unwrap();
+        fixture
+            .commit(group, MemberIdentity::default(), &offset)
+            .unwrap();
     }
-    let refused = rig.commit("c", Claim::default(), &offset).unwrap_err();
+    let refused = fixture
+        .commit("c", MemberIdentity::default(), &offset)
+        .unwrap_err();
     assert_eq!(refused.code(), ErrorCode::PolicyViolation);
-    let refused = rig.heartbeat("c", join("m", &["orders"])).unwrap_err();
+    let refused = fixture.heartbeat("c", join("m", &["orders"])).unwrap_err();
     assert_eq!(refused.code(), ErrorCode::PolicyViolation);
-    rig.heartbeat("b", join("m", &["orders"])).unwrap();
-    rig.ask("a", Command::Delete).unwrap();
-    rig.commit("c", Claim::default(), &offset).unwrap();
+    fixture.heartbeat("b", join("m", &["orders"])).unwrap();
+    fixture.ask("a", Command::Delete).unwrap();
+    fixture
+        .commit("c", MemberIdentity::default(), &offset)
+        .unwrap();
 }
 
 #[test]
-fn a_refused_join_leaves_no_group_behind() {
-    let mut rig = Rig::new();
+fn a_rejected_join_leaves_no_group_behind() {
+    let mut fixture = Fixture::new();
     let mut refused = join("a", &["orders"]);
     refused.rebalance_timeout_ms = None;
-    let refused = rig.heartbeat("g", refused).unwrap_err();
+    let refused = fixture.heartbeat("g", refused).unwrap_err();
     assert_eq!(refused.code(), ErrorCode::InvalidRequest);
-    assert!(rig.names().is_empty());
+    assert!(fixture.names().is_empty());
     // A member may join with an empty subscription.
-    assert!(rig.heartbeat("g", join("a", &[])).is_ok());
+    assert!(fixture.heartbeat("g", join("a", &[])).is_ok());
 }
 
 /// Two static members are loaded with a zero rebalance timeout. One times out and the other does
 /// not rejoin.
 #[test]
-fn a_round_that_nobody_joins_does_not_keep_the_coordinator_awake() {
+fn a_rebalance_that_nobody_joins_does_not_keep_the_coordinator_awake() {
     let mut record = classic(&["a", "b"]);
     let GroupRecord::GroupMetadata {
         value: Some(value), ..
@@ -197,16 +211,25 @@ fn a_round_that_nobody_joins_does_not_keep_the_coordinator_awake() {
         member.rebalance_timeout_ms = 0;
         member.session_timeout_ms = session_timeout_ms;
     }
-    let mut rig = Rig::new();
-    rig.write(&[record]);
-    rig.move_coordinator();
-    let end = rig.now + Duration::from_secs(100);
+    let mut fixture = Fixture::new();
+    fixture.write(&[record]);
+    fixture.move_coordinator();
+    let end = fixture.now + Duration::from_secs(100);
     let mut ticks = 0;
-    while let Some(due) = rig.coordinator.next_deadline().filter(|due| *due <= end) {
+    while let Some(due) = fixture
+        .coordinator
+        .next_deadline()
+        .filter(|due| *due <= end)
+    {
         ticks += 1;
         assert!(ticks <= 30, "the coordinator is kept awake");
-        rig.turn_clock(due.duration_since(rig.now));
+        fixture.turn_clock(due.duration_since(fixture.now));
     }
-    let states: Vec<GroupState> = rig.coordinator.list().iter().map(|it| it.state).collect();
+    let states: Vec<GroupState> = fixture
+        .coordinator
+        .list()
+        .iter()
+        .map(|it| it.state)
+        .collect();
     assert_eq!(states, [GroupState::Classic(classic::GroupState::Empty)]);
 }

@@ -4,19 +4,19 @@ use std::time::Duration;
 
 use corelog_protocol::TransactionOutcome::{self, Abort, Commit as Committed};
 use corelog_protocol::{ErrorCode, ProducerEpoch, ProducerId};
-use corelog_types::{Identity, Marker, Protocol, Sender};
+use corelog_types::{Marker, ProducerIdAndEpoch, Protocol, Sender};
 
 use super::classic_client::ClassicClient;
-use super::rig::{Entry, Rig, commit, join, member, partition};
+use super::fixture::{Entry, Fixture, commit, join, member, partition};
 use crate::group::classic;
 use crate::group::coordinator::*;
 
-const ONE: Identity = producer(1, 0);
-const OTHER: Identity = producer(2, 0);
+const ONE: ProducerIdAndEpoch = producer(1, 0);
+const OTHER: ProducerIdAndEpoch = producer(2, 0);
 const HOUR: Duration = Duration::from_secs(3600);
 
-pub(super) const fn producer(id: i64, epoch: i16) -> Identity {
-    Identity {
+pub(super) const fn producer(id: i64, epoch: i16) -> ProducerIdAndEpoch {
+    ProducerIdAndEpoch {
         id: ProducerId::new(id),
         epoch: ProducerEpoch::new(epoch),
     }
@@ -30,12 +30,12 @@ pub(super) enum Seen {
     Unstable,
 }
 
-impl Rig {
+impl Fixture {
     pub(super) fn commit_in(
         &mut self,
-        producer: Identity,
+        producer: ProducerIdAndEpoch,
         group: &str,
-        by: Claim,
+        by: MemberIdentity,
         commits: &[Commit],
     ) -> Result<(), ErrorCode> {
         let command = Command::CommitInTransaction {
@@ -49,23 +49,27 @@ impl Rig {
             },
         };
         let answer = self.ask(group, command).map_err(|error| error.code())?;
-        assert_eq!(answer, Answer::OffsetsCommitted);
+        assert_eq!(answer, Response::OffsetsCommitted);
         Ok(())
     }
 
     /// Commits an offset for `orders-0` in group `g`, as a non-member.
-    fn send(&mut self, producer: Identity, offset: i64) {
+    fn send(&mut self, producer: ProducerIdAndEpoch, offset: i64) {
         let commits = [commit("orders", 0, offset)];
-        self.commit_in(producer, "g", Claim::default(), &commits)
+        self.commit_in(producer, "g", MemberIdentity::default(), &commits)
             .unwrap();
     }
 
     fn commit_at_once(&mut self, offset: i64) {
-        self.commit("g", Claim::default(), &[commit("orders", 0, offset)])
-            .unwrap();
+        self.commit(
+            "g",
+            MemberIdentity::default(),
+            &[commit("orders", 0, offset)],
+        )
+        .unwrap();
     }
 
-    pub(super) fn end(&mut self, producer: Identity, outcome: TransactionOutcome) {
+    pub(super) fn end(&mut self, producer: ProducerIdAndEpoch, outcome: TransactionOutcome) {
         self.entries.push(Entry::Marker(producer.id, outcome));
         self.coordinator.end_transaction(&marker(producer, outcome));
     }
@@ -90,7 +94,7 @@ impl Rig {
         topics: Option<Vec<(String, Vec<corelog_protocol::PartitionIndex>)>>,
         require_stable: bool,
     ) -> Vec<CommittedTopic> {
-        let by = Claim::default();
+        let by = MemberIdentity::default();
         match self.ask(
             group,
             Command::FetchOffsets {
@@ -99,7 +103,7 @@ impl Rig {
                 topics,
             },
         ) {
-            Ok(Answer::Offsets(found)) => found,
+            Ok(Response::Offsets(found)) => found,
             other => panic!("a fetch was answered with {other:?}"),
         }
     }
@@ -128,7 +132,7 @@ impl Rig {
     }
 }
 
-fn marker(producer: Identity, outcome: TransactionOutcome) -> Marker {
+fn marker(producer: ProducerIdAndEpoch, outcome: TransactionOutcome) -> Marker {
     Marker {
         producer,
         epoch_after: producer.epoch,
@@ -140,66 +144,70 @@ fn marker(producer: Identity, outcome: TransactionOutcome) -> Marker {
 
 #[test]
 fn an_offset_counts_once_its_transaction_is_committed_and_never_if_it_is_aborted() {
-    let mut rig = Rig::new();
-    rig.send(ONE, 4);
-    rig.send(ONE, 5);
-    rig.expect(Seen::Nothing, Seen::Unstable);
-    assert_eq!(rig.seen("g", 1, true), Seen::Nothing);
-    rig.end(ONE, Committed);
-    rig.expect(Seen::At(5), Seen::At(5));
-    rig.send(ONE, 9);
-    rig.expect(Seen::At(5), Seen::Unstable);
-    rig.end(ONE, Abort);
-    rig.end(ONE, Committed);
-    rig.expect(Seen::At(5), Seen::At(5));
+    let mut fixture = Fixture::new();
+    fixture.send(ONE, 4);
+    fixture.send(ONE, 5);
+    fixture.expect(Seen::Nothing, Seen::Unstable);
+    assert_eq!(fixture.seen("g", 1, true), Seen::Nothing);
+    fixture.end(ONE, Committed);
+    fixture.expect(Seen::At(5), Seen::At(5));
+    fixture.send(ONE, 9);
+    fixture.expect(Seen::At(5), Seen::Unstable);
+    fixture.end(ONE, Abort);
+    fixture.end(ONE, Committed);
+    fixture.expect(Seen::At(5), Seen::At(5));
 }
 
 #[test]
 fn a_marker_of_another_epoch_or_producer_ends_nothing() {
-    let mut rig = Rig::new();
-    rig.send(producer(1, 3), 5);
+    let mut fixture = Fixture::new();
+    fixture.send(producer(1, 3), 5);
     for stranger in [producer(1, 2), producer(1, 4), producer(2, 3)] {
-        rig.coordinator
+        fixture
+            .coordinator
             .end_transaction(&marker(stranger, Committed));
-        rig.expect(Seen::Nothing, Seen::Unstable);
+        fixture.expect(Seen::Nothing, Seen::Unstable);
     }
-    rig.end(producer(1, 3), Committed);
-    rig.expect(Seen::At(5), Seen::At(5));
+    fixture.end(producer(1, 3), Committed);
+    fixture.expect(Seen::At(5), Seen::At(5));
 }
 
 #[test]
 fn the_later_record_wins_whenever_its_transaction_ends() {
-    let mut rig = Rig::new();
-    rig.send(ONE, 5);
-    rig.commit_at_once(3);
-    rig.expect(Seen::At(3), Seen::At(3));
-    rig.end(ONE, Committed);
-    rig.expect(Seen::At(3), Seen::At(3));
+    let mut fixture = Fixture::new();
+    fixture.send(ONE, 5);
+    fixture.commit_at_once(3);
+    fixture.expect(Seen::At(3), Seen::At(3));
+    fixture.end(ONE, Committed);
+    fixture.expect(Seen::At(3), Seen::At(3));
 
-    rig.send(ONE, 10);
-    rig.send(OTHER, 11);
-    rig.end(OTHER, Committed);
-    rig.end(ONE, Committed);
-    rig.expect(Seen::At(11), Seen::At(11));
+    fixture.send(ONE, 10);
+    fixture.send(OTHER, 11);
+    fixture.end(OTHER, Committed);
+    fixture.end(ONE, Committed);
+    fixture.expect(Seen::At(11), Seen::At(11));
 
-    rig.send(ONE, 20);
-    rig.send(OTHER, 21);
-    rig.end(ONE, Committed);
-    rig.expect(Seen::At(20), Seen::Unstable);
-    rig.end(OTHER, Abort);
-    rig.expect(Seen::At(20), Seen::At(20));
+    fixture.send(ONE, 20);
+    fixture.send(OTHER, 21);
+    fixture.end(ONE, Committed);
+    fixture.expect(Seen::At(20), Seen::Unstable);
+    fixture.end(OTHER, Abort);
+    fixture.expect(Seen::At(20), Seen::At(20));
 }
 
 #[test]
 fn who_asks_for_all_stable_offsets_hears_of_those_that_are_only_pending() {
-    let mut rig = Rig::new();
-    rig.commit("g", Claim::default(), &[commit("orders", 1, 7)])
+    let mut fixture = Fixture::new();
+    fixture
+        .commit("g", MemberIdentity::default(), &[commit("orders", 1, 7)])
         .unwrap();
     let pending = [commit("orders", 0, 5), commit("payments", 2, 6)];
-    rig.commit_in(ONE, "g", Claim::default(), &pending).unwrap();
+    fixture
+        .commit_in(ONE, "g", MemberIdentity::default(), &pending)
+        .unwrap();
     let mut told = |require_stable| {
         let mut told = Vec::new();
-        for topic in rig.fetch("g", None, require_stable) {
+        for topic in fixture.fetch("g", None, require_stable) {
             assert!(!topic.partitions.is_empty());
             for (index, committed) in &topic.partitions {
                 let offset = committed.as_ref().map(|it| it.offset);
@@ -218,17 +226,20 @@ fn who_asks_for_all_stable_offsets_hears_of_those_that_are_only_pending() {
             "payments-2 None true"
         ]
     );
-    let watched = rig.coordinator.all_committed(&rig.topics, 100).groups;
+    let watched = fixture
+        .coordinator
+        .all_committed(&fixture.topics, 100)
+        .groups;
     assert_eq!(watched[0].1, [("orders".to_owned(), partition(1), 7)]);
 }
 
 #[test]
 fn a_member_of_a_consumer_group_commits_at_its_epoch_only() {
-    let mut rig = Rig::new();
+    let mut fixture = Fixture::new();
     let offset = [commit("orders", 0, 5)];
-    let refused = rig.commit_in(ONE, "g", member("a", 1), &offset);
+    let refused = fixture.commit_in(ONE, "g", member("a", 1), &offset);
     assert_eq!(refused, Err(ErrorCode::GroupIdNotFound));
-    let epoch = rig
+    let epoch = fixture
         .heartbeat("g", join("a", &["orders"]))
         .unwrap()
         .member_epoch;
@@ -236,31 +247,32 @@ fn a_member_of_a_consumer_group_commits_at_its_epoch_only() {
         (member("a", epoch - 1), ErrorCode::StaleMemberEpoch),
         (member("b", epoch), ErrorCode::UnknownMemberId),
     ] {
-        assert_eq!(rig.commit_in(ONE, "g", by, &offset), Err(code));
+        assert_eq!(fixture.commit_in(ONE, "g", by, &offset), Err(code));
     }
-    rig.expect(Seen::Nothing, Seen::Nothing);
-    rig.commit_in(ONE, "g", member("a", epoch), &offset)
+    fixture.expect(Seen::Nothing, Seen::Nothing);
+    fixture
+        .commit_in(ONE, "g", member("a", epoch), &offset)
         .unwrap();
     // A producer from before KIP-447.
-    rig.send(OTHER, 6);
-    rig.end(ONE, Committed);
-    rig.expect(Seen::At(5), Seen::Unstable);
+    fixture.send(OTHER, 6);
+    fixture.end(ONE, Committed);
+    fixture.expect(Seen::At(5), Seen::Unstable);
 }
 
 #[test]
 fn a_member_of_a_classic_group_commits_in_its_generation_also_before_the_assignment() {
-    let mut rig = Rig::new();
+    let mut fixture = Fixture::new();
     let mut client = ClassicClient::new("a", Some("one".to_owned()), "orders", false);
-    rig.ask("g", client.next(1).unwrap()).unwrap();
-    rig.turn_clock(rig.config.classic.initial_rebalance_delay);
-    let Some((_, Ok(Answer::Joined(joined)))) = rig.coordinator.take_released().pop() else {
+    fixture.ask("g", client.next(1).unwrap()).unwrap();
+    fixture.turn_clock(fixture.config.classic.initial_rebalance_delay);
+    let Some((_, Ok(Response::Joined(joined)))) = fixture.coordinator.take_released().pop() else {
         panic!("the only member has waited for long enough");
     };
     let completing = GroupState::Classic(classic::GroupState::CompletingRebalance);
-    assert_eq!(rig.coordinator.list()[0].state, completing);
+    assert_eq!(fixture.coordinator.list()[0].state, completing);
     let (id, generation) = (joined.member_id.as_str(), joined.generation);
     let offset = [commit("orders", 0, 5)];
-    let replaced = Claim {
+    let replaced = MemberIdentity {
         instance_id: Some("one".to_owned()),
         ..member("before", generation)
     };
@@ -269,98 +281,111 @@ fn a_member_of_a_classic_group_commits_in_its_generation_also_before_the_assignm
         (member("b", generation), ErrorCode::UnknownMemberId),
         (replaced, ErrorCode::FencedInstanceId),
     ] {
-        assert_eq!(rig.commit_in(ONE, "g", by, &offset), Err(code));
+        assert_eq!(fixture.commit_in(ONE, "g", by, &offset), Err(code));
     }
-    assert_eq!(rig.seen("g", 0, true), Seen::Nothing);
-    let at_once = rig.commit("g", member(id, generation), &offset);
+    assert_eq!(fixture.seen("g", 0, true), Seen::Nothing);
+    let at_once = fixture.commit("g", member(id, generation), &offset);
     assert_eq!(at_once.unwrap_err().code(), ErrorCode::RebalanceInProgress);
-    rig.commit_in(ONE, "g", member(id, generation), &offset)
+    fixture
+        .commit_in(ONE, "g", member(id, generation), &offset)
         .unwrap();
-    rig.end(ONE, Committed);
-    rig.expect(Seen::At(5), Seen::At(5));
+    fixture.end(ONE, Committed);
+    fixture.expect(Seen::At(5), Seen::At(5));
 }
 
 #[test]
 fn a_group_stays_while_offsets_are_pending_and_goes_with_their_abort() {
-    let mut rig = Rig::with(CoordinatorConfig {
+    let mut fixture = Fixture::with(CoordinatorConfig {
         offsets_retention: HOUR,
         ..CoordinatorConfig::default()
     });
     let old = [commit("orders", 0, 3), commit("orders", 1, 3)];
-    rig.commit("g", Claim::default(), &old).unwrap();
-    rig.send(ONE, 5);
-    rig.commit_in(ONE, "new", Claim::default(), &old).unwrap();
-    rig.turn_clock(2 * HOUR);
-    rig.expect(Seen::At(3), Seen::Unstable);
-    assert_eq!(rig.seen("g", 1, false), Seen::Nothing);
-    assert_eq!(Vec::from_iter(rig.names()), ["g", "new"]);
-    rig.end(ONE, Abort);
-    assert_eq!(Vec::from_iter(rig.names()), ["g"]);
-    rig.turn_clock(HOUR);
-    assert!(rig.names().is_empty());
+    fixture
+        .commit("g", MemberIdentity::default(), &old)
+        .unwrap();
+    fixture.send(ONE, 5);
+    fixture
+        .commit_in(ONE, "new", MemberIdentity::default(), &old)
+        .unwrap();
+    fixture.turn_clock(2 * HOUR);
+    fixture.expect(Seen::At(3), Seen::Unstable);
+    assert_eq!(fixture.seen("g", 1, false), Seen::Nothing);
+    assert_eq!(Vec::from_iter(fixture.names()), ["g", "new"]);
+    fixture.end(ONE, Abort);
+    assert_eq!(Vec::from_iter(fixture.names()), ["g"]);
+    fixture.turn_clock(HOUR);
+    assert!(fixture.names().is_empty());
 }
 
 #[test]
 fn what_was_deleted_does_not_come_back_with_a_commit() {
-    let deletions: [fn(&mut Rig); 4] = [
-        |rig| {
+    let deletions: [fn(&mut Fixture); 4] = [
+        |fixture| {
             let topics = vec![("orders".to_owned(), vec![partition(0)])];
-            rig.ask("g", Command::DeleteOffsets { topics }).unwrap();
+            fixture.ask("g", Command::DeleteOffsets { topics }).unwrap();
         },
-        |rig| {
+        |fixture| {
             assert_eq!(
-                rig.ask("g", Command::Delete),
-                Ok(Answer::Deleted { is_complete: true })
+                fixture.ask("g", Command::Delete),
+                Ok(Response::Deleted { is_complete: true })
             )
         },
-        |rig| rig.delete_topic("orders", false),
-        |rig| rig.delete_topic("orders", true),
+        |fixture| fixture.delete_topic("orders", false),
+        |fixture| fixture.delete_topic("orders", true),
     ];
     for delete in deletions {
-        let mut rig = Rig::new();
-        rig.send(ONE, 5);
-        delete(&mut rig);
-        assert_eq!(rig.seen("g", 0, true), Seen::Nothing);
-        rig.turn_clock(Duration::ZERO);
-        rig.end(ONE, Committed);
-        rig.expect(Seen::Nothing, Seen::Nothing);
-        assert!(rig.names().is_empty());
+        let mut fixture = Fixture::new();
+        fixture.send(ONE, 5);
+        delete(&mut fixture);
+        assert_eq!(fixture.seen("g", 0, true), Seen::Nothing);
+        fixture.turn_clock(Duration::ZERO);
+        fixture.end(ONE, Committed);
+        fixture.expect(Seen::Nothing, Seen::Nothing);
+        assert!(fixture.names().is_empty());
     }
 }
 
 #[test]
 fn a_topic_of_the_same_name_begins_without_the_offsets_of_the_last() {
-    let mut rig = Rig::new();
-    rig.send(ONE, 5);
-    rig.delete_topic("orders", true);
-    let stale = rig.commit_in(OTHER, "g", Claim::default(), &[commit("orders", 1, 1)]);
+    let mut fixture = Fixture::new();
+    fixture.send(ONE, 5);
+    fixture.delete_topic("orders", true);
+    let stale = fixture.commit_in(
+        OTHER,
+        "g",
+        MemberIdentity::default(),
+        &[commit("orders", 1, 1)],
+    );
     assert_eq!(stale, Err(ErrorCode::CoordinatorLoadInProgress));
     let anew = Commit {
-        topic_id: rig.topics.get("orders").unwrap().id,
+        topic_id: fixture.topics.get("orders").unwrap().id,
         ..commit("orders", 1, 1)
     };
-    rig.commit_in(OTHER, "g", Claim::default(), &[anew])
+    fixture
+        .commit_in(OTHER, "g", MemberIdentity::default(), &[anew])
         .unwrap();
-    rig.end(ONE, Committed);
-    rig.end(OTHER, Committed);
-    rig.expect(Seen::Nothing, Seen::Nothing);
-    assert_eq!(rig.seen("g", 1, true), Seen::At(1));
+    fixture.end(ONE, Committed);
+    fixture.end(OTHER, Committed);
+    fixture.expect(Seen::Nothing, Seen::Nothing);
+    assert_eq!(fixture.seen("g", 1, true), Seen::At(1));
 }
 
 #[test]
 fn pending_offsets_and_the_groups_they_make_are_bounded() {
-    let mut rig = Rig::with(CoordinatorConfig {
+    let mut fixture = Fixture::with(CoordinatorConfig {
         pending_offsets_max: 2,
         groups_max: 1,
         ..CoordinatorConfig::default()
     });
     let two = [commit("orders", 0, 5), commit("orders", 1, 5)];
-    rig.send(ONE, 4);
-    rig.send(ONE, 5);
-    let refused = rig.commit_in(OTHER, "g", Claim::default(), &two);
+    fixture.send(ONE, 4);
+    fixture.send(ONE, 5);
+    let refused = fixture.commit_in(OTHER, "g", MemberIdentity::default(), &two);
     assert_eq!(refused, Err(ErrorCode::TransactionAbortable));
-    let refused = rig.commit_in(OTHER, "h", Claim::default(), &two[..1]);
+    let refused = fixture.commit_in(OTHER, "h", MemberIdentity::default(), &two[..1]);
     assert_eq!(refused, Err(ErrorCode::PolicyViolation));
-    rig.end(ONE, Committed);
-    rig.commit_in(OTHER, "g", Claim::default(), &two).unwrap();
+    fixture.end(ONE, Committed);
+    fixture
+        .commit_in(OTHER, "g", MemberIdentity::default(), &two)
+        .unwrap();
 }

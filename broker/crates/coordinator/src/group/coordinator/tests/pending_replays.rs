@@ -7,8 +7,8 @@ use corelog_runtime::testing::seeds_for_steps;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
+use super::fixture::{Entry, Fixture, commit, partition};
 use super::pending::{Seen, producer};
-use super::rig::{Entry, Rig, commit, partition};
 use crate::group::coordinator::canary::{Canary, plant};
 use crate::group::coordinator::*;
 
@@ -96,35 +96,37 @@ fn compacted(entries: &[Entry]) -> Vec<Entry> {
 
 fn run(seed: u64) -> Result<(), String> {
     let mut random = StdRng::seed_from_u64(seed);
-    let mut rig = Rig::new();
+    let mut fixture = Fixture::new();
     for step in 0..STEPS_OF_SEED as i64 {
         let group = GROUPS[random.random_range(0..2)];
         let index = random.random_range(0..2);
         let who = producer(random.random_range(0..3), 0);
         let offset = [commit("orders", index, step)];
         match random.random_range(0..20) {
-            0..=7 => rig
-                .commit_in(who, group, Claim::default(), &offset)
+            0..=7 => fixture
+                .commit_in(who, group, MemberIdentity::default(), &offset)
                 .unwrap(),
-            8..=11 => rig.end(who, TransactionOutcome::Commit),
-            12..=13 => rig.end(who, TransactionOutcome::Abort),
-            14..=15 => rig.commit(group, Claim::default(), &offset).unwrap(),
+            8..=11 => fixture.end(who, TransactionOutcome::Commit),
+            12..=13 => fixture.end(who, TransactionOutcome::Abort),
+            14..=15 => fixture
+                .commit(group, MemberIdentity::default(), &offset)
+                .unwrap(),
             16 => {
                 let topics = vec![("orders".to_owned(), vec![partition(index)])];
-                let _ = rig.ask(group, Command::DeleteOffsets { topics });
+                let _ = fixture.ask(group, Command::DeleteOffsets { topics });
             }
-            17 => drop(rig.ask(group, Command::Delete)),
-            18 => rig.load_from(&rig.entries.clone()),
-            _ => rig.load_from(&compacted(&rig.entries)),
+            17 => drop(fixture.ask(group, Command::Delete)),
+            18 => fixture.load_from(&fixture.entries.clone()),
+            _ => fixture.load_from(&compacted(&fixture.entries)),
         }
-        let entries = rig.entries.clone();
+        let entries = fixture.entries.clone();
         let written = written(&entries);
         for key in GROUPS
             .into_iter()
             .flat_map(|group| [(group, 0), (group, 1)])
         {
             for require_stable in [false, true] {
-                let seen = rig.seen(key.0, key.1, require_stable);
+                let seen = fixture.seen(key.0, key.1, require_stable);
                 let expected = expected(&written, key, require_stable);
                 if seen != expected {
                     return Err(format!(

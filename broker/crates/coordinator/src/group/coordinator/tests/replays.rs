@@ -8,7 +8,7 @@ use corelog_runtime::testing::seeds_for_steps;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use super::rig::{Rig, commit, go_on, join, load, member, partition};
+use super::fixture::{Fixture, commit, go_on, join, load, member, partition};
 use crate::group::consumer::HeartbeatEpoch;
 use crate::group::coordinator::*;
 
@@ -30,11 +30,11 @@ pub(super) fn compacted(log: &[(Bytes, Option<Bytes>)]) -> Vec<(Bytes, Option<By
 }
 
 /// Everything that can be asked of every group.
-fn shown(rig: &mut Rig) -> Vec<String> {
-    let names = rig.names();
+fn shown(fixture: &mut Fixture) -> Vec<String> {
+    let names = fixture.names();
     let shown = names.iter().map(|name| {
-        let described = rig.ask(name, Command::Describe);
-        format!("{name}: {described:?} {:?}", rig.committed(name))
+        let described = fixture.ask(name, Command::Describe);
+        format!("{name}: {described:?} {:?}", fixture.committed(name))
     });
     shown.collect()
 }
@@ -43,29 +43,29 @@ fn shown(rig: &mut Rig) -> Vec<String> {
 fn a_rebuilt_coordinator_knows_all_that_was_decided() {
     for seed in seeds_for_steps(STEPS, STEPS_OF_SEED) {
         let mut random = StdRng::seed_from_u64(seed);
-        let mut rig = Rig::with(CoordinatorConfig {
+        let mut fixture = Fixture::with(CoordinatorConfig {
             offsets_retention: Duration::from_secs(300),
             offsets_retention_check_interval: Duration::from_secs(60),
             ..CoordinatorConfig::default()
         });
         let mut epochs: HashMap<(usize, usize), i32> = HashMap::new();
         for _ in 0..STEPS_OF_SEED {
-            step(&mut rig, &mut random, &mut epochs);
+            step(&mut fixture, &mut random, &mut epochs);
             if random.random_ratio(1, 10) {
-                let before = shown(&mut rig);
+                let before = shown(&mut fixture);
                 let log = match random.random() {
-                    true => compacted(&rig.log),
-                    false => rig.log.clone(),
+                    true => compacted(&fixture.log),
+                    false => fixture.log.clone(),
                 };
-                rig.coordinator = load(&rig.config, &log);
-                rig.coordinator.loaded(rig.now);
-                assert_eq!(shown(&mut rig), before, "seed {seed}");
+                fixture.coordinator = load(&fixture.config, &log);
+                fixture.coordinator.loaded(fixture.now);
+                assert_eq!(shown(&mut fixture), before, "seed {seed}");
             }
         }
     }
 }
 
-fn step(rig: &mut Rig, random: &mut StdRng, epochs: &mut HashMap<(usize, usize), i32>) {
+fn step(fixture: &mut Fixture, random: &mut StdRng, epochs: &mut HashMap<(usize, usize), i32>) {
     let who @ (group, number) = (random.random_range(0..3), random.random_range(0..3));
     let (group, name) = (format!("g{group}"), format!("m{number}"));
     let topics = [&["orders"][..], &["payments"], &["orders", "payments"]];
@@ -80,7 +80,7 @@ fn step(rig: &mut Rig, random: &mut StdRng, epochs: &mut HashMap<(usize, usize),
                 }
                 Some(epoch) => go_on(&name, HeartbeatEpoch::At(*epoch), Some(Default::default())),
             };
-            match rig.heartbeat(&group, heartbeat) {
+            match fixture.heartbeat(&group, heartbeat) {
                 Ok(reply) if reply.member_epoch > 0 => {
                     epochs.insert(who, reply.member_epoch);
                 }
@@ -98,9 +98,9 @@ fn step(rig: &mut Rig, random: &mut StdRng, epochs: &mut HashMap<(usize, usize),
             );
             let by = match epochs.get(&who) {
                 Some(epoch) => member(&name, *epoch),
-                None => Claim::default(),
+                None => MemberIdentity::default(),
             };
-            let _ = rig.commit(&group, by, &[offset]);
+            let _ = fixture.commit(&group, by, &[offset]);
         }
         8 => {
             let partitions = vec![partition(random.random_range(0..3))];
@@ -109,8 +109,8 @@ fn step(rig: &mut Rig, random: &mut StdRng, epochs: &mut HashMap<(usize, usize),
                 true => Command::DeleteOffsets { topics },
                 false => Command::Delete,
             };
-            let _ = rig.ask(&group, command);
+            let _ = fixture.ask(&group, command);
         }
-        _ => rig.turn_clock(Duration::from_secs(random.random_range(1..40))),
+        _ => fixture.turn_clock(Duration::from_secs(random.random_range(1..40))),
     }
 }

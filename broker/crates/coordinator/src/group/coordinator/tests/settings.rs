@@ -5,7 +5,7 @@ use std::time::Duration;
 use corelog_config::{Assignor, BrokerConfig, ConfigLayers};
 use corelog_protocol::ErrorCode;
 
-use super::rig::{Rig, join};
+use super::fixture::{Fixture, join};
 use crate::group::coordinator::*;
 
 fn configured(settings: &[(&str, &str)]) -> CoordinatorConfig {
@@ -42,18 +42,18 @@ fn what_the_broker_is_told_reaches_the_groups() {
     assert_eq!(classic.initial_rebalance_delay, Duration::ZERO);
     assert_eq!(classic.max_members, 7);
 
-    let mut rig = Rig::with(config);
+    let mut fixture = Fixture::with(config);
     let mut asking = join("a", &["orders"]);
     asking.server_assignor = Some("uniform".to_owned());
-    let refused = rig.heartbeat("g", asking).unwrap_err();
+    let refused = fixture.heartbeat("g", asking).unwrap_err();
     assert_eq!(refused.code(), ErrorCode::UnsupportedAssignor);
-    let joined = rig.heartbeat("g", join("a", &["orders"])).unwrap();
+    let joined = fixture.heartbeat("g", join("a", &["orders"])).unwrap();
     assert_eq!(joined.session_timeout, Duration::from_secs(50));
     assert_eq!(joined.heartbeat_interval, Duration::from_secs(6));
-    let second = rig.heartbeat("g", join("b", &["orders"])).unwrap_err();
+    let second = fixture.heartbeat("g", join("b", &["orders"])).unwrap_err();
     assert_eq!(second.code(), ErrorCode::GroupMaxSizeReached);
-    let described = rig.ask("g", Command::Describe).unwrap();
-    let Answer::Described(Description::Consumer(described)) = described else {
+    let described = fixture.ask("g", Command::Describe).unwrap();
+    let Response::Described(Description::Consumer(described)) = described else {
         panic!("{described:?}");
     };
     assert_eq!(described.assignor, Assignor::Range);

@@ -12,13 +12,13 @@ use corelog_runtime::now;
 use super::produces::MAX_WAITING_RETRIES;
 use super::reads::MAX_WAITING_FETCHES;
 use super::*;
-use crate::partition::append_rules::Writer;
+use crate::partition::append_rules::AppendOrigin;
 use crate::partition::append_rules::tests::{NOW, batch, rules};
 
 const EPOCH: LeaderEpoch = LeaderEpoch::new(5);
 
 /// A replica over a fake log that has only offsets. Waiters are identified by number.
-struct Bench {
+struct Fixture {
     replica: Replica<u32, u32>,
     log_end: i64,
     written: i64,
@@ -27,7 +27,7 @@ struct Bench {
     clock: Instant,
 }
 
-impl Bench {
+impl Fixture {
     /// The leader of a single-replica partition.
     fn new(durability: Durability) -> Self {
         Self::open(&Assignment::alone(EPOCH), durability, 0)
@@ -36,7 +36,7 @@ impl Bench {
     /// Opens a log of offsets 10 to 100 with the given checkpointed high watermark.
     fn open(assignment: &Assignment<'_>, durability: Durability, high_watermark: i64) -> Self {
         let config = config(durability);
-        let marks = LogMarks {
+        let marks = LogOffsets {
             log_start_offset: Offset::new(10),
             log_end_offset: Offset::new(100),
             durable_end_offset: Offset::new(100),
@@ -57,12 +57,12 @@ impl Bench {
     }
 
     /// Gives the replica its role, as a partition does between two appends.
-    fn assign(&mut self, assignment: &Assignment<'_>) -> Answers<u32, u32> {
-        let mut answers = Answers::default();
-        self.replica.assign(assignment, &mut answers);
+    fn assign(&mut self, assignment: &Assignment<'_>) -> Completions<u32, u32> {
+        let mut completions = Completions::default();
+        self.replica.assign(assignment, &mut completions);
         self.replica.begin_epoch(self.log());
-        self.replica.advance(self.log(), &mut answers);
-        answers
+        self.replica.advance(self.log(), &mut completions);
+        completions
     }
 
     fn after(&self, milliseconds: u64) -> Instant {
@@ -70,7 +70,7 @@ impl Bench {
     }
 
     /// Appends `records` of 100 bytes each for waiter `who`, with a timeout of one second.
-    fn append(&mut self, who: u32, records: i64, acks: Acks) -> Answers<u32, u32> {
+    fn append(&mut self, who: u32, records: i64, acks: Acks) -> Completions<u32, u32> {
         let base = self.log_end;
         self.log_end += records;
         let appended = Appended {
@@ -82,20 +82,20 @@ impl Bench {
             bytes: records as u64 * 100,
             is_transactional: false,
         };
-        let mut answers = Answers::default();
+        let mut completions = Completions::default();
         let deadline = self.after(1000);
         self.replica
-            .appended(appended, acks, deadline, who, &mut answers);
-        answers
+            .appended(appended, acks, deadline, who, &mut completions);
+        completions
     }
 
-    fn log(&self) -> LogMarks {
+    fn log(&self) -> LogOffsets {
         let durable = match self.replica.durability() {
             Durability::Memory => self.log_end,
             Durability::Written => self.written,
             Durability::Sync => self.synced,
         };
-        LogMarks {
+        LogOffsets {
             log_start_offset: Offset::new(10),
             log_end_offset: Offset::new(self.log_end),
             durable_end_offset: Offset::new(durable),
@@ -105,24 +105,24 @@ impl Bench {
     }
 
     /// Reports the log's current offsets to the replica.
-    fn advance(&mut self) -> Answers<u32, u32> {
-        let mut answers = Answers::default();
-        self.replica.advance(self.log(), &mut answers);
-        answers
+    fn advance(&mut self) -> Completions<u32, u32> {
+        let mut completions = Completions::default();
+        self.replica.advance(self.log(), &mut completions);
+        completions
     }
 
-    fn synced_to(&mut self, offset: i64) -> Answers<u32, u32> {
+    fn synced_to(&mut self, offset: i64) -> Completions<u32, u32> {
         self.written = self.written.max(offset);
         self.synced = offset;
         self.advance()
     }
 
-    fn read(&self, offset: i64) -> Result<ReadDecision, Refusal> {
+    fn read(&self, offset: i64) -> Result<ReadDecision, ApiError> {
         self.replica.check_read(read_at(offset), |_| None)
     }
 
     /// The wait condition of a fetch at offset 100.
-    fn more(&self) -> More {
+    fn more(&self) -> FetchCondition {
         match self.read(100).unwrap() {
             ReadDecision::Read { more, .. } => more,
             ReadDecision::Diverged { .. } => panic!("nothing diverged"),
@@ -155,8 +155,8 @@ fn read_at(offset: i64) -> ReadRequest {
     }
 }
 
-fn answered(answers: &Answers<u32, u32>) -> Vec<(u32, ErrorCode)> {
-    answers
+fn answered(completions: &Completions<u32, u32>) -> Vec<(u32, ErrorCode)> {
+    completions
         .produces
         .iter()
         .map(|(who, outcome)| (*who, outcome.error_code()))

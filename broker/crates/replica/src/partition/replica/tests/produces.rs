@@ -4,14 +4,14 @@ use super::*;
 
 #[test]
 fn a_produce_is_answered_when_the_topics_durability_is_reached() {
-    let mut bench = Bench::new(Durability::Sync);
+    let mut bench = Fixture::new(Durability::Sync);
     assert_eq!(answered(&bench.append(1, 10, Acks::All)), []);
     bench.written = 110;
     assert_eq!(answered(&bench.advance()), [], "written is not synced");
     assert_eq!(answered(&bench.synced_to(109)), [], "one record is missing");
-    let answers = bench.synced_to(110);
-    assert_eq!(answered(&answers), [(1, ErrorCode::None)]);
-    let outcome = &answers.produces[0].1;
+    let completions = bench.synced_to(110);
+    assert_eq!(answered(&completions), [(1, ErrorCode::None)]);
+    let outcome = &completions.produces[0].1;
     let produced = outcome.result.as_ref().unwrap();
     assert_eq!(produced.base_offset.get(), 100);
     assert_eq!(produced.last_offset.get(), 109);
@@ -21,7 +21,7 @@ fn a_produce_is_answered_when_the_topics_durability_is_reached() {
 
 #[test]
 fn one_advance_answers_all_that_it_satisfies_in_order() {
-    let mut bench = Bench::new(Durability::Sync);
+    let mut bench = Fixture::new(Durability::Sync);
     for who in 1..=4 {
         assert_eq!(answered(&bench.append(who, 5, Acks::Leader)), []);
     }
@@ -37,8 +37,8 @@ fn one_advance_answers_all_that_it_satisfies_in_order() {
 }
 
 #[test]
-fn without_acks_the_append_is_the_answer() {
-    let mut bench = Bench::new(Durability::Sync);
+fn without_acks_the_append_is_the_response() {
+    let mut bench = Fixture::new(Durability::Sync);
     assert_eq!(
         answered(&bench.append(1, 5, Acks::None)),
         [(1, ErrorCode::None)]
@@ -48,7 +48,7 @@ fn without_acks_the_append_is_the_answer() {
 
 #[test]
 fn raising_the_durability_holds_back_answers_but_takes_nothing_from_readers() {
-    let mut bench = Bench::new(Durability::Written);
+    let mut bench = Fixture::new(Durability::Written);
     bench.append(1, 10, Acks::All);
     bench.written = 110;
     assert_eq!(answered(&bench.advance()), [(1, ErrorCode::None)]);
@@ -62,17 +62,17 @@ fn raising_the_durability_holds_back_answers_but_takes_nothing_from_readers() {
         [],
         "all before 2 is synced, 2 is not"
     );
-    let answers = bench.synced_to(120);
-    assert_eq!(answered(&answers), [(2, ErrorCode::None)]);
+    let completions = bench.synced_to(120);
+    assert_eq!(answered(&completions), [(2, ErrorCode::None)]);
     assert_eq!(
-        answers.produces[0].1.marks.unwrap().durability,
+        completions.produces[0].1.marks.unwrap().durability,
         Durability::Sync
     );
 }
 
 #[test]
 fn lowering_the_durability_answers_those_who_have_that_much() {
-    let mut bench = Bench::new(Durability::Sync);
+    let mut bench = Fixture::new(Durability::Sync);
     bench.append(1, 10, Acks::All);
     bench.append(2, 10, Acks::All);
     bench.written = 110;
@@ -83,14 +83,14 @@ fn lowering_the_durability_answers_those_who_have_that_much() {
 
 #[test]
 fn produces_and_fetches_of_another_epoch_are_fenced() {
-    let mut bench = Bench::new(Durability::Sync);
-    let produce = |bench: &Bench, epoch| {
+    let mut bench = Fixture::new(Durability::Sync);
+    let produce = |bench: &Fixture, epoch| {
         let epoch = Some(LeaderEpoch::new(epoch));
         bench
             .replica
-            .check_append(epoch, Writer::Client, Acks::All, &batch(), NOW)
+            .check_append(epoch, AppendOrigin::Client, Acks::All, &batch(), NOW)
     };
-    let fetch = |bench: &Bench, epoch| {
+    let fetch = |bench: &Fixture, epoch| {
         let request = ReadRequest {
             leader_epoch: Some(LeaderEpoch::new(epoch)),
             ..read_at(50)
@@ -125,21 +125,21 @@ fn produces_and_fetches_of_another_epoch_are_fenced() {
 
 #[test]
 fn waits_end_at_their_deadlines() {
-    let mut bench = Bench::new(Durability::Sync);
+    let mut bench = Fixture::new(Durability::Sync);
     bench.append(1, 10, Acks::All);
     bench
         .replica
         .wait_for(bench.more().bytes(1), bench.after(500), 7)
         .unwrap();
     assert_eq!(bench.replica.earliest_deadline(), Some(bench.after(500)));
-    let expire = |bench: &mut Bench, milliseconds| {
-        let mut answers = Answers::default();
+    let expire = |bench: &mut Fixture, milliseconds| {
+        let mut completions = Completions::default();
         let time = bench.after(milliseconds);
-        bench.replica.expire(time, &mut answers);
-        answers
+        bench.replica.expire(time, &mut completions);
+        completions
     };
-    let answers = expire(&mut bench, 499);
-    assert!(answers.fetches.is_empty() && answers.produces.is_empty());
+    let completions = expire(&mut bench, 499);
+    assert!(completions.fetches.is_empty() && completions.produces.is_empty());
     assert_eq!(expire(&mut bench, 500).fetches, [7]);
     assert_eq!(bench.replica.earliest_deadline(), Some(bench.after(1000)));
     assert_eq!(
@@ -153,46 +153,46 @@ fn waits_end_at_their_deadlines() {
 }
 
 #[test]
-fn a_failed_log_refuses_waiting_produces_and_leaves_readers_alone() {
-    let mut bench = Bench::new(Durability::Sync);
+fn a_failed_log_rejects_waiting_produces_and_leaves_readers_alone() {
+    let mut bench = Fixture::new(Durability::Sync);
     bench.append(1, 10, Acks::All);
     bench
         .replica
         .wait_for(bench.more().bytes(1), bench.after(500), 7)
         .unwrap();
-    let mut answers = Answers::default();
-    let refusal = Refusal::new(ErrorCode::KafkaStorageError, "sync failed");
+    let mut completions = Completions::default();
+    let rejection = ApiError::new(ErrorCode::KafkaStorageError, "sync failed");
     bench
         .replica
-        .refuse_waiting_produces(&refusal, &mut answers);
-    assert_eq!(answered(&answers), [(1, ErrorCode::KafkaStorageError)]);
-    assert!(answers.fetches.is_empty());
+        .reject_waiting_produces(&rejection, &mut completions);
+    assert_eq!(answered(&completions), [(1, ErrorCode::KafkaStorageError)]);
+    assert!(completions.fetches.is_empty());
     assert_eq!(bench.readable_end(), 100);
 }
 
 #[test]
-fn deletion_refuses_all_who_wait_and_all_who_come() {
-    let mut bench = Bench::new(Durability::Sync);
+fn deletion_rejects_all_who_wait_and_all_who_come() {
+    let mut bench = Fixture::new(Durability::Sync);
     bench.append(1, 10, Acks::All);
     bench
         .replica
         .wait_for(bench.more().bytes(1), bench.after(500), 7)
         .unwrap();
-    let mut answers = Answers::default();
-    let refusal = Refusal::new(ErrorCode::UnknownTopicOrPartition, "the topic was deleted");
-    bench.replica.close(refusal, &mut answers);
+    let mut completions = Completions::default();
+    let rejection = ApiError::new(ErrorCode::UnknownTopicOrPartition, "the topic was deleted");
+    bench.replica.close(rejection, &mut completions);
     assert_eq!(
-        answered(&answers),
+        answered(&completions),
         [(1, ErrorCode::UnknownTopicOrPartition)]
     );
-    assert_eq!(answers.fetches, [7]);
+    assert_eq!(completions.fetches, [7]);
     assert_eq!(
         bench.read(50).unwrap_err().code,
         ErrorCode::UnknownTopicOrPartition
     );
     let produce = bench
         .replica
-        .check_append(None, Writer::Client, Acks::All, &batch(), NOW);
+        .check_append(None, AppendOrigin::Client, Acks::All, &batch(), NOW);
     assert_eq!(
         produce.unwrap_err().code,
         ErrorCode::UnknownTopicOrPartition
@@ -225,16 +225,16 @@ pub(super) fn retry_of(
 
 #[test]
 fn retries_are_answered_when_what_they_repeat_is_durable() {
-    let mut bench = Bench::new(Durability::Sync);
+    let mut bench = Fixture::new(Durability::Sync);
     bench.append(1, 5, Acks::All);
     bench.append(2, 5, Acks::All);
     let deadline = bench.after(1000);
-    let mut answers = Answers::default();
+    let mut completions = Completions::default();
     for (who, base) in [(11, 100), (12, 105), (13, 100)] {
         let retry = retry_of(base, base + 4, 100, Acks::All, deadline);
-        bench.replica.retried(retry, who, &mut answers);
+        bench.replica.retried(retry, who, &mut completions);
     }
-    assert_eq!(answered(&answers), []);
+    assert_eq!(answered(&completions), []);
     assert!(bench.replica.has_waiting_produces());
     let first = bench.synced_to(105);
     let codes = [
@@ -258,37 +258,40 @@ fn retries_are_answered_when_what_they_repeat_is_durable() {
 
 #[test]
 fn a_retry_waits_until_its_own_deadline() {
-    let mut bench = Bench::new(Durability::Sync);
+    let mut bench = Fixture::new(Durability::Sync);
     bench.append(1, 5, Acks::All);
-    let mut answers = Answers::default();
+    let mut completions = Completions::default();
     let retry = retry_of(100, 104, 100, Acks::All, bench.after(10));
-    bench.replica.retried(retry, 11, &mut answers);
+    bench.replica.retried(retry, 11, &mut completions);
     assert_eq!(bench.replica.earliest_deadline(), Some(bench.after(10)));
-    bench.replica.expire(bench.after(9), &mut answers);
-    assert_eq!(answered(&answers), []);
-    bench.replica.expire(bench.after(10), &mut answers);
-    assert_eq!(answered(&answers), [(11, ErrorCode::RequestTimedOut)]);
+    bench.replica.expire(bench.after(9), &mut completions);
+    assert_eq!(answered(&completions), []);
+    bench.replica.expire(bench.after(10), &mut completions);
+    assert_eq!(answered(&completions), [(11, ErrorCode::RequestTimedOut)]);
     assert_eq!(answered(&bench.synced_to(105)), [(1, ErrorCode::None)]);
 }
 
 #[test]
-fn as_many_retries_wait_as_may_and_a_closing_replica_refuses_them() {
-    let mut bench = Bench::new(Durability::Sync);
+fn as_many_retries_wait_as_may_and_a_closing_replica_rejects_them() {
+    let mut bench = Fixture::new(Durability::Sync);
     bench.append(1, 5, Acks::All);
     let retry = retry_of(100, 104, 100, Acks::All, bench.after(1000));
-    let mut answers = Answers::default();
+    let mut completions = Completions::default();
     for who in 0..MAX_WAITING_RETRIES {
         let who = u32::try_from(who).unwrap();
-        bench.replica.retried(retry, who, &mut answers);
+        bench.replica.retried(retry, who, &mut completions);
     }
-    assert_eq!(answered(&answers), []);
-    bench.replica.retried(retry, 77_777, &mut answers);
-    assert_eq!(answered(&answers), [(77_777, ErrorCode::RequestTimedOut)]);
-    let gone = Refusal::new(ErrorCode::UnknownTopicOrPartition, "gone");
-    let mut refused = Answers::default();
-    bench.replica.close(gone, &mut refused);
-    assert_eq!(refused.produces.len(), 1 + MAX_WAITING_RETRIES);
-    let mut late = Answers::default();
+    assert_eq!(answered(&completions), []);
+    bench.replica.retried(retry, 77_777, &mut completions);
+    assert_eq!(
+        answered(&completions),
+        [(77_777, ErrorCode::RequestTimedOut)]
+    );
+    let gone = ApiError::new(ErrorCode::UnknownTopicOrPartition, "gone");
+    let mut rejected = Completions::default();
+    bench.replica.close(gone, &mut rejected);
+    assert_eq!(rejected.produces.len(), 1 + MAX_WAITING_RETRIES);
+    let mut late = Completions::default();
     bench.replica.retried(retry, 5, &mut late);
     assert_eq!(answered(&late), [(5, ErrorCode::UnknownTopicOrPartition)]);
 }

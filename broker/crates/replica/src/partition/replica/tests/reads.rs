@@ -4,7 +4,7 @@ use super::*;
 
 #[test]
 fn reads_end_at_the_high_watermark_not_at_the_log_end() {
-    let mut bench = Bench::new(Durability::Sync);
+    let mut bench = Fixture::new(Durability::Sync);
     bench.append(1, 20, Acks::All);
     bench.written = 120;
     bench.advance();
@@ -27,9 +27,9 @@ fn reads_end_at_the_high_watermark_not_at_the_log_end() {
 
 #[test]
 fn records_are_deleted_up_to_the_high_watermark_at_most() {
-    let mut bench = Bench::new(Durability::Sync);
+    let mut bench = Fixture::new(Durability::Sync);
     let high_watermark = bench.readable_end();
-    let check = |bench: &Bench, until| bench.replica.check_deletion(None, until);
+    let check = |bench: &Fixture, until| bench.replica.check_deletion(None, until);
     assert_eq!(
         check(&bench, DeleteUntil::HighWatermark).unwrap(),
         Offset::new(high_watermark)
@@ -37,22 +37,22 @@ fn records_are_deleted_up_to_the_high_watermark_at_most() {
     let at = |offset| DeleteUntil::Offset(Offset::new(offset));
     assert!(check(&bench, at(0)).is_ok(), "nothing is left to delete");
     assert!(check(&bench, at(high_watermark)).is_ok());
-    let refused = check(&bench, at(high_watermark + 1)).unwrap_err();
-    assert_eq!(refused.code, ErrorCode::OffsetOutOfRange);
+    let rejected = check(&bench, at(high_watermark + 1)).unwrap_err();
+    assert_eq!(rejected.code, ErrorCode::OffsetOutOfRange);
     let range = format!("from 10 up to the high watermark {high_watermark}");
-    assert!(refused.message.contains(&range), "{}", refused.message);
+    assert!(rejected.message.contains(&range), "{}", rejected.message);
 
     bench.replica.configure(ReplicaConfig {
         deletes: false,
         ..config(Durability::Sync)
     });
-    let refused = check(&bench, DeleteUntil::HighWatermark).unwrap_err();
-    assert_eq!(refused.code, ErrorCode::PolicyViolation);
+    let rejected = check(&bench, DeleteUntil::HighWatermark).unwrap_err();
+    assert_eq!(rejected.code, ErrorCode::PolicyViolation);
 }
 
 #[test]
 fn a_reader_whose_log_parted_learns_where() {
-    let bench = Bench::new(Durability::Sync);
+    let bench = Fixture::new(Durability::Sync);
     let read = |last_fetched: i32, offset: i64, leader_has: (i32, i64)| {
         let request = ReadRequest {
             last_fetched_epoch: Some(LeaderEpoch::new(last_fetched)),
@@ -82,17 +82,17 @@ fn a_reader_whose_log_parted_learns_where() {
             last_fetched_epoch: Some(LeaderEpoch::new(9)),
             ..read_at(offset)
         };
-        let refused = bench.replica.check_read(request, |_| found);
-        refused.unwrap_err().code
+        let rejected = bench.replica.check_read(request, |_| found);
+        rejected.unwrap_err().code
     };
     assert_eq!(read(50, None), ErrorCode::OffsetOutOfRange);
-    let parted = Some((LeaderEpoch::new(3), Offset::new(10)));
-    assert_eq!(read(0, parted), ErrorCode::OffsetOutOfRange);
+    let disconnected = Some((LeaderEpoch::new(3), Offset::new(10)));
+    assert_eq!(read(0, disconnected), ErrorCode::OffsetOutOfRange);
 }
 
 #[test]
 fn a_fetch_waits_for_its_bytes_to_become_readable() {
-    let mut bench = Bench::new(Durability::Sync);
+    let mut bench = Fixture::new(Durability::Sync);
     let more = bench.more();
     let deadline = bench.after(500);
     let mut wait = |bytes, who| {
@@ -114,7 +114,7 @@ fn a_fetch_waits_for_its_bytes_to_become_readable() {
 
 #[test]
 fn a_fetch_too_many_does_not_wait() {
-    let mut bench = Bench::new(Durability::Sync);
+    let mut bench = Fixture::new(Durability::Sync);
     let deadline = bench.after(500);
     for who in 0..MAX_WAITING_FETCHES {
         let waits = bench

@@ -6,7 +6,7 @@ use super::produces::retry_of;
 use super::*;
 use crate::partition::in_sync::Agreed;
 use crate::partition::replica::produces::{MAX_UNREPLICATED_APPENDS, MAX_UNREPLICATED_BYTES};
-use crate::partition::{Leader, Reached};
+use crate::partition::{FollowerOffsets, Leader};
 
 const BOTH: [BrokerId; 2] = [BrokerId::new(1), BrokerId::new(2)];
 const OTHER: RouteHint = RouteHint {
@@ -25,7 +25,7 @@ fn of_two(leader: Leader, epoch: i32) -> Assignment<'static> {
     }
 }
 
-impl Bench {
+impl Fixture {
     /// A leader whose follower has all 100 records.
     fn replicated() -> Self {
         let mut bench = Self::open(&of_two(Leader::This, 5), Durability::Sync, 90);
@@ -33,11 +33,11 @@ impl Bench {
         bench
     }
 
-    fn follower_has(&mut self, end: i64) -> Answers<u32, u32> {
+    fn follower_has(&mut self, end: i64) -> Completions<u32, u32> {
         let end = Offset::new(end);
         let agreed = Agreed {
             broker_epoch: 1,
-            reached: Reached {
+            reached: FollowerOffsets {
                 leader_epoch: self.replica.leader_epoch(),
                 log_start_offset: Offset::new(10),
                 log_end_offset: end,
@@ -48,7 +48,7 @@ impl Bench {
             dropped_tombstones_end: Offset::ZERO,
         };
         self.replica
-            .in_sync_mut()
+            .isr_mut()
             .unwrap()
             .compared(OTHER.broker, Some(agreed));
         self.advance()
@@ -75,35 +75,35 @@ fn only_the_only_replica_has_all_committed_that_it_opens() {
         ..Assignment::alone(EPOCH)
     };
     assert_eq!(
-        Bench::open(&leaderless, Durability::Sync, 40).high_watermark(),
+        Fixture::open(&leaderless, Durability::Sync, 40).high_watermark(),
         100
     );
     for leader in [Leader::This, Leader::Other(OTHER), Leader::Nobody] {
         let opened =
-            |kept| Bench::open(&of_two(leader, 5), Durability::Sync, kept).high_watermark();
+            |kept| Fixture::open(&of_two(leader, 5), Durability::Sync, kept).high_watermark();
         assert_eq!([opened(0), opened(40), opened(140)], [10, 40, 100]);
     }
 }
 
 #[test]
 fn acks_1_waits_for_this_disk_and_acks_all_for_both() {
-    let mut bench = Bench::replicated();
+    let mut bench = Fixture::replicated();
     bench.append(1, 5, Acks::All);
     bench.append(2, 5, Acks::Leader);
     assert_eq!(answered(&bench.synced_to(110)), [(2, DONE)]);
-    let (mut answers, deadline) = (Answers::default(), bench.after(1000));
+    let (mut completions, deadline) = (Completions::default(), bench.after(1000));
     bench.replica.retried(
         retry_of(100, 104, 110, Acks::All, deadline),
         11,
-        &mut answers,
+        &mut completions,
     );
     bench.replica.retried(
         retry_of(105, 109, 110, Acks::Leader, deadline),
         12,
-        &mut answers,
+        &mut completions,
     );
     assert_eq!(
-        (answered(&answers), bench.readable_end()),
+        (answered(&completions), bench.readable_end()),
         (vec![(12, DONE)], 100)
     );
     assert_eq!(answered(&bench.follower_has(105)), [(1, DONE), (11, DONE)]);
@@ -117,8 +117,8 @@ fn acks_1_waits_for_this_disk_and_acks_all_for_both() {
 }
 
 #[test]
-fn below_the_minimum_only_acks_all_is_refused() {
-    let mut bench = Bench::replicated();
+fn below_the_minimum_only_acks_all_is_rejected() {
+    let mut bench = Fixture::replicated();
     bench.assign(&Assignment {
         min_in_sync: 2,
         in_sync_replicas: &BOTH[..1],
@@ -128,7 +128,7 @@ fn below_the_minimum_only_acks_all_is_refused() {
     let check = |acks| {
         bench
             .replica
-            .check_append(None, Writer::Client, acks, &batch(), NOW)
+            .check_append(None, AppendOrigin::Client, acks, &batch(), NOW)
     };
     assert_eq!(
         check(Acks::All).unwrap_err().code,
@@ -143,36 +143,41 @@ fn below_the_minimum_only_acks_all_is_refused() {
 }
 
 #[test]
-fn a_change_of_role_first_refuses_all_who_wait() {
+fn a_change_of_role_first_rejects_all_who_wait() {
     // Leader to leader counts too: another broker may have led in between.
     for (leader, hint) in [
         (Leader::Other(OTHER), Some(OTHER)),
         (Leader::Nobody, None),
         (Leader::This, None),
     ] {
-        let mut bench = Bench::replicated();
+        let mut bench = Fixture::replicated();
         bench.append(1, 5, Acks::All);
         let retry = retry_of(100, 104, 100, Acks::All, bench.after(1000));
-        bench.replica.retried(retry, 2, &mut Answers::default());
+        bench.replica.retried(retry, 2, &mut Completions::default());
         bench.wait_at(100, 7);
-        let tenure = bench.replica.tenure();
-        let answers = bench.assign(&of_two(leader, 8));
+        let role_generation = bench.replica.role_generation();
+        let completions = bench.assign(&of_two(leader, 8));
         assert_eq!(
-            answered(&answers),
+            answered(&completions),
             [1, 2].map(|who| (who, ErrorCode::NotLeaderOrFollower))
         );
         assert_eq!(
-            (answers.produces[0].1.hint, answers.fetches),
+            (completions.produces[0].1.hint, completions.fetches),
             (hint, vec![7])
         );
-        assert!(bench.replica.check_tenure(tenure).is_err());
+        assert!(
+            bench
+                .replica
+                .check_role_generation(role_generation)
+                .is_err()
+        );
         assert_eq!(bench.read(50).is_ok(), leader == Leader::This);
     }
 }
 
 #[test]
 fn a_leader_keeps_who_waits_through_the_very_next_epoch() {
-    let mut bench = Bench::replicated();
+    let mut bench = Fixture::replicated();
     bench.append(1, 5, Acks::Leader);
     bench.append(2, 5, Acks::All);
     bench.follower_has(110);
@@ -184,7 +189,7 @@ fn a_leader_keeps_who_waits_through_the_very_next_epoch() {
     );
     assert_eq!(answered(&bench.follower_has(110)), [(2, DONE)]);
 
-    bench.replica.become_ledger();
+    bench.replica.become_coordinator_log();
     bench.append(3, 5, Acks::All);
     assert_eq!(
         answered(&bench.assign(&of_two(Leader::This, 7))),
@@ -193,10 +198,10 @@ fn a_leader_keeps_who_waits_through_the_very_next_epoch() {
 }
 
 #[test]
-fn an_append_that_is_under_way_outlasts_the_very_next_epoch() {
-    let mut bench = Bench::replicated();
+fn an_append_that_is_in_flight_outlasts_the_very_next_epoch() {
+    let mut bench = Fixture::replicated();
     let next = of_two(Leader::This, 6);
-    bench.replica.assign(&next, &mut Answers::default());
+    bench.replica.assign(&next, &mut Completions::default());
     // The append reaches the log before it is reported to the replica.
     bench.log_end += 5;
     bench.advance();
@@ -209,7 +214,7 @@ fn an_append_that_is_under_way_outlasts_the_very_next_epoch() {
 
 #[test]
 fn the_only_replica_keeps_who_waits_through_a_new_epoch() {
-    let mut bench = Bench::new(Durability::Sync);
+    let mut bench = Fixture::new(Durability::Sync);
     bench.append(1, 5, Acks::All);
     assert_eq!(
         answered(&bench.assign(&Assignment::alone(LeaderEpoch::new(6)))),
@@ -220,7 +225,7 @@ fn the_only_replica_keeps_who_waits_through_a_new_epoch() {
 
 #[test]
 fn a_new_leader_tells_no_end_before_it_knows_what_is_committed() {
-    let mut bench = Bench::open(&of_two(Leader::This, 5), Durability::Sync, 90);
+    let mut bench = Fixture::open(&of_two(Leader::This, 5), Durability::Sync, 90);
     let unknown = bench.replica.check_end_is_known().unwrap_err();
     assert_eq!(unknown.code, ErrorCode::OffsetNotAvailable);
     assert_eq!(
@@ -230,18 +235,18 @@ fn a_new_leader_tells_no_end_before_it_knows_what_is_committed() {
         Err(unknown)
     );
     bench.wait_at(90, 7);
-    let mut answers = Answers::default();
+    let mut completions = Completions::default();
     bench
         .replica
-        .marker_not_needed(bench.after(1000), 1, &mut answers);
+        .marker_not_needed(bench.after(1000), 1, &mut completions);
     assert_eq!(
-        answered(&answers),
+        answered(&completions),
         [],
         "the marker that it repeats may be here alone"
     );
-    let answers = bench.follower_has(100);
+    let completions = bench.follower_has(100);
     assert_eq!(
-        (answered(&answers), answers.fetches),
+        (answered(&completions), completions.fetches),
         (vec![(1, DONE)], vec![7])
     );
     assert_eq!(bench.replica.check_end_is_known(), Ok(()));
@@ -249,8 +254,8 @@ fn a_new_leader_tells_no_end_before_it_knows_what_is_committed() {
 
 #[test]
 fn a_transaction_is_stable_when_its_marker_is_committed() {
-    let mut bench = Bench::replicated();
-    let stable = |bench: &Bench| bench.replica.marks().last_stable_offset.get();
+    let mut bench = Fixture::replicated();
+    let stable = |bench: &Fixture| bench.replica.marks().last_stable_offset.get();
     bench.append(1, 5, Acks::All);
     bench.first_unstable = Some(100);
     bench.synced_to(105);
@@ -267,7 +272,7 @@ fn a_transaction_is_stable_when_its_marker_is_committed() {
 fn only_so_much_waits_for_followers() {
     let one_large = (1, MAX_UNREPLICATED_BYTES.div_ceil(100) as i64);
     for (appends, records) in [(MAX_UNREPLICATED_APPENDS, 1), one_large] {
-        let mut bench = Bench::replicated();
+        let mut bench = Fixture::replicated();
         for _ in 0..appends {
             assert!(!bench.replica.waits_for_followers());
             bench.append(1, records, Acks::None);

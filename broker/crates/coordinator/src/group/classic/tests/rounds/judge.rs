@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use corelog_runtime::Instant;
 
-use super::process::{Doing, MAX_REBALANCE_TIMEOUT, MAX_SESSION_TIMEOUT};
+use super::process::{ClientState, MAX_REBALANCE_TIMEOUT, MAX_SESSION_TIMEOUT};
 use super::subscription::decode_partitions;
 use super::world::{Waiting, World};
 use crate::group::classic::*;
@@ -26,10 +26,10 @@ pub(super) enum Fault {
 }
 
 /// The longest that JoinGroup or SyncGroup may wait: the largest rebalance timeout.
-const PATIENCE: Duration = MAX_REBALANCE_TIMEOUT.saturating_add(Duration::from_secs(1));
+const MAX_REQUEST_WAIT: Duration = MAX_REBALANCE_TIMEOUT.saturating_add(Duration::from_secs(1));
 /// The fault-free period at the end: enough for the slowest client, session expiration and a few
 /// rebalances.
-const PEACE: Duration = Duration::from_secs(400);
+const SETTLE_TIME: Duration = Duration::from_secs(400);
 
 impl World {
     /// Checks a response that grants or confirms partition ownership.
@@ -65,7 +65,7 @@ impl World {
                     }
                 }
             }
-            Reply::Heartbeat(Ok(())) if process.doing == Doing::Running => {
+            Reply::Heartbeat(Ok(())) if process.doing == ClientState::Running => {
                 for partition in &process.owned {
                     let given = self.given.get(&(generation, partition.clone()));
                     if given.is_some_and(|(owner, _)| *owner != waiting.process) {
@@ -82,14 +82,14 @@ impl World {
     pub(super) fn check_waits(&self) -> Result<(), Fault> {
         for (token, waiting) in &self.waiting {
             let waited = self.at.now - waiting.arrived;
-            if waited > PATIENCE {
+            if waited > MAX_REQUEST_WAIT {
                 let process = self.processes[waiting.process].summary();
                 let fault = format!("{token:?} waits for {waited:?}: {process}");
                 return Err(Fault::Unanswered(fault));
             }
         }
         match self.completing_since {
-            Some((generation, since)) if self.at.now - since > PATIENCE => Err(
+            Some((generation, since)) if self.at.now - since > MAX_REQUEST_WAIT => Err(
                 Fault::StuckRebalance(format!("generation {generation} waits for its leader")),
             ),
             _ => Ok(()),
@@ -100,9 +100,9 @@ impl World {
     pub(super) fn settle(mut self) -> Result<(), Fault> {
         self.calm = true;
         for process in &mut self.processes {
-            process.dawdles = false;
+            process.is_slow = false;
         }
-        let end = self.at.now + PEACE;
+        let end = self.at.now + SETTLE_TIME;
         while self
             .events
             .first_key_value()
@@ -118,7 +118,8 @@ impl World {
         }
         let is_settled = |index: &usize| {
             let process = &self.processes[*index];
-            process.doing == Doing::Running && process.generation == Some(self.group.generation)
+            process.doing == ClientState::Running
+                && process.generation == Some(self.group.generation)
         };
         if state != GroupState::Stable || !live.iter().all(is_settled) {
             let processes = live.iter().map(|index| self.processes[*index].summary());
@@ -151,7 +152,7 @@ impl World {
 
     /// With no clients left, all sessions must have expired.
     fn judge_deserted(&self) -> Result<(), Fault> {
-        const { assert!(PEACE.as_secs() > 2 * MAX_SESSION_TIMEOUT.as_secs()) }
+        const { assert!(SETTLE_TIME.as_secs() > 2 * MAX_SESSION_TIMEOUT.as_secs()) }
         match self.group.state() {
             GroupState::Empty => Ok(()),
             state => Err(Fault::StuckRebalance(format!("{state} without members"))),

@@ -11,10 +11,10 @@
 //! assignments from any leader, missing a departure, waiting forever for a member, and not fencing
 //! a static member.
 
+mod inject_fault;
 mod judge;
 mod process;
 mod subscription;
-mod trouble;
 mod world;
 
 use corelog_runtime::testing::seeds_for_steps;

@@ -24,13 +24,13 @@ pub(super) enum Request {
 
 /// What comes back: a reply, or the end of the connection.
 #[derive(Clone, Debug)]
-pub(super) enum Answer {
+pub(super) enum Response {
     Reply(Reply),
     Disconnected,
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub(super) enum Doing {
+pub(super) enum ClientState {
     /// About to join, when it wakes.
     Idle,
     Joining,
@@ -46,7 +46,7 @@ pub(super) enum Doing {
 
 /// What the simulation should schedule for the client.
 #[derive(Debug, PartialEq)]
-pub(super) enum Wish {
+pub(super) enum NextAction {
     Nothing,
     /// Wake it after this time.
     Wake(Duration),
@@ -56,7 +56,7 @@ pub(super) enum Wish {
 pub(super) struct Process {
     pub(super) name: String,
     pub(super) instance_id: Option<String>,
-    pub(super) doing: Doing,
+    pub(super) doing: ClientState,
     pub(super) member_id: Option<MemberId>,
     /// From the last JoinGroup response.
     pub(super) generation: Option<i32>,
@@ -69,10 +69,10 @@ pub(super) struct Process {
     pub(super) topics: Vec<String>,
     session_timeout: Duration,
     rebalance_timeout: Duration,
-    knows_skip_assignment: bool,
-    takes_member_id_first: bool,
+    supports_skip_assignment: bool,
+    requires_known_member_id: bool,
     /// The client sometimes stalls beyond its timeouts.
-    pub(super) dawdles: bool,
+    pub(super) is_slow: bool,
     /// The JoinGroup or SyncGroup in flight.
     pub(super) pending: Option<Token>,
     pub(super) pending_heartbeat: Option<Token>,
@@ -98,7 +98,7 @@ impl Process {
         Self {
             name,
             instance_id,
-            doing: Doing::Idle,
+            doing: ClientState::Idle,
             member_id: None,
             generation: None,
             owned: BTreeSet::new(),
@@ -109,9 +109,9 @@ impl Process {
             topics,
             session_timeout: Duration::from_secs(random.random_range(6..=12)),
             rebalance_timeout: Duration::from_secs(random.random_range(5..=20)),
-            knows_skip_assignment: random.random(),
-            takes_member_id_first: random.random_range(0..10) > 0,
-            dawdles: true,
+            supports_skip_assignment: random.random(),
+            requires_known_member_id: random.random_range(0..10) > 0,
+            is_slow: true,
             pending: None,
             pending_heartbeat: None,
         }
@@ -140,7 +140,10 @@ impl Process {
 
     /// A member whose heartbeat thread runs.
     pub(super) fn beats(&self) -> bool {
-        let in_group = !matches!(self.doing, Doing::Idle | Doing::Joining | Doing::Stopped);
+        let in_group = !matches!(
+            self.doing,
+            ClientState::Idle | ClientState::Joining | ClientState::Stopped
+        );
         in_group && self.member_id.is_some() && self.pending_heartbeat.is_none()
     }
 
@@ -155,7 +158,7 @@ impl Process {
     pub(super) fn leave(&mut self) -> Option<Request> {
         self.stop();
         Some(Request::Leave(LeaveRequest {
-            members: vec![Leaving {
+            members: vec![LeavingMember {
                 member_id: Some(self.member_id.clone()?),
                 instance_id: self.instance_id.clone(),
                 reason: None,
@@ -164,16 +167,16 @@ impl Process {
     }
 
     pub(super) fn stop(&mut self) {
-        self.doing = Doing::Stopped;
+        self.doing = ClientState::Stopped;
         self.owned.clear();
         self.pending = None;
     }
 
     /// Returns the client's next request.
     pub(super) fn wake(&mut self) -> Option<Request> {
-        match std::mem::replace(&mut self.doing, Doing::Syncing) {
-            Doing::Idle | Doing::Busy => Some(self.join()),
-            Doing::Computing(assignments) => Some(Request::Sync(SyncRequest {
+        match std::mem::replace(&mut self.doing, ClientState::Syncing) {
+            ClientState::Idle | ClientState::Busy => Some(self.join()),
+            ClientState::Computing(assignments) => Some(Request::Sync(SyncRequest {
                 member_id: self.member_id.clone()?,
                 instance_id: self.instance_id.clone(),
                 generation: self.generation?,
@@ -193,7 +196,7 @@ impl Process {
         if !self.is_cooperative() {
             self.owned.clear();
         }
-        self.doing = Doing::Joining;
+        self.doing = ClientState::Joining;
         let protocols = self.protocols.iter().map(|name| Protocol {
             name: (*name).to_owned(),
             metadata: encode(&self.subscriber(name)),
@@ -207,8 +210,8 @@ impl Process {
             rebalance_timeout: self.rebalance_timeout,
             protocol_type: "consumer".to_owned(),
             protocols: protocols.collect(),
-            takes_member_id_first: self.takes_member_id_first,
-            knows_skip_assignment: self.knows_skip_assignment,
+            requires_known_member_id: self.requires_known_member_id,
+            supports_skip_assignment: self.supports_skip_assignment,
             reason: None,
         })
     }
@@ -242,20 +245,20 @@ impl Process {
     /// Handles a JoinGroup or SyncGroup response.
     pub(super) fn take(
         &mut self,
-        answer: Answer,
+        answer: Response,
         topics: &PartitionCounts,
         random: &mut StdRng,
-    ) -> Wish {
+    ) -> NextAction {
         self.pending = None;
         match answer {
-            Answer::Reply(Reply::Join(Ok(joined))) => self.take_joined(joined, topics, random),
-            Answer::Reply(Reply::Sync(Ok(synced))) => self.take_assignment(&synced),
-            Answer::Reply(Reply::Join(Err(error)) | Reply::Sync(Err(error))) => {
+            Response::Reply(Reply::Join(Ok(joined))) => self.take_joined(joined, topics, random),
+            Response::Reply(Reply::Sync(Ok(synced))) => self.take_assignment(&synced),
+            Response::Reply(Reply::Join(Err(error)) | Reply::Sync(Err(error))) => {
                 self.take_error(&error, random)
             }
             // The outcome is unknown, so start over.
-            Answer::Disconnected => self.retry(random),
-            Answer::Reply(Reply::Heartbeat(_) | Reply::Leave(_)) => Wish::Nothing,
+            Response::Disconnected => self.retry(random),
+            Response::Reply(Reply::Heartbeat(_) | Reply::Leave(_)) => NextAction::Nothing,
         }
     }
 
@@ -264,7 +267,7 @@ impl Process {
         joined: Joined,
         topics: &PartitionCounts,
         random: &mut StdRng,
-    ) -> Wish {
+    ) -> NextAction {
         let leads = joined.leader.as_ref() == Some(&joined.member_id) && !joined.skip_assignment;
         let mut assignments = Vec::new();
         if leads {
@@ -282,15 +285,15 @@ impl Process {
         self.member_id = Some(joined.member_id);
         self.generation = Some(joined.generation);
         self.protocol = joined.protocol;
-        self.doing = Doing::Computing(assignments);
-        Wish::Wake(match random.random_range(0..20) {
-            0 if self.dawdles => Duration::from_millis(random.random_range(0..40_000)),
-            1..4 if self.dawdles => Duration::from_millis(random.random_range(0..6_000)),
+        self.doing = ClientState::Computing(assignments);
+        NextAction::Wake(match random.random_range(0..20) {
+            0 if self.is_slow => Duration::from_millis(random.random_range(0..40_000)),
+            1..4 if self.is_slow => Duration::from_millis(random.random_range(0..6_000)),
             _ => Duration::from_millis(random.random_range(0..50)),
         })
     }
 
-    fn take_assignment(&mut self, synced: &Synced) -> Wish {
+    fn take_assignment(&mut self, synced: &Synced) -> NextAction {
         let assigned: BTreeSet<TopicPartition> =
             decode_partitions(&synced.assignment).into_iter().collect();
         let gives_up = self.owned.difference(&assigned).next().is_some();
@@ -300,19 +303,19 @@ impl Process {
         if gives_up {
             // A cooperative member rejoins after revoking, so that the partitions can be
             // reassigned.
-            self.doing = Doing::Idle;
-            return Wish::Wake(Duration::ZERO);
+            self.doing = ClientState::Idle;
+            return NextAction::Wake(Duration::ZERO);
         }
-        self.doing = Doing::Running;
-        Wish::Nothing
+        self.doing = ClientState::Running;
+        NextAction::Nothing
     }
 
-    fn take_error(&mut self, error: &ClassicError, random: &mut StdRng) -> Wish {
+    fn take_error(&mut self, error: &ClassicError, random: &mut StdRng) -> NextAction {
         match (error.code(), error) {
             (_, ClassicError::MemberIdRequired { member_id }) => {
                 self.member_id = Some(member_id.clone());
-                self.doing = Doing::Idle;
-                Wish::Wake(Duration::ZERO)
+                self.doing = ClientState::Idle;
+                NextAction::Wake(Duration::ZERO)
             }
             (ErrorCode::UnknownMemberId, _) => {
                 self.reset(true);
@@ -335,28 +338,28 @@ impl Process {
                 _,
             ) => {
                 self.stop();
-                Wish::Nothing
+                NextAction::Nothing
             }
             (code, _) => panic!("no client expects {code}: {error}"),
         }
     }
 
-    fn retry(&mut self, random: &mut StdRng) -> Wish {
-        self.doing = Doing::Idle;
-        Wish::Wake(Duration::from_millis(random.random_range(0..200)))
+    fn retry(&mut self, random: &mut StdRng) -> NextAction {
+        self.doing = ClientState::Idle;
+        NextAction::Wake(Duration::from_millis(random.random_range(0..200)))
     }
 
     /// Handles a Heartbeat response.
-    pub(super) fn take_heartbeat(&mut self, answer: &Answer, random: &mut StdRng) -> Wish {
+    pub(super) fn take_heartbeat(&mut self, answer: &Response, random: &mut StdRng) -> NextAction {
         self.pending_heartbeat = None;
-        let Answer::Reply(Reply::Heartbeat(Err(error))) = answer else {
-            return Wish::Nothing;
+        let Response::Reply(Reply::Heartbeat(Err(error))) = answer else {
+            return NextAction::Nothing;
         };
-        let is_running = self.doing == Doing::Running;
+        let is_running = self.doing == ClientState::Running;
         match error.code() {
             ErrorCode::FencedInstanceId => {
                 self.stop();
-                Wish::Nothing
+                NextAction::Nothing
             }
             ErrorCode::UnknownMemberId if is_running => {
                 self.reset(true);
@@ -367,14 +370,14 @@ impl Process {
                 self.retry(random)
             }
             ErrorCode::RebalanceInProgress if is_running => match random.random_range(0..10) {
-                0 if self.dawdles => {
-                    self.doing = Doing::Busy;
-                    Wish::Wake(Duration::from_millis(random.random_range(0..120_000)))
+                0 if self.is_slow => {
+                    self.doing = ClientState::Busy;
+                    NextAction::Wake(Duration::from_millis(random.random_range(0..120_000)))
                 }
                 _ => self.retry(random),
             },
             // A syncing client gets the same error from SyncGroup, and a busy one does not poll.
-            _ => Wish::Nothing,
+            _ => NextAction::Nothing,
         }
     }
 }

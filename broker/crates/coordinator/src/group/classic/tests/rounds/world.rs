@@ -12,7 +12,7 @@ use rand::{Rng, SeedableRng};
 use uuid::Uuid;
 
 use super::judge::Fault;
-use super::process::{Answer, Doing, Process, Request, Wish};
+use super::process::{ClientState, NextAction, Process, Request, Response};
 use crate::group::classic::*;
 
 pub(super) const TOPICS: [&str; 3] = ["t0", "t1", "t2"];
@@ -23,9 +23,14 @@ const TICKS_AT_ONCE: usize = 4;
 #[derive(Debug)]
 pub(super) enum Event {
     /// The client takes its next step, unless a later wake-up superseded this one.
-    Wake { process: usize, wake: u64 },
+    Wake {
+        process: usize,
+        wake: u64,
+    },
     /// The process' heartbeat thread runs.
-    Beat { process: usize },
+    Beat {
+        process: usize,
+    },
     /// A request reaches the coordinator of the epoch in which it was sent.
     Arrive {
         epoch: usize,
@@ -37,11 +42,11 @@ pub(super) enum Event {
     Deliver {
         process: usize,
         token: Token,
-        answer: Answer,
+        answer: Response,
         epoch: usize,
         released: Instant,
     },
-    Trouble,
+    InjectFault,
 }
 
 pub(super) struct Waiting {
@@ -53,7 +58,7 @@ pub(super) struct Waiting {
 
 pub(super) struct World {
     pub(super) random: StdRng,
-    pub(super) at: Moment,
+    pub(super) at: RequestContext,
     pub(super) events: BTreeMap<(Instant, u64), Event>,
     /// Counts events, tokens, wakes and ids.
     pub(super) counter: u64,
@@ -92,7 +97,7 @@ impl World {
         let mut world = Self {
             cooperative: random.random(),
             random,
-            at: Moment {
+            at: RequestContext {
                 now: start,
                 unix_millis: 0,
             },
@@ -117,7 +122,7 @@ impl World {
             completing_since: None,
             calm: false,
         };
-        world.schedule(Duration::ZERO, Event::Trouble);
+        world.schedule(Duration::ZERO, Event::InjectFault);
         world
     }
 
@@ -188,7 +193,7 @@ impl World {
             } => {
                 if epoch != self.epoch {
                     let epoch = self.epoch;
-                    self.deliver(process, token, Answer::Disconnected, epoch, self.at.now);
+                    self.deliver(process, token, Response::Disconnected, epoch, self.at.now);
                 } else {
                     self.decide(process, token, request)?;
                 }
@@ -202,16 +207,16 @@ impl World {
             } => {
                 let crash = self.crashes.get(&epoch);
                 let answer = match crash.is_some_and(|crash| *crash < released) {
-                    true => Answer::Disconnected,
+                    true => Response::Disconnected,
                     false => answer,
                 };
                 self.receive(process, token, answer);
             }
-            Event::Trouble => {
+            Event::InjectFault => {
                 if !self.calm {
-                    self.trouble()?;
+                    self.inject_fault()?;
                     let pause = Duration::from_millis(self.random.random_range(0..4_000));
-                    self.schedule(pause, Event::Trouble);
+                    self.schedule(pause, Event::InjectFault);
                 }
             }
         }
@@ -288,7 +293,7 @@ impl World {
             self.deliver(
                 waiting.process,
                 token,
-                Answer::Reply(reply),
+                Response::Reply(reply),
                 epoch,
                 released,
             );
@@ -307,7 +312,7 @@ impl World {
         &mut self,
         process: usize,
         token: Token,
-        answer: Answer,
+        answer: Response,
         epoch: usize,
         released: Instant,
     ) {
@@ -322,22 +327,22 @@ impl World {
         self.schedule(released.duration_since(self.at.now) + latency, deliver);
     }
 
-    pub(super) fn receive(&mut self, index: usize, token: Token, answer: Answer) {
+    pub(super) fn receive(&mut self, index: usize, token: Token, answer: Response) {
         let process = &mut self.processes[index];
-        let wish = if process.doing == Doing::Stopped {
-            Wish::Nothing
+        let next_action = if process.doing == ClientState::Stopped {
+            NextAction::Nothing
         } else if process.pending_heartbeat == Some(token) {
             process.take_heartbeat(&answer, &mut self.random)
         } else if process.pending == Some(token) {
-            if matches!(answer, Answer::Reply(Reply::Join(Ok(_)))) {
+            if matches!(answer, Response::Reply(Reply::Join(Ok(_)))) {
                 self.computed_with.insert(index, self.topics.clone());
             }
             process.take(answer, &self.topics, &mut self.random)
         } else {
             // It has given up waiting for this.
-            Wish::Nothing
+            NextAction::Nothing
         };
-        if let Wish::Wake(after) = wish {
+        if let NextAction::Wake(after) = next_action {
             self.wake(index, after);
         }
     }
@@ -350,7 +355,7 @@ impl World {
 
     fn beat(&mut self, index: usize) {
         let process = &self.processes[index];
-        if process.doing == Doing::Stopped {
+        if process.doing == ClientState::Stopped {
             return;
         }
         if process.beats()
@@ -361,8 +366,8 @@ impl World {
         // The leader watches the topics.
         let process = &mut self.processes[index];
         let leads = process.member_id.is_some() && process.member_id == self.group.leader;
-        if process.doing == Doing::Running && leads && self.assigned_with != self.topics {
-            process.doing = Doing::Idle;
+        if process.doing == ClientState::Running && leads && self.assigned_with != self.topics {
+            process.doing = ClientState::Idle;
             self.wake(index, Duration::ZERO);
         }
         let interval = self.processes[index].heartbeat_interval();
@@ -370,7 +375,7 @@ impl World {
     }
 
     pub(super) fn live(&self) -> Vec<usize> {
-        let live = |index: &usize| self.processes[*index].doing != Doing::Stopped;
+        let live = |index: &usize| self.processes[*index].doing != ClientState::Stopped;
         (0..self.processes.len()).filter(live).collect()
     }
 }

@@ -1,0 +1,317 @@
+//! Cluster bootstrap: decides from the responses of the nodes in `cluster.nodes` whether an empty
+//! node creates a cluster, joins one or waits. No I/O.
+//!
+//! A cluster is created only if every listed node responds, is empty and has the same list. A
+//! majority is not enough: two wiped nodes would create a second cluster beside the one that the
+//! third still holds.
+
+use corelog_config::{ClusterNodes, ListenAddress};
+use corelog_protocol::BrokerId;
+
+use super::calls::NodeInfo;
+
+/// The initial number of voters: the listed nodes with the lowest ids that may vote.
+pub(super) const VOTERS: usize = 3;
+
+/// Another listed node, with its response to `Identify` or the error.
+pub(super) struct ProbedNode {
+    pub broker: BrokerId,
+    pub address: ListenAddress,
+    pub answer: Result<NodeInfo, String>,
+}
+
+#[derive(PartialEq, Debug)]
+pub(super) enum BootstrapStep {
+    Bootstrap,
+    Join {
+        cluster_id: String,
+        controller: (BrokerId, ListenAddress),
+    },
+    /// Retry. The message says what the node waits for, and how to end the wait.
+    Wait(String),
+    /// A configuration error that retrying cannot fix.
+    Fail(String),
+}
+
+/// The next step for the empty node `me`. `wanted` is the required cluster id, if any.
+pub(super) fn next_step(
+    me: &NodeInfo,
+    wanted: Option<&str>,
+    probed: &[ProbedNode],
+) -> BootstrapStep {
+    if let Some(step) = join(wanted, probed) {
+        return step;
+    }
+    let obstacles = probed.iter().filter_map(|it| obstacle(&me.nodes, it));
+    let obstacles: Vec<String> = obstacles.collect();
+    if !obstacles.is_empty() {
+        return BootstrapStep::Wait(obstacles.join(". "));
+    }
+    let founder = probed.iter().find(|it| it.may_vote());
+    match founder.filter(|it| it.broker < me.broker || !me.may_vote) {
+        Some(ProbedNode {
+            broker, address, ..
+        }) => BootstrapStep::Wait(format!(
+            "waiting for node {broker} at {address} to form the cluster: its log names the nodes that it waits for"
+        )),
+        None if me.may_vote => BootstrapStep::Bootstrap,
+        None => BootstrapStep::Fail(
+            "every node in `cluster.nodes` has `process.roles=broker`, so that none may keep the metadata: leave \
+             that setting out on three of them"
+                .to_owned(),
+        ),
+    }
+}
+
+/// The next step for a former member whose metadata is unusable. Never creates a cluster.
+pub(super) fn next_step_to_rejoin(wanted: Option<&str>, probed: &[ProbedNode]) -> BootstrapStep {
+    let message = match join(wanted, probed) {
+        Some(BootstrapStep::Wait(message)) => message,
+        Some(step) => return step,
+        None => "waiting for a node in `cluster.nodes` that has a copy: start the others. If none has it any \
+                 more, restore `metadata` from a backup and run `corelog cluster recover`"
+            .to_owned(),
+    };
+    BootstrapStep::Wait(format!("this node cannot use its metadata; {message}"))
+}
+
+/// Whether `me` is to be a voter.
+pub(super) fn wants_vote(me: &NodeInfo, probed: &[ProbedNode]) -> bool {
+    let before = probed.iter().filter(|it| it.broker < me.broker);
+    me.may_vote && before.filter(|it| it.may_vote()).count() < VOTERS
+}
+
+impl ProbedNode {
+    /// Assumed true for a node that did not respond.
+    fn may_vote(&self) -> bool {
+        !self.answer.as_ref().is_ok_and(|it| !it.may_vote)
+    }
+}
+
+/// `None` where no listed node belongs to a cluster.
+fn join(wanted: Option<&str>, probed: &[ProbedNode]) -> Option<BootstrapStep> {
+    let members = probed.iter().filter_map(|probed| {
+        let cluster = probed.answer.as_ref().ok()?.cluster.as_ref()?;
+        Some((probed.broker, cluster))
+    });
+    let (any, its) = members.clone().next()?;
+    let mut members = members.filter(|(_, it)| wanted.is_none_or(|wanted| it.id == wanted));
+    let Some((first, cluster)) = members.clone().next() else {
+        return Some(BootstrapStep::Fail(format!(
+            "node {any} belongs to cluster `{}`, and this one is to join cluster `{}`: list the nodes of that one \
+             in `cluster.nodes`, or leave `cluster.id` out",
+            its.id,
+            wanted.unwrap_or_default()
+        )));
+    };
+    if let Some((second, other)) = members.clone().find(|(_, it)| it.id != cluster.id) {
+        return Some(BootstrapStep::Wait(format!(
+            "node {first} belongs to cluster `{}`, node {second} to cluster `{}`: two clusters cannot become \
+             one. Start one of them with an empty data folder, or name the one to join in `cluster.id`",
+            cluster.id, other.id
+        )));
+    }
+    Some(match members.find_map(|(_, it)| it.controller.clone()) {
+        Some(controller) => BootstrapStep::Join {
+            cluster_id: cluster.id.clone(),
+            controller,
+        },
+        None => BootstrapStep::Wait(format!(
+            "waiting for a controller in cluster `{}`, to which node {first} belongs: most of its voters must \
+             run. If their folders are lost for good, see `corelog cluster recover --help`",
+            cluster.id
+        )),
+    })
+}
+
+/// Why this node blocks the bootstrap, if it does.
+fn obstacle(nodes: &ClusterNodes, probed: &ProbedNode) -> Option<String> {
+    let ProbedNode {
+        broker, address, ..
+    } = probed;
+    match &probed.answer {
+        Err(why) => Some(format!(
+            "waiting for node {broker} at {address} ({why}): a new cluster forms when all listed nodes are \
+             there; shorten the list to begin without it"
+        )),
+        Ok(there) if there.nodes != *nodes => Some(format!(
+            "node {broker} lists {}, this one {}: use the same `cluster.nodes` everywhere",
+            only_in(&there.nodes, nodes),
+            only_in(nodes, &there.nodes)
+        )),
+        Ok(_) => None,
+    }
+}
+
+/// Formats the entries of `one` that `other` lacks, or all of `one` if there are none.
+fn only_in(one: &ClusterNodes, other: &ClusterNodes) -> String {
+    let differing = one.iter().filter(|(id, it)| other.address(*id) != Some(it));
+    let differing: Vec<_> = differing.map(|(id, it)| format!("{id}@{it}")).collect();
+    match differing.is_empty() {
+        true => format!("only `{one}`"),
+        false => format!("`{}`", differing.join(", ")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+    use corelog_metadata::{DirectoryId, Incarnation};
+
+    use super::super::calls::ClusterInfo;
+    use super::*;
+
+    const LIST: &str = "1@a:9190, 2@b:9190, 3@c:9190";
+
+    fn list(text: &str) -> ClusterNodes {
+        ClusterNodes::try_from(text.to_owned()).unwrap()
+    }
+
+    fn empty(id: i32) -> ProbedNode {
+        let broker = BrokerId::new(id);
+        ProbedNode {
+            broker,
+            address: list(LIST).address(broker).unwrap().clone(),
+            answer: Ok(NodeInfo {
+                broker,
+                directory: DirectoryId::UNKNOWN,
+                incarnation: Incarnation::UNKNOWN,
+                may_vote: true,
+                nodes: list(LIST),
+                cluster: None,
+                features: corelog_metadata::FeatureLevels::OWN,
+            }),
+        }
+    }
+
+    fn changed(id: i32, change: impl FnOnce(&mut NodeInfo)) -> ProbedNode {
+        let mut probed = empty(id);
+        change(probed.answer.as_mut().unwrap());
+        probed
+    }
+
+    fn member(id: i32, cluster: &str, controller: Option<&str>) -> ProbedNode {
+        changed(id, |it| {
+            it.cluster = Some(ClusterInfo {
+                id: cluster.to_owned(),
+                members: 3,
+                recoveries: 0,
+                committed: 0,
+                controller: controller
+                    .map(|host| (BrokerId::new(4), ListenAddress::new(host, 9190))),
+            });
+        })
+    }
+
+    fn silent(id: i32) -> ProbedNode {
+        let answer = Err("connection refused".to_owned());
+        ProbedNode {
+            answer,
+            ..empty(id)
+        }
+    }
+
+    fn step(me: i32, wanted: Option<&str>, probed: &[ProbedNode]) -> BootstrapStep {
+        next_step(&empty(me).answer.unwrap(), wanted, probed)
+    }
+
+    fn waits(me: i32, probed: &[ProbedNode]) -> String {
+        match step(me, None, probed) {
+            BootstrapStep::Wait(message) => message,
+            step => panic!("it does not wait: {step:?}"),
+        }
+    }
+
+    #[test]
+    fn the_lowest_id_bootstraps_when_all_are_there_and_empty() {
+        assert_eq!(
+            step(1, None, &[empty(2), empty(3)]),
+            BootstrapStep::Bootstrap
+        );
+        assert!(waits(2, &[empty(1), empty(3)]).starts_with("waiting for node 1 at a:9190"));
+    }
+
+    #[test]
+    fn a_node_that_is_only_a_broker_neither_bootstraps_nor_takes_a_vote_away() {
+        let only_broker = |id| changed(id, |it| it.may_vote = false);
+        assert_eq!(
+            step(2, None, &[only_broker(1), empty(3)]),
+            BootstrapStep::Bootstrap
+        );
+        let me = only_broker(1).answer.unwrap();
+        assert!(matches!(
+            next_step(&me, None, &[empty(2), empty(3)]),
+            BootstrapStep::Wait(_)
+        ));
+        let none = [only_broker(2), only_broker(3)];
+        assert!(matches!(
+            next_step(&me, None, &none),
+            BootstrapStep::Fail(_)
+        ));
+
+        let fourth = changed(3, |it| it.broker = BrokerId::new(4))
+            .answer
+            .unwrap();
+        assert!(!wants_vote(&fourth, &[empty(1), silent(2), empty(3)]));
+        assert!(wants_vote(&fourth, &[only_broker(1), silent(2), empty(3)]));
+    }
+
+    #[test]
+    fn two_empty_nodes_of_three_bootstrap_nothing() {
+        let message = waits(1, &[empty(2), silent(3)]);
+        assert!(message.starts_with("waiting for node 3 at c:9190 (connection refused)"));
+        assert!(message.contains("shorten the list"));
+    }
+
+    #[test]
+    fn one_member_among_the_listed_is_enough_to_join() {
+        let joined = step(1, None, &[silent(2), member(3, "x", Some("d"))]);
+        let expected = BootstrapStep::Join {
+            cluster_id: "x".to_owned(),
+            controller: (BrokerId::new(4), ListenAddress::new("d", 9190)),
+        };
+        assert_eq!(joined, expected);
+    }
+
+    #[test]
+    fn wiped_nodes_wait_beside_a_cluster_that_has_lost_its_quorum() {
+        let message = waits(1, &[empty(2), member(3, "x", None)]);
+        assert!(message.contains("corelog cluster recover"), "{message}");
+    }
+
+    #[test]
+    fn a_node_that_has_lost_its_metadata_joins_or_waits_and_never_bootstraps() {
+        for others in [[empty(2), empty(3)], [silent(2), member(3, "x", None)]] {
+            let step = next_step_to_rejoin(Some("x"), &others);
+            let names_remedy = |message: &str| message.contains("corelog cluster recover");
+            assert!(
+                matches!(&step, BootstrapStep::Wait(message) if names_remedy(message)),
+                "{step:?}"
+            );
+        }
+        let led = [silent(2), member(3, "x", Some("c"))];
+        assert!(matches!(
+            next_step_to_rejoin(Some("x"), &led),
+            BootstrapStep::Join { .. }
+        ));
+    }
+
+    #[test]
+    fn lists_that_differ_are_told_by_what_differs() {
+        let other = changed(3, |it| it.nodes = list("1@a:9190, 2@b:9191, 3@c:9190"));
+        assert_eq!(
+            waits(1, &[empty(2), other]),
+            "node 3 lists `2@b:9191`, this one `2@b:9190`: use the same `cluster.nodes` everywhere"
+        );
+    }
+
+    #[test]
+    fn between_two_clusters_only_the_configured_id_decides() {
+        let two = [member(2, "x", Some("b")), member(3, "y", Some("c"))];
+        assert!(waits(1, &two).contains("two clusters cannot become one"));
+        let chosen = step(1, Some("y"), &two);
+        assert!(matches!(chosen, BootstrapStep::Join { cluster_id, .. } if cluster_id == "y"));
+        assert!(matches!(step(1, Some("z"), &two), BootstrapStep::Fail(_)));
+    }
+}

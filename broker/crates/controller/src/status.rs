@@ -1,0 +1,165 @@
+//! This node's view of the cluster's status, for `corelog cluster describe`, `/health`, `/ready`
+//! and `/metrics`.
+
+mod replicas;
+
+use std::time::Duration;
+
+use corelog_metadata::MetadataImage;
+use corelog_metadata::cluster::{ClusterView, MemberView};
+use corelog_runtime::now;
+use corelog_telemetry::metrics::ClusterSnapshot;
+use futures_util::FutureExt;
+
+use self::replicas::ReplicationStats;
+use super::active::not_a_member_message;
+use super::member::Controller;
+use super::quorum::{MemberState, Role};
+
+impl Controller {
+    pub(super) fn local_view(&self) -> ClusterView {
+        let (quorum, sessions) = (self.quorum.describe(), self.sessions.borrow());
+        let member = |state: &MemberState| {
+            let broker = state.member.broker;
+            let session = sessions
+                .last(broker)
+                .filter(|it| it.beat.node == state.number);
+            let heard = state.last_heard.max(session.map(|it| it.at));
+            let is_this = state.number == self.quorum.node();
+            MemberView {
+                broker,
+                directory: state.member.directory,
+                is_voter: state.is_voter,
+                address: self.address_of(broker),
+                holds: state.reached,
+                silent_for: match is_this {
+                    true => Some(Duration::ZERO),
+                    false => heard.map(|at| at.elapsed()),
+                },
+                version: session.map(|it| it.beat.version.clone()),
+                // The last heartbeat of a dead broker is stale.
+                trouble: session
+                    .filter(|_| sessions.is_alive(broker, now()))
+                    .and_then(|it| it.beat.problem()),
+            }
+        };
+        let mut members: Vec<MemberView> = quorum.members.iter().map(member).collect();
+        members.sort_by_key(|it| it.broker);
+        ClusterView {
+            seen_by: self.own.config.broker_id,
+            term: quorum.term,
+            controller: self.active(),
+            committed: quorum.committed.map_or(0, |it| it.index),
+            members,
+        }
+    }
+
+    pub fn snapshot(&self) -> ClusterSnapshot {
+        let (image, me) = (self.image(), self.own.config.broker_id);
+        let answered = self.answered.get();
+        let mut failures = Vec::from_iter(self.metadata_failure());
+        if self.is_removed_from_quorum() {
+            failures.push(not_a_member_message(me));
+        }
+        let mut troubles = Vec::from_iter(self.other_cluster.borrow().clone());
+        troubles.extend(self.lost_records.borrow().clone());
+        match (self.active(), self.describe_unreachable_voters()) {
+            (None, _) => troubles.push(self.why_no_controller()),
+            (Some(_), Some(missed)) => troubles.push(missed),
+            (Some(_), None) => {}
+        }
+        match image.brokers.get(&me) {
+            Some(own) if own.incarnation != self.own.incarnation => failures.push(format!(
+                "another process, at {}, has registered as broker {me}: stop one of the two",
+                own.peer_address()
+            )),
+            Some(own) if own.fenced => troubles.push(
+                "this broker is fenced and leads nothing; the controller's log says why".to_owned(),
+            ),
+            None if self.own.config.is_broker() => failures.push(
+                "this broker was removed from the cluster while it ran: start it again".to_owned(),
+            ),
+            _ => {}
+        }
+        let health = self.self_check.health.borrow().clone();
+        let cannot_lead = health.into_problem();
+        let cannot_lead = cannot_lead.filter(|_| image.brokers.len() > 1);
+        let cannot_lead =
+            cannot_lead.map(|why| format!("this broker gives up its leaderships: {why}"));
+        troubles.extend(cannot_lead.clone());
+        let survey = ReplicationStats::of(&image, me);
+        let unconfirmed = (survey.has_replicas && self.is_unconfirmed()).then(|| {
+            "most voters do not confirm this broker's metadata, so it may be fenced and out of sync".to_owned()
+        });
+        troubles.extend(unconfirmed.clone());
+        troubles.extend(survey.troubles());
+        let newest = answered.map_or(image.offset, |it| it.offset.max(image.offset));
+        let live = image.live_brokers().count() as u64;
+        ClusterSnapshot {
+            failures,
+            troubles,
+            awaited: self
+                .why_not_ready(&image)
+                .into_iter()
+                .chain(cannot_lead)
+                .chain(unconfirmed)
+                .chain(survey.lag())
+                .collect(),
+            is_controller: matches!(self.quorum.role(), Role::Leader { .. }),
+            lag_records: u64::try_from(newest.saturating_sub(self.applied.lowest())).unwrap_or(0),
+            live_brokers: live,
+            fenced_brokers: image.brokers.len() as u64 - live,
+            draining_brokers: image.brokers.values().filter(|it| it.draining).count() as u64,
+            feature_level: image.feature_level,
+            partitions: survey.all,
+            decided: self.decided.get(),
+        }
+    }
+
+    /// An unfenced broker is ready even without an active controller. A dedicated controller node
+    /// is not.
+    fn why_not_ready(&self, image: &MetadataImage) -> Option<String> {
+        match image.brokers.get(&self.own.config.broker_id) {
+            Some(own) if own.stopping => Some("this broker is stopping".to_owned()),
+            Some(own) if own.fenced => Some("this broker is fenced".to_owned()),
+            Some(_) => None,
+            None => self.active().is_none().then(|| self.why_no_controller()),
+        }
+    }
+
+    pub(super) fn metadata_failure(&self) -> Option<String> {
+        let error = self.quorum.failed().now_or_never()?;
+        Some(format!("the metadata is not written any more: {error}"))
+    }
+
+    pub(super) fn why_no_controller(&self) -> String {
+        let remedy = match self.quorum.awaits_voters() {
+            true => {
+                ". This voter has just started, and waits for absent ones for `controller.quorum.restart.timeout.ms` \
+                 once a majority runs"
+            }
+            false => "",
+        };
+        let missed = self.describe_unreachable_voters().map(|it| {
+            format!(
+                "; {it}{remedy}. If most are gone for good, see `corelog cluster recover --help`"
+            )
+        });
+        format!(
+            "the cluster has no controller, for which most of its voters must run and reach each other{}",
+            missed.unwrap_or_default()
+        )
+    }
+
+    fn describe_unreachable_voters(&self) -> Option<String> {
+        let unreachable_voters = self.unreachable_voters.borrow();
+        let members = self.local_view().members.into_iter();
+        let missed = members.filter(|it| it.is_voter && unreachable_voters.contains(&it.broker));
+        let named = missed.map(|it| match it.address {
+            Some(address) => format!("voter {} at {address} does not answer", it.broker),
+            None => format!("voter {} is not in `cluster.nodes`", it.broker),
+        });
+        let named: Vec<String> = named.collect();
+        (!named.is_empty()).then(|| named.join(", "))
+    }
+}

@@ -1,0 +1,378 @@
+//! Test fixture: a coordinator, its log and a manual clock. Checks after every batch that replay
+//! reproduces the state.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use corelog_metadata::{BrokerDefaults, MetadataImage, MetadataRecord, PartitionImage};
+use corelog_protocol::kafka::{TransactionRecord, TransactionValue};
+use corelog_protocol::{
+    ErrorCode, LeaderEpoch, PartitionIndex, ProducerEpoch, ProducerId, TopicId, TransactionOutcome,
+    TransactionState,
+};
+use corelog_runtime::{Instant, now};
+use corelog_types::{ProducerIdAndEpoch, Protocol, TopicPartition, TransactionalId};
+
+use crate::transaction::{
+    Command, Coordinator, DecidedTransaction, Description, LoadedState, RequestContext, Response,
+    TransactionConfig,
+};
+
+pub(super) const TIMEOUT: Duration = Duration::from_secs(60);
+pub(super) const COORDINATOR_EPOCH: LeaderEpoch = LeaderEpoch::new(5);
+pub(super) const A0: TopicPartition = partition(1, 0);
+pub(super) const A1: TopicPartition = partition(1, 1);
+pub(super) const B0: TopicPartition = partition(2, 0);
+
+/// Matches a response to its command.
+pub(super) type Ticket = usize;
+pub(super) type CommandResult = Result<Response, ErrorCode>;
+
+pub(super) struct Fixture {
+    pub machine: Coordinator<Ticket>,
+    pub config: TransactionConfig,
+    pub image: MetadataImage,
+    pub now: Instant,
+    began: Instant,
+    /// The last record of each id.
+    pub log: BTreeMap<TransactionalId, TransactionValue>,
+    pub records: usize,
+    pub responses: BTreeMap<Ticket, CommandResult>,
+    /// Those whose markers are not written yet.
+    pub decided_transactions: Vec<DecidedTransaction>,
+    /// When the connection was accepted over which commands come.
+    pub connected: Instant,
+    pub has_producer_ids: bool,
+    next_producer_id: i64,
+    tickets: Ticket,
+}
+
+pub(super) const fn partition(topic: u8, index: i32) -> TopicPartition {
+    TopicPartition {
+        topic_id: TopicId::from_bytes([topic; 16]),
+        partition: PartitionIndex::new(index),
+    }
+}
+
+pub(super) fn identity(id: i64, epoch: i16) -> ProducerIdAndEpoch {
+    ProducerIdAndEpoch {
+        id: ProducerId::new(id),
+        epoch: ProducerEpoch::new(epoch),
+    }
+}
+
+/// The id of tests that need only one.
+pub(super) fn the_id() -> TransactionalId {
+    "the-id".try_into().unwrap()
+}
+
+/// Of each topic: the byte of its id, its name and its partitions.
+pub(super) fn image_of(topics: &[(u8, &str, usize)]) -> MetadataImage {
+    let partition = PartitionImage {
+        leader: None,
+        leader_epoch: LeaderEpoch::ZERO,
+        replicas: smallvec::SmallVec::new(),
+        in_sync_replicas: smallvec::SmallVec::new(),
+        partition_epoch: 0,
+        ..PartitionImage::on(&[])
+    };
+    let created = topics.iter();
+    let created = created.map(|&(id, name, partitions)| MetadataRecord::TopicCreated {
+        id: TopicId::from_bytes([id; 16]),
+        name: name.to_owned(),
+        internal: false,
+        configs: BTreeMap::new(),
+        partitions: vec![partition.clone(); partitions],
+    });
+    let empty = MetadataImage::empty(BrokerDefaults::default());
+    empty.apply(&created.collect::<Vec<_>>()).unwrap()
+}
+
+impl Fixture {
+    pub(super) fn new() -> Self {
+        Self::with(TransactionConfig::default())
+    }
+
+    pub(super) fn with(config: TransactionConfig) -> Self {
+        let (now, image) = (now(), image_of(&[(1, "a", 2), (2, "b", 1)]));
+        let load = LoadedState {
+            config: config.clone(),
+            epoch: COORDINATOR_EPOCH,
+            values: BTreeMap::new(),
+            is_reload: false,
+            available_since: now,
+        };
+        Self {
+            machine: Coordinator::new(load, moment(now, now, &image)),
+            config,
+            image,
+            now,
+            began: now,
+            log: BTreeMap::new(),
+            records: 0,
+            responses: BTreeMap::new(),
+            decided_transactions: Vec::new(),
+            connected: now,
+            has_producer_ids: true,
+            next_producer_id: 100,
+            tickets: 0,
+        }
+    }
+
+    /// A fixture whose producer has added [`A0`] to its transaction.
+    pub(super) fn ongoing(protocol: Protocol) -> (Self, ProducerIdAndEpoch) {
+        let mut fixture = Self::new();
+        let producer = fixture.init(None).unwrap();
+        fixture.add_partitions(producer, &[A0], protocol).unwrap();
+        (fixture, producer)
+    }
+
+    /// Submits a command to the current batch.
+    pub(super) fn hand(&mut self, id: &TransactionalId, command: Command) -> Ticket {
+        self.tickets += 1;
+        let moment = moment(self.now, self.began, &self.image);
+        self.machine
+            .handle(id.clone(), command, self.tickets, moment);
+        self.tickets
+    }
+
+    pub(super) fn mark(&mut self, id: &TransactionalId, partition: TopicPartition) {
+        let moment = moment(self.now, self.began, &self.image);
+        self.machine.marker_written(id, partition, moment);
+    }
+
+    /// Ends the batch: persists its records, and releases its responses and markers.
+    pub(super) fn turn(&mut self) {
+        let moment = moment(self.now, self.began, &self.image);
+        self.machine.tick(moment);
+        while self.has_producer_ids && self.machine.wants_producer_id() {
+            let id = ProducerId::new(self.next_producer_id);
+            self.machine.supply_producer_id(id, moment);
+            self.next_producer_id += 1;
+        }
+        let records = self.machine.take_records(self.now);
+        for record in &records {
+            let (key, value) = record.encode().unwrap();
+            let read = TransactionRecord::decode(&key, value.as_deref());
+            let read = read.unwrap().unwrap();
+            let id = read.transactional_id.as_str().try_into().unwrap();
+            match read.value {
+                Some(value) => self.log.insert(id, value),
+                None => self.log.remove(&id),
+            };
+        }
+        self.records += records.len();
+        for (ticket, result) in self.machine.take_responses() {
+            let answered = result.map_err(|error| error.code());
+            assert_eq!(
+                self.responses.insert(ticket, answered),
+                None,
+                "answered twice"
+            );
+        }
+        self.decided_transactions
+            .extend(self.machine.take_decided_transactions());
+        self.assert_the_log_brings_it_back();
+    }
+
+    /// Asserts that a coordinator loaded from the log equals this one, given the same written
+    /// markers.
+    fn assert_the_log_brings_it_back(&self) {
+        let mut loaded = self.load(false, self.now);
+        let moment = moment(self.now, self.began, &self.image);
+        for DecidedTransaction { id, partitions, .. } in loaded.take_decided_transactions() {
+            let lacking = &self.machine.entries[&id].partitions;
+            for marker_written in partitions.into_iter().filter(|&it| !lacking.contains(it)) {
+                loaded.marker_written(&id, marker_written, moment);
+            }
+        }
+        let durable = |machine: &Coordinator<Ticket>| {
+            let mut entries = machine.entries.clone();
+            for entry in entries.values_mut() {
+                entry.due = self.now;
+                entry.updated_ms = 0;
+                entry.newest_connection = None;
+            }
+            (entries, machine.open_transactions())
+        };
+        assert_eq!(durable(&loaded), durable(&self.machine));
+    }
+
+    fn load(&self, is_reload: bool, available_since: Instant) -> Coordinator<Ticket> {
+        let load = LoadedState {
+            config: self.config.clone(),
+            epoch: COORDINATOR_EPOCH,
+            values: self.log.clone(),
+            is_reload,
+            available_since,
+        };
+        Coordinator::new(load, moment(self.now, self.began, &self.image))
+    }
+
+    /// Discards the coordinator and its current batch, and reloads it from the log.
+    pub(super) fn replace(&mut self, is_reload: bool) {
+        self.replace_with(self.load(is_reload, self.now));
+    }
+
+    /// The coordinator moves to a broker that has run all the time.
+    pub(super) fn change_leader(&mut self) {
+        self.replace_with(self.load(true, self.began));
+    }
+
+    fn replace_with(&mut self, loaded: Coordinator<Ticket>) {
+        for ticket in std::mem::replace(&mut self.machine, loaded).into_replies() {
+            let unavailable = Err(ErrorCode::CoordinatorNotAvailable);
+            self.responses.insert(ticket, unavailable);
+        }
+        self.decided_transactions.clear();
+        self.turn();
+    }
+
+    pub(super) fn restart(&mut self) {
+        self.replace(false);
+    }
+
+    pub(super) fn pass(&mut self, time: Duration) {
+        self.now += time;
+        self.turn();
+    }
+
+    /// Switches to a new connection. Returns the old one's accept time.
+    pub(super) fn reconnect(&mut self) -> Instant {
+        self.now += Duration::from_millis(1);
+        std::mem::replace(&mut self.connected, self.now)
+    }
+
+    pub(super) fn write_markers(&mut self) -> Vec<DecidedTransaction> {
+        let decided_transactions = std::mem::take(&mut self.decided_transactions);
+        for ending in &decided_transactions {
+            for &partition in &ending.partitions {
+                self.mark(&ending.id, partition);
+            }
+        }
+        self.turn();
+        decided_transactions
+    }
+
+    /// Runs a command in its own batch, and asserts that it is delayed.
+    #[track_caller]
+    pub(super) fn waits(&mut self, command: Command) -> Ticket {
+        let ticket = self.hand(&the_id(), command);
+        self.turn();
+        assert_eq!(self.responses.get(&ticket), None);
+        ticket
+    }
+
+    /// Runs a command in its own batch, and returns the response.
+    #[track_caller]
+    pub(super) fn ask(&mut self, command: Command) -> CommandResult {
+        let ticket = self.hand(&the_id(), command);
+        self.turn();
+        self.responses.remove(&ticket).expect("it does not wait")
+    }
+
+    pub(super) fn init_of(&self, current: Option<ProducerIdAndEpoch>) -> Command {
+        Command::Init {
+            current,
+            timeout_ms: TIMEOUT.as_millis() as i32,
+            connected: self.connected,
+        }
+    }
+
+    pub(super) fn add_partitions_of(
+        &self,
+        producer: ProducerIdAndEpoch,
+        partitions: &[TopicPartition],
+        protocol: Protocol,
+    ) -> Command {
+        Command::AddPartitions {
+            producer,
+            partitions: partitions.to_vec(),
+            protocol,
+            connected: self.connected,
+        }
+    }
+
+    pub(super) fn end_of(
+        &self,
+        producer: ProducerIdAndEpoch,
+        outcome: TransactionOutcome,
+        protocol: Protocol,
+    ) -> Command {
+        Command::End {
+            producer,
+            outcome,
+            protocol,
+            connected: self.connected,
+        }
+    }
+
+    #[track_caller]
+    pub(super) fn init(
+        &mut self,
+        current: Option<ProducerIdAndEpoch>,
+    ) -> Result<ProducerIdAndEpoch, ErrorCode> {
+        self.ask(self.init_of(current)).map(producer_of)
+    }
+
+    #[track_caller]
+    pub(super) fn add_partitions(
+        &mut self,
+        producer: ProducerIdAndEpoch,
+        partitions: &[TopicPartition],
+        protocol: Protocol,
+    ) -> Result<(), ErrorCode> {
+        let answered = self.ask(self.add_partitions_of(producer, partitions, protocol));
+        answered.map(|answer| assert_eq!(answer, Response::Done))
+    }
+
+    #[track_caller]
+    pub(super) fn verify(
+        &mut self,
+        producer: ProducerIdAndEpoch,
+        partition: TopicPartition,
+    ) -> Result<(), ErrorCode> {
+        let answered = self.ask(Command::Verify {
+            producer,
+            partition,
+        });
+        answered.map(|answer| assert_eq!(answer, Response::Done))
+    }
+
+    #[track_caller]
+    pub(super) fn end(
+        &mut self,
+        producer: ProducerIdAndEpoch,
+        outcome: TransactionOutcome,
+        protocol: Protocol,
+    ) -> Result<ProducerIdAndEpoch, ErrorCode> {
+        let answered = self.ask(self.end_of(producer, outcome, protocol));
+        answered.map(producer_of)
+    }
+
+    pub(super) fn describe(&mut self) -> Description {
+        match self.ask(Command::Describe) {
+            Ok(Response::Described(description)) => description,
+            other => panic!("a description was asked for: {other:?}"),
+        }
+    }
+
+    pub(super) fn state(&mut self) -> TransactionState {
+        self.describe().state
+    }
+}
+
+fn producer_of(answer: Response) -> ProducerIdAndEpoch {
+    match answer {
+        Response::Producer(producer) => producer,
+        other => panic!("a producer was asked for: {other:?}"),
+    }
+}
+
+fn moment(now: Instant, began: Instant, image: &MetadataImage) -> RequestContext<'_> {
+    RequestContext {
+        now,
+        unix_millis: 1_700_000_000_000 + (now - began).as_millis() as i64,
+        image,
+    }
+}

@@ -1,0 +1,128 @@
+//! The state changes of a truncation.
+
+use std::rc::Rc;
+
+use corelog_protocol::Offset;
+use corelog_runtime::AppendBuffer;
+
+use super::LogState;
+use crate::canary::{Canary, is_planted};
+use crate::observer::{self, ObservedEvent};
+use crate::partition::Gaps;
+use crate::partition::tail::Chunk;
+use crate::producers::{Producers, RebuiltProducers};
+use crate::segments::Segment;
+use crate::transactions::Aborted;
+
+/// Where the log will end after a truncation.
+pub(crate) struct Truncated {
+    pub(crate) segment: Rc<Segment>,
+    pub(crate) position: u64,
+    pub(crate) next_offset: Offset,
+    pub(crate) place: TruncationLocation,
+}
+
+pub(crate) enum TruncationLocation {
+    /// In the tail. The earlier bytes stay in memory, because the segment may not have them yet.
+    InMemory { cursor: u64 },
+    /// In the segment file, which holds all earlier bytes. `begun` is the new partial last block.
+    InFile { begun: Vec<u8> },
+}
+
+impl LogState {
+    /// The truncation point for offset `to`, if the tail holds it.
+    pub(crate) fn find_truncation_point(&self, to: Offset) -> Option<Truncated> {
+        self.tail.batch_from(to).filter(|it| it.follows() <= to)?;
+        self.truncation_point_in_tail(to)
+    }
+
+    /// The truncation point before the tail's first batch that ends after `to`.
+    pub(crate) fn truncation_point_in_tail(&self, to: Offset) -> Option<Truncated> {
+        let tail = &self.tail;
+        let batch = tail.batch_from(to)?;
+        let (segment, position) = tail.place_of(batch)?;
+        Some(Truncated {
+            segment: Rc::clone(segment),
+            position,
+            next_offset: batch.base_offset.min(to),
+            place: TruncationLocation::InMemory {
+                cursor: batch.start,
+            },
+        })
+    }
+
+    /// Truncates the in-memory state and returns the removed segments. No write may be in flight.
+    /// `buffer` receives the new partial last block; `aborted` holds the remaining transaction
+    /// index entries of the new active segment.
+    pub(crate) fn truncate_to(
+        &mut self,
+        cut: &Truncated,
+        buffer: AppendBuffer,
+        producers: RebuiltProducers,
+        aborted: &[Aborted],
+    ) -> Vec<Rc<Segment>> {
+        observer::emit(|| ObservedEvent::Truncated);
+        if !is_planted(Canary::ProducersNotTruncated) {
+            self.producers.truncate_to(cut.next_offset, producers);
+        }
+        let base = cut.segment.base_offset();
+        self.transactions
+            .truncate_to(cut.next_offset, base, cut.segment.path(), aborted);
+        match &cut.place {
+            TruncationLocation::InMemory { cursor } => {
+                self.tail.truncate_to(*cursor, buffer);
+                self.covered_from = self.covered_from.min(*cursor);
+            }
+            TruncationLocation::InFile { begun } => {
+                let block = cut.position - begun.len() as u64;
+                let chunk = Chunk::new(buffer, cut.segment.clone(), block, self.tail.end());
+                self.tail.reset(chunk, begun);
+                self.covered_from = self.tail.end();
+            }
+        }
+        if cut.next_offset <= self.gaps.end {
+            // The log may now end in a gap, and the next segment may start after it.
+            self.gaps.allow_anywhere(cut.next_offset);
+        }
+        self.truncations += 1;
+        self.covering = None;
+        self.revision += 1;
+        self.counted_next = 0;
+        self.marks
+            .reset_end(self.tail.end(), cut.next_offset, &cut.segment);
+        if cut.next_offset < self.log_start() {
+            // The log start offset was inside a batch that was removed.
+            self.marks.reset_start(cut.next_offset);
+        }
+        if !is_planted(Canary::HighWatermarkNotTruncated) {
+            self.high_watermark = self.high_watermark.min(cut.next_offset);
+        }
+        self.truncate_epochs_from(cut.next_offset);
+        cut.segment.reopen_at(cut.position);
+        self.unfinished
+            .retain(|segment| segment.base_offset() < base);
+        let behind = self.segments.split_off(&Offset::new(base.get() + 1));
+        behind.into_values().collect()
+    }
+
+    /// Drops all state beyond the log end offset, after an empty log has moved it.
+    pub(crate) fn clear_after_end(&mut self) {
+        let (end, active) = (self.log_end(), Rc::clone(self.active()));
+        self.high_watermark = self.high_watermark.min(end);
+        self.transactions.truncate_to(end, end, active.path(), &[]);
+        self.tail.batches.clear();
+        self.truncate_epochs_from(end);
+        self.truncations += 1;
+        self.revision += 1;
+    }
+
+    /// Resets the log to an empty one that starts at its end offset. No write may be in flight.
+    pub(crate) fn forget_all(&mut self) {
+        self.clear_after_end();
+        self.marks.reset_start(self.log_end());
+        self.dropped_tombstones_end = Offset::ZERO;
+        self.gaps = Gaps::default();
+        self.epochs.clear();
+        self.producers = Producers::default();
+    }
+}

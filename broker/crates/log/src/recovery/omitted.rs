@@ -1,0 +1,153 @@
+//! Detects partitions that the last run's checkpoints covered but do not list.
+//!
+//! A shard's checkpoint lists all of its open partitions. One that no checkpoint lists was normally
+//! opened later or not at all: it is new or has its state in `start.checkpoint`, and the journal
+//! holds the rest. But a checkpoint that wrongly omits a partition looks the same. Trusting it
+//! would lose acknowledged records: their journal entries would count as covered, and their segment
+//! data as unacknowledged.
+//!
+//! So an unlisted partition is suspect if it shows a trace that only a checkpoint leaves:
+//!
+//! - a journal entry in a group that the shard's checkpoint covers;
+//! - for a new partition, a `leader-epoch-checkpoint` together with a segment that is non-empty or
+//!   does not start at 0 (Kafka writes that file for empty partitions too);
+//! - for an older partition, a trimmed segment beyond the known end, or no segment at the log start
+//!   offset.
+//!
+//! A crash alone leaves none of these, because appends write whole blocks.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
+
+use corelog_protocol::Offset;
+use corelog_runtime::{BLOCK, Storage};
+use corelog_types::TopicPartition;
+
+use super::KnownTopics;
+use super::last_run::LastRun;
+use super::replay::ShardJournal;
+use crate::ShardFile;
+use crate::canary::{Canary, is_planted};
+use crate::partition::folder::{EPOCH_CHECKPOINT, PARTITION_METADATA, owner_named_in};
+use crate::paths::DATA_FOLDER;
+use crate::segments::base_offset_of;
+use crate::{PartitionStart, RecoveryError};
+
+/// The size limit for Kafka's text files in a partition directory.
+const LARGEST_TEXT: u64 = 1 << 20;
+/// Lines of `leader-epoch-checkpoint` before the first epoch: version and count.
+const LINES_BEFORE_EPOCHS: usize = 2;
+
+/// Finds the omitted partitions, each with the reason why it is suspect.
+pub(super) async fn find_omitted(
+    storage: &Storage,
+    topics: &KnownTopics,
+    last_run: &LastRun,
+    journals: &[ShardJournal],
+) -> Result<BTreeMap<TopicPartition, String>, RecoveryError> {
+    let mut omitted = BTreeMap::new();
+    if is_planted(Canary::OmittedIgnored) {
+        return Ok(omitted);
+    }
+    // If the run ended before its first checkpoint, its journals are complete and replay is enough.
+    let has_checkpoints = journals.iter().any(|it| it.shard.has_checkpoint());
+    let has_journals = journals.iter().any(|it| !it.shard.journals.is_empty());
+    let may_lag = has_checkpoints || !has_journals;
+    for (&id, folder) in &topics.partitions {
+        let is_named = journals.iter().any(|it| it.shard.overlay.contains(&id));
+        if is_named || last_run.suspects.contains_key(&id) {
+            continue;
+        }
+        let covering = journals.iter().find(|it| {
+            let first = it.journal.first_groups.get(&id);
+            first.is_some_and(|first| *first <= it.shard.covered_sequence)
+        });
+        if let Some(covering) = covering {
+            let path = ShardFile::Checkpoint.path(covering.shard.id);
+            let path = path.display();
+            let reason = format!("{path} covers records of it and does not name it");
+            omitted.insert(id, reason);
+            continue;
+        }
+        if journals.iter().any(|it| it.journal.touched.contains(&id)) {
+            continue; // the replay finds out whether anything is missing
+        }
+        let folder = Path::new(DATA_FOLDER).join(folder);
+        let trace = match last_run.partitions.get(&id) {
+            None => has_epochs(storage, id, &folder).await?,
+            Some(start) if may_lag => changed_since_checkpoint(storage, start, &folder).await?,
+            Some(_) => None,
+        };
+        if let Some(trace) = trace {
+            let reason = format!("no checkpoint names it, and one did once: {trace}");
+            omitted.insert(id, reason);
+        }
+    }
+    Ok(omitted)
+}
+
+/// The directory is this partition's, and a checkpoint has written its leader epochs there.
+async fn has_epochs(
+    storage: &Storage,
+    id: TopicPartition,
+    folder: &Path,
+) -> Result<Option<String>, RecoveryError> {
+    let path = folder.join(EPOCH_CHECKPOINT);
+    let epochs = read_text(storage, &path).await?;
+    if epochs.lines().nth(LINES_BEFORE_EPOCHS).is_none() {
+        return Ok(None);
+    }
+    // Epochs prove nothing in another broker's directory that awaits adoption.
+    let owner = read_text(storage, &folder.join(PARTITION_METADATA)).await?;
+    if owner_named_in(&owner) != id.topic_id.to_string() {
+        return Ok(None);
+    }
+    let entries = storage.list(folder).await;
+    let entries = entries.map_err(RecoveryError::io("list", folder))?;
+    let is_begun = entries.iter().any(|entry| {
+        base_offset_of(&entry.name).is_some_and(|base| base > Offset::ZERO || entry.len > 0)
+    });
+    Ok(is_begun.then(|| format!("there is {}", path.display())))
+}
+
+/// The file's text, empty if there is none.
+async fn read_text(storage: &Storage, path: &Path) -> Result<String, RecoveryError> {
+    match storage.read_file(path, LARGEST_TEXT).await {
+        Ok(bytes) => Ok(String::from_utf8_lossy(&bytes).into_owned()),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(String::new()),
+        Err(error) => Err(RecoveryError::io("read", path)(error)),
+    }
+}
+
+/// Looks for signs that a checkpoint later than `start` trimmed or deleted segments.
+async fn changed_since_checkpoint(
+    storage: &Storage,
+    start: &PartitionStart,
+    folder: &Path,
+) -> Result<Option<String>, RecoveryError> {
+    let entries = match storage.list(folder).await {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        listed => listed.map_err(RecoveryError::io("list", folder))?,
+    };
+    let mut first = None;
+    for entry in entries {
+        let Some(base) = base_offset_of(&entry.name) else {
+            continue;
+        };
+        first.get_or_insert(base);
+        let known = match base.cmp(&start.segment_base) {
+            std::cmp::Ordering::Less => continue,
+            std::cmp::Ordering::Equal => start.position,
+            std::cmp::Ordering::Greater => 0,
+        };
+        if entry.len > known && !entry.len.is_multiple_of(BLOCK as u64) {
+            let path = folder.join(&entry.name);
+            let (path, length) = (path.display(), entry.len);
+            return Ok(Some(format!("{path} was trimmed to {length} bytes")));
+        }
+    }
+    let (log_start, folder) = (start.log_start, folder.display());
+    let is_gone = first.is_some_and(|first| first > log_start);
+    Ok(is_gone.then(|| format!("the segment of offset {log_start} was removed from {folder}")))
+}

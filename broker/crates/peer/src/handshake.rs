@@ -1,0 +1,269 @@
+//! The four-frame handshake that identifies both nodes and proves that each knows `cluster.secret`.
+//!
+//! The initiator proves it first, so an unknown client gets no material for guessing the secret.
+//! Each proof is an HMAC over the transcript and the sender's role, so it cannot be replayed or
+//! reflected. The transcript includes the target's id, so a handshake for one node is invalid at
+//! any other.
+
+use std::cell::Cell;
+use std::net::IpAddr;
+use std::time::Duration;
+
+use bytes::Bytes;
+use corelog_config::Secret;
+use corelog_protocol::native::peers::{PeerChallenge, PeerHello, PeerMessage, PeerProof};
+use corelog_protocol::native::{ErrorResponse, Frame, FrameKind};
+use corelog_protocol::{BrokerId, ErrorCode};
+use corelog_runtime::WriteHalf;
+use hmac::{Hmac, KeyInit, Mac};
+use sha2::Sha256;
+
+use super::call::{Endpoint, SAME_VERSION};
+use super::node::Node;
+use super::wire::{self, ConnectionError, HANDSHAKE_LIMITS, Reader};
+
+/// For all four frames.
+pub(super) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The only version of the peer protocol.
+const VERSION: u16 = 1;
+
+const CALLER: &[u8] = b"corelog caller";
+const CALLED: &[u8] = b"corelog called";
+const SAME_SECRET: &str = "give every node the same `cluster.secret`";
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum HandshakeError {
+    #[error("{}", .0.message)]
+    Rejected(ErrorResponse),
+    #[error(transparent)]
+    ConnectionError(#[from] ConnectionError),
+}
+
+/// The authenticated initiator of a connection.
+#[derive(Clone, Copy)]
+pub(super) struct Caller {
+    pub(super) id: BrokerId,
+    /// False if its `PeerHello` named no target node.
+    pub(super) names_this_node: bool,
+}
+
+/// One side of a handshake.
+pub(super) struct Handshake<'a> {
+    pub(super) node: &'a Node,
+    pub(super) reader: &'a mut Reader,
+    pub(super) writer: &'a mut WriteHalf,
+}
+
+impl Handshake<'_> {
+    /// Runs the initiator's side.
+    pub(super) async fn initiate(
+        mut self,
+        to: Option<BrokerId>,
+        endpoint: Endpoint,
+    ) -> Result<(), HandshakeError> {
+        let hello = PeerHello {
+            min_version: VERSION,
+            max_version: VERSION,
+            from: self.node.id,
+            to,
+            shard: endpoint.shard(),
+            cluster_id: self.node.cluster_id.borrow().clone(),
+            nonce: nonce(),
+        };
+        self.send(FrameKind::Request, &hello).await?;
+        let challenge = self.receive().await?;
+        wire::response::<PeerChallenge>(&challenge)?.map_err(HandshakeError::Rejected)?;
+        let transcript = Transcript(hello.encode().into(), challenge.metadata);
+        self.send(FrameKind::Request, &transcript.proof(self.node, CALLER))
+            .await?;
+        let theirs = wire::response(&self.receive().await?)?.map_err(HandshakeError::Rejected)?;
+        match &self.node.secret {
+            Some(secret) if !transcript.verify_proof(secret, CALLED, &theirs) => {
+                Err(unauthorized(format!(
+                    "the remote process does not know the secret of node {}: {SAME_SECRET}",
+                    self.node.id
+                )))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Runs the acceptor's side and returns the caller. A rejected caller is sent the reason.
+    pub(super) async fn answer(mut self, endpoint: Endpoint) -> Result<Caller, HandshakeError> {
+        let mut last = (PeerHello::API, 0);
+        let judged = self.authenticate(endpoint, &mut last).await;
+        if let Err(HandshakeError::Rejected(why)) = &judged {
+            // Best effort: the connection is rejected either way.
+            let frame = wire::error_frame(last.0, last.1, why.clone());
+            let _ = self.writer.write_all(&frame).await;
+        }
+        judged
+    }
+
+    /// Keeps in `last` the API and correlation id that an error response must carry.
+    async fn authenticate(
+        &mut self,
+        endpoint: Endpoint,
+        last: &mut (u16, u32),
+    ) -> Result<Caller, HandshakeError> {
+        let first = self.receive().await?;
+        *last = (first.header.api, first.header.correlation_id);
+        if first.header.api != PeerHello::API {
+            let reason =
+                "this port is for the nodes of a cluster: clients connect to `listen` of a broker";
+            return Err(rejected(
+                ErrorCode::MismatchedEndpointType,
+                reason.to_owned(),
+            ));
+        }
+        let hello: PeerHello = wire::message(&first, FrameKind::Request)?;
+        check_version(self.node, &hello)?;
+        let challenge = PeerChallenge {
+            version: VERSION,
+            nonce: nonce(),
+        };
+        self.send(FrameKind::Response, &challenge).await?;
+        let transcript = Transcript(first.metadata, challenge.encode().into());
+        let theirs = wire::message(&self.receive().await?, FrameKind::Request)?;
+        last.0 = PeerProof::API;
+        let source = self.writer.peer_addr().ip().to_canonical();
+        check_proof(self.node, hello.from, &transcript, &theirs)?;
+        if self.node.secret.is_none() {
+            check_source(self.node, hello.from, source, endpoint).await?;
+        }
+        check_destination(self.node, &hello, endpoint)?;
+        self.send(FrameKind::Response, &transcript.proof(self.node, CALLED))
+            .await?;
+        Ok(Caller {
+            id: hello.from,
+            names_this_node: hello.to.is_some(),
+        })
+    }
+
+    async fn send(
+        &mut self,
+        kind: FrameKind,
+        message: &impl PeerMessage,
+    ) -> Result<(), ConnectionError> {
+        let frame = wire::frame(kind, 0, message, &[]);
+        Ok(self.writer.write_all(&frame).await?)
+    }
+
+    async fn receive(&mut self) -> Result<Frame, ConnectionError> {
+        self.reader.next(&HANDSHAKE_LIMITS, &Cell::new(0)).await
+    }
+}
+
+fn check_version(node: &Node, hello: &PeerHello) -> Result<(), HandshakeError> {
+    if (hello.min_version..=hello.max_version).contains(&VERSION) {
+        return Ok(());
+    }
+    let reason = format!(
+        "node {} speaks version {VERSION} with other nodes, and node {} versions {} to {}: {SAME_VERSION}",
+        node.id, hello.from, hello.min_version, hello.max_version
+    );
+    Err(rejected(ErrorCode::UnsupportedVersion, reason))
+}
+
+fn check_proof(
+    node: &Node,
+    from: BrokerId,
+    transcript: &Transcript,
+    theirs: &PeerProof,
+) -> Result<(), HandshakeError> {
+    let id = node.id;
+    let what = match (&node.secret, theirs.proof.is_empty()) {
+        (None, true) => return Ok(()),
+        (Some(secret), false) if transcript.verify_proof(secret, CALLER, theirs) => return Ok(()),
+        (Some(_), false) => format!("nodes {id} and {from} have different secrets"),
+        (Some(_), true) => format!("node {id} has a secret, and node {from} has none"),
+        (None, false) => format!("node {from} has a secret, and node {id} has none"),
+    };
+    Err(unauthorized(format!("{what}: {SAME_SECRET}")))
+}
+
+/// Without a secret, nodes are authenticated by source address.
+async fn check_source(
+    node: &Node,
+    from: BrokerId,
+    source: IpAddr,
+    endpoint: Endpoint,
+) -> Result<(), HandshakeError> {
+    let id = node.id;
+    if !node.addresses.has(source).await {
+        return Err(unauthorized(format!(
+            "node {from} connects from {source}, which node {id} does not know as the address of a \
+             node: add it to `cluster.nodes` on the nodes that run and restart them, or {SAME_SECRET}, \
+             with which a node joins from any address"
+        )));
+    }
+    if !source.is_loopback() && endpoint == Endpoint::Metadata && !node.has_warned.replace(true) {
+        tracing::warn!(
+            "`cluster.secret` is not set, so every program on this machine and on those of the other \
+             nodes can speak as a node: {SAME_SECRET}"
+        );
+    }
+    Ok(())
+}
+
+fn check_destination(
+    node: &Node,
+    hello: &PeerHello,
+    endpoint: Endpoint,
+) -> Result<(), HandshakeError> {
+    let (id, from) = (node.id, hello.from);
+    node.check_cluster(from, hello.cluster_id.as_deref())
+        .map_err(|reason| rejected(ErrorCode::InconsistentClusterId, reason))?;
+    let reason = match (hello.to, hello.shard) {
+        (Some(to), _) if to != id => format!(
+            "node {from} looks for node {to} where node {id} is: correct `cluster.nodes`, or the \
+             `broker.id` of the node at that address"
+        ),
+        (_, Some(shard)) if endpoint != Endpoint::Shard(shard) => {
+            format!("node {id} has no shard {shard}, which node {from} asks for")
+        }
+        _ => return Ok(()),
+    };
+    Err(rejected(ErrorCode::RebootstrapRequired, reason))
+}
+
+fn rejected(code: ErrorCode, message: String) -> HandshakeError {
+    HandshakeError::Rejected(ErrorResponse { code, message })
+}
+
+fn unauthorized(reason: String) -> HandshakeError {
+    rejected(ErrorCode::ClusterAuthorizationFailed, reason)
+}
+
+/// The encoded `PeerHello` and `PeerChallenge`, as sent.
+struct Transcript(Bytes, Bytes);
+
+impl Transcript {
+    fn proof(&self, node: &Node, side: &[u8]) -> PeerProof {
+        let hash = |secret| self.hash(secret, side).finalize().into_bytes().to_vec();
+        PeerProof {
+            proof: node.secret.as_ref().map(hash).unwrap_or_default(),
+        }
+    }
+
+    /// Compares in constant time.
+    fn verify_proof(&self, secret: &Secret, side: &[u8], theirs: &PeerProof) -> bool {
+        self.hash(secret, side).verify_slice(&theirs.proof).is_ok()
+    }
+
+    fn hash(&self, secret: &Secret, side: &[u8]) -> Hmac<Sha256> {
+        let hash = Hmac::new_from_slice(secret.as_bytes());
+        let mut hash: Hmac<Sha256> = hash.expect("a key may have any length");
+        for part in [side, &self.0, &self.1] {
+            hash.update(&(part.len() as u32).to_le_bytes());
+            hash.update(part);
+        }
+        hash
+    }
+}
+
+fn nonce() -> Vec<u8> {
+    [(); 2]
+        .map(|()| corelog_runtime::random_u64().to_le_bytes())
+        .concat()
+}

@@ -1,0 +1,382 @@
+//! The leader's side of replication: checks followers for divergence, reads batches for them, and
+//! tracks their offsets.
+//!
+//! Like consumer fetches, these reads bypass the mailbox. They go up to the log end offset, so the
+//! followers' fsyncs overlap with the leader's.
+
+use std::time::Duration;
+
+use corelog_log::ReadBatches;
+use corelog_protocol::record::split_batches;
+use corelog_protocol::{BrokerId, ErrorCode, LeaderEpoch, Offset};
+use corelog_runtime::{Instant, now};
+use corelog_telemetry::metrics::{FollowerLags, Lag};
+use corelog_types::ApiError;
+
+use super::canary::{Canary, is_planted};
+use super::follower::compare;
+use super::in_sync::{Agreed, Echo, IsrTracker, LeaderOffsets};
+use super::reading::reject_read;
+use super::replication::{
+    Divergence, DivergenceCheck, FollowerOffsets, FollowerPosition, IsrChange, ReplicaBatch,
+};
+use super::{Partition, PartitionInner};
+
+impl Partition {
+    /// Checks a follower's log for divergence. Discards the offsets it reported earlier; the new
+    /// position counts towards the high watermark only if its log is a prefix of this one.
+    #[doc(hidden)]
+    pub fn judge(
+        &self,
+        follower: BrokerId,
+        broker_epoch: i64,
+        position: &FollowerPosition,
+    ) -> Result<DivergenceCheck, ApiError> {
+        let shared = &self.shared;
+        let reached = position.reached;
+        let dropped_tombstones_end = shared.log.dropped_tombstones_end();
+        let finding =
+            shared.with_leader_epochs(|own| compare(position, own, dropped_tombstones_end));
+        let finding = shared.with_followers(reached.leader_epoch, |in_sync| {
+            let finding = finding.ok_or_else(|| future_epoch(follower))?;
+            let agreed = Agreed {
+                broker_epoch,
+                reached,
+                dropped_tombstones_end,
+            };
+            let counts =
+                finding == Divergence::Agreed || is_planted(Canary::DivergedFollowerCounts);
+            match in_sync.compared(follower, counts.then_some(agreed)) {
+                true => Ok(finding),
+                false => Err(no_replica(follower)),
+            }
+        })?;
+        shared.advance();
+        Ok(DivergenceCheck {
+            leader_epoch: reached.leader_epoch,
+            asked_end_offset: reached.log_end_offset,
+            log_start_offset: shared.log.log_start_offset(),
+            finding,
+        })
+    }
+
+    /// Reads whole batches from offset `from` for a follower that passed the divergence check: up
+    /// to `max_bytes`, but at least one if there is any. After an error the check must be repeated.
+    #[doc(hidden)]
+    pub async fn share(
+        &self,
+        follower: BrokerId,
+        leader_epoch: LeaderEpoch,
+        from: Offset,
+        max_bytes: usize,
+    ) -> Result<ReplicaBatch<ReadBatches>, ApiError> {
+        let (shared, log) = (&self.shared, &self.shared.log);
+        shared.with_followers(leader_epoch, |_| Ok(()))?;
+        let read = log.read(from, log.log_end_offset(), max_bytes).await;
+        let marks = self.batch_metadata(follower, leader_epoch, from)?;
+        let read = read.map_err(|error| reject_read(&error));
+        let read = read.inspect_err(|rejection| shared.report_if_corrupt(rejection))?;
+        Ok(marks.map(|()| read))
+    }
+
+    /// Builds a `ReplicaBatch` without its payload. It is valid for the batches that
+    /// `read_in_memory` returns before the next yield.
+    pub(crate) fn batch_metadata(
+        &self,
+        follower: BrokerId,
+        leader_epoch: LeaderEpoch,
+        from: Offset,
+    ) -> Result<ReplicaBatch<()>, ApiError> {
+        let (shared, log) = (&self.shared, &self.shared.log);
+        let high_watermark = self.marks().high_watermark;
+        let epoch_start = shared.replica.borrow().epoch_start();
+        let settled_start_offset = shared.replica.borrow().settled_start();
+        shared.with_followers(leader_epoch, |in_sync| {
+            let agreed = in_sync
+                .agreed(follower)
+                .ok_or_else(|| not_compared(follower))?;
+            let dropped_tombstones_end = log.dropped_tombstones_end();
+            // Since the divergence check, compaction has dropped tombstones that the follower
+            // lacks.
+            if from < dropped_tombstones_end
+                && agreed.dropped_tombstones_end != dropped_tombstones_end
+            {
+                return Err(not_compared(follower));
+            }
+            Ok(ReplicaBatch {
+                leader_epoch,
+                from,
+                batches: (),
+                high_watermark,
+                epoch_start_offset: epoch_start.expect("who takes followers has begun"),
+                is_sync: in_sync.needs_flush_of(agreed),
+                is_gapless: log.is_gapless_from(from),
+                log_start_offset: in_sync.log_start_for_followers(log.log_start_offset()),
+                settled_start_offset,
+                dropped_tombstones_end,
+            })
+        })
+    }
+
+    /// Reads batches for a follower if that needs no disk I/O and no wait. The caller must bound
+    /// the memory that they pin.
+    pub(crate) fn read_in_memory(&self, from: Offset, max_bytes: usize) -> Option<ReadBatches> {
+        self.shared.log.read_from_tail(from, max_bytes)
+    }
+
+    /// Validates the log from offset `from` the way a follower validates what it receives.
+    /// Corruption is reported through `take_corruption`.
+    pub(crate) async fn check_log(&self, from: Offset, max_bytes: usize) {
+        let (shared, log) = (&self.shared, &self.shared.log);
+        let role_generation = shared.replica.borrow().role_generation();
+        let read = log.read(from, log.log_end_offset(), max_bytes).await;
+        let read = read.map_err(|error| reject_read(&error));
+        // The log verifies batches read from disk, but not those served from the tail.
+        let checked = read.and_then(|read| check_stored(&read.to_bytes()));
+        let still_leads = shared
+            .replica
+            .borrow()
+            .check_role_generation(role_generation);
+        if let Err(rejection) = still_leads.and(checked) {
+            shared.report_if_corrupt(&rejection);
+        }
+    }
+
+    /// Takes the corruption that a read or compaction has found since the last call. A finding
+    /// triggers a change notification.
+    pub(crate) fn take_corruption(&self) -> Option<String> {
+        let mut replica = self.shared.replica.borrow_mut();
+        let of_leader = replica.isr_mut().and_then(|it| it.damage.take());
+        of_leader.or(self.shared.log.take_corruption())
+    }
+
+    /// A read has met a corrupt batch since the log was opened.
+    #[doc(hidden)]
+    pub fn has_read_corruption(&self) -> bool {
+        self.shared.has_read_corruption.get()
+    }
+
+    #[doc(hidden)]
+    pub fn log_end_offset(&self) -> Offset {
+        self.shared.log.log_end_offset()
+    }
+
+    /// The lag in bytes of a follower whose log ends at `from`. An estimate if that offset is not
+    /// in memory.
+    pub(crate) fn bytes_from(&self, from: Offset) -> u64 {
+        self.shared.log.bytes_from(from)
+    }
+
+    /// Associates a follower, after its divergence check in this epoch, with its stream's echo.
+    pub(crate) fn follower_connected(
+        &self,
+        follower: BrokerId,
+        leader_epoch: LeaderEpoch,
+        echo: &Echo,
+    ) {
+        let _ = self.shared.with_followers(leader_epoch, |in_sync| {
+            in_sync.set_echo(follower, echo);
+            Ok(())
+        });
+    }
+
+    /// The follower's session has ended. It does not renew the lease until its next divergence
+    /// check.
+    pub(crate) fn follower_disconnected(
+        &self,
+        follower: BrokerId,
+        leader_epoch: LeaderEpoch,
+        has_given_up: bool,
+    ) {
+        let _ = self.shared.with_followers(leader_epoch, |in_sync| {
+            in_sync.disconnected(follower, has_given_up, now());
+            Ok(())
+        });
+    }
+
+    #[cfg(test)]
+    pub(crate) fn confirmed_at(&self, follower: BrokerId) -> Option<Instant> {
+        self.shared
+            .replica
+            .borrow()
+            .in_sync()?
+            .confirmed_at(follower)
+    }
+
+    /// Whether the high watermark waits for this follower: it is in the ISR, or joining.
+    pub(crate) fn waits_for(&self, follower: BrokerId) -> bool {
+        let replica = self.shared.replica.borrow();
+        replica.in_sync().is_some_and(|it| it.counts(follower))
+    }
+
+    /// Whether the follower is in the ISR that the controller has committed.
+    pub(crate) fn is_in_sync(&self, follower: BrokerId) -> bool {
+        let replica = self.shared.replica.borrow();
+        replica.in_sync().is_some_and(|it| it.is_member(follower))
+    }
+
+    /// Whether `review_in_sync` can be skipped until the next change notification or follower
+    /// disconnect.
+    pub(crate) fn isr_is_stable(&self) -> bool {
+        let replica = self.shared.replica.borrow();
+        replica.in_sync().is_none_or(IsrTracker::is_settled)
+    }
+
+    /// Adds each follower's lag. One that has not reported in this epoch is measured from the
+    /// epoch's start offset.
+    pub(crate) fn add_lags(&self, lags: &mut FollowerLags) {
+        let (replica, log) = (self.shared.replica.borrow(), &self.shared.log);
+        for (follower, end, since) in replica.in_sync().into_iter().flat_map(IsrTracker::lags) {
+            let bytes = end
+                .or(replica.epoch_start())
+                .map_or(0, |end| log.bytes_from(end));
+            let time = since
+                .filter(|_| bytes > 0)
+                .map(Instant::elapsed)
+                .unwrap_or_default();
+            lags.add(follower, Lag { bytes, time });
+        }
+    }
+
+    /// Records a follower's offsets, advances the high watermark, and completes the requests
+    /// waiting for it.
+    #[doc(hidden)]
+    pub fn follower_reached(
+        &self,
+        follower: BrokerId,
+        reached: FollowerOffsets,
+    ) -> Result<(), ApiError> {
+        let shared = &self.shared;
+        let log_end = shared.log.log_end_offset();
+        shared.with_followers(reached.leader_epoch, |in_sync| {
+            let is_taken = reached.log_end_offset <= log_end
+                && in_sync.reached(follower, reached, log_end, now());
+            is_taken.then_some(()).ok_or_else(|| not_compared(follower))
+        })?;
+        shared.advance();
+        Ok(())
+    }
+
+    /// Returns the ISR change to propose to the controller, if any. The same change is returned
+    /// until an assignment or [`Partition::in_sync_change_refused`] clears it.
+    ///
+    /// Call this when followers make progress, and several times per `lag_max`
+    /// (`replica.lag.time.max.ms`). `is_live` tells whether a broker is unfenced at the given
+    /// broker epoch.
+    #[doc(hidden)]
+    pub fn review_in_sync(
+        &self,
+        lag_max: Duration,
+        is_live: impl Fn(BrokerId, i64) -> bool,
+    ) -> Option<IsrChange> {
+        let shared = &self.shared;
+        let mut replica = shared.replica.borrow_mut();
+        let leader = LeaderOffsets {
+            log_start: shared.log.log_start_offset(),
+            epoch_start: replica.epoch_start()?,
+            high_watermark: replica.marks().high_watermark,
+            transactions_end: replica.flushed_transactions_end(),
+            log_end: shared.log.log_end_offset(),
+        };
+        let in_sync = replica.isr_mut()?;
+        let before = in_sync.ends();
+        let change = in_sync.review(leader, now(), lag_max, is_live).cloned();
+        // A joining follower may have fallen behind, which releases the high watermark.
+        let has_changed = in_sync.ends() != before;
+        drop(replica);
+        if has_changed {
+            shared.advance();
+        }
+        change
+    }
+
+    /// Clears a proposal that the controller rejected. No duplicate of the request may still be in
+    /// flight. A proposal with a stale epoch is cleared by the newer assignment instead.
+    #[doc(hidden)]
+    pub fn in_sync_change_refused(&self, change: &IsrChange) {
+        if let Some(in_sync) = self.shared.replica.borrow_mut().isr_mut() {
+            in_sync.rejected(change);
+        }
+    }
+}
+
+impl PartitionInner {
+    /// Records a failed read if the cause is corruption. A corrupt leader steps down in favour of a
+    /// follower; a corrupt follower is recopied.
+    pub(super) fn report_if_corrupt(&self, rejection: &ApiError) {
+        if rejection.code != ErrorCode::CorruptMessage {
+            return;
+        }
+        self.has_read_corruption.set(true);
+        let reason = rejection.message.to_string();
+        match self.replica.borrow_mut().isr_mut() {
+            Some(in_sync) => in_sync.damage = Some(reason),
+            None => self.log.report_corruption(reason),
+        }
+        self.news.notify_waiters();
+    }
+
+    /// Runs `decide` on the ISR state. Fails unless this replica has followers and has begun
+    /// leading in `leader_epoch`.
+    fn with_followers<T>(
+        &self,
+        leader_epoch: LeaderEpoch,
+        decide: impl FnOnce(&mut IsrTracker) -> Result<T, ApiError>,
+    ) -> Result<T, ApiError> {
+        let mut replica = self.replica.borrow_mut();
+        replica.check_leads()?;
+        replica.check_leader_epoch(Some(leader_epoch))?;
+        let has_begun = replica.epoch_start().is_some();
+        match replica.isr_mut().filter(|_| has_begun) {
+            Some(in_sync) => decide(in_sync),
+            None => Err(ApiError::new(
+                ErrorCode::UnknownLeaderEpoch,
+                format!(
+                    "the leader of epoch {leader_epoch} is not ready for followers yet: try again"
+                ),
+            )),
+        }
+    }
+}
+
+fn check_stored(batches: &[u8]) -> Result<(), ApiError> {
+    let mut end = Offset::ZERO;
+    for batch in split_batches(batches) {
+        let batch = batch.map_err(|error| damaged(error.to_string()))?;
+        let offset = batch.base_offset();
+        let verified = batch.verify_crc();
+        verified.map_err(|error| damaged(format!("the batch at offset {offset}: {error}")))?;
+        if offset < end {
+            return Err(damaged(format!(
+                "a batch of offset {offset} follows one that ends at {end}"
+            )));
+        }
+        end = batch.next_offset();
+    }
+    Ok(())
+}
+
+fn damaged(reason: String) -> ApiError {
+    ApiError::new(ErrorCode::CorruptMessage, reason)
+}
+
+fn no_replica(broker: BrokerId) -> ApiError {
+    ApiError::new(
+        ErrorCode::NotLeaderOrFollower,
+        format!("broker {broker} has no replica of the partition, as far as the leader knows"),
+    )
+}
+
+fn not_compared(broker: BrokerId) -> ApiError {
+    ApiError::new(
+        ErrorCode::OffsetOutOfRange,
+        format!("broker {broker} must repeat the divergence check"),
+    )
+}
+
+fn future_epoch(broker: BrokerId) -> ApiError {
+    ApiError::new(
+        ErrorCode::UnknownLeaderEpoch,
+        format!("broker {broker} holds records of a later epoch than the leader's"),
+    )
+}

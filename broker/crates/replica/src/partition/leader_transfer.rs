@@ -1,0 +1,121 @@
+//! The leader's side of a leader transfer: it pauses produces until the successor has the whole
+//! log, then offers the leadership to the controller. No acknowledged record is lost, at any
+//! `acks`.
+//!
+//! The successor skips the lease wait, so making an offer suspends this leader's lease. The
+//! suspension ends when the offer is rejected or the partition epoch changes. An offer that got no
+//! response may still be accepted.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use corelog_protocol::{BrokerId, LeaderEpoch};
+use corelog_runtime::{Instant, now, timeout};
+use corelog_types::LEASE_DURATION;
+
+use super::canary::{Canary, is_planted};
+use super::replica::RoleGeneration;
+use super::{Partition, PartitionInner};
+
+/// How long produces are paused for the successor to catch up.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// Pauses appends until it is dropped.
+pub struct TransferGuard {
+    shared: Rc<PartitionInner>,
+    role_generation: RoleGeneration,
+    successor: BrokerId,
+    since: Instant,
+}
+
+/// An offer to transfer leadership. The controller accepts it only at these epochs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TransferOffer {
+    pub leader_epoch: LeaderEpoch,
+    pub partition_epoch: i32,
+}
+
+impl Partition {
+    /// Pauses produces and waits, up to a timeout, until the successor has the whole log and all
+    /// pending produces are acknowledged. Returns `None`, without pausing, if a transfer cannot
+    /// succeed now.
+    #[doc(hidden)]
+    pub async fn begin_transfer(&self, successor: BrokerId) -> Option<TransferGuard> {
+        let shared = &self.shared;
+        // The successor skips the lease wait, so this leader must have finished its own.
+        shared.check_lease_wait_over().ok()?;
+        let role_generation = {
+            let replica = shared.replica.borrow();
+            replica.check_leads().ok()?;
+            let followers = replica.in_sync()?;
+            let is_heard = followers.confirmed_at(successor)?.elapsed() < LEASE_DURATION;
+            let is_ready = followers.is_member(successor) && followers.agreed(successor).is_some();
+            (is_heard && is_ready).then(|| replica.role_generation())?
+        };
+        shared.holds.set(shared.holds.get() + 1);
+        let hold = TransferGuard {
+            shared: Rc::clone(shared),
+            role_generation,
+            successor,
+            since: now(),
+        };
+        // Produces still pending at the role change would fail, and resend records that are already
+        // in the log.
+        let is_settled = || hold.has_all() && !shared.replica.borrow().has_waiting_produces();
+        let _ = timeout(
+            CATCH_UP_TIMEOUT,
+            shared.wait_until(role_generation, is_settled),
+        )
+        .await;
+        Some(hold)
+    }
+
+    /// Withdraws an offer that the controller rejected. No duplicate of it may still be in flight.
+    #[doc(hidden)]
+    pub fn offer_rejected(&self, offer: TransferOffer) {
+        if let Some(leader_lease) = &mut *self.shared.leader_lease.borrow_mut()
+            && leader_lease.partition_epoch == offer.partition_epoch
+        {
+            leader_lease.offers = leader_lease.offers.saturating_sub(1);
+        }
+    }
+}
+
+impl TransferGuard {
+    pub fn since(&self) -> Instant {
+        self.since
+    }
+
+    /// Makes an offer, and suspends the lease while the controller may accept it. Returns `None` if
+    /// the successor is behind or is no longer the `requested` one. The offer names no broker: the
+    /// controller uses the successor recorded at that partition epoch.
+    pub fn offer(&self, requested: BrokerId) -> Option<TransferOffer> {
+        (requested == self.successor).then_some(())?;
+        let replica = self.shared.replica.borrow();
+        replica.check_role_generation(self.role_generation).ok()?;
+        self.has_all().then_some(())?;
+        let mut leader_lease = self.shared.leader_lease.borrow_mut();
+        let leader_lease = leader_lease.as_mut()?;
+        leader_lease.offers = leader_lease.offers.saturating_add(1);
+        Some(TransferOffer {
+            leader_epoch: replica.leader_epoch(),
+            partition_epoch: leader_lease.partition_epoch,
+        })
+    }
+
+    fn has_all(&self) -> bool {
+        let PartitionInner { log, replica, .. } = &*self.shared;
+        let replica = replica.borrow();
+        let followers = replica.in_sync();
+        let has = followers.and_then(|it| it.durable_end_of(self.successor));
+        !self.shared.is_writing.get() && has >= Some(log.log_end_offset())
+            || is_planted(Canary::SuccessorNotAwaited)
+    }
+}
+
+impl Drop for TransferGuard {
+    fn drop(&mut self) {
+        self.shared.holds.set(self.shared.holds.get() - 1);
+        self.shared.waker.wake();
+    }
+}

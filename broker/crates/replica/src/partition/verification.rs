@@ -1,0 +1,383 @@
+//! Transaction verification (KIP-890): admits transactional batches and markers to a partition,
+//! following the rules in [`transactions`](super::transactions).
+//!
+//! A partition never calls a coordinator itself. It pushes a [`Verification`] onto the shard's
+//! [`VerificationQueue`]; the shard sends the request and reports the result. Meanwhile the producer's
+//! batches are parked in the mailbox, and other producers proceed.
+
+use std::cell::RefCell;
+use std::rc::{Rc, Weak};
+
+use corelog_log::Producer;
+use corelog_protocol::record::{BatchView, split_batches};
+use corelog_protocol::{Acks, ErrorCode, Offset, Sequence};
+use corelog_runtime::{Notify, oneshot};
+use corelog_types::{ApiError, Marker, ProducerIdAndEpoch, Protocol, Sender, TopicPartition};
+
+use super::canary::{Canary, is_planted};
+use super::mailbox::{Origin, QueuedProduce};
+use super::producers::{Duplicates, judge};
+use super::request::Outcome;
+use super::{Partition, PartitionInner, stopping};
+
+/// A caller that waits for verification without a produce in the mailbox, such as TxnOffsetCommit.
+pub(super) type VerificationWaiter = oneshot::Sender<Result<(), ApiError>>;
+
+/// Verifications that the shard's partitions have requested. Bounded by the number of pending
+/// produces and offset commits, each of which adds at most one.
+#[derive(Default)]
+pub struct VerificationQueue {
+    waiting: RefCell<Vec<Verification>>,
+    asked: Notify,
+}
+
+impl VerificationQueue {
+    /// Waits until the queue is non-empty, then drains it.
+    pub async fn take(&self) -> Vec<Verification> {
+        while self.waiting.borrow().is_empty() {
+            self.asked.notified().await;
+        }
+        self.waiting.take()
+    }
+}
+
+/// A request to the transaction coordinator to verify that a partition is in the producer's
+/// transaction (V1), or to add it (V2).
+pub struct Verification {
+    pub topic_partition: TopicPartition,
+    pub producer: ProducerIdAndEpoch,
+    pub sender: Sender,
+    number: u64,
+    partition: Weak<PartitionInner>,
+}
+
+/// The sender of transactional batches, and the queue through which to verify them.
+pub struct TransactionContext {
+    pub sender: Sender,
+    pub verification_queue: Rc<VerificationQueue>,
+}
+
+impl Verification {
+    /// Delivers the coordinator's response, which resumes or rejects the parked produces.
+    pub fn answer(self, answer: &Result<(), ApiError>) {
+        let Some(shared) = self.partition.upgrade() else {
+            return;
+        };
+        let mut verifications = shared.verifications.borrow_mut();
+        let Some(callers) = verifications.answered(self.producer, self.number, answer.is_ok())
+        else {
+            return;
+        };
+        drop(verifications);
+        for caller in callers {
+            let _ = caller.send(answer.clone());
+        }
+        match answer {
+            Ok(()) => shared.mailbox.unpark(self.producer),
+            Err(rejection) => {
+                let rejection = to_produce_error(rejection);
+                let marks = Some(shared.replica.borrow().marks());
+                for produce in shared.mailbox.take_parked(self.producer) {
+                    produce
+                        .reply
+                        .send(Outcome::rejected(rejection.clone(), marks));
+                }
+            }
+        }
+        shared.waker.wake();
+    }
+}
+
+impl Partition {
+    /// Whether the producer's transaction is open in this partition, or is verified and may be
+    /// opened.
+    #[doc(hidden)]
+    pub fn is_verified(&self, producer: ProducerIdAndEpoch) -> bool {
+        self.shared.is_verified(producer) && self.shared.check_opening(producer).is_ok()
+    }
+
+    /// The open transactions whose producers have not written since `before_ms`, each with its
+    /// first offset. Empty on a follower.
+    #[doc(hidden)]
+    pub fn transactions_idle_since(&self, before_ms: i64) -> Vec<(ProducerIdAndEpoch, Offset)> {
+        let log = &self.shared.log;
+        if log.first_unstable_offset().is_none() || self.leads_in().is_none() {
+            return Vec::new();
+        }
+        log.with_producers(|producers| {
+            let idle = producers
+                .iter()
+                .filter(|it| it.last_active_ms() < before_ms);
+            idle.filter_map(open_transaction).collect()
+        })
+    }
+
+    /// Waits until the partition is part of the producer's transaction, or returns the
+    /// coordinator's error.
+    #[doc(hidden)]
+    pub async fn add_to_transaction(
+        &self,
+        producer: ProducerIdAndEpoch,
+        claim: &TransactionContext,
+    ) -> Result<(), ApiError> {
+        let shared = &self.shared;
+        let role_generation = shared.replica.borrow().role_generation();
+        shared.replica.borrow().check_leads()?;
+        while !shared.is_verified(producer) {
+            shared.check_accepts_produces()?;
+            let (caller, answer) = oneshot::channel();
+            ask(shared, producer, claim, Some(caller));
+            // The sender is dropped when a marker or a role change invalidates the verification.
+            answer.await.unwrap_or(Ok(()))?;
+            shared
+                .replica
+                .borrow()
+                .check_role_generation(role_generation)?;
+        }
+        shared.check_opening(producer)
+    }
+}
+
+impl PartitionInner {
+    /// The id and epoch of this producer id's open transaction in the log, if any.
+    fn open_transaction(&self, producer: ProducerIdAndEpoch) -> Option<ProducerIdAndEpoch> {
+        let open = self
+            .log
+            .with_producers(|all| open_transaction(all.get(producer.id)?));
+        open.map(|(open, _)| open)
+    }
+
+    fn is_verified(&self, producer: ProducerIdAndEpoch) -> bool {
+        self.open_transaction(producer) == Some(producer)
+            || self.verifications.borrow().is_verified(producer)
+    }
+
+    /// Checks that a verified producer can open or continue its transaction.
+    fn check_opening(&self, producer: ProducerIdAndEpoch) -> Result<(), ApiError> {
+        match self.open_transaction(producer) {
+            Some(open) if open == producer => Ok(()),
+            // The coordinator has ended every earlier transaction it knows of, so this one is
+            // hanging. The next marker would end its records together with the new ones.
+            Some(open) => Err(ApiError::new(
+                ErrorCode::InvalidTxnState,
+                format!(
+                    "a transaction of {open} is hanging in the partition: end it with `corelog \
+                     transaction abort`"
+                ),
+            )),
+            None if self.log.may_open_transaction(producer.id) => Ok(()),
+            None => Err(ApiError::new(
+                ErrorCode::NotEnoughReplicas,
+                "the partition's shard has reached shard.producers.max, and no producer can be \
+                 evicted: try again, or raise it",
+            )),
+        }
+    }
+
+    /// Called when a marker reaches the head of the mailbox. Returns true if it may end a
+    /// transaction and must be appended.
+    pub(super) fn on_marker(&self, marker: &Marker) -> bool {
+        let voided = self.verifications.borrow_mut().on_marker(marker.producer);
+        for producer in voided {
+            self.mailbox.unpark(producer);
+        }
+        if let Some(open) = self.open_transaction(marker.producer) {
+            return open == marker.producer;
+        }
+        // Other replicas may hold an open transaction that this one lacks, if its log was recopied
+        // or it has been deposed. Only replicating the marker settles that.
+        let is_past = |known: &Producer| known.epoch() > marker.producer.epoch;
+        let has_gone_on = || {
+            self.log
+                .with_producers(|all| all.get(marker.producer.id).is_some_and(is_past))
+        };
+        !self.replica.borrow().is_alone() && !has_gone_on()
+    }
+}
+
+/// Admits a validated transactional produce. Returns it if it can be appended now or is a
+/// duplicate. Otherwise parks it until verification, or rejects it.
+pub(super) fn admit(shared: &Rc<PartitionInner>, produce: QueuedProduce) -> Option<QueuedProduce> {
+    let awaited = match &produce.origin {
+        Origin::Transaction(claim) => awaited(shared, &produce, claim),
+        Origin::Coordinator => check_all_verified(shared, &produce.command.batches).map(|()| None),
+        Origin::Client | Origin::Marker(_) => Err(ApiError::new(
+            ErrorCode::InvalidTxnState,
+            "the batch belongs to a transaction, and its request names no transactional id",
+        )),
+    };
+    match awaited {
+        Ok(None) => return Some(produce),
+        Ok(Some(producer)) => shared.mailbox.park(producer, produce),
+        Err(rejection) => shared.reject_producer(produce.reply, rejection),
+    }
+    None
+}
+
+/// Checks a non-transactional produce from a producer that the log does not know.
+///
+/// Such a producer may start at a non-zero sequence, but only on a retry. Its previous batch may
+/// have been rejected just before this replica became leader, and could then never be appended
+/// (KAFKA-15591); producers retry in order. Requiring sequence zero would be fatal to producers
+/// whose state has expired or whose topic was recreated.
+pub(super) fn check_unknown_producer(
+    shared: &PartitionInner,
+    batches: &[u8],
+) -> Result<(), ApiError> {
+    if shared.replica.borrow().is_alone() {
+        return Ok(());
+    }
+    let first = split_batches(batches).flatten().next();
+    let stamp =
+        first.and_then(|it| Some((it.producer_id()?, it.producer_epoch()?, it.base_sequence()?)));
+    let Some((id, epoch, sequence)) = stamp else {
+        return Ok(());
+    };
+    if shared.log.with_producers(|all| all.get(id).is_some()) {
+        return Ok(());
+    }
+    let producer = ProducerIdAndEpoch { id, epoch };
+    let begun = shared.verifications.borrow_mut().begins(producer, sequence);
+    begun.map_err(|lowest| {
+        let code = match lowest == sequence {
+            // Clients retry this error without refreshing their metadata.
+            true => ErrorCode::NotEnoughReplicas,
+            false => ErrorCode::OutOfOrderSequenceNumber,
+        };
+        let reason = format!(
+            "this partition does not know {producer}: send the batch at sequence {lowest} again, behind any \
+             earlier one that is not acknowledged"
+        );
+        ApiError::new(code, reason)
+    })
+}
+
+/// Returns the producer whose verification this produce must wait for, if any, and starts that
+/// verification.
+fn awaited(
+    shared: &Rc<PartitionInner>,
+    produce: &QueuedProduce,
+    claim: &TransactionContext,
+) -> Result<Option<ProducerIdAndEpoch>, ApiError> {
+    let batches = &produce.command.batches;
+    if produce.command.acks == Acks::None {
+        return Err(ApiError::new(
+            ErrorCode::InvalidRequiredAcks,
+            "transactional records must be acknowledged: set acks=all",
+        ));
+    }
+    let (producer, sequence) = only_producer(batches)?;
+    if shared.verifications.borrow().is_in_flight(producer) {
+        return Ok(Some(producer));
+    }
+    if shared.open_transaction(producer) == Some(producer) {
+        return Ok(None);
+    }
+    let (held, is_known) = shared.log.with_producers(|producers| {
+        let is_known = producers.get(producer.id).is_some();
+        (judge(producers, batches), is_known)
+    });
+    if let Duplicates::All(_) = held? {
+        return Ok(None);
+    }
+    let first = match claim.sender.protocol {
+        _ if is_known => sequence,
+        Protocol::V1 => shared
+            .verifications
+            .borrow_mut()
+            .offered(producer, sequence),
+        Protocol::V2 => Sequence::ZERO,
+    };
+    if shared.is_verified(producer) || is_planted(Canary::VerificationSkipped) {
+        // Checked after verification, so that a fenced producer whose state has expired gets the
+        // fencing error instead.
+        if sequence != first {
+            return Err(ApiError::new(
+                ErrorCode::OutOfOrderSequenceNumber,
+                format!(
+                    "the first batch of {producer} in this partition begins at sequence {first}, \
+                     not {sequence}: send that one first"
+                ),
+            ));
+        }
+        return shared.check_opening(producer).map(|()| None);
+    }
+    if shared.closing.get() {
+        return Err(stopping());
+    }
+    ask(shared, producer, claim, None);
+    Ok(Some(producer))
+}
+
+fn ask(
+    shared: &Rc<PartitionInner>,
+    producer: ProducerIdAndEpoch,
+    claim: &TransactionContext,
+    caller: Option<VerificationWaiter>,
+) {
+    let Some(number) = shared.verifications.borrow_mut().ask(producer, caller) else {
+        return;
+    };
+    claim
+        .verification_queue
+        .waiting
+        .borrow_mut()
+        .push(Verification {
+            topic_partition: shared.log.id(),
+            producer,
+            sender: claim.sender.clone(),
+            number,
+            partition: Rc::downgrade(shared),
+        });
+    claim.verification_queue.asked.notify_waiters();
+}
+
+fn open_transaction(producer: &Producer) -> Option<(ProducerIdAndEpoch, Offset)> {
+    let (id, epoch) = (producer.id(), producer.epoch());
+    Some((ProducerIdAndEpoch { id, epoch }, producer.open_since()?))
+}
+
+/// The producer of a transactional batch.
+fn writer(batch: &BatchView<'_>) -> Option<ProducerIdAndEpoch> {
+    let id = batch.producer_id().filter(|_| batch.is_transactional())?;
+    let epoch = batch.producer_epoch()?;
+    Some(ProducerIdAndEpoch { id, epoch })
+}
+
+/// Returns the producer that all the batches must share, and the first batch's sequence.
+fn only_producer(batches: &[u8]) -> Result<(ProducerIdAndEpoch, Sequence), ApiError> {
+    let mut batches = split_batches(batches).flatten();
+    let first = batches.next();
+    let first = first.and_then(|batch| Some((writer(&batch)?, batch.base_sequence()?)));
+    let is_alone = |(producer, _): &_| batches.all(|batch| writer(&batch) == Some(*producer));
+    first.filter(is_alone).ok_or_else(|| {
+        ApiError::new(
+            ErrorCode::InvalidRecord,
+            "transactional batches are mixed with other batches: send them in a separate request",
+        )
+    })
+}
+
+fn check_all_verified(shared: &PartitionInner, batches: &[u8]) -> Result<(), ApiError> {
+    for producer in split_batches(batches).filter_map(|batch| writer(&batch.ok()?)) {
+        if !shared.is_verified(producer) {
+            return Err(ApiError::new(
+                ErrorCode::InvalidTxnState,
+                format!("the transaction of {producer} has ended"),
+            ));
+        }
+        shared.check_opening(producer)?;
+    }
+    Ok(())
+}
+
+/// Maps a coordinator error to a code that clients expect in a produce response.
+fn to_produce_error(rejection: &ApiError) -> ApiError {
+    let code = match rejection.code {
+        ErrorCode::ProducerFenced => ErrorCode::InvalidProducerEpoch,
+        // Clients retry this error without refreshing their metadata.
+        code if code.is_retriable() => ErrorCode::NotEnoughReplicas,
+        code => code,
+    };
+    ApiError::new(code, rejection.message.clone())
+}

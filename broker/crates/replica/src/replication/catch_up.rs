@@ -1,0 +1,145 @@
+//! Catch-up replication: chooses a follower's stream priority, and paces its disk reads.
+//!
+//! Followers that the high watermark waits for stay on the in-sync stream, and are never paced or
+//! throttled. Any other follower that is far behind moves to a separate connection, so its bulk
+//! data does not delay acknowledgements.
+
+use std::rc::Rc;
+
+use corelog_log::{ReadBatches, Throttler};
+use corelog_protocol::{BrokerId, ErrorCode, Offset};
+use corelog_runtime::{Semaphore, sleep};
+use corelog_types::ApiError;
+
+use super::leading::{LeaderPartition, LeaderPartitions};
+use super::messages::Priority;
+use super::throttle::ThrottleSide;
+use crate::partition::ReplicaBatch;
+
+/// Payload limit of one replica batch, unless a single record batch is larger.
+pub(super) const REPLICA_BATCH_BYTES: usize = 1 << 20;
+
+/// A follower that lags by more moves to the catch-up stream. It returns once it lags by at most
+/// one replica batch.
+const CATCH_UP_LAG_BYTES: u64 = 4 << 20;
+const _: () = assert!(CATCH_UP_LAG_BYTES > REPLICA_BATCH_BYTES as u64);
+/// Concurrent catch-up reads per shard.
+const MAX_CATCH_UP_READS: usize = 2;
+/// Under a throttle, each second's quota is split into this many replica batches.
+const BATCHES_PER_SECOND: u64 = 8;
+
+/// Limits shared by all of a shard's catch-up reads.
+pub(super) struct CatchUpReads {
+    permits: Semaphore,
+    pace: Throttler,
+    /// Allows one corruption check at a time.
+    checks: Semaphore,
+}
+
+impl Default for CatchUpReads {
+    fn default() -> Self {
+        Self {
+            permits: Semaphore::new(MAX_CATCH_UP_READS),
+            pace: Throttler::new(None),
+            checks: Semaphore::new(1),
+        }
+    }
+}
+
+impl LeaderPartitions {
+    /// Chooses the priority for a follower that is now at `priority` and needs the log from offset
+    /// `from`. `has_caught_up` means that it just returned to the in-sync stream, and lacks only
+    /// what was appended since.
+    pub(super) fn priority_for(
+        &self,
+        led: &LeaderPartition,
+        follower: BrokerId,
+        priority: Priority,
+        from: Offset,
+        has_caught_up: bool,
+    ) -> Priority {
+        if led.partition.waits_for(follower) {
+            return Priority::InSync;
+        }
+        let rate = self.lower_rate(led, follower);
+        let max_lag_bytes = match (priority, rate) {
+            (Priority::InSync, None) => CATCH_UP_LAG_BYTES,
+            (Priority::InSync, Some(_)) if has_caught_up => CATCH_UP_LAG_BYTES,
+            (_, rate) => rate.unwrap_or(u64::MAX).min(REPLICA_BATCH_BYTES as u64),
+        };
+        match rate {
+            _ if led.partition.bytes_from(from) <= max_lag_bytes => Priority::InSync,
+            Some(_) => Priority::Throttled,
+            None => Priority::CatchUp,
+        }
+    }
+
+    /// Reads a replica batch, from disk if necessary, paced and throttled according to its
+    /// priority.
+    pub(super) async fn read(
+        &self,
+        led: &LeaderPartition,
+        follower: BrokerId,
+        priority: Priority,
+        from: Offset,
+    ) -> Result<ReplicaBatch<ReadBatches>, ApiError> {
+        let share = |max_bytes| led.partition.share(follower, led.epoch, from, max_bytes);
+        let read = match priority {
+            Priority::InSync => share(REPLICA_BATCH_BYTES).await,
+            Priority::CatchUp | Priority::Throttled => {
+                let (parts, CatchUpReads { permits, pace, .. }) =
+                    (&self.context.parts, &self.catch_up_reads);
+                let own_rate =
+                    || ThrottleSide::Leader.rate_of(&self.context.image(), parts.broker, led.id);
+                let throttle = &parts.throttles.leader;
+                while own_rate().is_some()
+                    && let Some(wait) = throttle.wait(own_rate())
+                {
+                    sleep(wait).await;
+                }
+                let _permit = permits.acquire(1).await;
+                let most = self.lower_rate(led, follower).unwrap_or(u64::MAX) / BATCHES_PER_SECOND;
+                let most = most.clamp(1, REPLICA_BATCH_BYTES as u64) as usize;
+                let read = share(pace.step(most, parts.log.appended_bytes())).await;
+                let bytes = read.as_ref().map_or(0, |share| share.batches.bytes);
+                if let rate @ Some(_) = own_rate() {
+                    throttle.spend(rate, bytes);
+                }
+                pace.spend(bytes as u64, parts.log.appended_bytes(), || false)
+                    .await;
+                read
+            }
+        };
+        if let Err(rejection) = &read
+            && rejection.code == ErrorCode::KafkaStorageError
+        {
+            let (name, reason) = (self.context.name_of(led.id), &rejection.message);
+            self.context.warn(format_args!(
+                "cannot read {name} for follower {follower}: {reason}"
+            ));
+        }
+        read
+    }
+
+    /// Validates the local log after a follower received corrupt data at `from`. The cause is
+    /// either this replica or the network.
+    pub(super) async fn check_for_corruption(
+        self: Rc<Self>,
+        led: Rc<LeaderPartition>,
+        from: Offset,
+    ) {
+        // Safe to skip: the follower will report it again.
+        if let Some(_permit) = self.catch_up_reads.checks.try_acquire(1) {
+            led.partition.check_log(from, REPLICA_BATCH_BYTES).await;
+        }
+    }
+
+    /// The lower of the leader's and the follower's throttle rates, if either applies.
+    fn lower_rate(&self, led: &LeaderPartition, follower: BrokerId) -> Option<u64> {
+        let image = self.context.image.borrow();
+        let own = ThrottleSide::Leader.rate_of(&image, self.context.parts.broker, led.id);
+        own.into_iter()
+            .chain(ThrottleSide::Follower.rate_of(&image, follower, led.id))
+            .min()
+    }
+}

@@ -1,0 +1,157 @@
+//! The leader's end of a replication stream: one task that reads the follower's reports and writes
+//! frames.
+//!
+//! An append wakes the task, which sends slices of the log tails while the leader's own fsync is in
+//! flight. Data appended during a write is batched into the next frame.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::time::Duration;
+
+use corelog_peer::{ConnectionError, Stream, StreamReader, StreamWriter};
+use corelog_runtime::{Alarm, Instant, Notify, now, yield_now};
+use corelog_types::FieldReader;
+
+use super::first_of;
+use super::leader_sessions::{Frame, LeaderSessions};
+use super::leading::LeaderPartitions;
+use super::messages::{
+    FollowerFrameHeader, FollowerMessage, ITEMS_PER_FRAME, StreamError, StreamHandshake,
+};
+use crate::partition::{ChangeQueue, Echo, StreamEcho};
+
+/// An idle stream sends an empty, timestamped frame at this interval.
+const KEEPALIVE_INTERVAL: Duration = Duration::from_millis(250);
+
+struct FollowerConnection {
+    leading: Rc<LeaderPartitions>,
+    leader_sessions: RefCell<LeaderSessions>,
+    changed: Rc<ChangeQueue>,
+    /// Frame timestamps are nanoseconds since this instant.
+    began: Instant,
+    echo: Echo,
+    has_written: Notify,
+}
+
+/// Serves a follower's stream until the connection ends.
+pub(super) async fn feed(leading: Rc<LeaderPartitions>, stream: Stream) {
+    let Stream {
+        node,
+        mut reader,
+        writer,
+    } = stream;
+    let silence = reader.silence(|| ());
+    let fed = async {
+        let opening =
+            StreamHandshake::decode(&reader.next().await?).ok_or(StreamError::Unreadable)?;
+        let changed = Rc::<ChangeQueue>::default();
+        let echo = StreamEcho::new(&changed);
+        let follower_connection = FollowerConnection {
+            leading: Rc::clone(&leading),
+            leader_sessions: RefCell::new(LeaderSessions::new(
+                &leading, node, opening, &changed, &echo,
+            )),
+            changed,
+            began: now(),
+            echo,
+            has_written: Notify::new(),
+        };
+        first_of(
+            follower_connection.read(reader),
+            follower_connection.write(writer),
+        )
+        .await
+    };
+    let Err(ended) = first_of(fed, async { Err(silence.await.into()) }).await;
+    match ended {
+        StreamError::ConnectionError(ConnectionError::Closed | ConnectionError::Socket(_)) => {
+            tracing::debug!(follower = %node, "replication stream ended: {ended}");
+        }
+        _ => (leading.context).warn(format_args!(
+            "the stream to broker {node} is closed: {ended}"
+        )),
+    }
+}
+
+impl FollowerConnection {
+    async fn read(
+        &self,
+        mut reader: StreamReader,
+    ) -> Result<std::convert::Infallible, StreamError> {
+        loop {
+            // Backpressure: stop reading from a follower that does not read its responses.
+            while self.leader_sessions.borrow().unsent_responses() > ITEMS_PER_FRAME {
+                self.has_written.notified().await;
+            }
+            let reports = self
+                .handle_report(&reader.next().await?)
+                .ok_or(StreamError::Unreadable)?;
+            if reports == ITEMS_PER_FRAME {
+                yield_now().await;
+            }
+        }
+    }
+
+    /// Handles one frame. Returns its number of reports, or `None` if it is malformed.
+    fn handle_report(&self, frame: &[u8]) -> Option<usize> {
+        let fields = &mut FieldReader::new(frame);
+        let head = FollowerFrameHeader::read(fields)?;
+        let mut leader_sessions = self.leader_sessions.borrow_mut();
+        let mut reports = 0;
+        while !fields.rest().is_empty() {
+            let (session, report) = FollowerMessage::read(fields)?;
+            leader_sessions.handle_report(session, report);
+            reports += 1;
+        }
+        leader_sessions.grant(head.credit);
+        // Apply the echo last, so that it renews no lease for a session that this frame ended.
+        let sent_at = head.echo.map(|it| self.began + Duration::from_nanos(it));
+        if sent_at <= Some(now()) {
+            self.echo.set(self.echo.get().max(sent_at));
+            self.leading.last_echo.update(|last| last.max(sent_at));
+        }
+        Some(reports)
+    }
+
+    async fn write(
+        &self,
+        mut writer: StreamWriter,
+    ) -> Result<std::convert::Infallible, StreamError> {
+        let (mut alarm, mut frame) = (Alarm::default(), Frame::default());
+        let mut stamp_at = now();
+        loop {
+            let marks_at = self.leader_sessions.borrow().high_watermarks_due_at();
+            let deadline = marks_at.map_or(stamp_at, |at| at.min(stamp_at));
+            self.changed.wait(&mut alarm, Some(deadline)).await;
+            let now = now();
+            frame.begin((now - self.began).as_nanos() as u64);
+            if self.echo.take_request(now) {
+                // A follower echoes a frame without items at once.
+                self.leading
+                    .context
+                    .metrics()
+                    .replication_frames
+                    .increment();
+                writer.send(frame.metadata(), frame.payload()).await?;
+            }
+            self.leader_sessions.borrow_mut().fill(&mut frame, now);
+            if frame.is_empty() && now < stamp_at {
+                continue;
+            }
+            stamp_at = now + KEEPALIVE_INTERVAL;
+            self.leading
+                .context
+                .metrics()
+                .replication_frames
+                .increment();
+            writer.send(frame.metadata(), frame.payload()).await?;
+            let was_full = frame.is_full();
+            frame.release();
+            self.has_written.notify_waiters();
+            if was_full {
+                self.changed.notify();
+                yield_now().await;
+            }
+        }
+    }
+}

@@ -1,0 +1,42 @@
+//! What a broker shows of its insides to a test that watches on its thread, at the moment at which it happens.
+//! Each crate declares its own events. Without debug assertions the calls compile to nothing.
+
+/// Defines `emit` and `watch` for one crate's type of events.
+#[macro_export]
+macro_rules! observer {
+    ($event:ty) => {
+        type Observer = std::rc::Rc<dyn Fn($event)>;
+
+        thread_local! {
+            static OBSERVER: std::cell::RefCell<Option<Observer>> =
+                const { std::cell::RefCell::new(None) };
+        }
+
+        /// Builds the event only if a test watches this thread.
+        #[inline]
+        pub(crate) fn emit(event: impl FnOnce() -> $event) {
+            if cfg!(debug_assertions)
+                && let Some(observer) = OBSERVER.with_borrow(Clone::clone)
+            {
+                observer(event());
+            }
+        }
+
+        /// The witness is shown all that happens on this thread until the result is dropped.
+        pub fn watch(observer: impl Fn($event) + 'static) -> ObserverGuard {
+            if !cfg!(debug_assertions) {
+                panic!("simulations need debug assertions: use --profile seeds");
+            }
+            OBSERVER.set(Some(std::rc::Rc::new(observer)));
+            ObserverGuard
+        }
+
+        pub struct ObserverGuard;
+
+        impl Drop for ObserverGuard {
+            fn drop(&mut self) {
+                OBSERVER.take();
+            }
+        }
+    };
+}

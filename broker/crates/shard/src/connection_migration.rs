@@ -1,0 +1,56 @@
+//! Queues connections migrated from other shards until this shard's listeners adopt them.
+
+use std::cell::RefCell;
+use std::collections::VecDeque;
+
+use corelog_runtime::Notify;
+
+use super::message::{ListenerKind, MigratedConnection};
+
+/// Queue limit per listener. Further connections are closed, and their clients reconnect.
+const MAX_WAITING: usize = 1024;
+
+#[derive(Default)]
+pub(super) struct MigrationQueues {
+    native: ListenerQueue,
+    kafka: ListenerQueue,
+}
+
+#[derive(Default)]
+struct ListenerQueue {
+    waiting: RefCell<VecDeque<MigratedConnection>>,
+    arrived: Notify,
+}
+
+impl MigrationQueues {
+    /// Returns the connection as the error if the queue is full.
+    pub(super) fn push(&self, connection: MigratedConnection) -> Result<(), MigratedConnection> {
+        let queue = self.queue(connection.listening);
+        let mut waiting = queue.waiting.borrow_mut();
+        if waiting.len() >= MAX_WAITING {
+            return Err(connection);
+        }
+        waiting.push_back(connection);
+        drop(waiting);
+        queue.arrived.notify_waiters();
+        Ok(())
+    }
+
+    pub(super) async fn next(&self, listening: ListenerKind) -> MigratedConnection {
+        let queue = self.queue(listening);
+        loop {
+            let connection = queue.waiting.borrow_mut().pop_front();
+            if let Some(connection) = connection {
+                return connection;
+            }
+            queue.arrived.notified().await;
+        }
+    }
+
+    fn queue(&self, listening: ListenerKind) -> &ListenerQueue {
+        match listening {
+            ListenerKind::Native => &self.native,
+            ListenerKind::Kafka => &self.kafka,
+        }
+    }
+}

@@ -1,0 +1,125 @@
+//! Fetch from follower (KIP-392): a consumer that sends its rack is served by an ISR member in that
+//! rack, if there is one.
+//!
+//! The consumer first fetches from the leader, which validates its position and returns a preferred
+//! read replica instead of records. That replica redirects it to the leader for offsets that only
+//! the leader may have. Both decide from their metadata image and keep no per-consumer state.
+
+use std::rc::Rc;
+
+use corelog_metadata::{BrokerRegistration, shard_of};
+use corelog_protocol::{BrokerId, RouteHint};
+use corelog_replica::partition::{FetchCommand, FetchOutcome, ReadFrom};
+use corelog_runtime::now;
+use corelog_types::TopicPartition;
+
+use super::router::Router;
+use super::serve::fetch_local;
+
+/// Longer rack ids are ignored, which bounds the memory that a connection retains.
+const RACK_BYTES_MAX: usize = 1024;
+
+/// A consumer that has sent its rack id.
+#[derive(Clone, Debug)]
+pub struct Reader {
+    rack: Rc<str>,
+    /// It can only be sent to brokers that have a Kafka listener.
+    uses_kafka_protocol: bool,
+}
+
+/// The follower that should serve a consumer.
+enum PreferredReplica {
+    ThisBroker,
+    Other(RouteHint),
+}
+
+impl Reader {
+    /// `None` if the rack id is empty or too long.
+    pub fn native(rack: &str) -> Option<Self> {
+        (1..=RACK_BYTES_MAX).contains(&rack.len()).then(|| Self {
+            rack: rack.into(),
+            uses_kafka_protocol: false,
+        })
+    }
+
+    pub fn of_kafka(rack: &str) -> Option<Self> {
+        let uses_kafka_protocol = true;
+        Self::native(rack).map(|it| Self {
+            uses_kafka_protocol,
+            ..it
+        })
+    }
+
+    fn is_near(&self, broker: &BrokerRegistration) -> bool {
+        broker.rack.as_deref() == Some(&self.rack)
+            && !broker.fenced
+            && (broker.kafka.is_some() || !self.uses_kafka_protocol)
+    }
+}
+
+impl Router {
+    /// Like [`Router::fetch`], but may return a preferred read replica instead of records.
+    pub async fn fetch_for(&self, reader: Option<&Reader>, command: FetchCommand) -> FetchOutcome {
+        match reader.and_then(|reader| self.near(reader, command.topic_partition)) {
+            None => self.fetch(command).await,
+            // Boxed, so that this path does not enlarge every fetch's future.
+            Some(near) => Box::pin(self.fetch_preferred(near, command)).await,
+        }
+    }
+
+    /// The broker that the consumer should fetch from next, if `outcome` redirects it.
+    pub fn preferred_read_replica(&self, outcome: &FetchOutcome) -> Option<BrokerId> {
+        let hint = outcome.hint.filter(|_| outcome.result.is_ok())?;
+        (hint.broker != self.broker_id()).then_some(hint.broker)
+    }
+
+    async fn fetch_preferred(&self, near: PreferredReplica, command: FetchCommand) -> FetchOutcome {
+        let id = command.topic_partition;
+        let owner = shard_of(id.topic_id, id.partition, self.shards());
+        match near {
+            PreferredReplica::ThisBroker if owner != self.shard_id() => {
+                self.fetch_elsewhere(ReadFrom::AnyReplica, command, owner)
+                    .await
+            }
+            PreferredReplica::ThisBroker => {
+                fetch_local(&self.shard, ReadFrom::AnyReplica, command).await
+            }
+            PreferredReplica::Other(replica) => {
+                let look = FetchCommand {
+                    max_bytes: 0,
+                    min_bytes: 0,
+                    deadline: now(),
+                    ..command
+                };
+                let mut outcome = self.fetch(look).await;
+                if (outcome.result.as_ref()).is_ok_and(|it| it.diverging_epoch.is_none()) {
+                    outcome.hint = Some(replica);
+                }
+                outcome
+            }
+        }
+    }
+
+    /// Selects a follower in the consumer's rack. `None` means an ordinary fetch from the leader.
+    fn near(&self, reader: &Reader, id: TopicPartition) -> Option<PreferredReplica> {
+        let (image, me) = (self.image(), self.broker_id());
+        let state = image.topic_by_id(id.topic_id)?.partition(id.partition)?;
+        let leader = state.leader?;
+        let in_sync = state.in_sync_replicas.iter();
+        let in_sync = in_sync.filter_map(|it| image.brokers.get(it));
+        let mut near = in_sync.filter(|it| reader.is_near(it));
+        if leader != me {
+            return near
+                .any(|it| it.id == me)
+                .then_some(PreferredReplica::ThisBroker);
+        }
+        if near.clone().any(|it| it.id == me) {
+            return None;
+        }
+        let replica = near.find(|it| !it.draining && !it.stopping)?;
+        Some(PreferredReplica::Other(RouteHint {
+            broker: replica.id,
+            shard: shard_of(id.topic_id, id.partition, replica.shards),
+        }))
+    }
+}

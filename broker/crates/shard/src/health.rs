@@ -1,0 +1,41 @@
+//! The health status that a shard contributes to its broker's heartbeats.
+
+use std::time::Duration;
+
+use super::state::ShardState;
+
+#[derive(Default, Debug)]
+pub struct ShardHealth {
+    /// A fault that disqualifies the shard from leading. A full disk is not one: it still serves
+    /// reads and deletions.
+    pub fault: Option<String>,
+    pub is_disk_full: bool,
+    /// A follower has recently echoed a timestamp from this shard.
+    pub has_followers: bool,
+    /// Set while appends are pending: a counter that changes whenever one makes progress.
+    pub append_progress: Option<u64>,
+    /// A partition that it should lead and has not opened, while other replicas are in the ISR.
+    pub unserved: Option<String>,
+}
+
+impl ShardState {
+    /// A write or fsync that takes longer than `max_wait` counts as a fault.
+    pub(super) fn health(&self, max_wait: Duration) -> ShardHealth {
+        let (stalled, image) = (self.log.stalled_for(), self.image());
+        ShardHealth {
+            fault: match self.log.failure() {
+                Some(failure) => Some(format!("the log directory refuses writes: {failure}")),
+                None => (stalled > max_wait)
+                    .then(|| format!("its disk has not answered for {} ms", stalled.as_millis())),
+            },
+            is_disk_full: self.log.short_of_room_for().is_some(),
+            has_followers: (self.replication.last_echo()).is_some_and(|at| at.elapsed() < max_wait),
+            append_progress: self.log.append_progress(),
+            unserved: self.partitions.find_unusable(|id| {
+                let (topic, state) = image.partition(id.topic_id, id.partition)?;
+                (state.leader == Some(self.broker_id) && state.in_sync_replicas.len() > 1)
+                    .then(|| topic.partition_folder(id.partition))
+            }),
+        }
+    }
+}

@@ -1,0 +1,265 @@
+//! Repairs a corrupt or diverged replica: quarantines it and recopies it from the leader, once
+//! other replicas hold everything committed.
+//!
+//! On detection the replica stops following, so it cannot rejoin the ISR with its old log. The
+//! controller removes it from the ISR and ELR, unless it is the only complete replica; then it
+//! stays in place and is reported again. Its directory is moved, not deleted. A corrupt copy is
+//! removed when the new one joins the ISR. One with records that the leader lacks is left for the
+//! operator.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use corelog_log::QuarantineReason;
+use corelog_metadata::cluster::ControllerError;
+use corelog_metadata::command::{Command, Outcome};
+use corelog_metadata::{MetadataImage, PartitionImage};
+use corelog_protocol::{BrokerId, ErrorCode};
+use corelog_replica::replication::ReplicaFault;
+use corelog_runtime::{Event, sleep, spawn, timeout};
+use corelog_types::{ApiError, TopicPartition};
+
+use super::corrupt_copies;
+use super::ownership::OwnedPartition;
+use super::partitions::PartitionSlot;
+use super::state::ShardState;
+
+/// Initial and maximum retry backoff. It doubles after each attempt.
+const BACKOFF: Duration = Duration::from_millis(250);
+const MAX_BACKOFF: Duration = Duration::from_secs(8);
+
+/// Runs until the shard closes.
+pub(super) async fn repair_replicas(shard: Rc<ShardState>) {
+    shard.registered().await;
+    let has_copies = Rc::new(Event::new());
+    // The previous run may have left corrupt copies.
+    if shard.image().brokers.len() > 1 {
+        has_copies.set();
+    }
+    spawn(corrupt_copies::watch(
+        Rc::clone(&shard),
+        Rc::clone(&has_copies),
+    ))
+    .detach();
+    let mut pause = BACKOFF;
+    while !shard.log.is_closing() {
+        let found = shard.damaged.found();
+        let ids = shard.damaged.ids();
+        let mut has_failed = false;
+        if !ids.is_empty() {
+            match shard.report_corrupt(&ids).await {
+                Ok(released) => has_failed = !shard.recreate_replicas(released, &has_copies).await,
+                Err(ControllerError::Stopping) => return,
+                Err(error) => {
+                    tracing::warn!(%error, "cannot report corrupt replicas to the controller; retrying")
+                }
+            }
+        }
+        if has_failed {
+            // Always back off: the failure has already triggered `found`, and each report bumps the
+            // leader epoch.
+            sleep(pause).await;
+            pause = MAX_BACKOFF.min(pause * 2);
+        } else if shard.damaged.ids().is_empty() {
+            found.await;
+            pause = BACKOFF;
+        } else if timeout(pause, found).await.is_err() {
+            pause = MAX_BACKOFF.min(pause * 2);
+        }
+    }
+}
+
+impl ShardState {
+    /// Schedules the repair of a partition whose files are suspect at startup. Returns false if
+    /// there is no other replica to copy from.
+    pub(super) fn note_suspect(&self, owned: &OwnedPartition) -> bool {
+        let has_others = owned.state().replicas.len() > 1;
+        if has_others {
+            self.damaged.note(owned.id, ReplicaFault::Damaged);
+        }
+        has_others
+    }
+
+    /// Reports faulty replicas to the controller. Returns those that it has released for repair.
+    async fn report_corrupt(
+        &self,
+        ids: &[TopicPartition],
+    ) -> Result<Vec<TopicPartition>, ControllerError> {
+        let command = Command::ReplicaDamaged {
+            broker: self.broker_id,
+            incarnation: self.owner().incarnation,
+            partitions: ids.iter().map(|id| (id.topic_id, id.partition)).collect(),
+        };
+        let Outcome::ReplicaDamaged(results) = self.control(command).await? else {
+            return Ok(Vec::new());
+        };
+        let released = ids.iter().zip(results).filter(|(_, result)| result.is_ok());
+        Ok(released.map(|(id, _)| *id).collect())
+    }
+
+    /// Quarantines the replicas and reopens them empty. Returns false if any quarantine failed.
+    async fn recreate_replicas(
+        self: &Rc<Self>,
+        released: Vec<TopicPartition>,
+        has_copies: &Event,
+    ) -> bool {
+        let mut are_all_moved = true;
+        for id in released {
+            let _turn = self.changing.acquire(1).await;
+            let image = self.image();
+            let topic = image.topic_by_id(id.topic_id);
+            let owned = topic.and_then(|topic| self.owner().owned(topic, id.partition));
+            let Some(owned) =
+                owned.filter(|owned| self.has_source(owned) && !self.log.is_closing())
+            else {
+                continue;
+            };
+            let Some(fault) = self.damaged.take(id) else {
+                continue;
+            };
+            // After an unclean election, a corrupt log may hold the last copy of committed records.
+            let fault = match owned.state().recovering_since {
+                Some(_) => ReplicaFault::Diverged,
+                None => fault,
+            };
+            if self.set_aside(&owned, fault).await {
+                has_copies.set();
+                self.open(&image, vec![(None, owned)]).await;
+                self.schedule_deferred_opens();
+            } else {
+                are_all_moved = false;
+            }
+        }
+        are_all_moved
+    }
+
+    /// Whether another broker leads and this replica is in neither the ISR nor the ELR.
+    fn has_source(&self, owned: &OwnedPartition) -> bool {
+        let state = owned.state();
+        state.leader.is_some_and(|leader| leader != self.broker_id)
+            && state
+                .complete_replicas()
+                .all(|holder| holder != self.broker_id)
+    }
+
+    /// Closes the replica and moves it to the quarantine. Returns false if the move failed.
+    async fn set_aside(&self, owned: &OwnedPartition, fault: ReplicaFault) -> bool {
+        let (id, folder) = (owned.id, owned.folder());
+        self.replication.remove(id);
+        let meanwhile = ApiError::new(
+            ErrorCode::NotLeaderOrFollower,
+            "this replica was quarantined and is being recopied",
+        );
+        let old = self.partitions.get(id);
+        self.partitions
+            .insert(id, PartitionSlot::Unusable(meanwhile));
+        if let Some(PartitionSlot::Open(partition)) = old {
+            partition.close().await;
+        }
+        let aside = match fault {
+            ReplicaFault::Damaged => QuarantineReason::Damaged,
+            ReplicaFault::Diverged => QuarantineReason::Diverged,
+        };
+        match self.log.set_aside(id, &folder, aside).await {
+            Ok(path) => {
+                self.metrics.replicas_set_aside.increment();
+                let path = self.data_dir.join(path);
+                tracing::warn!(partition = folder, path = %path.display(), "quarantined the replica; recopying it from the leader");
+                true
+            }
+            Err(error) => {
+                tracing::error!(partition = folder, %error, "cannot quarantine the replica; retrying");
+                self.damaged.note(id, fault);
+                false
+            }
+        }
+    }
+
+    /// Quarantines a replica that `new` reassigns, if it may hold the last copy of committed
+    /// records. Returns true if its files must not be deleted.
+    pub(super) async fn quarantine_if_last_copy(
+        &self,
+        new: &MetadataImage,
+        id: TopicPartition,
+        folder: &str,
+        has_failed_before: bool,
+    ) -> bool {
+        let (old, me) = (self.image(), self.broker_id);
+        let states = [&*old, new].map(|it| it.partition(id.topic_id, id.partition));
+        let [Some((_, before)), Some((_, after))] = states else {
+            return false;
+        };
+        // An isolated broker may have missed both an unclean election and the end of its recovery.
+        // The reassignment itself accounts for one epoch.
+        let was_away = new.brokers.get(&me).is_some_and(|it| it.fenced)
+            && after.leader_epoch.get() - before.leader_epoch.get() > 1;
+        if !has_failed_before && !was_away && !may_be_last_copy(me, before, after) {
+            return false;
+        }
+        let found =
+            "this replica was moved away, and may hold acknowledged records that its leader lacks";
+        match self
+            .log
+            .set_aside(id, folder, QuarantineReason::Diverged)
+            .await
+        {
+            Ok(path) => {
+                tracing::error!(partition = folder, path = %path.display(), "{found}: its files are in quarantine")
+            }
+            Err(error) => {
+                tracing::error!(partition = folder, %error, "{found}: its files stay until the next start")
+            }
+        }
+        true
+    }
+}
+
+/// Whether a leader was elected that may lack committed records, and this broker's replica has not been in its ISR.
+fn may_be_last_copy(broker: BrokerId, before: &PartitionImage, after: &PartitionImage) -> bool {
+    let unproven_since = |it: &PartitionImage| it.recovering_since.max(it.compared_since);
+    before.leader.is_none()
+        || unproven_since(after) > unproven_since(before)
+        || unproven_since(before).is_some() && !before.in_sync_replicas.contains(&broker)
+}
+
+#[cfg(test)]
+mod tests {
+    use corelog_protocol::LeaderEpoch;
+
+    use super::*;
+
+    #[test]
+    fn a_replica_that_is_moved_away_is_kept_only_if_an_election_may_have_passed_it_over() {
+        let [moved, other] = [1, 2].map(BrokerId::new);
+        let (both, left) = (
+            PartitionImage::on(&[other, moved]),
+            PartitionImage::on(&[other]),
+        );
+        let behind = PartitionImage {
+            in_sync_replicas: left.replicas.clone(),
+            ..both.clone()
+        };
+        let offline = PartitionImage {
+            leader: None,
+            ..behind.clone()
+        };
+        let unclean = |it: &PartitionImage| PartitionImage {
+            recovering_since: Some(LeaderEpoch::new(1)),
+            ..it.clone()
+        };
+        for (before, after, is_kept) in [
+            (&both, &left, false),
+            (&behind, &left, false),
+            (&unclean(&both), &unclean(&left), false),
+            (&offline, &left, true),
+            (&both, &unclean(&left), true),
+            (&unclean(&behind), &left, true),
+        ] {
+            assert_eq!(
+                may_be_last_copy(moved, before, after),
+                is_kept,
+                "{before:?}"
+            );
+        }
+    }
+}

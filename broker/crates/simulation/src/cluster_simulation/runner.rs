@@ -1,0 +1,146 @@
+//! Runs one seed: starts the cluster, runs the workload under faults, heals them, and verifies all
+//! data.
+
+use std::cell::RefCell;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::pin::pin;
+use std::rc::Rc;
+use std::time::Duration;
+
+use corelog_runtime::sim::{World, unmetered};
+use corelog_runtime::timeout;
+use futures_util::future::select;
+
+use super::clients::{self, auditor, inspector, moves};
+use super::cluster::Cluster;
+use super::event_log::EventLog;
+use super::model::Counts;
+use super::plan::{Plan, id_of};
+use super::random::{once_in, pause};
+use super::{bad_disks, faults, progress};
+use crate::observer;
+
+/// Virtual time allowed for the cluster to form, and to recover after healing.
+pub(super) const SETTLE_TIMEOUT: Duration = Duration::from_secs(30);
+/// Three times a busy cluster's steps per virtual second. More indicates a busy loop.
+const STEPS_A_SECOND_MAX: u64 = 30_000;
+/// Extra steps allowed per startup, which takes little virtual time.
+const STEPS_A_START_MAX: u64 = 3_000;
+/// Extra steps allowed per 4 KiB, rounded up, of each batch in [`progress`].
+const STEPS_A_BLOCK_MAX: u64 = 1_000;
+
+#[derive(PartialEq, Eq, Debug)]
+pub(super) struct RunReport {
+    pub(super) counts: Counts,
+    pub(super) trace: u64,
+}
+
+/// Runs the plan's random workload and faults. An error describes the violation or panic, followed
+/// by the event log.
+pub(super) fn run(seed: u64, plan: fn() -> Plan) -> Result<RunReport, String> {
+    play(seed, plan, async |cluster| {
+        if cluster.plan.bad_disks > 0 {
+            return bad_disks::tell(cluster).await;
+        }
+        if cluster.plan.checks_progress {
+            return progress::tell(cluster).await;
+        }
+        let _clients = clients::start(cluster).await;
+        match cluster.plan.is_planned_only {
+            true => moves::roll(cluster).await,
+            false => faults::inject_faults(cluster).await,
+        }
+    })
+}
+
+/// Like [`run`], but runs `middle` between cluster formation and healing.
+pub(super) fn play(
+    seed: u64,
+    plan: fn() -> Plan,
+    middle: impl AsyncFnOnce(&Rc<Cluster>),
+) -> Result<RunReport, String> {
+    let event_log = EventLog::default();
+    let _listening = event_log.listen();
+    let run = AssertUnwindSafe(|| {
+        World::run(seed, async |world| {
+            let cluster = Cluster::new(world.clone(), plan(), event_log.clone());
+            let seeing = Rc::clone(&cluster);
+            let _watching = observer::watch(move |event| unmetered(|| seeing.observe(event)));
+            select(pin!(tell(&cluster, middle)), pin!(cluster.failed())).await;
+            let mut counts = std::mem::take(&mut cluster.model().counts);
+            counts.insert("steps", world.steps());
+            counts.insert("virtual ms", world.age().as_millis() as u64);
+            let trace = world.trace();
+            cluster.fault().map_or(Ok(RunReport { counts, trace }), Err)
+        })
+    });
+    catch_unwind(run)
+        .unwrap_or_else(|_| Err(format!("it has panicked: see above\n{}", event_log.text())))
+}
+
+async fn tell(cluster: &Rc<Cluster>, middle: impl AsyncFnOnce(&Rc<Cluster>)) {
+    for node in cluster.nodes() {
+        cluster.start(node);
+        if once_in(4) {
+            pause(0..300).await;
+        }
+    }
+    let formed = timeout(SETTLE_TIMEOUT, async {
+        while !cluster.plan.has_early_faults && !cluster.have_all_started() {
+            pause(10..20).await;
+        }
+    });
+    if formed.await.is_err() {
+        return cluster.fail("the cluster does not form".to_owned());
+    }
+    middle(cluster).await;
+    check_healthy_disks(cluster);
+    faults::heal(cluster);
+
+    let waits_for = RefCell::default();
+    // The inspector visits one partition after the other.
+    let partitions = cluster.load.get().map_or(0, |load| load.partitions as u32);
+    let inspection_timeout = SETTLE_TIMEOUT + partitions * Duration::from_millis(20);
+    let inspected = timeout(inspection_timeout, async {
+        let may_have_lost = cluster.model().bad_disks.are_several();
+        match may_have_lost {
+            true => auditor::audit(cluster).await,
+            false => inspector::inspect(cluster, &waits_for).await,
+        }
+    });
+    if inspected.await.is_err() {
+        cluster.fail(format!(
+            "{inspection_timeout:?} after the healing, {}",
+            waits_for.take()
+        ));
+    }
+    check_healthy_disks(cluster);
+    let (steps, age) = (cluster.world.steps(), cluster.world.age());
+    let starts = cluster.model().counts.get("starts").copied().unwrap_or(0);
+    let of_load = STEPS_A_BLOCK_MAX * cluster.model().counts.get("blocks of load").unwrap_or(&0);
+    if steps > STEPS_A_SECOND_MAX * (age.as_secs() + 1) + STEPS_A_START_MAX * starts + of_load {
+        cluster.fail(format!("busy loop: {steps} steps in {age:?}"));
+    }
+}
+
+/// Fails if a broker found corruption on a healthy disk. Automatic repair would otherwise mask
+/// corruption caused by the broker itself.
+fn check_healthy_disks(cluster: &Cluster) {
+    let mut findings = vec!["the metadata of this node cannot be used"];
+    // In other scenarios a disk may fail, or a replica may lose what its durability allows.
+    if cluster.plan.bad_disks > 0 {
+        findings.push(".damaged");
+    }
+    for node in 0..cluster.plan.nodes {
+        let machine = cluster.machine(node).address();
+        let found = findings
+            .iter()
+            .find_map(|it| cluster.event_log.find(machine, it));
+        if let Some(found) = found.filter(|_| !cluster.model().bad_disks.is_corrupted(node)) {
+            cluster.fail(format!(
+                "node {} finds corruption on a healthy disk:{found}",
+                id_of(node)
+            ));
+        }
+    }
+}

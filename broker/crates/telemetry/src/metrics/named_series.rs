@@ -1,0 +1,305 @@
+//! Per-topic, per-partition and per-group series, capped by `metrics.series.max`.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+
+use corelog_protocol::PartitionIndex;
+use prometheus_client::collector::Collector;
+use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet};
+use prometheus_client::metrics::MetricType;
+
+use super::{PartitionStats, ShardStats};
+
+/// A metric's name (without `corelog_`), help text and accessor.
+type PartitionMetric = (&'static str, &'static str, fn(&PartitionStats) -> u64);
+
+const TOPIC_TRAFFIC: [PartitionMetric; 4] = [
+    (
+        "topic_produce_bytes",
+        "Bytes of record batches appended to a topic.",
+        |partition| partition.produce_bytes,
+    ),
+    (
+        "topic_produce_records",
+        "Records appended to a topic.",
+        |partition| partition.produce_records,
+    ),
+    (
+        "topic_fetch_bytes",
+        "Bytes of record batches of a topic sent to readers.",
+        |partition| partition.fetch_bytes,
+    ),
+    (
+        "topic_fetch_records",
+        "Records of a topic sent to readers. Those that compaction removed count among them.",
+        |partition| partition.fetch_records,
+    ),
+];
+
+const TOPIC_SIZE: PartitionMetric = (
+    "topic_size_bytes",
+    "What a topic holds. If it grows without end: retention.ms and retention.bytes bound it.",
+    |partition| partition.size_bytes,
+);
+
+const PARTITION_METRICS: [PartitionMetric; 3] = [
+    (
+        "partition_log_start_offset",
+        "The first offset that a partition still has.",
+        |partition| partition.log_start_offset.get().unsigned_abs(),
+    ),
+    (
+        "partition_log_end_offset",
+        "The offset that a partition gives its next record. Its rate is that of the partition's records.",
+        |partition| partition.log_end_offset.get().unsigned_abs(),
+    ),
+    (
+        "partition_size_bytes",
+        "What a partition holds.",
+        |partition| partition.size_bytes,
+    ),
+];
+
+const SERIES_PER_TOPIC: usize = TOPIC_TRAFFIC.len() + 1;
+
+/// Topics and groups, sorted by name. One whose series do not all fit is omitted and counted.
+#[derive(Debug, Default)]
+pub(super) struct NamedSeries {
+    topics: BTreeMap<Arc<str>, Vec<PartitionStats>>,
+    /// Each group's consumer lag, by topic and partition.
+    lags: BTreeMap<String, Vec<(String, PartitionIndex, u64)>>,
+    /// The topics that get per-partition series.
+    by_partition: BTreeMap<Arc<str>, Vec<PartitionStats>>,
+    left_out: [(&'static str, usize); 3],
+}
+
+struct SeriesBudget {
+    left: usize,
+    left_out: usize,
+}
+
+impl SeriesBudget {
+    fn take(&mut self, series: usize) -> bool {
+        let fits = series <= self.left;
+        match fits {
+            true => self.left -= series,
+            false => self.left_out += series,
+        }
+        fits
+    }
+
+    /// Returns and resets the count of omitted series.
+    fn take_left_out(&mut self) -> usize {
+        std::mem::take(&mut self.left_out)
+    }
+}
+
+impl NamedSeries {
+    /// Merges the shards' stats. The series budget goes to topics first, then groups, then
+    /// partitions.
+    pub(super) fn new(shards: &[Arc<ShardStats>], series_max: usize) -> Self {
+        let mut topics = BTreeMap::<Arc<str>, Vec<PartitionStats>>::new();
+        for (topic, partitions) in shards.iter().flat_map(|shard| &shard.topics) {
+            let known = topics.entry(Arc::clone(topic)).or_default();
+            known.extend_from_slice(partitions);
+        }
+        for partitions in topics.values_mut() {
+            partitions.sort_unstable_by_key(|it| it.partition);
+        }
+        for of in shards.iter().flat_map(|shard| &shard.sent_elsewhere) {
+            let Some(partitions) = topics.get_mut(&of.topic) else {
+                continue;
+            };
+            let found = partitions.binary_search_by_key(&of.partition, |it| it.partition);
+            if let Ok(found) = found {
+                partitions[found].fetch_bytes += of.sent.bytes;
+                partitions[found].fetch_records += of.sent.records;
+            }
+        }
+        let mut lags = BTreeMap::<String, Vec<_>>::new();
+        for at in shards.iter().flat_map(|shard| &shard.committed) {
+            let partitions = topics.get(&*at.topic).map_or(&[][..], |found| found);
+            let found = partitions.binary_search_by_key(&at.partition, |it| it.partition);
+            // Skip negative offsets, which only have a meaning for clients.
+            if let (Ok(found), Ok(offset)) = (found, u64::try_from(at.offset)) {
+                let end = partitions[found].high_watermark.get().unsigned_abs();
+                let lag = (at.topic.clone(), at.partition, end.saturating_sub(offset));
+                lags.entry(at.group.clone()).or_default().push(lag);
+            }
+        }
+        let mut budget = SeriesBudget {
+            left: series_max,
+            left_out: 0,
+        };
+        let mut by_partition = topics.clone();
+        topics.retain(|_, _| budget.take(SERIES_PER_TOPIC));
+        let topics_left_out = budget.take_left_out();
+        lags.retain(|_, lags| budget.take(lags.len()));
+        let omitted_by_shards: usize = shards.iter().map(|shard| shard.committed_left_out).sum();
+        let groups_left_out = budget.take_left_out() + omitted_by_shards;
+        by_partition
+            .retain(|_, partitions| budget.take(PARTITION_METRICS.len() * partitions.len()));
+        Self {
+            topics,
+            lags,
+            by_partition,
+            left_out: [
+                ("topics", topics_left_out),
+                ("groups", groups_left_out),
+                ("partitions", budget.take_left_out()),
+            ],
+        }
+    }
+}
+
+impl Collector for NamedSeries {
+    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
+        for (name, help, value) in TOPIC_TRAFFIC {
+            let mut metric = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
+            for (topic, partitions) in &self.topics {
+                let sum: u64 = partitions.iter().map(value).sum();
+                metric
+                    .encode_family(&[("topic", &**topic)])?
+                    .encode_counter::<NoLabelSet, _, u64>(&sum, None)?;
+            }
+        }
+        let (name, help, value) = TOPIC_SIZE;
+        let mut metric = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
+        for (topic, partitions) in &self.topics {
+            let sum: u64 = partitions.iter().map(value).sum();
+            metric
+                .encode_family(&[("topic", &**topic)])?
+                .encode_gauge(&sum)?;
+        }
+        for (name, help, value) in PARTITION_METRICS {
+            let mut metric = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
+            for (topic, partitions) in &self.by_partition {
+                for partition in partitions {
+                    let index = partition.partition.to_string();
+                    metric
+                        .encode_family(&[("topic", &**topic), ("partition", &index)])?
+                        .encode_gauge(&value(partition))?;
+                }
+            }
+        }
+        let mut metric = encoder.encode_descriptor(
+            "group_lag_records",
+            "Records that a group has not committed yet. If it grows: the group needs more members, up to \
+             one for each partition, or faster ones.",
+            None,
+            MetricType::Gauge,
+        )?;
+        for (group, lags) in &self.lags {
+            for (topic, partition, lag) in lags {
+                let partition = partition.to_string();
+                let labels = [
+                    ("group", group.as_str()),
+                    ("topic", topic),
+                    ("partition", &partition),
+                ];
+                metric.encode_family(&labels)?.encode_gauge(lag)?;
+            }
+        }
+        let mut metric = encoder.encode_descriptor(
+            "series_left_out",
+            "Series of topics, groups or partitions that are missing here because there would be more than \
+             metrics.series.max.",
+            None,
+            MetricType::Gauge,
+        )?;
+        for (of, count) in self.left_out {
+            metric.encode_family(&[("of", of)])?.encode_gauge(&count)?;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use corelog_protocol::Offset;
+
+    use super::*;
+    use crate::metrics::CommittedOffset;
+
+    fn partition(index: i32, end: i64) -> PartitionStats {
+        PartitionStats {
+            partition: PartitionIndex::new(index),
+            log_start_offset: Offset::ZERO,
+            high_watermark: Offset::new(end),
+            log_end_offset: Offset::new(end),
+            size_bytes: 10,
+            produce_bytes: 100,
+            produce_records: 1,
+            fetch_bytes: 0,
+            fetch_records: 0,
+        }
+    }
+
+    fn committed(group: &str, topic: &str, index: i32, offset: i64) -> CommittedOffset {
+        CommittedOffset {
+            group: group.to_owned(),
+            topic: topic.to_owned(),
+            partition: PartitionIndex::new(index),
+            offset,
+        }
+    }
+
+    fn shard(topic: &str, partitions: Vec<PartitionStats>) -> ShardStats {
+        ShardStats {
+            topics: BTreeMap::from([(topic.into(), partitions)]),
+            ..ShardStats::default()
+        }
+    }
+
+    fn named_series<const N: usize>(shards: [ShardStats; N], series_max: usize) -> NamedSeries {
+        NamedSeries::new(&shards.map(Arc::new), series_max)
+    }
+
+    #[test]
+    fn a_group_lags_behind_partitions_of_every_shard() {
+        let mut first = shard("orders", vec![partition(1, 50)]);
+        first.committed = vec![
+            committed("audit", "orders", 0, 20),
+            committed("audit", "orders", 1, 60),
+            committed("audit", "orders", 2, 0),
+            committed("audit", "gone", 0, 0),
+            committed("other", "orders", 0, -1),
+        ];
+        let second = shard("orders", vec![partition(0, 30)]);
+        let stats = named_series([first, second], 100);
+        let lag = |index, lag| ("orders".to_owned(), PartitionIndex::new(index), lag);
+        // The high watermark was sampled just before the commit, so the lag clamps to 0.
+        let expected = BTreeMap::from([("audit".to_owned(), vec![lag(0, 10), lag(1, 0)])]);
+        assert_eq!(stats.lags, expected);
+        assert_eq!(stats.topics["orders"].len(), 2);
+    }
+
+    #[test]
+    fn what_does_not_fit_is_left_out_whole_and_counted() {
+        let many = (0..10).map(|index| partition(index, 5)).collect();
+        let shards = |left_out| {
+            let mut first = shard("many", Vec::clone(&many));
+            first.committed = vec![committed("audit", "one", 0, 1)];
+            first.committed_left_out = left_out;
+            [first, shard("one", vec![partition(0, 5)])]
+        };
+        let fits = |series_max| {
+            let stats = named_series(shards(0), series_max);
+            let shown = [
+                stats.topics.len(),
+                stats.lags.len(),
+                stats.by_partition.len(),
+            ];
+            (shown, stats.left_out.map(|(_, count)| count))
+        };
+        assert_eq!(fits(2 * 5 + 1 + 30 + 3), ([2, 1, 2], [0, 0, 0]));
+        assert_eq!(fits(2 * 5 + 1 + 30 + 2), ([2, 1, 1], [0, 0, 3]));
+        // A later topic that fits is still included.
+        assert_eq!(fits(2 * 5 + 1 + 3), ([2, 1, 1], [0, 0, 30]));
+        assert_eq!(fits(2 * 5), ([2, 0, 0], [0, 1, 33]));
+        assert_eq!(fits(0), ([0, 0, 0], [10, 1, 33]));
+        let stats = named_series(shards(7), 100);
+        assert_eq!(stats.left_out[1], ("groups", 7), "the shard told of them");
+    }
+}

@@ -1,0 +1,64 @@
+//! Per-partition stats and committed offsets, as shards report them for `/metrics`.
+
+use std::collections::BTreeMap;
+use std::ops::AddAssign;
+use std::sync::Arc;
+
+use corelog_protocol::{Offset, PartitionIndex};
+
+/// A snapshot of one partition. Traffic is counted from when the partition was opened.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PartitionStats {
+    pub partition: PartitionIndex,
+    pub log_start_offset: Offset,
+    pub high_watermark: Offset,
+    pub log_end_offset: Offset,
+    pub size_bytes: u64,
+    pub produce_bytes: u64,
+    pub produce_records: u64,
+    pub fetch_bytes: u64,
+    pub fetch_records: u64,
+}
+
+/// Bytes and records sent to consumers.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Sent {
+    pub bytes: u64,
+    pub records: u64,
+}
+
+impl AddAssign for Sent {
+    fn add_assign(&mut self, more: Self) {
+        self.bytes += more.bytes;
+        self.records += more.records;
+    }
+}
+
+/// Fetch traffic of a partition that was counted outside its own shard.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ForwardedFetchStats {
+    pub topic: Arc<str>,
+    pub partition: PartitionIndex,
+    pub sent: Sent,
+}
+
+/// A group's committed offset for one partition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CommittedOffset {
+    pub group: String,
+    pub topic: String,
+    pub partition: PartitionIndex,
+    pub offset: i64,
+}
+
+/// The stats of one shard's partitions and groups. Plain data that can be sent to another thread.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ShardStats {
+    pub topics: BTreeMap<Arc<str>, Vec<PartitionStats>>,
+    /// Traffic from other shards' partitions to consumers connected to this shard.
+    pub sent_elsewhere: Vec<ForwardedFetchStats>,
+    /// Offsets of the groups that this shard coordinates, wherever their partitions are.
+    pub committed: Vec<CommittedOffset>,
+    /// How many committed offsets were omitted because of the requested limit.
+    pub committed_left_out: usize,
+}

@@ -1,0 +1,104 @@
+//! Tracks how current a node's metadata is, like Raft's ReadIndex. No I/O.
+//!
+//! A confirmation states that at a given time nothing was committed beyond a given position of the
+//! metadata log. Once the node has applied that position, its metadata is current as of that time.
+
+use std::collections::VecDeque;
+
+use corelog_runtime::Instant;
+
+/// Limit on confirmations waiting for the node to catch up. Dropping the oldest is safe: it only
+/// delays `as_of`.
+const WAITING_MAX: usize = 16;
+
+#[derive(Debug, Default)]
+pub struct ReadIndex {
+    reached: Option<i64>,
+    as_of: Option<Instant>,
+    waiting: VecDeque<(Instant, i64)>,
+    /// Until this time the node reports a fault and asks to be fenced.
+    faulty_until: Option<Instant>,
+    /// Until this time the node may lose its leaderships without learning of it.
+    pub outdated_until: Option<Instant>,
+}
+
+impl ReadIndex {
+    /// Records that nothing beyond `end` was committed at time `at`.
+    pub fn add_confirmation(&mut self, at: Instant, end: i64) {
+        if Some(end) <= self.reached {
+            self.as_of = self.as_of.max(Some(at));
+            return;
+        }
+        if self.waiting.len() == WAITING_MAX {
+            self.waiting.pop_front();
+        }
+        self.waiting.push_back((at, end));
+        assert!(self.waiting.len() <= WAITING_MAX, "the queue is bounded");
+    }
+
+    /// Records that the node has applied the metadata log up to `point`.
+    pub fn reach(&mut self, point: i64) {
+        self.reached = Some(point);
+        let met = self.waiting.iter().filter(|(_, end)| *end <= point);
+        self.as_of = self.as_of.max(met.map(|(at, _)| *at).max());
+        self.waiting.retain(|(_, end)| *end > point);
+    }
+
+    /// Suspends leases while the node's heartbeats report a fault. The controller replaces its
+    /// leaders immediately, and the node may not learn of it.
+    pub fn note_fault(&mut self, until: Instant) {
+        self.faulty_until = self.faulty_until.max(Some(until));
+    }
+
+    /// Calls `now` only if the node has ever been outdated, to save a clock read.
+    pub fn is_outdated(&self, now: impl FnOnce() -> Instant) -> bool {
+        self.outdated_until.is_some_and(|until| now() < until)
+    }
+
+    /// Whether confirmation of a probe sent at `asked` grants a lease.
+    pub fn gives_lease(&self, asked: Instant) -> bool {
+        self.faulty_until <= Some(asked)
+    }
+
+    /// The node has applied everything that was committed before this time.
+    pub fn as_of(&self) -> Option<Instant> {
+        self.as_of
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use corelog_runtime::now;
+
+    use super::*;
+
+    #[test]
+    fn a_confirmation_counts_once_the_node_has_come_so_far() {
+        let (mut read_index, start) = (ReadIndex::default(), now());
+        let at = |seconds| start + Duration::from_secs(seconds);
+        read_index.reach(5);
+        read_index.add_confirmation(at(1), 5);
+        // The second confirmation refers to an entry that is never committed.
+        for (seconds, end) in [(2, 6), (3, 9), (4, 7)] {
+            read_index.add_confirmation(at(seconds), end);
+        }
+        assert_eq!(read_index.as_of(), Some(at(1)));
+        read_index.reach(6);
+        assert_eq!(read_index.as_of(), Some(at(2)));
+        read_index.reach(7);
+        assert_eq!(read_index.as_of(), Some(at(4)));
+        read_index.reach(9);
+        assert_eq!(read_index.as_of(), Some(at(4)), "it never goes back");
+    }
+
+    #[test]
+    fn a_node_that_stands_still_keeps_only_the_newest_confirmations() {
+        let (mut read_index, at) = (ReadIndex::default(), now());
+        (0..100).for_each(|end| read_index.add_confirmation(at, end));
+        assert_eq!(read_index.waiting.len(), WAITING_MAX);
+        read_index.reach(99);
+        assert_eq!(read_index.as_of(), Some(at));
+    }
+}

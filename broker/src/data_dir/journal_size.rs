@@ -1,0 +1,182 @@
+//! Sizes the commit journal's files to fit the disk, and removes those that no shard uses.
+
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::{fs, io};
+
+use corelog_config::{BrokerConfig, ByteSize};
+use corelog_log::{MIN_RESERVED_BYTES, ShardFile};
+use corelog_protocol::ShardId;
+use corelog_runtime::{first_reserve_file, reserve_owner};
+
+use super::{DataDir, DataDirError, failed};
+
+const JOURNAL_DIR: &str = "journal";
+/// The unit of `st_blocks`, regardless of the file system's block size (stat(2)).
+const STAT_BLOCK_BYTES: u64 = 512;
+/// The smallest file that a journal works with.
+const FILE_BYTES_MIN: ByteSize = ByteSize::mib(1);
+/// A journal file is at least this many times the largest append that does not bypass it.
+const BYPASS_SHARE: u64 = 4;
+
+impl DataDir {
+    /// Returns the journal file size: `journal.file.bytes`, or less if the journals would grow by
+    /// more than half of the free space. Existing journal files count as allocated, so a restart on
+    /// a full disk keeps their size.
+    ///
+    /// # Errors
+    /// If even the smallest journals do not fit.
+    pub fn fit_journals(
+        &self,
+        config: &BrokerConfig,
+        shards: u16,
+    ) -> Result<ByteSize, DataDirError> {
+        let wanted = config.journal_file_bytes;
+        let files = u64::from(shards) * config.journal_files as u64;
+        let mut found = 0;
+        for entry in list(&self.path().join(JOURNAL_DIR))? {
+            let is_journal = |(shard, file): (ShardId, ShardFile)| {
+                matches!(file, ShardFile::Journal(index) if index < config.journal_files)
+                    && shard.get() < shards
+            };
+            if ShardFile::of(&entry.path()).is_some_and(is_journal) {
+                let metadata = entry.metadata().map_err(failed("look at", self.path()))?;
+                found += metadata.blocks() * STAT_BLOCK_BYTES;
+            }
+        }
+        let stat = rustix::fs::statvfs(self.path());
+        let stat = stat.map_err(|error| failed("look at", self.path())(error.into()))?;
+        if stat.f_blocks == 0 {
+            return Ok(wanted); // it does not say
+        }
+        // New shards will also allocate their disk reserve.
+        let is_new = |shard: &u16| {
+            !self
+                .path()
+                .join(first_reserve_file(&shard.to_string()))
+                .exists()
+        };
+        let held_back = (0..shards).filter(is_new).count() as u64 * MIN_RESERVED_BYTES;
+        let free = stat.f_bavail.saturating_mul(stat.f_frsize);
+        let free = free.saturating_sub(held_back);
+        let smallest = FILE_BYTES_MIN
+            .get()
+            .max(config.journal_bypass_bytes.get() * BYPASS_SHARE);
+        let fitting = largest_fitting(wanted.get(), smallest, |file_bytes| {
+            (file_bytes * files).saturating_sub(found) <= free / 2
+        });
+        let Some(fitting) = fitting.map(ByteSize::bytes) else {
+            return Err(DataDirError::NoRoomForJournals {
+                path: self.path().display().to_string(),
+                shards,
+                files: config.journal_files,
+                needed: ByteSize::bytes(smallest * files),
+                free: ByteSize::mib(free >> 20),
+            });
+        };
+        if fitting < wanted {
+            tracing::warn!(
+                "the commit journals would take {} (journal.file.bytes={wanted}, journal.files={}, \
+                 cores={shards}), and the disk has {} free: their files have {fitting} instead, which \
+                 makes produces to many partitions slower",
+                ByteSize::bytes(wanted.get() * files),
+                config.journal_files,
+                ByteSize::mib(free >> 20),
+            );
+        }
+        Ok(fitting)
+    }
+
+    /// Removes the journal files beyond `files` per shard, and all files of shards beyond `shards`.
+    /// Call once every shard serves: their contents are then in the segments.
+    pub fn remove_unused(&self, shards: usize, files: usize) -> Result<(), DataDirError> {
+        let is_unused = |(shard, file): (ShardId, ShardFile)| {
+            usize::from(shard.get()) >= shards
+                || (file != ShardFile::EARLY_COPIES
+                    && matches!(file, ShardFile::Journal(index) if index >= files))
+        };
+        let is_unused_reserve = |entry: &fs::DirEntry| {
+            let name = entry.file_name();
+            let holder = name.to_str().and_then(reserve_owner);
+            let holder = holder.and_then(|holder| holder.parse::<usize>().ok());
+            holder.is_some_and(|shard| shard >= shards)
+        };
+        let journals = list(&self.path().join(JOURNAL_DIR))?.into_iter();
+        let journals = journals.filter(|entry| ShardFile::of(&entry.path()).is_some_and(is_unused));
+        let reserves = list(self.path())?.into_iter().filter(is_unused_reserve);
+        for unused in journals.chain(reserves) {
+            let path = unused.path();
+            fs::remove_file(&path).map_err(failed("remove", &path))?;
+        }
+        Ok(())
+    }
+}
+
+/// Halves `wanted` until it fits, rounding down to whole blocks. `None` below `smallest`.
+fn largest_fitting(wanted: u64, smallest: u64, fits: impl Fn(u64) -> bool) -> Option<u64> {
+    const BLOCK: u64 = corelog_runtime::BLOCK as u64;
+    let halves = std::iter::successors(Some(wanted), |bytes| Some(bytes / 2));
+    halves
+        .map(|bytes| bytes - bytes % BLOCK)
+        .take_while(|bytes| *bytes >= smallest)
+        .find(|bytes| fits(*bytes))
+}
+
+fn list(folder: &Path) -> Result<Vec<fs::DirEntry>, DataDirError> {
+    match fs::read_dir(folder) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+        entries => entries
+            .and_then(Iterator::collect)
+            .map_err(failed("list", folder)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+    use super::*;
+
+    #[test]
+    fn what_fewer_cores_and_files_do_not_use_goes() {
+        let folder = tempfile::tempdir().unwrap();
+        let config = BrokerConfig {
+            data_dir: folder.path().to_owned(),
+            ..BrokerConfig::default()
+        };
+        let data_dir = DataDir::open(&config).unwrap();
+        fs::create_dir(data_dir.path().join(JOURNAL_DIR)).unwrap();
+        let used = [
+            ".reserve-0.0",
+            ".reserve-x.0",
+            "journal/shard-0-0.journal",
+            "journal/shard-0.checkpoint",
+            "journal/shard-0.blocks",
+            "journal/shard-x.journal",
+            "journal/start.checkpoint",
+        ];
+        let unused = [
+            ".reserve-1.0",
+            "journal/shard-0-3.journal",
+            "journal/shard-1-0.journal",
+            "journal/shard-1.checkpoint",
+            "journal/shard-1.blocks",
+        ];
+        for name in used.iter().chain(&unused) {
+            fs::write(data_dir.path().join(name), "").unwrap();
+        }
+        data_dir.remove_unused(1, 3).unwrap();
+        let is_there = |name: &&&str| data_dir.path().join(name).exists();
+        assert_eq!(used.iter().filter(is_there).count(), used.len());
+        assert_eq!(unused.iter().filter(is_there).count(), 0);
+    }
+
+    #[test]
+    fn a_journal_is_halved_until_it_fits() {
+        let fitting = |room: u64| largest_fitting(64 << 20, 1 << 20, |bytes| 4 * bytes <= room);
+        assert_eq!(fitting(1 << 30), Some(64 << 20));
+        assert_eq!(fitting(150 << 20), Some(32 << 20));
+        assert_eq!(fitting(4 << 20), Some(1 << 20));
+        assert_eq!(fitting(3 << 20), None);
+    }
+}
