@@ -37,8 +37,8 @@ impl ShardState {
         &self,
         question: impl FnOnce(ReplySender<Result<T, ControllerError>>) -> ShardMessage,
     ) -> Result<T, ControllerError> {
-        self.metadata_forwarder.room().await;
-        let response = self.metadata_forwarder.send(question);
+        self.forwarders.metadata().room().await;
+        let response = self.forwarders.metadata().send(question);
         response.await.unwrap_or(Err(ControllerError::Stopping))
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use corelog_config::CLEANER_BACKOFF;
 use corelog_runtime::{now, sleep, yield_now};
 
-use super::partitions::PartitionSlot;
+use super::replicas::PartitionSlot;
 use super::state::ShardState;
 
 /// A changed backoff setting takes effect within this time.
@@ -18,7 +18,7 @@ pub(super) async fn compact_logs(shard: Rc<ShardState>, backoff: Duration) {
     loop {
         // Wait for current metadata: the cleanup policy or tombstone retention may have changed.
         shard.registered().await;
-        let readable = |id| match shard.partitions.get(id) {
+        let readable = |id| match shard.replicas.get(id) {
             Some(PartitionSlot::Open(partition)) => Some(partition.marks().last_stable_offset),
             Some(PartitionSlot::Unusable(_)) | None => None,
         };

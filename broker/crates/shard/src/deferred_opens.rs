@@ -10,7 +10,7 @@ use corelog_log::PartitionStart;
 use corelog_runtime::{sleep, spawn};
 use corelog_types::TopicPartition;
 
-use super::partitions::PartitionSlot;
+use super::replicas::PartitionSlot;
 use super::state::ShardState;
 
 /// Initial retry backoff. It doubles after each attempt.
@@ -54,7 +54,7 @@ impl ShardState {
         // Topics may have been deleted meanwhile, and may have other settings.
         let to_open: Vec<_> = deferred_opens
             .into_iter()
-            .filter(|(id, _)| matches!(self.partitions.get(*id), Some(PartitionSlot::Unusable(_))))
+            .filter(|(id, _)| matches!(self.replicas.get(*id), Some(PartitionSlot::Unusable(_))))
             .filter_map(|(id, found)| {
                 let topic = image.topic_by_id(id.topic_id)?;
                 Some((found, self.owner().owned(topic, id.partition)?))

@@ -1,8 +1,8 @@
 //! The shard's group coordinators, and the routing of group requests to the owning shard. A request
 //! sent to the wrong broker gets NOT_COORDINATOR with a hint.
 
-use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, HashSet};
+use std::cell::RefCell;
+use std::collections::HashSet;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -17,6 +17,7 @@ use futures_util::future::LocalBoxFuture;
 
 use super::coordinator::GroupCoordinator;
 use super::coordinator_log::{CoordinatorLocation, KeyPartitioning, compacted_topic};
+use super::coordinators::Coordinators;
 use super::message::ShardMessage;
 use super::router::Router;
 use super::state::ShardState;
@@ -47,11 +48,9 @@ impl OffsetsTopicOptions {
 
 /// The group coordinators of one shard.
 pub(super) struct GroupCoordinators {
-    pub(super) config: CoordinatorConfig,
-    pub(super) topic: OffsetsTopicOptions,
-    /// The id of `__consumer_offsets`, once it exists.
-    offsets_topic: Cell<Option<TopicId>>,
-    coordinators: RefCell<BTreeMap<TopicPartition, Rc<GroupCoordinator>>>,
+    config: CoordinatorConfig,
+    topic: OffsetsTopicOptions,
+    coordinators: Coordinators<GroupCoordinator>,
     /// Cached topic metadata, rebuilt on demand when the image has changed.
     topics: RefCell<Rc<Topics>>,
 }
@@ -69,42 +68,41 @@ impl GroupCoordinators {
         Self {
             config,
             topic,
-            offsets_topic: Cell::new(None),
-            coordinators: RefCell::default(),
+            coordinators: Coordinators::new(),
             topics: RefCell::default(),
         }
     }
 
     /// Whether this is `__consumer_offsets`, which only coordinators may write to.
     pub(super) fn is_offsets_topic(&self, topic: TopicId) -> bool {
-        self.offsets_topic.get() == Some(topic)
+        self.coordinators.topic_id() == Some(topic)
     }
 
     pub(super) fn get(&self, id: TopicPartition) -> Option<Rc<GroupCoordinator>> {
-        self.coordinators.borrow().get(&id).cloned()
+        self.coordinators.get(id)
     }
 
     /// In the order of their partitions, so that a seed replays exactly.
     pub(super) fn all(&self) -> Vec<Rc<GroupCoordinator>> {
-        self.coordinators.borrow().values().cloned().collect()
+        self.coordinators.all()
     }
 
     /// The number of groups and of parked heartbeats.
     pub(super) fn present(&self) -> (u64, u64) {
-        let coordinators = self.coordinators.borrow();
-        let present = coordinators.values().map(|it| it.present());
-        present.fold((0, 0), |(groups, heartbeats), present| {
-            (
-                groups + present.groups.get() as u64,
-                heartbeats + present.waiting_heartbeats.get() as u64,
-            )
-        })
+        self.coordinators
+            .fold((0, 0), |(groups, heartbeats), coordinator| {
+                let present = coordinator.present();
+                (
+                    groups + present.groups.get() as u64,
+                    heartbeats + present.waiting_heartbeats.get() as u64,
+                )
+            })
     }
 
     /// Stops a partition's coordinator after its leader epoch has ended or the partition has left
     /// this shard.
     pub(super) async fn end(&self, id: TopicPartition) {
-        let coordinator = self.coordinators.borrow_mut().remove(&id);
+        let coordinator = self.coordinators.remove(id);
         if let Some(coordinator) = coordinator {
             coordinator.close().await;
         }
@@ -123,7 +121,9 @@ impl ShardState {
     pub(super) fn start_coordinators(self: &Rc<Self>) {
         let image = self.image();
         let topic = image.topic(OFFSETS_TOPIC);
-        self.groups.offsets_topic.set(topic.map(|topic| topic.id));
+        self.groups
+            .coordinators
+            .set_topic_id(topic.map(|topic| topic.id));
         let Some(topic) = topic else {
             return;
         };
@@ -132,13 +132,12 @@ impl ShardState {
                 topic_id: topic.id,
                 partition,
             };
-            let Some((led, epoch)) = self.partitions.led(id) else {
+            let Some((led, epoch)) = self.replicas.led(id) else {
                 continue;
             };
-            let mut coordinators = self.groups.coordinators.borrow_mut();
-            coordinators.entry(id).or_insert_with(|| {
+            self.groups.coordinators.start_if_absent(id, || {
                 let config = self.groups.config.clone();
-                Rc::new(GroupCoordinator::start(self, id, epoch, led, config))
+                GroupCoordinator::start(self, id, epoch, led, config)
             });
         }
     }
@@ -228,8 +227,8 @@ impl Router {
             return GroupOutcome { result, hint: None };
         }
         let forwarder = match command.waits_for_others() {
-            true => self.shard.unbounded_forwarder(location.shard),
-            false => self.shard.request_forwarder(location.shard),
+            true => self.shard.forwarders.unbounded(location.shard),
+            false => self.shard.forwarders.request(location.shard),
         };
         forwarder.room().await;
         let response = self.forward(forwarder, |reply| ShardMessage::Group {
@@ -261,7 +260,7 @@ impl Router {
         })
     }
 
-    /// Every group of this broker, in order of its name.
+    /// Every group of this broker, sorted by group id.
     pub fn list_groups(&self) -> LocalBoxFuture<'_, Result<Vec<ListedGroup>, ApiError>> {
         Box::pin(async move {
             let mut groups = Vec::new();
@@ -270,7 +269,7 @@ impl Router {
                     groups.extend(self.shard.list_groups().await?);
                     continue;
                 }
-                let forwarder = self.shard.request_forwarder(shard);
+                let forwarder = self.shard.forwarders.request(shard);
                 forwarder.room().await;
                 let response = forwarder.send(|reply| ShardMessage::ListGroups { reply });
                 groups.extend(response.await.unwrap_or_else(|| Err(stopping()))?);

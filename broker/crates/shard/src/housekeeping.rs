@@ -12,7 +12,7 @@ use std::time::Duration;
 use corelog_runtime::{ShutdownSignal, random_u64, sleep};
 use futures_util::future::{Either, select};
 
-use super::partitions::PartitionSlot;
+use super::replicas::PartitionSlot;
 use super::router::Router;
 use super::state::ShardState;
 
@@ -34,12 +34,12 @@ pub(super) async fn run_housekeeping(
 async fn round(router: &Router, interval: Duration, stop: &ShutdownSignal) -> bool {
     let shard = &router.shard;
     // Hold ids only, so that a partition deleted meanwhile is not kept alive.
-    let ids = shard.partitions.ids();
+    let ids = shard.replicas.ids();
     let between = interval / u32::try_from(ids.len().max(1)).unwrap_or(u32::MAX);
     let mut files_wait = false;
     for id in &ids {
         if shard.log.failure().is_none()
-            && let Some(PartitionSlot::Open(partition)) = shard.partitions.get(*id)
+            && let Some(PartitionSlot::Open(partition)) = shard.replicas.get(*id)
         {
             // Wait for current metadata, since retention may have been raised while the broker was
             // down. The exception is a full disk, where fetching the metadata may itself need

@@ -26,7 +26,7 @@ use corelog_types::TopicPartition;
 use futures_util::future::join;
 
 use super::coordinator_log::append_of;
-use super::partitions::PartitionSlot;
+use super::replicas::PartitionSlot;
 use super::{OffsetsTopicOptions, Shard, ShardParts};
 use crate::testing::one_topic::{BROKER, INCARNATION, OneTopic};
 
@@ -101,7 +101,7 @@ async fn produce(shard: &Shard, bytes: usize) {
 
 /// Why the partition is not served, if it is not.
 fn rejection(shard: &Shard) -> Option<String> {
-    match shard.0.partitions.get(ID).unwrap() {
+    match shard.0.replicas.get(ID).unwrap() {
         PartitionSlot::Open(_) => None,
         PartitionSlot::Unusable(rejection) => Some(rejection.message.to_string()),
     }
@@ -109,7 +109,7 @@ fn rejection(shard: &Shard) -> Option<String> {
 
 /// The log's start and end offsets.
 fn extent(shard: &Shard) -> (i64, i64) {
-    let Some(PartitionSlot::Open(partition)) = shard.0.partitions.get(ID) else {
+    let Some(PartitionSlot::Open(partition)) = shard.0.replicas.get(ID) else {
         panic!("it is not served: {:?}", rejection(shard));
     };
     let marks = partition.marks();

@@ -61,7 +61,7 @@ impl LeaderTransfers {
 
 /// Runs forever. Sets no timer while there are no transfers.
 pub(super) async fn run_leader_transfers(shard: Rc<ShardState>) {
-    let leader_transfers = &shard.leadership.leader_transfers;
+    let leader_transfers = shard.replicas.leader_transfers();
     loop {
         for id in leader_transfers.requested.take() {
             spawn(leader_transfer(Rc::clone(&shard), id)).detach();
@@ -80,7 +80,7 @@ async fn leader_transfer(shard: Rc<ShardState>, id: TopicPartition) {
     while let Some((partition, successor)) = shard.requested_transfer(id) {
         // Without contact to the quorum, an offer would get no response and leave the lease
         // suspended.
-        let as_of = shard.leadership.read_index.borrow().as_of();
+        let as_of = shard.replicas.read_index().borrow().as_of();
         let hold = match as_of.is_some_and(|at| at.elapsed() < LEASE_DURATION) {
             true => partition.begin_transfer(successor).await,
             false => None,
@@ -94,7 +94,7 @@ async fn leader_transfer(shard: Rc<ShardState>, id: TopicPartition) {
             sleep(BACKOFF).await;
         }
     }
-    let leader_transfers = &shard.leadership.leader_transfers;
+    let leader_transfers = shard.replicas.leader_transfers();
     leader_transfers.in_flight.borrow_mut().remove(&id);
 }
 
@@ -113,7 +113,7 @@ async fn attempt(
         is_taken: Cell::new(false),
         answered: Event::new(),
     });
-    let leader_transfers = &shard.leadership.leader_transfers;
+    let leader_transfers = shard.replicas.leader_transfers();
     leader_transfers
         .ready
         .borrow_mut()
@@ -168,7 +168,7 @@ async fn offer(shard: Rc<ShardState>, attempts: Vec<Rc<Attempt>>) {
 
 impl ShardState {
     fn requested_transfer(&self, id: TopicPartition) -> Option<(Rc<Partition>, BrokerId)> {
-        let (partition, _) = self.partitions.led(id).filter(|_| !self.log.is_closing())?;
+        let (partition, _) = self.replicas.led(id).filter(|_| !self.log.is_closing())?;
         let image = self.roles_image();
         let (_, state) = image.partition(id.topic_id, id.partition)?;
         Some((partition, state.successor?))

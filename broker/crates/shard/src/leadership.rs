@@ -1,52 +1,17 @@
-//! Shard-wide leadership state: the read index and electable replicas that leader leases depend on,
-//! and pending leader transfers.
+//! Keeps the leader leases of a shard's partitions in step with the metadata image.
 
-use std::cell::RefCell;
-use std::rc::Rc;
 use std::sync::Arc;
 
 use corelog_metadata::{MetadataImage, PartitionImage};
 use corelog_protocol::LeaderEpoch;
 use corelog_replica::partition::{LeadershipOrigin, LeaseInputs, Partition};
-use corelog_runtime::{Instant, now};
-use corelog_types::{ReadIndex, TopicPartition};
+use corelog_runtime::now;
+use corelog_types::TopicPartition;
 
-use super::leader_transfers::LeaderTransfers;
 use super::ownership::OwnedPartition;
-use super::partitions::PartitionSlot;
+use super::replicas::PartitionSlot;
 use super::router::Router;
 use super::state::ShardState;
-
-#[derive(Default)]
-pub(super) struct LeadershipState {
-    pub(super) read_index: Rc<RefCell<ReadIndex>>,
-    /// The image that the open partitions have their roles from. The shard's own image catches up
-    /// once partitions have been opened and deleted.
-    image: RefCell<Option<Arc<MetadataImage>>>,
-    pub(super) leader_transfers: LeaderTransfers,
-}
-
-impl LeadershipState {
-    /// Records that no metadata beyond `offset` was committed at time `at`.
-    pub(super) fn add_confirmation(&self, at: Instant, offset: i64) {
-        self.read_index.borrow_mut().add_confirmation(at, offset);
-    }
-
-    /// Records that, up to `until`, this broker may lose its leaderships without learning of it.
-    pub(super) fn note_fault(&self, until: Instant, asks_to_be_fenced: bool) {
-        self.read_index.borrow_mut().outdated_until = Some(until);
-        if asks_to_be_fenced {
-            self.read_index.borrow_mut().note_fault(until);
-        }
-    }
-
-    /// Must be called when the open partitions take their roles from `image`, without yielding in
-    /// between.
-    pub(super) fn set_roles_image(&self, image: &Arc<MetadataImage>) {
-        self.read_index.borrow_mut().reach(image.offset);
-        self.image.replace(Some(Arc::clone(image)));
-    }
-}
 
 impl ShardState {
     /// Must be called after a partition is opened or given an assignment. `led_in` is the epoch in
@@ -69,7 +34,7 @@ impl ShardState {
         };
         let others = state.replicas.iter().filter(|it| **it != self.broker_id);
         partition.update_lease(Some(LeaseInputs {
-            read_index: &self.leadership.read_index,
+            read_index: self.replicas.read_index(),
             partition_epoch: state.partition_epoch,
             electable_replicas: others.copied().filter(could_lead).collect(),
             beginning: match leads_in {
@@ -84,7 +49,7 @@ impl ShardState {
             },
         }));
         if leads_in.is_some() && state.successor.is_some() {
-            self.leadership.leader_transfers.request(owned.id);
+            self.replicas.leader_transfers().request(owned.id);
         }
     }
 
@@ -92,7 +57,7 @@ impl ShardState {
     /// deleted later, and until then that image must not renew their leases.
     pub(super) fn reject_removed(&self, image: &MetadataImage, deleted: &[TopicPartition]) {
         for &id in deleted {
-            let Some(PartitionSlot::Open(partition)) = self.partitions.get(id) else {
+            let Some(PartitionSlot::Open(partition)) = self.replicas.get(id) else {
                 continue;
             };
             match image.topic_by_id(id.topic_id) {
@@ -103,7 +68,7 @@ impl ShardState {
     }
 
     pub(super) fn roles_image(&self) -> Arc<MetadataImage> {
-        let image = self.leadership.image.borrow().clone();
+        let image = self.replicas.roles_image();
         image.unwrap_or_else(|| self.image())
     }
 }
@@ -114,7 +79,7 @@ impl Router {
     pub fn is_replaced_as_leader(&self, partition: &PartitionImage) -> bool {
         partition.leader == Some(self.shard.broker_id)
             && partition.complete_replicas().nth(1).is_some()
-            && self.shard.leadership.read_index.borrow().is_outdated(now)
+            && self.shard.replicas.read_index().borrow().is_outdated(now)
     }
 
     /// Like [`Router::image`], but includes an image that is still being applied. It names the new

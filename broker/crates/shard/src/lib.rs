@@ -19,6 +19,7 @@ mod connection_limit;
 mod connection_migration;
 mod coordinator;
 mod coordinator_log;
+mod coordinators;
 mod corrupt_copies;
 mod deferred_opens;
 mod follower_fetch;
@@ -26,6 +27,7 @@ mod foreign_epochs;
 mod forwarder;
 #[cfg(test)]
 mod forwarder_tests;
+mod forwarders;
 mod groups;
 mod health;
 mod housekeeping;
@@ -40,13 +42,13 @@ pub mod observer;
 mod ownership;
 #[cfg(test)]
 mod ownership_tests;
-mod partitions;
 mod peers;
 mod pending_produce;
 mod producer_ids;
 mod quarantine;
 mod replica_logs;
 mod replica_repair;
+mod replicas;
 mod roles;
 mod router;
 mod sent;
@@ -171,7 +173,7 @@ impl Shard {
 
     /// Stops the shard from spawning tasks, because its executor is about to exit.
     pub fn end(&self) {
-        self.0.close_forwarders();
+        self.0.forwarders.close();
     }
 }
 

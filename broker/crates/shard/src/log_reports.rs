@@ -15,7 +15,7 @@ use corelog_runtime::timeout;
 use futures_util::future::select;
 
 use super::ownership::OwnedPartition;
-use super::partitions::PartitionSlot;
+use super::replicas::PartitionSlot;
 use super::state::ShardState;
 
 const REPORTS_PER_COMMAND: usize = 1024;
@@ -73,7 +73,7 @@ impl ShardState {
             let owned = self
                 .owner()
                 .owned(image.topic_by_id(id.topic_id)?, id.partition)?;
-            let is_unusable = matches!(self.partitions.get(id), Some(PartitionSlot::Unusable(_)));
+            let is_unusable = matches!(self.replicas.get(id), Some(PartitionSlot::Unusable(_)));
             (is_unusable && owned.state().leader == Some(self.broker_id)).then_some(owned)
         });
         offline.extend(damaged);
@@ -83,7 +83,7 @@ impl ShardState {
     /// Builds this replica's report, unless the image already has it.
     async fn new_report(&self, owned: &OwnedPartition) -> Option<ReplicaLogInfo> {
         let state = owned.state();
-        let log = match self.partitions.get(owned.id)? {
+        let log = match self.replicas.get(owned.id)? {
             _ if self.damaged.contains(owned.id) => None,
             PartitionSlot::Open(partition) => {
                 let log = partition.log_summary().await.ok();

@@ -12,7 +12,7 @@ use futures_util::future::{LocalBoxFuture, join_all};
 
 use super::Router;
 use super::message::ShardMessage;
-use super::partitions::PartitionSlot;
+use super::replicas::PartitionSlot;
 use super::state::ShardState;
 
 /// Partitions visited before yielding to the shard's other tasks.
@@ -32,13 +32,13 @@ pub struct LocalReplica {
 impl ShardState {
     pub(super) async fn replica_logs(&self, topics: &BTreeSet<TopicId>) -> ReplicaLogs {
         let mut logs = ReplicaLogs::new();
-        let ids = self.partitions.ids().into_iter();
+        let ids = self.replicas.ids().into_iter();
         for (looked_at, id) in ids.filter(|id| topics.contains(&id.topic_id)).enumerate() {
             if looked_at % PARTITIONS_PER_TURN == PARTITIONS_PER_TURN - 1 {
                 yield_now().await;
             }
             let is_damaged = self.damaged.contains(id);
-            let partition = match self.partitions.get(id) {
+            let partition = match self.replicas.get(id) {
                 Some(PartitionSlot::Open(partition)) => partition,
                 Some(PartitionSlot::Unusable(_)) => {
                     logs.insert(
@@ -83,7 +83,7 @@ impl Router {
                 if owner == shard.id {
                     return shard.replica_logs(&topics).await;
                 }
-                let forwarder = shard.request_forwarder(owner);
+                let forwarder = shard.forwarders.request(owner);
                 forwarder.room().await;
                 let topics = Arc::clone(&topics);
                 let response = forwarder.send(|reply| ShardMessage::ReplicaLogs { topics, reply });

@@ -21,7 +21,7 @@ use corelog_types::{ApiError, TopicPartition};
 
 use super::corrupt_copies;
 use super::ownership::OwnedPartition;
-use super::partitions::PartitionSlot;
+use super::replicas::PartitionSlot;
 use super::state::ShardState;
 
 /// Initial and maximum retry backoff. It doubles after each attempt.
@@ -150,9 +150,8 @@ impl ShardState {
             ErrorCode::NotLeaderOrFollower,
             "this replica was quarantined and is being recopied",
         );
-        let old = self.partitions.get(id);
-        self.partitions
-            .insert(id, PartitionSlot::Unusable(meanwhile));
+        let old = self.replicas.get(id);
+        self.replicas.insert(id, PartitionSlot::Unusable(meanwhile));
         if let Some(PartitionSlot::Open(partition)) = old {
             partition.close().await;
         }

@@ -14,7 +14,7 @@ use corelog_types::TopicPartition;
 use futures_util::future::join_all;
 
 use super::ownership::OwnedPartition;
-use super::partitions::PartitionSlot;
+use super::replicas::PartitionSlot;
 use super::state::ShardState;
 use crate::observer::{ObservedEvent, emit};
 
@@ -47,7 +47,7 @@ impl ShardState {
     pub(super) async fn change_roles(&self, image: &MetadataImage, updated: Vec<OwnedPartition>) {
         let mut ended = Vec::new();
         for owned in updated {
-            let Some(PartitionSlot::Open(partition)) = self.partitions.get(owned.id) else {
+            let Some(PartitionSlot::Open(partition)) = self.replicas.get(owned.id) else {
                 continue;
             };
             let led_in = partition.leads_in();

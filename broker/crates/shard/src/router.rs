@@ -22,8 +22,8 @@ use futures_util::future::LocalBoxFuture;
 
 use super::forwarder::{Forwarded, Forwarder};
 use super::message::{CopiedFetchOutcome, ListenerKind, MigratedConnection, ShardMessage};
-use super::partitions::PartitionSlot;
 use super::pending_produce::{PendingProduce, hinted};
+use super::replicas::PartitionSlot;
 use super::state::ShardState;
 
 /// A listener's handle to its shard. Cheap to clone, and not `Send`.
@@ -88,7 +88,7 @@ impl Router {
         topic_partition: TopicPartition,
         length: usize,
     ) -> Option<AppendReservation> {
-        match self.shard.partitions.get(topic_partition)? {
+        match self.shard.replicas.get(topic_partition)? {
             PartitionSlot::Open(partition) => partition.reservation(length),
             PartitionSlot::Unusable(_) => None,
         }
@@ -120,7 +120,7 @@ impl Router {
             }
             PartitionLocation::OtherShard(owner) => {
                 let command = command.map(Batches::into_bytes);
-                let response = self.forward(self.shard.request_forwarder(owner), |reply| {
+                let response = self.forward(self.shard.forwarders.request(owner), |reply| {
                     ShardMessage::Produce {
                         command,
                         sender,
@@ -186,7 +186,7 @@ impl Router {
         owner: ShardId,
     ) -> CopiedFetchOutcome {
         // Fetches long-poll, so they have their own forwarder and cannot starve produces of slots.
-        let forwarder = self.shard.fetch_forwarder(owner);
+        let forwarder = self.shard.forwarders.fetch(owner);
         forwarder.room().await;
         let response = self
             .forward(forwarder, |reply| ShardMessage::Fetch {
@@ -210,7 +210,7 @@ impl Router {
                 partition.list_confirmed_offsets(command, asked).await
             }
             PartitionLocation::OtherShard(owner) => {
-                let forwarder = self.shard.request_forwarder(owner);
+                let forwarder = self.shard.forwarders.request(owner);
                 forwarder.room().await;
                 let response = self
                     .forward(forwarder, |reply| ShardMessage::ListOffsets {
@@ -235,7 +235,7 @@ impl Router {
             match self.find(command.topic_partition) {
                 PartitionLocation::Local(partition) => partition.delete_records(command).await,
                 PartitionLocation::OtherShard(owner) => {
-                    let forwarder = self.shard.request_forwarder(owner);
+                    let forwarder = self.shard.forwarders.request(owner);
                     forwarder.room().await;
                     let response = self
                         .forward(forwarder, |reply| ShardMessage::DeleteRecords {
@@ -257,7 +257,7 @@ impl Router {
         match self.find(topic_partition) {
             PartitionLocation::Local(partition) => partition.describe(),
             PartitionLocation::OtherShard(owner) => {
-                let forwarder = self.shard.request_forwarder(owner);
+                let forwarder = self.shard.forwarders.request(owner);
                 forwarder.room().await;
                 let response = forwarder
                     .send(|reply| ShardMessage::Describe {
@@ -297,7 +297,7 @@ impl Router {
         match location {
             PartitionLocation::Local(partition) => partition.describe_producers(source),
             PartitionLocation::OtherShard(owner) => {
-                let forwarder = self.shard.request_forwarder(owner);
+                let forwarder = self.shard.forwarders.request(owner);
                 forwarder.room().await;
                 let response = forwarder
                     .send(|reply| ShardMessage::DescribeProducers {
@@ -361,7 +361,7 @@ impl Router {
     }
 
     fn find(&self, topic_partition: TopicPartition) -> PartitionLocation {
-        let unusable = match self.shard.partitions.get(topic_partition) {
+        let unusable = match self.shard.replicas.get(topic_partition) {
             Some(PartitionSlot::Open(partition)) => return PartitionLocation::Local(partition),
             Some(PartitionSlot::Unusable(rejection)) => Some(rejection),
             None => None,

@@ -12,7 +12,7 @@ use corelog_replica::partition::{FetchedData, next_offset};
 use corelog_telemetry::metrics::{ForwardedFetchStats, Sent};
 use corelog_types::TopicPartition;
 
-use super::partitions::PartitionSlot;
+use super::replicas::PartitionSlot;
 use super::router::Router;
 
 /// Totals for other shards' partitions, one entry each.
@@ -45,7 +45,7 @@ impl Router {
             bytes: data.len() as u64,
             records: next_offset.get().abs_diff(from.get()),
         };
-        match self.shard.partitions.get(id) {
+        match self.shard.replicas.get(id) {
             Some(PartitionSlot::Open(partition)) => partition.count_sent(sent),
             _ => {
                 let metrics = &self.shard.metrics;

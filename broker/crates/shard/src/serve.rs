@@ -12,7 +12,7 @@ use corelog_runtime::{queue, spawn};
 use corelog_types::{ApiError, TopicPartition};
 
 use super::message::{CopiedFetchOutcome, ShardMessage, StopPhase, StopReply};
-use super::partitions::PartitionSlot;
+use super::replicas::PartitionSlot;
 use super::state::ShardState;
 
 /// Size limit of a forwarded fetch, because the copy is allocated outside both shards' buffer
@@ -165,12 +165,12 @@ pub(super) async fn serve(shard: Rc<ShardState>, stops: queue::Sender<StopReques
                 drop(reply.send(shard.health(max_wait)))
             }
             ShardMessage::ReadIndexConfirmed { at, offset } => {
-                shard.leadership.add_confirmation(at, offset)
+                shard.replicas.add_confirmation(at, offset)
             }
             ShardMessage::FaultReported {
                 until,
                 asks_to_be_fenced,
-            } => shard.leadership.note_fault(until, asks_to_be_fenced),
+            } => shard.replicas.note_fault(until, asks_to_be_fenced),
             ShardMessage::MigrateConnection(connection) => {
                 // If the queue is full the connection is closed, and its client reconnects.
                 if shard.connection_migration.push(connection).is_err() {
@@ -205,7 +205,7 @@ pub(super) async fn serve(shard: Rc<ShardState>, stops: queue::Sender<StopReques
 
 /// Looks up a partition that a request was routed to this shard for.
 pub(super) fn local(shard: &ShardState, id: TopicPartition) -> Result<Rc<Partition>, ApiError> {
-    match shard.partitions.get(id) {
+    match shard.replicas.get(id) {
         Some(PartitionSlot::Open(partition)) => Ok(partition),
         Some(PartitionSlot::Unusable(rejection)) => Err(rejection),
         None => Err(ApiError::new(

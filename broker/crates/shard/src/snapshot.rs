@@ -263,10 +263,10 @@ impl ShardState {
         snapshot.histograms.push((
             "handover_seconds",
             "How long the produces of a partition waited while it was handed over to another broker.",
-            self.leadership.leader_transfers.times.snapshot(),
+            self.replicas.leader_transfers().times.snapshot(),
         ));
         snapshot.cpu_time = thread_cpu_time();
-        let unusable = self.partitions.unusable() as u64;
+        let unusable = self.replicas.unusable() as u64;
         snapshot.gauges.push((
             "partitions_unusable",
             "Partitions that are not served because their files cannot be trusted or opened.",

@@ -24,27 +24,22 @@ use corelog_telemetry::metrics::ShardMetrics;
 use corelog_types::{ApiError, TopicPartition};
 use futures_util::{StreamExt, stream};
 
-use super::cluster::metadata_mesh_index;
 use super::connection_migration::MigrationQueues;
 use super::deferred_opens::DeferredOpens;
 use super::foreign_epochs::ForeignEpochs;
-use super::forwarder::Forwarder;
+use super::forwarders::Forwarders;
 use super::groups::{GroupCoordinators, OffsetsTopicOptions};
 use super::housekeeping::run_housekeeping;
-use super::leadership::LeadershipState;
 use super::message::ShardMessage;
 use super::ownership::{OwnedPartition, ShardOwnership};
-use super::partitions::{PartitionSlot, Partitions};
 use super::peers::PeerBrokers;
 use super::producer_ids::ProducerIds;
 use super::quarantine::QuarantineListing;
+use super::replicas::{PartitionSlot, Replicas};
 use super::sent::ForwardedFetches;
 use super::transactions::TransactionCoordinators;
 use crate::observer::{self, ObservedEvent};
 
-/// Capacity of a fetch forwarder relative to a request forwarder. It is larger because most fetches
-/// are long-polling.
-const FETCHES_PER_REQUEST: usize = 4;
 /// Partitions opened or deleted concurrently. Concurrent deletions share one fsync.
 const MAX_CONCURRENT_CHANGES: usize = 16;
 /// Minimum number of new partitions for bulk creation.
@@ -64,16 +59,12 @@ pub(crate) struct ShardState {
     pub(super) broker_id: BrokerId,
     incarnation: Incarnation,
     pub(super) mesh: Rc<MeshPort<ShardMessage>>,
-    request_forwarders: Vec<Rc<Forwarder>>,
-    fetch_forwarders: Vec<Rc<Forwarder>>,
-    unbounded_forwarders: Vec<Rc<Forwarder>>,
-    pub(super) metadata_forwarder: Rc<Forwarder>,
-    pub(super) partitions: Partitions,
+    pub(super) forwarders: Forwarders,
+    pub(super) replicas: Replicas,
     pub(super) deferred_opens: DeferredOpens,
     pub(super) foreign_epochs: ForeignEpochs,
     /// Held while partitions are opened or deleted.
     pub(super) changing: Semaphore,
-    pub(super) leadership: LeadershipState,
     pub(super) groups: GroupCoordinators,
     pub(super) transactions: TransactionCoordinators,
     image: RefCell<Arc<MetadataImage>>,
@@ -121,31 +112,17 @@ pub struct ShardParts {
 impl ShardState {
     pub(super) fn new(parts: ShardParts) -> Rc<Self> {
         let mesh = Rc::new(parts.mesh);
-        let forwarders = |capacity: usize| -> Vec<Rc<Forwarder>> {
-            (0..usize::from(parts.shards))
-                .map(|to| Forwarder::new(Rc::clone(&mesh), Rc::clone(&parts.metrics), to, capacity))
-                .collect()
-        };
         Rc::new(Self {
             id: parts.id,
             shards: parts.shards,
             broker_id: parts.broker_id,
             incarnation: parts.incarnation,
-            request_forwarders: forwarders(parts.mesh_messages),
-            fetch_forwarders: forwarders(parts.mesh_messages * FETCHES_PER_REQUEST),
-            unbounded_forwarders: forwarders(usize::MAX),
-            metadata_forwarder: Forwarder::new(
-                Rc::clone(&mesh),
-                Rc::clone(&parts.metrics),
-                metadata_mesh_index(parts.shards),
-                parts.mesh_messages,
-            ),
+            forwarders: Forwarders::new(&mesh, &parts.metrics, parts.shards, parts.mesh_messages),
             mesh,
-            partitions: Partitions::default(),
+            replicas: Replicas::default(),
             deferred_opens: DeferredOpens::default(),
             foreign_epochs: ForeignEpochs::default(),
             changing: Semaphore::new(1),
-            leadership: LeadershipState::default(),
             groups: GroupCoordinators::new(parts.coordinators, parts.offsets_topic),
             transactions: TransactionCoordinators::new(parts.transactions),
             image: RefCell::new(Arc::new(MetadataImage::empty(parts.defaults))),
@@ -178,26 +155,11 @@ impl ShardState {
         self.owner().is_registered(&self.image())
     }
 
-    /// Resolves when it [is registered](Self::is_registered).
+    /// Resolves when this broker [is registered](Self::is_registered).
     pub(super) async fn registered(&self) {
         while !self.is_registered() {
             self.image_changed.notified().await;
         }
-    }
-
-    pub(super) fn request_forwarder(&self, to: ShardId) -> &Rc<Forwarder> {
-        &self.request_forwarders[usize::from(to.get())]
-    }
-
-    pub(super) fn fetch_forwarder(&self, to: ShardId) -> &Rc<Forwarder> {
-        &self.fetch_forwarders[usize::from(to.get())]
-    }
-
-    /// Unbounded: JoinGroup and SyncGroup requests wait for each other, so a limit could deadlock a
-    /// rebalance. Each connection has at most one such request. Also carries transaction commands
-    /// and markers, which produces wait for.
-    pub(super) fn unbounded_forwarder(&self, to: ShardId) -> &Rc<Forwarder> {
-        &self.unbounded_forwarders[usize::from(to.get())]
     }
 
     /// Applies metadata images until their publisher stops.
@@ -214,7 +176,7 @@ impl ShardState {
         }
     }
 
-    /// Brings the shard from the image it has to `new`: changes roles, deletes and opens partitions.
+    /// Applies the metadata image `new`: changes roles, deletes and opens partitions.
     /// Requests see `new` when this returns.
     pub(super) async fn apply(
         self: &Rc<Self>,
@@ -228,7 +190,7 @@ impl ShardState {
         }
         let mut changes = self.owner().changes(&self.image(), &new);
         self.update_replication(&new, &changes.deleted);
-        self.leadership.set_roles_image(&new);
+        self.replicas.set_roles_image(&new);
         self.reject_removed(&new, &changes.deleted);
         self.change_roles(&new, changes.updated).await;
         stream::iter(changes.deleted)
@@ -239,7 +201,7 @@ impl ShardState {
         for owned in changes.opened.extract_if(.., |it| self.log.is_open(it.id)) {
             self.damaged.note(owned.id, ReplicaFault::Diverged);
             let slot = self.unusable(&owned, "its earlier replica has to go to quarantine first");
-            self.partitions.insert(owned.id, slot);
+            self.replicas.insert(owned.id, slot);
         }
         let suspects: HashMap<TopicPartition, &str> = start
             .iter()
@@ -269,7 +231,7 @@ impl ShardState {
                     continue;
                 }
             };
-            self.partitions.insert(owned.id, slot);
+            self.replicas.insert(owned.id, slot);
             tell(1);
         }
         let mut to_open = to_open.into_iter();
@@ -281,7 +243,7 @@ impl ShardState {
             self.open(&new, some).await;
             tell(count);
         }
-        self.metrics.partitions.set(self.partitions.len() as u64);
+        self.metrics.partitions.set(self.replicas.len() as u64);
         self.image.replace(Arc::clone(&new));
         self.image_changed.notify_waiters();
         self.start_all_coordinators();
@@ -350,7 +312,7 @@ impl ShardState {
                         Ok(log) => self.take_first_role(image, &owned, log),
                         Err(error) => self.not_opened(image, &owned, found, &error),
                     };
-                    self.partitions.insert(owned.id, slot);
+                    self.replicas.insert(owned.id, slot);
                 },
             )
             .await;
@@ -415,7 +377,7 @@ impl ShardState {
     }
 
     fn unusable(&self, owned: &OwnedPartition, reason: &str) -> PartitionSlot {
-        let known = self.partitions.get(owned.id);
+        let known = self.replicas.get(owned.id);
         if !matches!(known, Some(PartitionSlot::Unusable(_))) {
             tracing::error!(
                 partition = owned.folder(),
@@ -432,7 +394,7 @@ impl ShardState {
     /// Removes a partition from routing immediately, then deletes or quarantines its files. Its
     /// pending requests have already been failed.
     async fn delete(&self, new: &MetadataImage, id: TopicPartition) {
-        let Some(slot) = self.partitions.remove(id) else {
+        let Some(slot) = self.replicas.remove(id) else {
             return;
         };
         self.end_coordinator(id).await;
@@ -494,22 +456,13 @@ impl ShardState {
             housekeeping.await;
         }
         // Do this first: the coordinators wait for their appends when they close.
-        let open = self.partitions.open();
+        let open = self.replicas.open();
         open.iter().for_each(|it| it.stop_waiting_for_others());
         self.transactions.close().await;
         self.groups.close().await;
-        stream::iter(self.partitions.open())
+        stream::iter(self.replicas.open())
             .for_each_concurrent(None, |partition| async move { partition.close().await })
             .await;
         self.log.close().await
-    }
-
-    /// Called last, when the shard must spawn no more tasks.
-    pub(super) fn close_forwarders(&self) {
-        let forwarders = self.request_forwarders.iter().chain(&self.fetch_forwarders);
-        for forwarder in forwarders.chain(&self.unbounded_forwarders) {
-            forwarder.close();
-        }
-        self.metadata_forwarder.close();
     }
 }

@@ -9,7 +9,7 @@ use corelog_telemetry::metrics::{CommittedOffset, ShardStats};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 
-use super::partitions::PartitionSlot;
+use super::replicas::PartitionSlot;
 use super::state::ShardState;
 
 /// Partitions visited before yielding to the shard's other tasks.
@@ -21,12 +21,12 @@ impl ShardState {
     pub(super) async fn stats(&self, offsets_max: usize) -> ShardStats {
         let image = self.image();
         let mut stats = ShardStats::default();
-        for (looked_at, id) in self.partitions.ids().into_iter().enumerate() {
+        for (looked_at, id) in self.replicas.ids().into_iter().enumerate() {
             if looked_at % PARTITIONS_PER_TURN == PARTITIONS_PER_TURN - 1 {
                 yield_now().await;
             }
             let (Some(PartitionSlot::Open(partition)), Some(topic)) =
-                (self.partitions.get(id), image.topic_by_id(id.topic_id))
+                (self.replicas.get(id), image.topic_by_id(id.topic_id))
             else {
                 continue;
             };

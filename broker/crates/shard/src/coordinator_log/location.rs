@@ -7,7 +7,7 @@ use corelog_types::{ApiError, TopicPartition};
 
 use super::unavailable;
 use crate::Router;
-use crate::partitions::PartitionSlot;
+use crate::replicas::PartitionSlot;
 use crate::state::ShardState;
 
 /// `max.message.bytes` of the internal topics. One change to a large group must fit in a batch.
@@ -92,7 +92,7 @@ impl ShardState {
 
     /// The error for a request routed to a partition that has no coordinator on this shard.
     pub(crate) fn no_coordinator(&self, coordinator_log: TopicPartition) -> ApiError {
-        match self.partitions.get(coordinator_log) {
+        match self.replicas.get(coordinator_log) {
             Some(PartitionSlot::Unusable(rejection)) => ApiError::new(
                 ErrorCode::CoordinatorNotAvailable,
                 format!(

@@ -38,7 +38,7 @@ impl Router {
         }
         let count = markers.len();
         // Unbounded, because produces that wait for these markers may hold all the regular slots.
-        let forwarder = self.shard.unbounded_forwarder(shard);
+        let forwarder = self.shard.forwarders.unbounded(shard);
         let response = forwarder.send(|reply| ShardMessage::EndTransactions {
             round,
             markers,
@@ -133,6 +133,6 @@ impl ShardState {
     /// Whether the topic was deleted, or is too new to have any records here. A new partition opens
     /// shortly before the image lists it, so both are checked.
     fn is_unknown_partition(&self, id: TopicPartition) -> bool {
-        self.partitions.get(id).is_none() && self.image().topic_by_id(id.topic_id).is_none()
+        self.replicas.get(id).is_none() && self.image().topic_by_id(id.topic_id).is_none()
     }
 }

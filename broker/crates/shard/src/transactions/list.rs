@@ -147,7 +147,7 @@ impl Router {
         if shard == self.shard_id() {
             return self.shard.list_transactions(scope).await;
         }
-        let forwarder = self.shard.request_forwarder(shard);
+        let forwarder = self.shard.forwarders.request(shard);
         forwarder.room().await;
         let response = forwarder.send(|reply| ShardMessage::ListTransactions { scope, reply });
         response.await.unwrap_or_else(|| TransactionListing {

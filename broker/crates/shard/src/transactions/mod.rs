@@ -30,8 +30,7 @@ mod serve;
 #[cfg(test)]
 mod tests;
 
-use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::cell::Cell;
 use std::rc::{Rc, Weak};
 
 use corelog_coordinator::transaction::{Command, RequestContext, Response, TransactionConfig};
@@ -51,6 +50,7 @@ pub(super) use rounds::MarkerRound;
 use super::coordinator_log::{
     CoordinatorLocation, EventQueue, KeyPartitioning, compacted_topic, no_lease, unavailable,
 };
+use super::coordinators::Coordinators;
 use super::message::ShardMessage;
 use super::router::Router;
 use super::state::ShardState;
@@ -60,10 +60,8 @@ use serve::Request;
 
 /// The transaction coordinators of one shard.
 pub(super) struct TransactionCoordinators {
-    pub(super) config: TransactionConfig,
-    /// The id of `__transaction_state`, once it exists.
-    topic: Cell<Option<TopicId>>,
-    coordinators: RefCell<BTreeMap<TopicPartition, Rc<TransactionCoordinator>>>,
+    config: TransactionConfig,
+    coordinators: Coordinators<TransactionCoordinator>,
     has_ended_one: Cell<bool>,
     shard_started: Instant,
     /// Allows one listing at a time, because each copies the ids of whole shards.
@@ -114,8 +112,7 @@ impl TransactionCoordinators {
     pub(super) fn new(config: TransactionConfig) -> Self {
         Self {
             config,
-            topic: Cell::new(None),
-            coordinators: RefCell::default(),
+            coordinators: Coordinators::new(),
             has_ended_one: Cell::new(false),
             shard_started: now(),
             listing: Semaphore::new(1),
@@ -126,23 +123,25 @@ impl TransactionCoordinators {
 
     /// Whether this is `__transaction_state`, which only coordinators may write to.
     pub(super) fn is_transaction_state_topic(&self, topic: TopicId) -> bool {
-        self.topic.get() == Some(topic)
+        self.coordinators.topic_id() == Some(topic)
     }
 
     pub(super) fn present(&self) -> CoordinatorStats {
-        let coordinators = self.coordinators.borrow();
-        let each = coordinators.values().map(|it| it.present.get());
-        each.fold(CoordinatorStats::default(), |all, one| CoordinatorStats {
-            ids: all.ids + one.ids,
-            open: all.open + one.open,
-            ending_since: all.ending_since.into_iter().chain(one.ending_since).min(),
-        })
+        self.coordinators
+            .fold(CoordinatorStats::default(), |all, coordinator| {
+                let one = coordinator.present.get();
+                CoordinatorStats {
+                    ids: all.ids + one.ids,
+                    open: all.open + one.open,
+                    ending_since: all.ending_since.into_iter().chain(one.ending_since).min(),
+                }
+            })
     }
 
     /// Stops a partition's coordinator after its leader epoch has ended or the partition has left
     /// this shard.
     pub(super) async fn end(&self, id: TopicPartition) {
-        let coordinator = self.coordinators.borrow_mut().remove(&id);
+        let coordinator = self.coordinators.remove(id);
         if let Some(coordinator) = coordinator {
             self.has_ended_one.set(true);
             coordinator.event_queue.close().await;
@@ -151,7 +150,7 @@ impl TransactionCoordinators {
 
     /// Stops all coordinators, before their partitions close.
     pub(super) async fn close(&self) {
-        let all: Vec<_> = self.coordinators.borrow().values().cloned().collect();
+        let all = self.coordinators.all();
         futures_util::future::join_all(all.iter().map(|it| it.event_queue.close())).await;
     }
 
@@ -173,13 +172,14 @@ impl ShardState {
     pub(super) fn start_transaction_coordinators(self: &Rc<Self>) {
         let image = self.image();
         let topic = image.topic(TRANSACTIONS_TOPIC).filter(|it| it.internal);
-        self.transactions.topic.set(topic.map(|topic| topic.id));
+        self.transactions
+            .coordinators
+            .set_topic_id(topic.map(|topic| topic.id));
         for id in self.transaction_log_partitions(&image) {
-            let Some((partition, epoch)) = self.partitions.led(id) else {
+            let Some((partition, epoch)) = self.replicas.led(id) else {
                 continue;
             };
-            let mut coordinators = self.transactions.coordinators.borrow_mut();
-            coordinators.entry(id).or_insert_with(|| {
+            self.transactions.coordinators.start_if_absent(id, || {
                 let present = Rc::default();
                 let environment = CoordinatorContext {
                     shard: Rc::downgrade(self),
@@ -190,11 +190,11 @@ impl ShardState {
                     present: Rc::clone(&present),
                 };
                 let event_queue = EventQueue::start(|requests| serve::run(environment, requests));
-                Rc::new(TransactionCoordinator {
+                TransactionCoordinator {
                     event_queue,
                     partition,
                     present,
-                })
+                }
             });
         }
     }
@@ -238,12 +238,7 @@ impl ShardState {
         &self,
         coordinator_log: TopicPartition,
     ) -> Result<Rc<TransactionCoordinator>, ApiError> {
-        let found = self
-            .transactions
-            .coordinators
-            .borrow()
-            .get(&coordinator_log)
-            .cloned();
+        let found = self.transactions.coordinators.get(coordinator_log);
         found.ok_or_else(|| self.no_coordinator(coordinator_log))
     }
 }
@@ -290,7 +285,7 @@ impl Router {
             );
         }
         // Unbounded, because produces that wait for this response may hold all the regular slots.
-        let forwarder = self.shard.unbounded_forwarder(location.shard);
+        let forwarder = self.shard.forwarders.unbounded(location.shard);
         let response = self.forward(forwarder, |reply| ShardMessage::Transaction {
             coordinator_log,
             id,
@@ -316,7 +311,7 @@ impl Router {
         id: &TransactionalId,
     ) -> Result<CoordinatorLocation, ApiError> {
         let transactions = &self.shard.transactions;
-        if transactions.topic.get().is_none() {
+        if transactions.coordinators.topic_id().is_none() {
             // Boxed, so that this rare path does not enlarge every command's future.
             Box::pin(self.ensure_internal_topic(TRANSACTIONS_TOPIC, || transactions.new_topic()))
                 .await?;

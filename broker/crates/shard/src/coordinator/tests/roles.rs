@@ -25,7 +25,7 @@ impl Broker {
     /// Renews the shard's leader leases.
     fn voters_confirm(&self) {
         let offset = self.router().image().offset;
-        self.shard.0.leadership.add_confirmation(now(), offset);
+        self.shard.0.replicas.add_confirmation(now(), offset);
     }
 
     fn loads(&self) -> u64 {

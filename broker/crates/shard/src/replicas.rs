@@ -1,12 +1,18 @@
-//! The partitions that one shard owns.
+//! The partition replicas that one shard owns, the metadata image that assigned their roles, and
+//! the read index that their leader leases depend on.
 
 use std::cell::RefCell;
 use std::collections::{BTreeSet, HashMap};
 use std::rc::Rc;
+use std::sync::Arc;
 
+use corelog_metadata::MetadataImage;
 use corelog_protocol::LeaderEpoch;
 use corelog_replica::partition::Partition;
-use corelog_types::{ApiError, TopicPartition};
+use corelog_runtime::Instant;
+use corelog_types::{ApiError, ReadIndex, TopicPartition};
+
+use super::leader_transfers::LeaderTransfers;
 
 #[derive(Clone)]
 pub(super) enum PartitionSlot {
@@ -17,12 +23,17 @@ pub(super) enum PartitionSlot {
 }
 
 #[derive(Default)]
-pub(super) struct Partitions {
+pub(super) struct Replicas {
     slots: RefCell<HashMap<TopicPartition, PartitionSlot>>,
     unusable: RefCell<BTreeSet<TopicPartition>>,
+    read_index: Rc<RefCell<ReadIndex>>,
+    /// The image that the open partitions have their roles from. The shard's own image catches up
+    /// once partitions have been opened and deleted.
+    roles_image: RefCell<Option<Arc<MetadataImage>>>,
+    leader_transfers: LeaderTransfers,
 }
 
-impl Partitions {
+impl Replicas {
     pub(super) fn get(&self, id: TopicPartition) -> Option<PartitionSlot> {
         self.slots.borrow().get(&id).cloned()
     }
@@ -80,5 +91,38 @@ impl Partitions {
             .collect();
         open.sort_unstable_by_key(|(id, _)| *id);
         open.into_iter().map(|(_, partition)| partition).collect()
+    }
+
+    pub(super) fn leader_transfers(&self) -> &LeaderTransfers {
+        &self.leader_transfers
+    }
+
+    pub(super) fn read_index(&self) -> &Rc<RefCell<ReadIndex>> {
+        &self.read_index
+    }
+
+    /// `None` until the shard starts to apply its first image.
+    pub(super) fn roles_image(&self) -> Option<Arc<MetadataImage>> {
+        self.roles_image.borrow().clone()
+    }
+
+    /// Records that no metadata beyond `offset` was committed at time `at`.
+    pub(super) fn add_confirmation(&self, at: Instant, offset: i64) {
+        self.read_index.borrow_mut().add_confirmation(at, offset);
+    }
+
+    /// Records that, up to `until`, this broker may lose its leaderships without learning of it.
+    pub(super) fn note_fault(&self, until: Instant, asks_to_be_fenced: bool) {
+        self.read_index.borrow_mut().outdated_until = Some(until);
+        if asks_to_be_fenced {
+            self.read_index.borrow_mut().note_fault(until);
+        }
+    }
+
+    /// Must be called when the open partitions take their roles from `image`, without yielding in
+    /// between.
+    pub(super) fn set_roles_image(&self, image: &Arc<MetadataImage>) {
+        self.read_index.borrow_mut().reach(image.offset);
+        self.roles_image.replace(Some(Arc::clone(image)));
     }
 }

@@ -1,0 +1,75 @@
+//! A shard's forwarders: three to each shard, so that one kind of request cannot starve another,
+//! and one to the metadata thread.
+
+use std::rc::Rc;
+
+use corelog_protocol::ShardId;
+use corelog_runtime::MeshPort;
+use corelog_telemetry::metrics::ShardMetrics;
+
+use super::cluster::metadata_mesh_index;
+use super::forwarder::Forwarder;
+use super::message::ShardMessage;
+
+/// Capacity of a fetch forwarder relative to a request forwarder. It is larger because most fetches
+/// are long-polling.
+const FETCHES_PER_REQUEST: usize = 4;
+
+pub(super) struct Forwarders {
+    request: Vec<Rc<Forwarder>>,
+    fetch: Vec<Rc<Forwarder>>,
+    unbounded: Vec<Rc<Forwarder>>,
+    metadata: Rc<Forwarder>,
+}
+
+impl Forwarders {
+    pub(super) fn new(
+        mesh: &Rc<MeshPort<ShardMessage>>,
+        metrics: &Rc<ShardMetrics>,
+        shards: u16,
+        mesh_messages: usize,
+    ) -> Self {
+        let forwarder = |to: usize, capacity: usize| {
+            Forwarder::new(Rc::clone(mesh), Rc::clone(metrics), to, capacity)
+        };
+        let per_shard = |capacity: usize| -> Vec<Rc<Forwarder>> {
+            (0..usize::from(shards))
+                .map(|to| forwarder(to, capacity))
+                .collect()
+        };
+        Self {
+            request: per_shard(mesh_messages),
+            fetch: per_shard(mesh_messages * FETCHES_PER_REQUEST),
+            unbounded: per_shard(usize::MAX),
+            metadata: forwarder(metadata_mesh_index(shards), mesh_messages),
+        }
+    }
+
+    pub(super) fn request(&self, to: ShardId) -> &Rc<Forwarder> {
+        &self.request[usize::from(to.get())]
+    }
+
+    pub(super) fn fetch(&self, to: ShardId) -> &Rc<Forwarder> {
+        &self.fetch[usize::from(to.get())]
+    }
+
+    /// Unbounded: JoinGroup and SyncGroup requests wait for each other, so a limit could deadlock a
+    /// rebalance. Each connection has at most one such request. Also carries transaction commands
+    /// and markers, which produces wait for.
+    pub(super) fn unbounded(&self, to: ShardId) -> &Rc<Forwarder> {
+        &self.unbounded[usize::from(to.get())]
+    }
+
+    pub(super) fn metadata(&self) -> &Rc<Forwarder> {
+        &self.metadata
+    }
+
+    /// Called last, when the shard must spawn no more tasks.
+    pub(super) fn close(&self) {
+        let bounded = self.request.iter().chain(&self.fetch);
+        for forwarder in bounded.chain(&self.unbounded) {
+            forwarder.close();
+        }
+        self.metadata.close();
+    }
+}
