@@ -3,10 +3,10 @@
 //!
 //! A topic is imported entirely or not at all: it stays in `import/` if one of its directories is
 //! missing or cannot be moved. Topics are created first. Then their directories move to `data/`,
-//! and the shards scan them once on opening (`log/adoption.rs`). This is crash safe: a directory
-//! still in `import/` whose partition has none in `data/` moves at the next startup. Directories of
-//! an existing topic move to `import/refused/`, so that deleting that topic does not trigger their
-//! import.
+//! and the shards scan them once on opening (`recovery/adoption.rs`). This is crash safe: a
+//! directory still in `import/` whose partition has none in `data/` moves at the next startup.
+//! Directories of an existing topic move to `import/refused/`, so that deleting that topic does not
+//! trigger their import.
 
 mod kafka_metadata;
 mod leftovers;

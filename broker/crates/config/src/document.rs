@@ -9,7 +9,7 @@ use super::{
 const HEAD: &str = "\
 # Configuration
 
-This page is generated from the tables in `broker/src/config`; a test fails when it differs.
+This page is generated from the tables in `broker/crates/config`; a test fails when it differs.
 
 A broker reads its settings from a TOML file (`--config FILE`, or the variable `CORELOG_CONFIG`), then from the
 environment, then from its flags. The later one wins. In the file, a name may be written with dots or as a table:

@@ -1,4 +1,4 @@
-//! Tests of a standalone controller. Clusters are tested in `broker/cluster_simulation`.
+//! Tests of a standalone controller. Clusters are tested in `corelog-simulation`.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
