@@ -123,6 +123,6 @@ async fn a_poll_accepts_the_longest_timeout() {
     let config = broker.config().set("auto.offset.reset", "earliest");
     let mut consumer = Consumer::new(&config).await.unwrap();
     consumer.assign(&[partition()]).await.unwrap();
-    let records = consumer.poll(std::time::Duration::MAX).await.unwrap();
-    assert_eq!(records.iter().next().unwrap().offset, Offset::ZERO);
+    let records = consumer.poll(Duration::MAX).await.unwrap();
+    assert_eq!(records.first().unwrap().offset, Offset::ZERO);
 }

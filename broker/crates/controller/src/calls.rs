@@ -179,7 +179,7 @@ mod tests {
         assert_matches_fixtures::<Heartbeat>();
         assert_matches_fixtures::<Execute>();
         assert_matches_fixtures::<ViewCluster>();
-        assert_matches_fixtures::<VoterChange>();
+        assert_matches_fixtures::<ChangeVoters>();
         assert_matches_fixtures::<LeaseHeartbeat>();
     }
 }

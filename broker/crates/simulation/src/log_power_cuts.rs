@@ -99,7 +99,7 @@ fn a_log_start_acknowledged_too_early_is_caught() {
 
 #[test]
 fn a_start_that_trusts_what_was_written_before_a_power_cut_is_caught() {
-    assert_is_caught(Canary::AnyBootIsThisOne, |_| true);
+    assert_is_caught(Canary::RebootIgnored, |_| true);
 }
 
 #[test]
@@ -141,7 +141,7 @@ fn one_flush_saves_a_large_append_and_what_the_journal_says_of_it() {
         })
     };
     assert_eq!(seeds(SEEDS / 10).find(|seed| is_lost(*seed)), None);
-    for canary in [Canary::JournalRidesAlong, Canary::FlushedTooEarly] {
+    for canary in [Canary::JournalFsyncSkipped, Canary::FlushedTooEarly] {
         plant(Some(canary));
         let caught = (0..SEEDS).find(|seed| is_lost(*seed));
         plant(None);
@@ -171,12 +171,12 @@ fn a_large_append_takes_one_flush_where_the_disk_flushes_as_one() {
 
 #[test]
 fn a_berth_without_the_begun_block_is_caught() {
-    assert_is_caught(Canary::BegunBlockLeftBehind, |_| true);
+    assert_is_caught(Canary::PartialBlockNotCopied, |_| true);
 }
 
 #[test]
 fn a_berth_that_is_taken_wherever_the_log_ends_is_caught() {
-    assert_is_caught(Canary::GuessNotChecked, |_| true);
+    assert_is_caught(Canary::AlignmentNotChecked, |_| true);
 }
 
 /// After a process crash, recovery trusts unsynced writes. If the power fails before it has fsynced

@@ -56,7 +56,7 @@ fn at_most_a_bounded_number_of_buffers_is_kept() {
         .map(|_| pool.aligned(BLOCK).unwrap())
         .collect();
     drop(buffers);
-    assert_eq!(pool.pool.kept.borrow().len(), FREE_LIST_MAX);
+    assert_eq!(pool.pool.free_list.borrow().len(), FREE_LIST_MAX);
     assert_eq!(pool.pool.free_list_bytes.get(), FREE_LIST_MAX * BLOCK);
 }
 

@@ -54,7 +54,7 @@ scenes! {
     liveness::large_batches_come_from_several_leaders, least_memory:
         corelog_log::MemoryTakenInParts => "not in sync";
     liveness::many_producers_send_at_once, least_memory:
-        shard::RequestsNotCharged => "memory budget";
+        corelog_shard::RequestsNotCharged => "memory budget";
     liveness::the_disk_of_a_leader_is_full, progress:
         corelog_controller::DegradedBrokerLeads => "stands still";
     liveness::all_disks_are_full, progress:
