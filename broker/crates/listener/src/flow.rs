@@ -130,6 +130,11 @@ impl FlowControl {
     /// One request may overshoot the byte limit, so that any request can be served.
     pub(super) async fn admit(self: &Rc<Self>, bytes: usize, received: Instant) -> InFlight {
         for backpressure in self.backpressure.take() {
+            // Each connection may have one request in a full queue. If this one has none, waiting for
+            // the others' would only delay its request past the timeout.
+            if self.requests_in_flight.get() == 0 {
+                break;
+            }
             self.enter(Phase::Muted);
             backpressure.room().await;
         }

@@ -134,7 +134,7 @@ impl<F: Framing> FrameBuffer<F> {
         let allowed = charged.max(HEAD_STEP).saturating_sub(self.buffer.len());
         if is_limited && allowed > 0 {
             let room = allowed.min(self.step());
-            self.buffer.reserve(room);
+            self.reserve(room);
             return (&mut self.buffer).limit(room);
         }
         self.buffer_with_capacity().limit(usize::MAX)
@@ -166,7 +166,7 @@ impl<F: Framing> FrameBuffer<F> {
             // one allocation and, if it has arrived, one read.
             None => READ_STEP.max(self.last_frame.min(MAX_PREALLOCATION)),
         };
-        self.buffer.reserve(room);
+        self.reserve(room);
         &mut self.buffer
     }
 
@@ -208,6 +208,25 @@ impl<F: Framing> FrameBuffer<F> {
     #[cfg(test)]
     pub(super) fn capacity(&self) -> usize {
         self.buffer.capacity()
+    }
+
+    /// Makes space for a read of up to `room` bytes. `BytesMut` doubles, which could allocate twice
+    /// a frame's length. So a long frame's buffer grows through a quarter and a half to its length.
+    fn reserve(&mut self, room: usize) {
+        let Some(mut capacity) = self
+            .frame_length
+            .filter(|length| *length > MAX_PREALLOCATION)
+        else {
+            return self.buffer.reserve(room);
+        };
+        if self.buffer.len() == self.buffer.capacity() {
+            while capacity > self.buffer.len() + self.step() {
+                capacity = capacity.div_ceil(2);
+            }
+            let mut grown = BytesMut::with_capacity(capacity);
+            grown.extend_from_slice(&self.buffer);
+            self.buffer = grown;
+        }
     }
 
     fn step(&self) -> usize {

@@ -14,10 +14,11 @@ use std::cell::Cell;
 use std::rc::Rc;
 
 use corelog_runtime::{Permit, Semaphore};
+use corelog_shard::canary::{Canary, is_planted};
 use corelog_telemetry::metrics::ShardMetrics;
+use futures_util::FutureExt;
 
 use super::frame_buffer::HEAD_STEP;
-use corelog_shard::canary::{Canary, is_planted};
 
 /// The longest frame that does not wait behind large ones.
 const SMALL_FRAME: usize = 256 << 10;
@@ -37,6 +38,8 @@ pub struct ReceiveBudget {
     huge: Semaphore,
     /// For the received part of frames whose length is not yet trusted.
     partial: Semaphore,
+    /// The number of frames admitted without a permit.
+    overdrawn: Cell<usize>,
     in_use: Cell<usize>,
     metrics: Rc<ShardMetrics>,
 }
@@ -52,6 +55,7 @@ impl ReceiveBudget {
             largest_reservation: 8 * sixteenth,
             huge: Semaphore::new(1),
             partial: Semaphore::new(2 * sixteenth),
+            overdrawn: Cell::new(0),
             in_use: Cell::new(0),
             metrics,
         })
@@ -63,6 +67,7 @@ impl ReceiveBudget {
             budget: Rc::clone(self),
             permit: None,
             huge: None,
+            is_overdrawn: false,
             bytes: 0,
         }
     }
@@ -72,11 +77,12 @@ impl ReceiveBudget {
         self.in_use.get() > self.largest_reservation / 8
     }
 
-    /// Whether any frame is waiting for memory.
+    /// Whether any frame is waiting for memory, or has overdrawn the budget.
     pub(super) fn is_spent(&self) -> bool {
-        [&self.main, &self.small, &self.tiny, &self.huge]
-            .into_iter()
-            .any(Semaphore::has_line)
+        self.overdrawn.get() > 0
+            || [&self.main, &self.small, &self.tiny, &self.huge]
+                .into_iter()
+                .any(Semaphore::has_line)
     }
 
     async fn reserve(&self, length: usize) -> Permit {
@@ -105,6 +111,7 @@ pub(super) struct ReceiveCharge {
     budget: Rc<ReceiveBudget>,
     permit: Option<Permit>,
     huge: Option<Permit>,
+    is_overdrawn: bool,
     bytes: usize,
 }
 
@@ -142,6 +149,17 @@ impl ReceiveCharge {
         }
     }
 
+    /// Charges a frame that one long read has delivered whole. Waiting would free no memory, and
+    /// would delay the request past its timeout. An overdraft cannot grow, because reads are short
+    /// until it ends.
+    pub(super) fn reserve_or_overdraw(&mut self, length: usize) {
+        if self.reserve(length).now_or_never().is_none() {
+            self.is_overdrawn = true;
+            self.budget.overdrawn.update(|frames| frames + 1);
+            self.set_bytes(length);
+        }
+    }
+
     fn set_bytes(&mut self, bytes: usize) {
         let in_use = self.budget.in_use.get() + bytes - std::mem::replace(&mut self.bytes, bytes);
         self.budget.in_use.set(in_use);
@@ -152,6 +170,9 @@ impl ReceiveCharge {
 impl Drop for ReceiveCharge {
     fn drop(&mut self) {
         self.set_bytes(0);
+        if self.is_overdrawn {
+            self.budget.overdrawn.update(|frames| frames - 1);
+        }
     }
 }
 
@@ -160,7 +181,6 @@ mod tests {
     use std::pin::pin;
 
     use corelog_runtime::{Simulator, yield_now};
-    use futures_util::FutureExt;
     use futures_util::future::join_all;
 
     use super::*;
@@ -220,5 +240,20 @@ mod tests {
         assert!(reserve_now(&budget, MIB).is_some(), "others go on");
         drop(first);
         assert!(second.now_or_never().is_some());
+    }
+
+    #[test]
+    fn a_frame_that_has_arrived_overdraws_the_budget_and_makes_reads_short() {
+        let budget = ReceiveBudget::new(LIMIT, Rc::default());
+        let mut charges = Vec::new();
+        while !budget.is_spent() {
+            assert!(budget.in_use.get() <= LIMIT);
+            let mut charge = budget.begin();
+            charge.reserve_or_overdraw(LIMIT / 8);
+            assert_eq!(charge.bytes(), LIMIT / 8);
+            charges.push(charge);
+        }
+        charges.pop();
+        assert!(!budget.is_spent());
     }
 }

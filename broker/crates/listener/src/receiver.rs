@@ -11,7 +11,7 @@ use corelog_runtime::ReadHalf;
 
 use super::close::Close;
 use super::flow::{FlowControl, InFlight};
-use super::frame_buffer::{FrameBuffer, FrameCharge, Framing};
+use super::frame_buffer::{FrameBuffer, FrameCharge, Framing, HEAD_STEP};
 use super::receive_budget::{ReceiveBudget, ReceiveCharge};
 use super::watch::Phase;
 
@@ -130,6 +130,11 @@ impl<F: Framing> Receiver<F> {
     /// closing. The caller drops the charge once it has consumed the frame.
     pub(super) async fn admit(&mut self, bytes: usize) -> Option<(ReceiveCharge, InFlight)> {
         let received = corelog_runtime::now();
+        if bytes > HEAD_STEP {
+            self.charge
+                .get_or_insert_with(|| self.budget.begin())
+                .reserve_or_overdraw(bytes);
+        }
         self.charge_for(FrameCharge::Whole { length: bytes })
             .await?;
         let charge = self.charge.take()?;

@@ -1,4 +1,4 @@
-//! A shard's forwarders: three to each shard, so that one kind of request cannot starve another,
+//! A shard's forwarders: four to each shard, so that one kind of request cannot starve another,
 //! and one to the metadata thread.
 
 use std::rc::Rc;
@@ -17,6 +17,7 @@ const FETCHES_PER_REQUEST: usize = 4;
 
 pub(super) struct Forwarders {
     request: Vec<Rc<Forwarder>>,
+    query: Vec<Rc<Forwarder>>,
     fetch: Vec<Rc<Forwarder>>,
     unbounded: Vec<Rc<Forwarder>>,
     metadata: Rc<Forwarder>,
@@ -39,6 +40,7 @@ impl Forwarders {
         };
         Self {
             request: per_shard(mesh_messages),
+            query: per_shard(mesh_messages),
             fetch: per_shard(mesh_messages * FETCHES_PER_REQUEST),
             unbounded: per_shard(usize::MAX),
             metadata: forwarder(metadata_mesh_index(shards), mesh_messages),
@@ -47,6 +49,11 @@ impl Forwarders {
 
     pub(super) fn request(&self, to: ShardId) -> &Rc<Forwarder> {
         &self.request[usize::from(to.get())]
+    }
+
+    /// For ListOffsets and descriptions, which must not wait behind produces that wait for the ISR.
+    pub(super) fn query(&self, to: ShardId) -> &Rc<Forwarder> {
+        &self.query[usize::from(to.get())]
     }
 
     pub(super) fn fetch(&self, to: ShardId) -> &Rc<Forwarder> {
@@ -66,7 +73,7 @@ impl Forwarders {
 
     /// Called last, when the shard must spawn no more tasks.
     pub(super) fn close(&self) {
-        let bounded = self.request.iter().chain(&self.fetch);
+        let bounded = self.request.iter().chain(&self.query).chain(&self.fetch);
         for forwarder in bounded.chain(&self.unbounded) {
             forwarder.close();
         }

@@ -210,7 +210,7 @@ impl Router {
                 partition.list_confirmed_offsets(command, asked).await
             }
             PartitionLocation::OtherShard(owner) => {
-                let forwarder = self.shard.forwarders.request(owner);
+                let forwarder = self.shard.forwarders.query(owner);
                 forwarder.room().await;
                 let response = self
                     .forward(forwarder, |reply| ShardMessage::ListOffsets {
@@ -257,7 +257,7 @@ impl Router {
         match self.find(topic_partition) {
             PartitionLocation::Local(partition) => partition.describe(),
             PartitionLocation::OtherShard(owner) => {
-                let forwarder = self.shard.forwarders.request(owner);
+                let forwarder = self.shard.forwarders.query(owner);
                 forwarder.room().await;
                 let response = forwarder
                     .send(|reply| ShardMessage::Describe {
@@ -297,7 +297,7 @@ impl Router {
         match location {
             PartitionLocation::Local(partition) => partition.describe_producers(source),
             PartitionLocation::OtherShard(owner) => {
-                let forwarder = self.shard.forwarders.request(owner);
+                let forwarder = self.shard.forwarders.query(owner);
                 forwarder.room().await;
                 let response = forwarder
                     .send(|reply| ShardMessage::DescribeProducers {

@@ -336,7 +336,8 @@ fn assert_is_caught(canary: Canary, is_caught: impl Fn(&Fault) -> bool) {
 
 /// Some seed shows the fault with the planted bug, and not without it.
 fn assert_is_caught_after(stop: Stop, canary: Canary, is_caught: impl Fn(&Fault) -> bool) {
-    let shows = |seed: &u64| run_seed(*seed, stop).is_err_and(|fault| is_caught(&fault));
+    // The bug may also make the workload panic on what it reads. Such a seed does not count.
+    let shows = |seed: &u64| matches!(std::panic::catch_unwind(|| run_seed(*seed, stop)), Ok(Err(fault)) if is_caught(&fault));
     plant(Some(canary));
     let caught = (0..SEEDS).find(shows);
     plant(None);

@@ -208,6 +208,14 @@ mod tests {
     }
 
     #[test]
+    fn the_buffer_of_a_long_frame_grows_to_its_length_and_no_further() {
+        let stream = frame(1, 8 << 20);
+        let (frames, most_room) = receive(&stream, 100_000);
+        assert_eq!(frames.len(), 1);
+        assert_eq!(most_room, stream.len() / 2);
+    }
+
+    #[test]
     fn a_short_frame_does_not_keep_the_whole_read_buffer_alive() {
         for (payload, is_budget_busy) in [(0, false), (3000, false), (20_000, true)] {
             let (mut reader, bytes) = (reader(&[]), frame(1, payload));

@@ -164,8 +164,9 @@ impl Partition {
         self.shared.wait_for_lease().await
     }
 
-    /// As `Partition::list_offsets`, for a request that came at `asked`. An answer that depends on where the log ends
-    /// is given only if no later leader had begun by then: it is never below what was acknowledged before the request.
+    /// Like `Partition::list_offsets`, for a request that arrived at `asked`. A result that depends
+    /// on the end of the log is returned only once leadership is confirmed as of that time, so it
+    /// is never below an offset acknowledged before the request.
     #[doc(hidden)]
     pub fn list_confirmed_offsets(
         &self,
@@ -198,6 +199,12 @@ impl Partition {
             (self.shared.replica.borrow_mut())
                 .reject_waiting_produces(&rejection, &mut completions);
             send(&mut completions);
+            if self.shared.is_writing.get() {
+                // An append that hangs on the disk would hold these until their timeout.
+                for produce in self.shared.mailbox.take_all() {
+                    self.shared.reject(produce.reply, rejection.clone());
+                }
+            }
         }
     }
 

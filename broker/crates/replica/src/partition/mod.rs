@@ -309,6 +309,12 @@ impl Partition {
         if let Err(rejection) = self.shared.check_accepts_produces() {
             return self.shared.reject(reply, rejection);
         }
+        // An append checks this too, but the one in progress may hang on the disk.
+        if self.shared.is_writing.get()
+            && let Err(rejection) = self.shared.check_not_replaced()
+        {
+            return self.shared.reject(reply, rejection);
+        }
         let command = command.map(Into::into);
         self.shared.metrics.produce_requests.add(1);
         self.shared.mailbox.push(QueuedProduce {

@@ -1,12 +1,13 @@
 //! Fetch and ListOffsets. Both bypass the mailbox: they get their upper bound from the replica and
 //! read the log directly.
 
+use std::pin::{Pin, pin};
 use std::time::Duration;
 
 use corelog_log::{ReadBatches, ReadError, ReadLimits};
 use corelog_protocol::native::AbortedTransaction;
 use corelog_protocol::{ErrorCode, IsolationLevel, Offset, OffsetQuery, Timestamp};
-use corelog_runtime::now;
+use corelog_runtime::{now, timeout};
 use corelog_types::ApiError;
 
 use super::leader_lease::LeaseState;
@@ -20,6 +21,9 @@ use super::{Partition, PartitionInner, delayed_fetch, next_offset};
 /// Minimum interval between a partition's logged read errors, since consumers retry without
 /// backoff.
 const READ_ERROR_INTERVAL: Duration = Duration::from_secs(60);
+
+/// How often a read that waits for the disk or for memory checks that this replica still serves.
+const SLOW_READ_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Which replicas may serve a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,7 +70,10 @@ impl Partition {
                 }
                 Ok(ReadDecision::Read { until, more }) => (until, more),
             };
-            let read = shared.read(&command, until).await;
+            let read = shared
+                .unless_deposed(pin!(shared.read(&command, until)))
+                .await
+                .flatten();
             // If the role changed, the log may have been truncated during the read.
             let still_leads = shared
                 .replica
@@ -148,13 +155,23 @@ impl Partition {
                 }
             }
             OffsetSpec::Listed(OffsetQuery::Timestamp(timestamp)) => {
-                match shared.found(shared.log.find_timestamp(timestamp, until).await) {
+                let search = pin!(shared.log.find_timestamp(timestamp, until));
+                match shared
+                    .unless_deposed(search)
+                    .await
+                    .and_then(|it| shared.found(it))
+                {
                     Ok(found) => found,
                     Err(rejection) => return shared.rejected(rejection),
                 }
             }
             OffsetSpec::LargestTimestamp => {
-                match shared.found(shared.log.find_largest_timestamp(until).await) {
+                let search = pin!(shared.log.find_largest_timestamp(until));
+                match shared
+                    .unless_deposed(search)
+                    .await
+                    .and_then(|it| shared.found(it))
+                {
                     Ok(found) => found,
                     Err(rejection) => return shared.rejected(rejection),
                 }
@@ -165,6 +182,26 @@ impl Partition {
 }
 
 impl PartitionInner {
+    /// Abandons a slow read once the role has changed or the lease has expired. Otherwise a hung
+    /// disk would keep the consumer from the new leader.
+    async fn unless_deposed<T>(
+        &self,
+        mut read: Pin<&mut impl Future<Output = T>>,
+    ) -> Result<T, ApiError> {
+        let role_generation = self.replica.borrow().role_generation();
+        loop {
+            if let Ok(output) = timeout(SLOW_READ_INTERVAL, read.as_mut()).await {
+                return Ok(output);
+            }
+            self.replica
+                .borrow()
+                .check_role_generation(role_generation)?;
+            if self.lease_state() == LeaseState::Expired {
+                return Err(self.lease_expired());
+            }
+        }
+    }
+
     /// Without a lease, a replica still serves the records it has. But it redirects a consumer
     /// rather than report divergence or OFFSET_OUT_OF_RANGE, or leave it waiting while the log
     /// grows elsewhere.

@@ -40,7 +40,7 @@ impl Load {
             Some(_) => limit,
             None => limit * 100 / draw(0..100 * divisor_max).max(100) as usize,
         };
-        let kind = match forced.unwrap_or_else(|| draw(0..300)) {
+        let kind = match forced.unwrap_or_else(|| draw(0..600)) {
             0 => {
                 let limit = limits.topic_partitions_max as usize;
                 load.partitions = fraction_of(limit, 60);

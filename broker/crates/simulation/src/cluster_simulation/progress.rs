@@ -11,12 +11,12 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use corelog_protocol::{Acks, PartitionIndex, TopicId};
-use corelog_runtime::{BLOCK, timeout};
-use futures_util::future::join_all;
+use corelog_runtime::{BLOCK, now, spawn, timeout};
+use futures_util::future::{join, join_all};
 
 use super::clients::client::{Client, Target, UNLIMITED_TRIES};
 use super::clients::producer::{self, Batch, Sequences};
-use super::clients::{admin, inspector};
+use super::clients::{admin, inspector, reader};
 use super::cluster::Cluster;
 use super::load::{BATCH_OVERHEAD, Load};
 use super::plan::{Node, id_of};
@@ -26,6 +26,9 @@ use super::scenes::within;
 const TOPIC: &str = "lasting-sync";
 /// `controlled.shutdown.timeout.ms`, and time for the steps behind it.
 const STOP_TIMEOUT: Duration = Duration::from_secs(45);
+/// A connection sends one batch at a time. With thousands of partitions, the last may first be sent
+/// when the three session timeouts are over. It then has this long, which no failover fits in.
+const LATE_BATCH_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum LastingFault {
@@ -55,25 +58,55 @@ pub(super) async fn tell(cluster: &Rc<Cluster>) {
     if once_in(2) {
         producers.must_progress().await;
     }
+    let (kind, faults) = LastingFault::draw(cluster, node);
+    cluster.model().count(kind);
+    // A fetch's deadline does not bound disk I/O. A hung read must end with the leadership.
+    let timeout_ms = match faults[..] {
+        [LastingFault::StalledDisk] => 3 * cluster.plan.session_ms as u32,
+        _ => 1_500,
+    };
     // It may hit batches that are under way.
     let harm = async {
         pause(0..pick(&[1, 20])).await;
-        let (kind, faults) = LastingFault::draw(cluster, node);
-        cluster.model().count(kind);
         faults
             .into_iter()
             .for_each(|fault| fault.begin(cluster, node));
     };
-    futures_util::future::join(harm, producers.must_progress()).await;
+    let reader = {
+        let (cluster, topic) = (Rc::clone(cluster), producers.topic);
+        spawn(async move { read_from(&cluster, node, topic, load, timeout_ms).await })
+    };
+    join(harm, producers.must_progress()).await;
     for _ in 0..pick(&[1, 1, 2]) {
         pause(0..pick(&[10, 10, 10, 6_000])).await;
         producers.must_progress().await;
     }
-    drop(producers);
+    reader.await;
     if once_in(4) {
         // No process ends while a write to its disk hangs.
         cluster.machine(node).disk().resume();
-        must_stop(cluster, node).await;
+        let load = async {
+            // A broker that shuts down may close a connection without a response.
+            producers.bystanders.clear();
+            for (client, _) in &mut producers.producers {
+                client.requires_responses = false;
+            }
+            producers.must_progress().await;
+            drop(producers);
+        };
+        join(load, must_stop(cluster, node)).await;
+    }
+}
+
+/// Reads from the faulty broker, before and after the cluster has noticed the fault.
+async fn read_from(cluster: &Rc<Cluster>, node: Node, topic: TopicId, load: Load, timeout_ms: u32) {
+    let mut client = Client::new(cluster);
+    (client.timeout_ms, client.requires_responses) = (timeout_ms, true);
+    for longest_pause in [20, 200, 2_000] {
+        pause(0..longest_pause).await;
+        let index = PartitionIndex::new(draw(0..load.partitions as u64) as i32);
+        reader::probe(&mut client, Target::Node(node), (topic, index)).await;
+        cluster.model().count("reads under a fault");
     }
 }
 
@@ -221,6 +254,7 @@ impl Producers {
             .counts
             .entry("blocks of load")
             .or_default() += blocks as u64;
+        let deadline = now() + Duration::from_millis(3 * self.cluster.plan.session_ms);
         let pending = RefCell::new(BTreeSet::new());
         let producers = self.producers.iter_mut().enumerate();
         let sending = producers.map(async |(first, (client, sequences))| {
@@ -234,25 +268,16 @@ impl Producers {
                     None,
                     [load.value_bytes],
                 );
-                pending.borrow_mut().insert((index, number));
-                if producer::send(
-                    client,
-                    UNLIMITED_TRIES,
-                    Target::Leader(partition_id),
-                    &batch,
-                    Acks::All,
-                )
-                .await
-                {
-                    pending.borrow_mut().remove(&(index, number));
+                let target = Target::Leader(partition_id);
+                let send = producer::send(client, UNLIMITED_TRIES, target, &batch, Acks::All);
+                let allowed = deadline.duration_since(now()).max(LATE_BATCH_TIMEOUT);
+                if !matches!(timeout(allowed, send).await, Ok(true)) {
+                    pending.borrow_mut().insert((index, number));
+                    return;
                 }
             }
         });
-        let _ = timeout(
-            Duration::from_millis(3 * self.cluster.plan.session_ms),
-            join_all(sending),
-        )
-        .await;
+        join_all(sending).await;
         pending.take()
     }
 }

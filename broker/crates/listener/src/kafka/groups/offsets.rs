@@ -189,11 +189,11 @@ fn limit_duplicates(request: &mut OffsetFetchRequest<'_>) {
     let topics = request.topics.iter_mut().flatten();
     duplicates::limit_partitions(topics.map(|it| (it.name, &mut it.partition_indexes)));
     duplicates::limit(&mut request.groups, |group| group.group_id);
-    for group in &mut request.groups {
+    duplicates::limit_partitions(request.groups.iter_mut().flat_map(|group| {
+        let id = group.group_id;
         let topics = group.topics.iter_mut().flatten();
-        let topics = topics.map(|it| ((it.name, it.topic_id), &mut it.partition_indexes));
-        duplicates::limit_partitions(topics);
-    }
+        topics.map(move |it| ((id, it.name, it.topic_id), &mut it.partition_indexes))
+    }));
 }
 
 fn all_of_topic(found: CommittedTopic) -> (String, Vec<FetchedOffset>) {

@@ -45,6 +45,13 @@ pub(super) async fn run(mut client: Client) {
     }
 }
 
+/// Sends a Fetch from the start of the log and a ListOffsets to one broker, leader or not.
+pub(crate) async fn probe(client: &mut Client, target: Target, partition_id: PartitionId) {
+    let (mut log, isolation) = (Log::default(), IsolationLevel::ReadUncommitted);
+    fetch(client, (target, partition_id), &mut log, isolation, 200).await;
+    list_end(client, 1, target, partition_id).await;
+}
+
 /// Fetches once at `log.end`, and checks the response against the model. Returns the high
 /// watermark.
 pub(super) async fn fetch(
