@@ -93,6 +93,10 @@ class Crate:
         qualifiers, rest = re.split(r"\bfn [\w#]+", header, maxsplit=1)
         parameters, result = enclosed(skip_generics(rest))
         types = self._types([re.sub(r"^.*?: ", "", it) for it in parameters])
+        # A caller awaits a boxed future as it does an `async fn`.
+        if boxed := re.fullmatch(r" -> Pin<Box<dyn Future<Output = (.*)>(?: \+ '\w+)?>>", result):
+            qualifiers += " async"
+            result = "" if boxed[1] == "()" else f"-> {boxed[1]}"
         form = "".join(f"{it} " for it in ("async", "unsafe") if it in qualifiers.split())
         form += f"fn({types})"
         if "->" in result:
