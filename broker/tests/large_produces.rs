@@ -131,7 +131,8 @@ fn a_sender_that_stops_half_way_or_sends_damage_harms_nobody() {
 #[test]
 fn senders_that_stand_still_are_closed_and_their_berths_are_given_out_again() {
     let folder = TempDir::new().unwrap();
-    let settings = "connection.stall.timeout.ms = 3000\n";
+    // A reservation takes at most an eighth of a journal file.
+    let settings = "connection.stall.timeout.ms = 3000\njournal.file.bytes = 8388608\n";
     let broker = BrokerProcess::start_with(folder.path(), 1, settings);
     let mut other = broker.connect();
     let topic = other.create_topic(NewTopicBuilder::new("large", 1));

@@ -6,9 +6,7 @@ use std::time::Duration;
 use corelog_config::TopicConfig;
 use corelog_protocol::Durability;
 
-use super::partition::MAX_CHUNK_BYTES;
 use super::{FlushPace, LogError};
-use corelog_runtime::BLOCK;
 
 /// The smallest journal file: four groups, each with space for the largest append that does not
 /// bypass the journal.
@@ -166,13 +164,6 @@ impl LogOptions {
             )));
         }
         Ok(())
-    }
-
-    /// The largest chunk of a tail. One group may carry two partial chunks beside half a journal
-    /// file of other bytes, and must fit one file.
-    pub(crate) fn largest_chunk(&self) -> usize {
-        let eighth = usize::try_from(self.journal.file_bytes / 8).unwrap_or(usize::MAX);
-        MAX_CHUNK_BYTES.min(eighth - eighth % BLOCK)
     }
 
     /// A tail of this size is written out even if little of it is dirty, because a few dirty bytes

@@ -25,6 +25,7 @@ use corelog_runtime::{AppendBuffer, BLOCK, BufferSlice};
 
 use super::reservation::AppendReservation;
 use crate::canary::{Canary, is_planted};
+use crate::options::LogOptions;
 use crate::segments::Segment;
 
 /// The chunk size for small appends, which share chunks.
@@ -34,6 +35,15 @@ const _: () = assert!(SMALL_CHUNK.is_multiple_of(BLOCK));
 pub(crate) const LARGE_APPEND: usize = 32 << 10;
 pub(crate) const MAX_CHUNK_BYTES: usize = 1 << 20;
 const _: () = assert!(MAX_CHUNK_BYTES.is_multiple_of(BLOCK));
+
+impl LogOptions {
+    /// The largest chunk of a tail. One group may carry two partial chunks beside half a journal
+    /// file of other bytes, and must fit one file.
+    pub(crate) fn largest_chunk(&self) -> usize {
+        let eighth = usize::try_from(self.journal.file_bytes / 8).unwrap_or(usize::MAX);
+        MAX_CHUNK_BYTES.min(eighth - eighth % BLOCK)
+    }
+}
 
 /// A buffer that maps to a contiguous range of one segment file.
 pub(crate) struct Chunk {

@@ -31,7 +31,13 @@ fn whoever_a_checkpoint_leaves_out_is_suspect_or_has_everything() {
 
 #[test]
 fn a_start_that_believes_every_checkpoint_is_caught() {
-    let shows = |seed: &u64| matches!(run_seed(*seed), Err(Fault::Lost(_)));
+    // The bug may also trip an assertion of the run. Such a seed does not count.
+    let shows = |seed: &u64| {
+        matches!(
+            std::panic::catch_unwind(|| run_seed(*seed)),
+            Ok(Err(Fault::Lost(_)))
+        )
+    };
     plant(Some(Canary::OmittedIgnored));
     let caught = (0..SEEDS).find(shows);
     plant(None);

@@ -92,8 +92,8 @@ fn what_would_break_the_log_never_reaches_the_disk() {
     let gap = vec![blank(id(1, 1, 6)), blank(id(1, 1, 8))];
     for (entries, committed, message) in [
         (vec![blank(id(2, 3, 3))], None, "cannot be replaced"),
-        (vec![blank(id(1, 1, 7))], None, "where entry 6 belongs"),
-        (gap, None, "where entry 7 belongs"),
+        (vec![blank(id(1, 1, 7))], None, "where entry 6 was expected"),
+        (gap, None, "where entry 7 was expected"),
         (vec![], Some(id(1, 1, 6)), "is not there"),
         (vec![], Some(id(2, 3, 5)), "is not there"),
         (vec![blank(id(2, 3, 4))], Some(id(1, 1, 5)), "is not there"),

@@ -172,12 +172,12 @@ fn nothing_is_appended_if_one_batch_is_damaged_or_out_of_order() {
     Restarts::new(1, config()).next(async |_, log| {
         log.append_as_is(&three(10, 2)).await.unwrap();
         for (batches, said) in [
-            ([three(13, 3), damaged].concat(), "behind offset 16"),
+            ([three(13, 3), damaged].concat(), "after offset 16"),
             (three(12, 2), "offset 12 where the log ends at 13"),
             ([three(13, 2), three(15, 2)].concat(), "the log ends at 16"),
             (three(13, 1), "behind one of epoch 2"),
             ([three(13, 4), three(16, 3)].concat(), "one of epoch 4"),
-            (three(13, 2)[..80].to_vec(), "behind offset 13"),
+            (three(13, 2)[..80].to_vec(), "after offset 13"),
             (Vec::new(), "no batch"),
         ] {
             let refused = log.append_as_is(&batches).await;
