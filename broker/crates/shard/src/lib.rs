@@ -51,6 +51,8 @@ mod replica_repair;
 mod replicas;
 mod roles;
 mod router;
+#[cfg(test)]
+mod router_tests;
 mod sent;
 mod serve;
 mod snapshot;

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod acceptor;
+mod admission;
 mod bad_network;
 mod client;
 mod fixture;

@@ -16,6 +16,8 @@ use crate::partition::{
     SubmittedProduce,
 };
 
+mod hung_disk;
+
 const ALL: [BrokerId; 3] = [BrokerId::new(0), BrokerId::new(1), BrokerId::new(2)];
 const FIRST: BrokerId = ALL[1];
 const SECOND: BrokerId = ALL[2];

@@ -1,0 +1,74 @@
+//! A leader whose disk hangs redirects its clients once it may have been replaced.
+
+use futures_util::FutureExt;
+
+use super::*;
+
+/// Longer than a lease, its grace period and two checks of a slow read.
+const LONG: Duration = Duration::from_secs(5);
+
+#[test]
+fn a_read_from_a_hung_disk_ends_with_the_role_or_the_lease() {
+    for loses_role in [true, false] {
+        lead(LeadershipOrigin::Uncontested, |led| async move {
+            // Twice the partition's cache, so that the first batch is only on disk.
+            for _ in 0..16 {
+                led.commit(produce_bytes(batch(1, 512 << 10))).await;
+            }
+            sleep(LONG).await;
+            led.rig.disk.stall();
+            let mut read = Box::pin(led.read(0));
+            let with_lease = with_renewed_lease(&led, &mut read).await;
+            assert_eq!(with_lease, None, "a leader waits for its disk");
+
+            let error = if loses_role {
+                led.assign(Leader::Nobody, &ALL, 2, LeadershipOrigin::Continued);
+                with_renewed_lease(&led, &mut read).await
+            } else {
+                timeout(LONG, &mut read).await.ok()
+            };
+            assert_eq!(error, Some(NOT_LEADER), "loses its role: {loses_role}");
+            led.rig.disk.resume();
+        });
+    }
+}
+
+#[test]
+fn produces_behind_a_hung_append_are_redirected_once_the_broker_is_fenced() {
+    lead(LeadershipOrigin::Uncontested, |led| async move {
+        // A log's first append waits for the disk to allocate its segment.
+        led.rig.disk.stall();
+        let _hung = led.send(Acks::All);
+        sleep(MOMENT).await;
+        assert!(led.partition().is_writing());
+        let mut queued = led.send(Acks::All);
+        led.partition().reject_waiting_if_replaced();
+        assert_eq!(error_of(&mut queued), None, "not fenced yet");
+
+        led.read_index.borrow_mut().outdated_until = Some(now() + LONG);
+        assert_eq!(error_of(&mut led.send(Acks::All)), Some(NOT_LEADER));
+        led.partition().reject_waiting_if_replaced();
+        assert_eq!(error_of(&mut queued), Some(NOT_LEADER));
+        led.rig.disk.resume();
+    });
+}
+
+/// Awaits `read` for up to [`LONG`], while the voters keep the lease valid.
+async fn with_renewed_lease(
+    led: &LeaderFixture,
+    mut read: impl Future<Output = ErrorCode> + Unpin,
+) -> Option<ErrorCode> {
+    let began = now();
+    while began.elapsed() < LONG {
+        led.voters_confirm();
+        if let Ok(error) = timeout(MOMENT, &mut read).await {
+            return Some(error);
+        }
+    }
+    None
+}
+
+/// `None` if the produce has no response yet.
+fn error_of(submitted: &mut SubmittedProduce) -> Option<ErrorCode> {
+    submitted.now_or_never().map(|it| it.error_code())
+}
