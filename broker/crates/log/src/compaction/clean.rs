@@ -150,8 +150,8 @@ impl<'a> Job<'a> {
                 }
             }
         };
-        let key = self.compaction.key;
-        Ok((OffsetMap::new(bytes, options.map_load_factor, key), charge))
+        let hasher = self.compaction.hasher;
+        Ok((OffsetMap::new(bytes, options.map_load_factor, hasher), charge))
     }
 
     /// The first pass: the newest offset of every key in the dirty section.

@@ -20,7 +20,6 @@
 
 mod clean;
 mod cleaned;
-mod key_hash;
 mod last_batches;
 mod offset_map;
 mod plan;
@@ -40,6 +39,7 @@ use corelog_protocol::Offset;
 use corelog_protocol::record::BATCH_HEADER_BYTES;
 use corelog_runtime::{BLOCK, Semaphore, now, random_u64, unix_millis};
 use corelog_types::TopicPartition;
+use siphasher::sip128::SipHasher24;
 
 use super::LogError;
 use super::options::CompactionConfig;
@@ -47,7 +47,6 @@ use super::partition::{OpenLogs, PartitionLog};
 use super::resources::Resources;
 use super::segments::{Segment, Segments};
 use clean::Job;
-use key_hash::HashKey;
 use plan::{ClosedSegment, Dirtiness, is_too_young};
 use stop::CleanerError;
 pub(crate) use swap::finish_interrupted;
@@ -62,8 +61,8 @@ pub(crate) struct Compaction {
     only_one: Semaphore,
     /// No compaction starts, and the running one aborts at its next step.
     stopped: Cell<bool>,
-    /// The hash key of the offset maps.
-    key: HashKey,
+    /// Hashes record keys for the offset maps. Keyed randomly at every startup.
+    hasher: SipHasher24,
     throttler: Throttler,
     map_fill_percent: Cell<u64>,
     dirtiest_percent: Cell<u64>,
@@ -81,7 +80,7 @@ impl Compaction {
             logs: Rc::clone(logs),
             only_one: Semaphore::new(1),
             stopped: Cell::new(false),
-            key: HashKey(random_u64(), random_u64()),
+            hasher: SipHasher24::new_with_keys(random_u64(), random_u64()),
             throttler: Throttler::new(resources.options.compaction.bytes_per_second),
             map_fill_percent: Cell::new(0),
             dirtiest_percent: Cell::new(0),

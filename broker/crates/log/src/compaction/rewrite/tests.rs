@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use corelog_protocol::record::{BatchBuilder, ProducerStamp, patch_base_offset, split_batches};
 use corelog_protocol::{Compression, LeaderEpoch, ProducerEpoch, Sequence};
+use siphasher::sip128::SipHasher24;
 
 use super::*;
-use crate::compaction::key_hash::HashKey;
 
 const NOW: i64 = 1_700_000_000_000;
 /// Bytes that a batch decompresses to.
@@ -57,7 +57,7 @@ impl Log {
 
     /// The same with so many bytes for the offset map; also how far it came.
     fn compact_with(&self, first_dirty: i64, now: i64, map_bytes: usize) -> (Log, i64) {
-        let map = OffsetMap::new(map_bytes, 0.9, HashKey(1, 2));
+        let map = OffsetMap::new(map_bytes, 0.9, SipHasher24::new_with_keys(1, 2));
         let mut last_batches = LastBatches::default();
         for (&id, &(epoch, last)) in &self.producers {
             last_batches.remember((id, epoch), last, Offset::new(self.next));
