@@ -34,7 +34,7 @@ pub use reservation::AppendReservation;
 pub use retention::{LogExtent, Retained, RetentionRules};
 pub use start::PartitionStart;
 pub(crate) use state::{
-    JournalPosition, LoadedLog, LogSnapshot, LogState, Truncated, TruncationLocation, WriteOutMode,
+    JournalPosition, LoadedLog, LogSnapshot, LogState, TruncationPoint, TruncationLocation, WriteOutMode,
 };
 #[cfg(test)]
 pub(crate) use tail::BatchLocation;

@@ -15,7 +15,7 @@ use corelog_protocol::Offset;
 use corelog_runtime::{AppendBuffer, BLOCK, now};
 use futures_util::future::LocalBoxFuture;
 
-use super::partition::{LogState, PartitionLog, Truncated, TruncationLocation, first_dirty};
+use super::partition::{LogState, PartitionLog, TruncationPoint, TruncationLocation, first_dirty};
 use super::segments::{SIDECAR_EXTENSIONS, Segment};
 use super::transactions::Aborted;
 use super::{LogFailure, ReadError, RearrangeError};
@@ -229,14 +229,14 @@ impl PartitionLog {
     }
 
     /// Finds the truncation point for offset `to`.
-    async fn find_truncation_point(&self, to: Offset) -> Result<Truncated, ReadError> {
+    async fn find_truncation_point(&self, to: Offset) -> Result<TruncationPoint, ReadError> {
         let in_memory = self.state().find_truncation_point(to);
         if let Some(cut) = in_memory {
             return Ok(cut);
         }
         let in_file = self.find_truncation_point_in_file(to).await?;
         // After a gap, the file may end inside the next batch's header.
-        let is_earlier = |cut: &Truncated| {
+        let is_earlier = |cut: &TruncationPoint| {
             Rc::ptr_eq(&cut.segment, &in_file.segment) && cut.position < in_file.position
         };
         let in_memory = self.state().truncation_point_in_tail(to).filter(is_earlier);
@@ -244,7 +244,7 @@ impl PartitionLog {
     }
 
     /// Finds a truncation point that is not in the tail.
-    async fn find_truncation_point_in_file(&self, to: Offset) -> Result<Truncated, ReadError> {
+    async fn find_truncation_point_in_file(&self, to: Offset) -> Result<TruncationPoint, ReadError> {
         let (segment, position, base_offset) = self.place_in_file(to).await?;
         let begun = usize::try_from(position % BLOCK as u64).expect("less than a block");
         let failed = |source| ReadError::Io {
@@ -256,7 +256,7 @@ impl PartitionLog {
             file.read_at(position - begun as u64, begun).await
         };
         let bytes = read.await.map_err(failed)?;
-        Ok(Truncated {
+        Ok(TruncationPoint {
             position,
             next_offset: base_offset.min(to),
             place: TruncationLocation::InFile {

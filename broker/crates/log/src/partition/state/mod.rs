@@ -32,7 +32,7 @@ use crate::{LogConfig, LogOptions};
 pub(crate) use appends::{Appended, OffsetAssignment};
 pub(crate) use marks::JournalPosition;
 use marks::LogPositions;
-pub(crate) use truncations::{Truncated, TruncationLocation};
+pub(crate) use truncations::{TruncationPoint, TruncationLocation};
 pub(crate) use writes::{LogSnapshot, NextWrite, WHOLE_CHUNK_BYTES, Write, WriteOutMode};
 
 /// The state of one log.

@@ -15,7 +15,7 @@ use crate::segments::Segment;
 use crate::transactions::Aborted;
 
 /// Where the log will end after a truncation.
-pub(crate) struct Truncated {
+pub(crate) struct TruncationPoint {
     pub(crate) segment: Rc<Segment>,
     pub(crate) position: u64,
     pub(crate) next_offset: Offset,
@@ -31,17 +31,17 @@ pub(crate) enum TruncationLocation {
 
 impl LogState {
     /// The truncation point for offset `to`, if the tail holds it.
-    pub(crate) fn find_truncation_point(&self, to: Offset) -> Option<Truncated> {
+    pub(crate) fn find_truncation_point(&self, to: Offset) -> Option<TruncationPoint> {
         self.tail.batch_from(to).filter(|it| it.follows() <= to)?;
         self.truncation_point_in_tail(to)
     }
 
     /// The truncation point before the tail's first batch that ends after `to`.
-    pub(crate) fn truncation_point_in_tail(&self, to: Offset) -> Option<Truncated> {
+    pub(crate) fn truncation_point_in_tail(&self, to: Offset) -> Option<TruncationPoint> {
         let tail = &self.tail;
         let batch = tail.batch_from(to)?;
         let (segment, position) = tail.place_of(batch)?;
-        Some(Truncated {
+        Some(TruncationPoint {
             segment: Rc::clone(segment),
             position,
             next_offset: batch.base_offset.min(to),
@@ -56,7 +56,7 @@ impl LogState {
     /// index entries of the new active segment.
     pub(crate) fn truncate_to(
         &mut self,
-        cut: &Truncated,
+        cut: &TruncationPoint,
         buffer: AppendBuffer,
         producers: RebuiltProducers,
         aborted: &[Aborted],
