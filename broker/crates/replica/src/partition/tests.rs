@@ -26,7 +26,7 @@ use corelog_types::TopicPartition;
 use super::mailbox::MAILBOX_BYTES;
 use super::{Assignment, FetchCommand, FetchOutcome, Partition, ProduceCommand};
 
-mod leading;
+mod replicated;
 mod retries;
 mod roles;
 mod transactions;

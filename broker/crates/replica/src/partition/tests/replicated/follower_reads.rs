@@ -1,0 +1,114 @@
+//! Fetching from a follower (KIP-392).
+
+use super::*;
+
+#[test]
+fn a_follower_shows_what_it_knows_to_be_committed_and_judges_no_position_beyond_it() {
+    lead(LeadershipOrigin::Uncontested, |led| async move {
+        let leader = RouteHint {
+            broker: FIRST,
+            shard: ShardId::new(0),
+        };
+        led.assign(
+            Leader::Other(leader),
+            &ALL,
+            2,
+            LeadershipOrigin::Uncontested,
+        );
+        led.voters_confirm();
+        let read = |offset, wait| {
+            let partition = Rc::clone(led.partition());
+            spawn(async move {
+                partition
+                    .fetch_from(ReadFrom::AnyReplica, fetch(offset, wait))
+                    .await
+            })
+        };
+        let unagreed = read(0, Duration::ZERO).await;
+        assert_eq!(unagreed.error_code(), NOT_LEADER);
+        let agreed = FollowerCommand::Obey(DivergenceCheck {
+            leader_epoch: EPOCH,
+            asked_end_offset: Offset::ZERO,
+            log_start_offset: Offset::ZERO,
+            finding: Divergence::Agreed,
+        });
+        let share = |from, batches, high_watermark| {
+            FollowerCommand::Take(ReplicaBatch {
+                leader_epoch: EPOCH,
+                from: Offset::new(from),
+                batches,
+                high_watermark: Offset::new(high_watermark),
+                epoch_start_offset: Offset::ZERO,
+                is_sync: false,
+                is_gapless: false,
+                settled_start_offset: Offset::ZERO,
+                log_start_offset: Offset::ZERO,
+                dropped_tombstones_end: Offset::ZERO,
+            })
+        };
+        for step in [agreed, share(0, batch(3, 10), 0)] {
+            led.partition().follow(step).await.unwrap();
+        }
+        let mut waiting = read(0, Duration::from_secs(60));
+        assert!(timeout(MOMENT, &mut waiting).await.is_err());
+        led.partition()
+            .follow(share(3, Bytes::new(), 3))
+            .await
+            .unwrap();
+        let fetched = timeout(MOMENT, waiting).await.unwrap();
+        assert!(!fetched.result.unwrap().data.is_empty());
+
+        let beyond = read(4, Duration::ZERO).await;
+        assert_eq!(
+            (beyond.error_code(), beyond.hint),
+            (NOT_LEADER, Some(leader))
+        );
+        assert_eq!(led.read(0).await, NOT_LEADER, "it has named no rack");
+    });
+}
+
+/// Followers delete first. A consumer that reset to their log start offset would skip records that
+/// the leader still has.
+#[test]
+fn a_follower_says_out_of_range_only_below_the_log_start_of_its_leader() {
+    simulate("sync", |rig| async move {
+        follow_at(&rig, "sync").await;
+        for from in [0, 3, 6] {
+            let share = batch_of_three(from, from);
+            rig.partition
+                .follow(FollowerCommand::Take(share))
+                .await
+                .unwrap();
+        }
+        let out_of_range = ErrorCode::OffsetOutOfRange;
+        for (leader_start, offset, code, told_start) in [
+            (0, 0, NOT_LEADER, None),
+            (3, 2, out_of_range, Some(3)),
+            (3, 3, NOT_LEADER, None),
+            (6, 5, out_of_range, Some(6)),
+            (6, 6, ErrorCode::None, Some(6)),
+        ] {
+            let share = ReplicaBatch {
+                batches: Bytes::new(),
+                log_start_offset: Offset::new(6),
+                settled_start_offset: Offset::new(leader_start),
+                ..batch_of_three(9, 9)
+            };
+            rig.partition
+                .follow(FollowerCommand::Take(share))
+                .await
+                .unwrap();
+            let command = fetch(offset, Duration::ZERO);
+            let read = rig
+                .partition
+                .fetch_from(ReadFrom::AnyReplica, command)
+                .await;
+            let start = read.marks.map(|it| it.log_start_offset.get());
+            assert_eq!(
+                (read.error_code(), start),
+                (code, told_start),
+                "offset {offset}, the leader starts at {leader_start}"
+            );
+        }
+    });
+}

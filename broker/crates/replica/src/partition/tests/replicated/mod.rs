@@ -1,0 +1,219 @@
+//! One replica of three, as leader or follower. The tests script the other two.
+
+use std::cell::RefCell;
+
+use corelog_protocol::record::ProducerStamp;
+use corelog_protocol::{
+    BrokerId, OffsetQuery, ProducerEpoch, ProducerId, RouteHint, Sequence, TransactionOutcome,
+};
+use corelog_types::{LEASE_DURATION, Marker, ProducerIdAndEpoch, ReadIndex};
+
+use super::*;
+use crate::partition::{
+    Divergence, DivergenceCheck, Echo, FollowerCommand, FollowerOffsets, FollowerPosition, Leader,
+    LeadershipOrigin, LeaseInputs, ListOffsetsCommand, OffsetSpec, ReadFrom, ReplicaBatch,
+    SubmittedProduce,
+};
+
+mod hung_disk;
+mod appends;
+mod durability;
+mod follower_reads;
+mod lease;
+mod log_start;
+mod transfers;
+mod truncation;
+
+const ALL: [BrokerId; 3] = [BrokerId::new(0), BrokerId::new(1), BrokerId::new(2)];
+const FIRST: BrokerId = ALL[1];
+const SECOND: BrokerId = ALL[2];
+const EPOCH: LeaderEpoch = LeaderEpoch::new(4);
+const NOT_LEADER: ErrorCode = ErrorCode::NotLeaderOrFollower;
+const MOMENT: Duration = Duration::from_millis(100);
+
+struct LeaderFixture {
+    rig: Rig,
+    read_index: Rc<RefCell<ReadIndex>>,
+    echoes: [Echo; 2],
+}
+
+impl LeaderFixture {
+    /// Both followers have passed the divergence check on the empty log, and have echoed nothing.
+    fn new(rig: Rig, beginning: LeadershipOrigin) -> Self {
+        let led = Self {
+            rig,
+            read_index: Rc::default(),
+            echoes: Default::default(),
+        };
+        led.read_index.borrow_mut().reach(0);
+        led.assign(Leader::This, &ALL, 1, beginning);
+        for (follower, echo) in [FIRST, SECOND].into_iter().zip(&led.echoes) {
+            let position = FollowerPosition {
+                reached: reached(0),
+                last_epoch: None,
+                dropped_tombstones_end: Offset::ZERO,
+            };
+            led.partition().judge(follower, 0, &position).unwrap();
+            led.partition().follower_connected(follower, EPOCH, echo);
+        }
+        led
+    }
+
+    fn partition(&self) -> &Rc<Partition> {
+        &self.rig.partition
+    }
+
+    fn assign(
+        &self,
+        leader: Leader,
+        in_sync: &[BrokerId],
+        epoch: i32,
+        beginning: LeadershipOrigin,
+    ) {
+        let assignment = Assignment {
+            leader,
+            partition_epoch: epoch,
+            replicas: &ALL,
+            in_sync_replicas: in_sync,
+            min_in_sync: 2,
+            ..Assignment::alone(EPOCH)
+        };
+        self.partition().assign(&assignment, &config("sync"));
+        self.partition().update_lease(Some(LeaseInputs {
+            read_index: &self.read_index,
+            partition_epoch: epoch,
+            electable_replicas: vec![FIRST, SECOND],
+            beginning,
+        }));
+    }
+
+    fn voters_confirm(&self) {
+        self.read_index.borrow_mut().add_confirmation(now(), 0);
+    }
+
+    fn followers_confirm(&self) {
+        self.echoes.iter().for_each(|it| it.set(Some(now())));
+    }
+
+    fn has(&self, follower: BrokerId, end: i64) {
+        let reached = self.partition().follower_reached(follower, reached(end));
+        reached.unwrap();
+    }
+
+    fn send(&self, acks: Acks) -> SubmittedProduce {
+        self.partition()
+            .produce(ProduceCommand { acks, ..produce(1) })
+    }
+
+    async fn list(&self, query: OffsetQuery) -> ErrorCode {
+        let command = ListOffsetsCommand {
+            topic_partition: ID,
+            leader_epoch: None,
+            isolation: IsolationLevel::ReadUncommitted,
+            query: OffsetSpec::Listed(query),
+        };
+        self.partition().list_offsets(command).await.error_code()
+    }
+
+    async fn read(&self, offset: i64) -> ErrorCode {
+        let fetched = self.partition().fetch(fetch(offset, Duration::ZERO));
+        fetched.await.error_code()
+    }
+
+    fn log_end(&self) -> i64 {
+        self.partition().log_end_offset().get()
+    }
+
+    /// Produces, and has both followers replicate the result.
+    async fn commit(&self, command: ProduceCommand) {
+        let sent = self.partition().produce(command);
+        sleep(MOMENT).await;
+        self.has(FIRST, self.log_end());
+        self.has(SECOND, self.log_end());
+        sent.await.result.unwrap();
+    }
+
+    fn mark(&self, leader_epoch: LeaderEpoch) -> SubmittedProduce {
+        let (id, epoch) = (ProducerId::new(1), ProducerEpoch::ZERO);
+        self.partition().end_transaction(Marker {
+            producer: ProducerIdAndEpoch { id, epoch },
+            epoch_after: epoch,
+            outcome: TransactionOutcome::Commit,
+            coordinator_epoch: Some(LeaderEpoch::ZERO),
+            leader_epoch: Some(leader_epoch),
+        })
+    }
+}
+
+fn reached(end: i64) -> FollowerOffsets {
+    FollowerOffsets {
+        leader_epoch: EPOCH,
+        log_start_offset: Offset::ZERO,
+        log_end_offset: Offset::new(end),
+        durable_end_offset: Offset::new(end),
+        flushed_end_offset: Offset::new(end),
+        is_at_memory: false,
+    }
+}
+
+fn numbered(sequence: i32) -> ProduceCommand {
+    let mut builder = BatchBuilder::new(Compression::None, 128);
+    let timestamp = Timestamp::new(corelog_runtime::unix_millis());
+    builder.append(timestamp, None, Some(b"x"), &[]).unwrap();
+    produce_bytes(builder.finish(Some(ProducerStamp {
+        id: ProducerId::new(1),
+        epoch: ProducerEpoch::ZERO,
+        base_sequence: Sequence::new(sequence),
+        transactional: false,
+    })))
+}
+
+fn lead<Fut: Future<Output = ()>>(
+    beginning: LeadershipOrigin,
+    test: impl Fn(LeaderFixture) -> Fut,
+) {
+    simulate("sync", |rig| test(LeaderFixture::new(rig, beginning)));
+}
+
+fn assign_to_follow(rig: &Rig, durability: &str) {
+    let assignment = Assignment {
+        leader: Leader::Other(RouteHint {
+            broker: FIRST,
+            shard: ShardId::new(0),
+        }),
+        partition_epoch: 1,
+        replicas: &ALL,
+        in_sync_replicas: &ALL[1..],
+        ..Assignment::alone(EPOCH)
+    };
+    rig.partition.assign(&assignment, &config(durability));
+}
+
+async fn follow_at(rig: &Rig, durability: &str) {
+    assign_to_follow(rig, durability);
+    let agreed = FollowerCommand::Obey(DivergenceCheck {
+        leader_epoch: EPOCH,
+        asked_end_offset: Offset::ZERO,
+        log_start_offset: Offset::ZERO,
+        finding: Divergence::Agreed,
+    });
+    rig.partition.follow(agreed).await.unwrap();
+}
+
+/// Three records starting at `base`, from a leader whose high watermark is 13.
+fn batch_of_three(from: i64, base: i64) -> ReplicaBatch<Bytes> {
+    let mut bytes = batch(3, 10).to_vec();
+    corelog_protocol::record::patch_base_offset(&mut bytes, Offset::new(base), EPOCH);
+    ReplicaBatch {
+        leader_epoch: EPOCH,
+        from: Offset::new(from),
+        batches: Bytes::from(bytes),
+        high_watermark: Offset::new(13),
+        epoch_start_offset: Offset::ZERO,
+        is_sync: false,
+        is_gapless: false,
+        settled_start_offset: Offset::ZERO,
+        log_start_offset: Offset::ZERO,
+        dropped_tombstones_end: Offset::ZERO,
+    }
+}
