@@ -12,7 +12,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use corelog_protocol::Offset;
-use corelog_runtime::Storage;
+use corelog_runtime::{Storage, is_full};
 
 pub(crate) const FILE_NAME: &str = "cleaner-offset-checkpoint";
 const LARGEST_FILE: u64 = 4096;
@@ -61,10 +61,16 @@ pub(crate) async fn write(
 }
 
 /// Durably removes the file, which makes the whole log dirty.
+///
+/// Callers retry after `StorageFull`. A failed fsync is final, so its error never has that kind.
 pub(crate) async fn forget(storage: &Storage, folder: &Path) -> io::Result<()> {
     match storage.remove_file(&path(folder)).await {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        _ => storage.sync_dir(folder).await,
+        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+        _ => {}
+    }
+    match storage.sync_dir(folder).await {
+        Err(error) if is_full(&error) => Err(io::Error::other(error)),
+        synced => synced,
     }
 }
 

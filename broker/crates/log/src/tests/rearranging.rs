@@ -541,6 +541,32 @@ fn a_truncation_below_the_log_start_is_rejected() {
     });
 }
 
+/// The disk is too full to lower the cleaner's checkpoint, so the truncation removes it. If that
+/// removal were lost, the records appended next would count as compacted.
+#[test]
+fn enospc_from_the_fsync_after_removing_the_cleaner_checkpoint_is_final() {
+    for fsync_fails in [false, true] {
+        let mut simulator = Simulator::new(1);
+        let disk = storage(&simulator);
+        let faults = simulator.disk();
+        simulator.run(async {
+            let (rig, log) = rig(&disk).await;
+            append(&log, 3).await;
+            log.resources.checkpoints.anew().await.unwrap();
+            log.compaction.set_first_dirty(Offset::new(2));
+            let mut write_failed = false;
+            faults.set_fault_hook(move |operation, path| {
+                let is_write = path.ends_with("cleaner-offset-checkpoint.tmp");
+                write_failed |= is_write;
+                let is_fsync = write_failed && operation == Operation::SyncDirectory;
+                (is_write || (is_fsync && fsync_fails)).then_some(Fault::NoSpace)
+            });
+            assert_eq!(log.truncate(Offset::new(1)).await.is_err(), fsync_fails);
+            assert_eq!(rig.shard.failure().is_some(), fsync_fails);
+        });
+    }
+}
+
 /// A truncation syncs the partition's directory after it removes the indexes, and again after it
 /// lowers the cleaner's checkpoint.
 #[test]
