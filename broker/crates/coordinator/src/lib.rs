@@ -7,7 +7,7 @@
 pub mod group;
 pub mod transaction;
 
-/// The simulations do little but allocate.
+/// Allocation dominates the run time of the simulations.
 #[cfg(test)]
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

@@ -81,7 +81,7 @@ pub enum LogError {
         file_bytes: u64,
         /// The fewest files that a shard can work with.
         files: usize,
-        /// What the file system has left.
+        /// The file system's free space.
         free_bytes: u64,
     },
     /// Never returned: an idle log takes nothing of `shard.memory.bytes`.
@@ -107,7 +107,7 @@ pub enum LogError {
     Suspect {
         /// The partition.
         topic_partition: TopicPartition,
-        /// What was found.
+        /// A description of the problem.
         reason: String,
     },
 }
@@ -223,9 +223,9 @@ pub enum ReadError {
     Corrupt {
         /// The segment.
         path: PathBuf,
-        /// Where in the file.
+        /// The byte position in the file.
         position: u64,
-        /// What was found.
+        /// A description of the problem.
         reason: String,
     },
     /// The file could not be read.

@@ -104,7 +104,7 @@ impl Generation {
     }
 }
 
-/// The simulations do little but allocate.
+/// Allocation dominates the run time of the simulations.
 #[cfg(test)]
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

@@ -6,23 +6,23 @@ use corelog_protocol::record::BatchView;
 use corelog_protocol::{LeaderEpoch, Offset};
 
 pub enum ObservedEvent {
-    /// A log takes a batch, from a producer or from its leader.
+    /// A batch was appended, by a producer or by replication.
     Batch(ObservedBatch),
-    /// A log ends earlier than it did.
+    /// A log was truncated.
     Truncated,
 }
 
 corelog_runtime::observer!(ObservedEvent);
 
 pub struct ObservedBatch {
-    /// The name of its partition's folder.
+    /// The name of the partition's directory.
     pub folder: String,
     pub base_offset: Offset,
     pub leader_epoch: Option<LeaderEpoch>,
     pub crc: u32,
 }
 
-/// Shows a batch that goes to this segment, where it has that offset, and that epoch or its own.
+/// Reports a batch appended to `segment` at `base_offset`. `epoch` overrides its leader epoch.
 pub(crate) fn emit_batch(
     segment: &Path,
     batch: &BatchView<'_>,

@@ -24,7 +24,7 @@ impl Index {
         Self(index)
     }
 
-    /// Where a read of `offset` starts to look.
+    /// The file position at which a scan for `offset` starts.
     pub fn position_before(&self, offset: Offset) -> u64 {
         self.0.position_before(offset)
     }

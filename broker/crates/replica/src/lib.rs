@@ -2,13 +2,13 @@
 //!
 //! [`partition`] is one replica, leader or follower: it serves produces and fetches, and keeps the
 //! ISR and the high watermark. [`replication`] carries batches from leaders to followers. Both live
-//! on the core that owns the partition, and know neither client connections nor the controller.
+//! on the shard that owns the partition, and know neither client connections nor the controller.
 
 pub mod observer;
 pub mod partition;
 pub mod replication;
 
-/// The simulations do little but allocate.
+/// Allocation dominates the run time of the simulations.
 #[cfg(test)]
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

@@ -8,11 +8,12 @@ use corelog_protocol::Offset;
 use crate::partition::PartitionOffsets;
 
 pub enum ObservedEvent {
-    /// A replica's marks may have moved; nobody was answered by them yet. It `leads` once its epoch has begun.
+    /// A replica's offsets may have changed. Emitted before any response reflects them. `leads` is
+    /// set once its leader epoch has begun.
     PartitionOffsets {
         log: Rc<PartitionLog>,
         marks: PartitionOffsets,
-        /// Only a start up to this is told to readers.
+        /// The highest log start offset that may be reported to consumers.
         told_start: Offset,
         leads: bool,
     },

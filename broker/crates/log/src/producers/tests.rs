@@ -23,7 +23,7 @@ pub(crate) fn example_producers() -> Bytes {
     producers.encode_at(Offset::new(190))
 }
 
-/// The same, and one with a transaction open, and one of whom only a marker is left.
+/// Adds a producer with an open transaction, and one known only from a marker.
 pub(crate) fn example_producers_in_transactions() -> Bytes {
     let mut producers = Producers::decode(&example_producers(), i64::MIN);
     open(&mut producers, 11, 135);
@@ -234,7 +234,7 @@ fn who_is_idle_is_forgotten_and_the_others_are_still_found() {
     }
 }
 
-/// Its marker may be lost, and then nobody could end the transaction.
+/// Its marker may be lost, which would leave a hanging transaction.
 #[test]
 fn who_was_forgotten_behind_an_unwritten_marker_is_told_with_its_transaction_open() {
     let mut producers = Producers::default();

@@ -68,7 +68,7 @@ pub struct KnownTopics {
 pub struct Suspect {
     /// The partition.
     pub topic_partition: TopicPartition,
-    /// What was found.
+    /// A description of the problem.
     pub reason: String,
 }
 

@@ -75,7 +75,7 @@ pub(super) struct Replay<'a> {
     suspects: BTreeMap<TopicPartition, String>,
     begun: PartialBlocks,
     open: BTreeMap<TopicPartition, PartitionReplay>,
-    /// Those of them that may have a file open.
+    /// The partitions that may have a file open.
     writing: BTreeSet<TopicPartition>,
     buffered_bytes: usize,
     groups: u64,

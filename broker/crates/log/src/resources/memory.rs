@@ -27,7 +27,7 @@ const SMALL_READ: usize = 16 << 10;
 pub(crate) struct Memory {
     /// Tails, including their cached data.
     pub(crate) tails: BufferPool,
-    /// What reads returned, and what was copied or decompressed for them.
+    /// The buffers of reads, including copies and decompressed batches.
     pub(crate) reads: BufferPool,
     pub(crate) compaction: BufferPool,
     /// A separate pool for journal groups. Tail memory is freed only after journal writes, so

@@ -27,7 +27,7 @@ use crate::LogFailure;
 use crate::options::EMPTIED_SHARE;
 use crate::resources::{AppendRate, Resources};
 
-/// What Kafka calls a file that is about to be removed.
+/// Kafka's suffix for a file that is about to be removed.
 pub(crate) const DELETED_SUFFIX: &str = "deleted";
 /// The pause after a full step (200 MB/s with 1 MiB steps), and proportionally less after a shorter
 /// one.

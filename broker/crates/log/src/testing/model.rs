@@ -13,34 +13,31 @@ use crate::PartitionLog;
 /// does not count.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Fault {
-    /// Acknowledged records are not there, cannot be read, or have other bytes, and the log serves
-    /// the partition as if nothing had happened.
+    /// Acknowledged records are missing, unreadable or altered, and the log has not detected it.
     #[error("acknowledged records are lost: {0}")]
     Lost(String),
-    /// The log says itself that the partition is not what was acknowledged.
+    /// Recovery reported the partition as suspect.
     #[error("a partition is suspect: {0}")]
     Suspect(String),
-    /// The log start is below what was acknowledged, or above what was asked for.
+    /// The log start offset is below the acknowledged one, or above the requested one.
     #[error("the log start is wrong: {0}")]
     LogStart(String),
-    /// The log holds what was never sent, or it cannot be read after what was acknowledged.
+    /// The log has records that were never sent, or is unreadable past the acknowledged ones.
     #[error("the log is wrong: {0}")]
     Wrong(String),
 }
 
-/// A partition's records as they were sent, by offset, and how many of them must be there whatever
-/// happens.
+/// The records sent to a partition, by offset, and how many of them must survive a crash.
 #[derive(Clone, Default)]
 pub struct Model {
     pub sent: Vec<Rc<Vec<u8>>>,
-    /// The key of each record, where the partition is compacted: a record may be gone when a later
-    /// one has its key.
+    /// Each record's key, if the partition is compacted. A superseded record may be missing.
     pub(crate) keys: Option<Vec<u8>>,
     pub(crate) acknowledged: usize,
-    /// The log start that was acknowledged, and the highest that was asked for.
+    /// The acknowledged log start offset, and the highest requested one.
     pub(crate) log_start: usize,
     pub(crate) requested_log_start: usize,
-    /// Where a truncation that is in progress would end the log.
+    /// The target of the truncation in progress.
     pub(crate) cutting_to: Option<usize>,
     /// How often the log was truncated.
     pub(crate) cuts: usize,
@@ -51,8 +48,8 @@ impl Model {
         self.sent.extend(values.into_iter().map(Rc::new));
     }
 
-    /// The log must hold every acknowledged record, in order, with its bytes, and nothing that was
-    /// not sent. Whatever else it holds is taken as sent from now on.
+    /// Checks that the log has every acknowledged record, in order and unchanged, and only records
+    /// that were sent. The model then adopts the unacknowledged records that survived.
     pub(crate) async fn check(&mut self, log: &PartitionLog, context: &str) -> Result<(), Fault> {
         let end = usize::try_from(log.log_end_offset().get()).unwrap();
         if self.cutting_to.take() == Some(end) {
@@ -99,7 +96,7 @@ impl Model {
         Ok(())
     }
 
-    /// The log was truncated to end here.
+    /// Records a truncation to `end`.
     pub(crate) fn cut(&mut self, end: usize) {
         self.truncate(end);
         self.acknowledged = self.acknowledged.min(end);
@@ -114,7 +111,7 @@ impl Model {
         }
     }
 
-    /// Compares what one read from the record `at` on gives, and returns the record after it.
+    /// Checks one read from offset `at` against the model. Returns the next offset.
     async fn check_from(&self, at: usize, log: &PartitionLog) -> Result<usize, (usize, String)> {
         let from = Offset::new(i64::try_from(at).unwrap());
         let read = log.read(from, log.log_end_offset(), 64 << 10).await;
@@ -125,8 +122,8 @@ impl Model {
         self.compare(at, &read.to_bytes())
     }
 
-    /// Compares what a read from the record `at` on gave, and returns the record after it. The
-    /// first batch comes whole, with what is in it before that record.
+    /// Checks the bytes read from offset `at` against the model. Returns the next offset. The first
+    /// batch may start before `at`.
     pub(crate) fn compare(&self, at: usize, bytes: &[u8]) -> Result<usize, (usize, String)> {
         let mut next = at;
         for (number, batch) in split_batches(bytes).enumerate() {
@@ -159,7 +156,7 @@ impl Model {
         Ok(next)
     }
 
-    /// Records are gone only where a later one has their key.
+    /// Checks that a later record with the same key supersedes each missing one.
     fn check_gone(&self, gone: Range<usize>) -> Result<(), (usize, String)> {
         for offset in gone {
             let later = self

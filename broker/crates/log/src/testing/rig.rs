@@ -18,7 +18,7 @@ use crate::{
 
 pub const EPOCH: LeaderEpoch = LeaderEpoch::new(1);
 
-/// For tails, caches and reads, where a test does not say otherwise.
+/// The default memory for tails, caches and reads.
 pub(crate) const MEMORY: usize = 32 << 20;
 
 pub(crate) fn partition(index: i32) -> TopicPartition {
@@ -60,9 +60,9 @@ pub async fn synced(log: &PartitionLog) {
 /// A started shard.
 pub struct Rig {
     pub shard: ShardLog,
-    /// The logs that could be opened, by the number of their partition.
+    /// The open logs, by partition index.
     pub logs: BTreeMap<usize, Rc<PartitionLog>>,
-    /// The others, with the reason.
+    /// The suspect partitions, with the reason.
     pub(crate) suspects: BTreeMap<usize, String>,
     pub recovered: Recovered,
 }
@@ -76,8 +76,7 @@ pub(crate) fn known(partitions: i32) -> KnownTopics {
     }
 }
 
-/// Recovers what the simulator's disk holds, where nothing may be suspect, and opens
-/// `configs.len()` partitions.
+/// Runs recovery and opens `configs.len()` partitions. Panics if one is suspect.
 pub async fn start(simulated: Storage, options: LogOptions, configs: &[LogConfig]) -> Rig {
     start_with_pool(simulated, options, configs, BufferPool::new(MEMORY)).await
 }
@@ -94,8 +93,7 @@ pub(crate) async fn start_with_pool(
     rig
 }
 
-/// Recovers what the simulator's disk holds and opens those of `configs.len()` partitions that are
-/// not suspect.
+/// Like [`start`], but skips suspect partitions.
 pub async fn start_any(simulated: Storage, options: LogOptions, configs: &[LogConfig]) -> Rig {
     start_any_with_pool(simulated, options, configs, BufferPool::new(MEMORY)).await
 }
@@ -110,7 +108,7 @@ async fn start_any_with_pool(
     started.unwrap()
 }
 
-/// Like [`start_any`], where recovery may be rejected.
+/// Like [`start_any`], but recovery may fail.
 pub(crate) async fn start_if_recovered(
     simulated: Storage,
     options: LogOptions,

@@ -28,7 +28,7 @@ pub enum Stop {
 }
 
 impl Stop {
-    /// What must be there afterwards is what has reached this level, whatever the topic's own is.
+    /// The durability that records need to survive this stop, regardless of the topic's setting.
     fn survived_by(self) -> Durability {
         match self {
             Stop::PowerCut => Durability::Sync,
@@ -48,7 +48,7 @@ pub struct Plan {
     /// Chance, in percent, that a segment is closed, the log start moved or the end truncated
     /// instead of an append.
     pub(crate) rearranging_percent: u32,
-    /// The disk, where it is full now and then, and may be when the machine stops.
+    /// The disk to fill intermittently, if any. It may be full when the machine stops.
     pub(crate) filled: Option<SimulatedDisk>,
 }
 
@@ -104,7 +104,7 @@ fn pick<'a, T>(random: &mut StdRng, choices: &'a [T]) -> &'a T {
     &choices[random.random_range(0..choices.len())]
 }
 
-/// Starts what the disk holds, where nothing may be missing or suspect.
+/// Runs recovery, and checks that nothing is missing or suspect.
 pub(crate) async fn start_checked(
     disk: &Storage,
     plan: &Plan,
@@ -135,7 +135,7 @@ async fn start_planned(disk: &Storage, plan: &Plan) -> Rig {
     }
 }
 
-/// Nothing is suspect, and every log holds what its model says.
+/// Checks that no partition is suspect and that every log matches its model.
 pub async fn check_all(
     rig: &Rig,
     models: &[Rc<RefCell<Model>>],
@@ -152,11 +152,11 @@ pub async fn check_all(
 }
 
 thread_local! {
-    /// Files of checksums that [`check_all`] compared with their segments, on this thread.
+    /// The number of checksum files that [`check_all`] has verified on this thread.
     pub static CHECKSUMS_CHECKED: Cell<u64> = const { Cell::new(0) };
 }
 
-/// Closed segments hold what their checksums say.
+/// Verifies closed segments against their checksum files.
 async fn check_checksums(rig: &Rig, context: &str) -> Result<(), Fault> {
     for (index, log) in &rig.logs {
         let storage = &log.resources.storage;
@@ -196,14 +196,14 @@ async fn check_checksums(rig: &Rig, context: &str) -> Result<(), Fault> {
     Ok(())
 }
 
-/// Every log that is open holds what its model says.
+/// Checks every open log against its model.
 pub(crate) async fn check_served(
     rig: &Rig,
     models: &[Rc<RefCell<Model>>],
     context: &str,
 ) -> Result<(), Fault> {
     for (&index, log) in &rig.logs {
-        // A copy: the power may go while it is checked.
+        // Check a copy, because a power loss may interrupt the check.
         let mut checked = models[index].borrow().clone();
         checked
             .check(log, &format!("{context}, partition {index}"))
@@ -248,7 +248,8 @@ pub async fn round_of_appends(
     Err(Fault::Wrong(format!("{context}: {problem}")))
 }
 
-/// Someone else fills the disk, to the last byte or file or nearly so, and makes space again.
+/// Simulates another process that repeatedly uses up the disk's space or inodes, or nearly so, and
+/// frees them.
 async fn fill_for_ever(disk: SimulatedDisk, seed: u64) {
     let mut random = StdRng::seed_from_u64(seed);
     let mut wait = async || sleep(Duration::from_millis(random.random_range(1..60))).await;
@@ -286,7 +287,7 @@ async fn append_for_ever(
     }
 }
 
-/// Compacts whatever needs it, below what would survive.
+/// Compacts continuously, below the offset that has reached `level`.
 fn compact_for_ever(rig: &Rig, level: Durability) -> impl Future<Output = ()> + use<> {
     let shard = rig.shard.clone();
     let logs: Vec<_> = rig.logs.values().cloned().collect();
@@ -302,7 +303,7 @@ fn compact_for_ever(rig: &Rig, level: Durability) -> impl Future<Output = ()> + 
     }
 }
 
-/// Reads from anywhere in the log, until what comes is not what was sent.
+/// Reads at random offsets, until a read differs from the model.
 async fn read_for_ever(
     log: Rc<PartitionLog>,
     model: Rc<RefCell<Model>>,
@@ -338,7 +339,7 @@ async fn read_for_ever(
 
 async fn rearrange(log: &PartitionLog, model: &RefCell<Model>, random: &mut StdRng) {
     let (start, end) = (log.log_start_offset().get(), log.log_end_offset().get());
-    // A truncation below what superseded a record would leave its key without any.
+    // Truncating a record that superseded a compacted one would leave its key without a value.
     let is_compacted = model.borrow().keys.is_some();
     match random.random_range(0..if is_compacted { 3 } else { 4 }) {
         0 => {
@@ -368,8 +369,8 @@ async fn rearrange(log: &PartitionLog, model: &RefCell<Model>, random: &mut StdR
     }
 }
 
-/// The first offset of the batch that holds `offset`; none at the log end, and where that batch
-/// begins before the log start.
+/// The base offset of the batch that contains `offset`. `None` at the log end, or if the batch
+/// starts below the log start offset.
 async fn batch_start(log: &PartitionLog, offset: i64) -> Option<usize> {
     let end = log.log_end_offset();
     let read = log.read(Offset::new(offset), end, 1).await.unwrap();
@@ -391,7 +392,7 @@ async fn append_one(
     }
 }
 
-/// Appends a batch of the load. An error leaves the log, and the model, as they were.
+/// Appends one batch of the workload. An error leaves the log and the model unchanged.
 pub(crate) async fn try_append_one(
     log: &PartitionLog,
     model: &RefCell<Model>,

@@ -167,7 +167,7 @@ fn segments_of_another_broker_are_served_and_appended_to() {
     assert_eq!(disk.contents(&list), None, "nothing was aborted there");
     let kept = segment(2000).with_extension("snapshot");
     assert_eq!(disk.contents(&kept).unwrap(), b"Kafka's");
-    // The appended record is in the journal only, and says nothing about what was before it.
+    // The appended record is only in the journal, which does not describe the earlier ones.
     simulator.kill();
     simulator.run(async {
         let rig = opened(simulated.clone()).await;
@@ -316,7 +316,7 @@ fn what_was_never_acknowledged_is_set_aside_when_its_beginning_is_missing() {
     let metadata = Path::new(FOLDER).join("partition.metadata");
     disk.put(&metadata, ours.as_bytes()).unwrap();
     disk.flip_bit(&segment(1000), 900, 1).unwrap();
-    // An earlier start set aside a segment of the same name.
+    // An earlier startup quarantined a segment of the same name.
     let earlier = segment(2000).with_extension("log.set-aside");
     disk.put(&earlier, b"earlier").unwrap();
     let simulated = storage(&simulator);

@@ -159,8 +159,7 @@ fn a_deletion_beside_a_checkpoint_harms_neither_the_shard_nor_the_successor() {
     }
 }
 
-/// So many partitions that a checkpoint syncs their segments together; or it cannot, and syncs
-/// each.
+/// With this many partitions a checkpoint uses syncfs, or falls back on one fsync per segment.
 #[test]
 fn a_power_cut_takes_nothing_from_many_partitions_behind_a_checkpoint() {
     for seed in 0..20 {

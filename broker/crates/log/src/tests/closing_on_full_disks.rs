@@ -26,7 +26,7 @@ use crate::testing::workload::{
 use crate::{AppendError, LogConfig, PartitionLog, ShardLog};
 
 const SEEDS: u64 = 30;
-/// What an operator, or a container's runtime, waits for at most.
+/// The shutdown timeout of an operator or a container runtime.
 const LONGEST_STOP: Duration = Duration::from_secs(10);
 
 #[test]

@@ -27,7 +27,7 @@ const SEEDS: u64 = 60;
 /// Milliseconds between the timestamps of a record and the next.
 const TICK: i64 = 10;
 
-/// What a compacted log must not do.
+/// A violation of compaction's guarantees.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 enum Fault {
     /// The newest value of a key is not there, or the log is not served.

@@ -81,7 +81,7 @@ fn assert_is_caught(canary: Canary) {
     run_seed(seed).unwrap_or_else(|fault| panic!("without the bug: {fault}"));
 }
 
-/// What became of the partitions of a seed.
+/// The partitions' outcomes for one seed.
 struct Served {
     suspects: usize,
     served: usize,
@@ -194,7 +194,7 @@ impl Found {
     }
 }
 
-/// What happens to the journal.
+/// The corruption injected into the journal.
 #[derive(Debug)]
 enum Damage {
     Bit { path: PathBuf, position: u64 },
@@ -203,7 +203,7 @@ enum Damage {
 }
 
 impl Damage {
-    /// A place that was fsynced, as another group's header or the checkpoint says.
+    /// Picks a location that another group's header or the checkpoint proves was fsynced.
     fn choose(disk: &SimulatedDisk, random: &mut StdRng) -> Option<Damage> {
         let decode = |path: &Path| Checkpoint::decode(&disk.contents(path)?).ok();
         let start = decode(&start_checkpoint_path())?;
@@ -211,7 +211,7 @@ impl Damage {
             .filter(|overlay| overlay.generation == start.generation);
         let checkpointed = overlay.map_or(0, |overlay| overlay.flushed_sequence);
         let groups = groups(disk, &start);
-        // What is known to be fsynced without the groups that are about to be damaged.
+        // The last sequence known to be fsynced, ignoring the groups about to be corrupted.
         let flushed_without = |gone: &dyn Fn(&Found) -> bool| {
             let left = groups.iter().filter(|group| !gone(group));
             let told = left.map(|group| group.header.flushed_sequence).max();

@@ -40,7 +40,7 @@ fn with_log(look: impl AsyncFnOnce(&PartitionLog, &SimulatedDisk, &[u8])) {
     });
 }
 
-/// What a consumer gets from an offset on, and whether it is told of corruption then.
+/// Returns the bytes readable from `from`, and whether the read ended with a corruption error.
 async fn read_from(log: &PartitionLog, from: i64) -> (Vec<u8>, bool) {
     log.forget_read_aheads();
     let (mut bytes, mut at) = (Vec::new(), Offset::new(from));

@@ -158,7 +158,7 @@ fn delete_on_a_full_disk(seed: u64) -> Result<(), String> {
             while append(log, model, &mut random).await {}
         }
         sim_disk.leave_room(Some(0));
-        // What waited for an fsync is durable a moment later.
+        // Let pending fsyncs complete.
         sleep(Duration::from_secs(random.random_range(1..4))).await;
         for model in &mut models {
             model.acknowledged = model.sent.len();

@@ -178,7 +178,7 @@ fn a_direct_read_is_charged_for_as_long_as_its_bytes_live() {
         assert_eq!(rig.shard.lending().lent(), 0);
         assert!(pool.in_use() > idle);
         drop(part);
-        // What was read ahead is given back when somebody wants memory.
+        // Read-ahead buffers are released under memory pressure.
         let all = pool.charge_wait(pool.budget() - idle);
         let wanted = async {
             let another = log.read(Offset::ZERO, end, 1).await.unwrap();
@@ -253,7 +253,7 @@ fn readers_wait_for_each_other_at_their_bound_and_for_nobody_else() {
         }
         assert!((1..8).contains(&held.len()), "{} reads", held.len());
         assert!(rig.shard.lending().lent() <= lent_bytes);
-        // Whoever does not want to wait gets nothing, and appends continue.
+        // A nonblocking read returns nothing, and appends continue.
         let log = &rig.logs[&7];
         let end = Offset::new(1);
         let portion = ReadLimits {

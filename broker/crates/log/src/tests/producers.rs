@@ -63,7 +63,7 @@ impl Taken {
 /// Each producer's epoch, and its last runs: sequence, offset, and offset after it.
 type Remembered = BTreeMap<i64, (i16, Vec<(i32, i64, i64)>)>;
 
-/// What was sent to one partition, and is or may be in its log.
+/// The batches sent to one partition that may be in its log.
 #[derive(Default)]
 struct History {
     batches: Vec<Taken>,
@@ -90,7 +90,7 @@ impl History {
         }
     }
 
-    /// What a log that ends here is to remember.
+    /// The expected producer state at the log end.
     fn remembered(&self) -> Remembered {
         let mut remembered = Remembered::new();
         for batch in &self.batches {
@@ -134,7 +134,7 @@ impl History {
                 .iter()
                 .all(|(id, (epoch, all))| match found.get(id) {
                     Some((found_epoch, runs)) => found_epoch == epoch && is_end_of(all, runs),
-                    // What lies below the log start is not read again.
+                    // Batches below the log start offset are not replayed.
                     None => all.iter().all(|(_, offset, _)| *offset < log_start),
                 }),
         };
@@ -466,8 +466,8 @@ fn what_left_the_log_is_still_remembered() {
     });
 }
 
-/// The journal says nothing of the partition, and no checkpoint does: all there is are the
-/// segment's bytes, and a retry of them is about to come.
+/// Neither the journal nor a checkpoint mentions the partition. Only the segment's bytes exist, and
+/// the producer is about to retry them.
 #[test]
 fn batches_that_only_their_segment_holds_are_remembered() {
     let mut simulator = Simulator::new(1);

@@ -125,8 +125,8 @@ fn a_batch_larger_than_a_direct_read_comes_whole_and_only_where_it_fits() {
     });
 }
 
-/// Scenario: what was left of one read was the beginning of a batch's header, there was no memory
-/// to read the rest ahead, and the reader was told that the log was damaged.
+/// Scenario: a read ended inside a batch header, there was no memory to read ahead, and the log was
+/// wrongly reported as corrupt.
 #[test]
 fn a_reader_goes_on_where_there_is_no_memory_to_read_ahead() {
     let mut simulator = Simulator::new(4);
@@ -157,7 +157,7 @@ fn a_reader_goes_on_where_there_is_no_memory_to_read_ahead() {
     });
 }
 
-/// A fetch that asks for much is not answered with little after each read of the disk.
+/// A large fetch does not return early after each disk read.
 #[test]
 fn a_read_of_the_disk_goes_on_until_it_has_what_is_asked_for() {
     let mut simulator = Simulator::new(5);
@@ -195,7 +195,7 @@ fn a_base_offset_that_is_damaged_upwards_is_not_taken_for_a_gap() {
         append(log, 100).await;
         rig.shard.checkpoint_now().await.unwrap();
         log.release_memory(0);
-        // The batch of offset 4 says 12.
+        // Change the batch at offset 4 to claim offset 12.
         let segment = std::path::Path::new("data/topic-0/00000000000000000000.log");
         let position = log.size_bytes() / 100 * 4 + 7;
         files.flip_bit(segment, position, 3).unwrap();

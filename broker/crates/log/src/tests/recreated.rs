@@ -23,7 +23,7 @@ const SEEDS: u64 = 100;
 const FOLDER: &str = "topic-0";
 const NEIGHBOUR: &str = "neighbour-0";
 
-/// What the metadata holds: it is durable before a shard acts on it.
+/// The metadata, which is durable before a shard acts on it.
 #[derive(Default)]
 struct Metadata {
     /// The topic that has the name now.

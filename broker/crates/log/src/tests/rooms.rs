@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-/// From the highest to the lowest, as `lib.rs` shows them. What is not named here is below all.
+/// From the highest to the lowest, as `lib.rs` shows them. Unlisted modules are the lowest.
 const LAYERS: [&str; 15] = [
     "parts",
     "inspect",
@@ -22,7 +22,7 @@ const LAYERS: [&str; 15] = [
     "segments",
 ];
 
-/// `shard_log` and `opening` are one: both say what a `ShardLog` does.
+/// `shard_log` and `opening` are one layer: both implement `ShardLog`.
 fn height(layer: &str) -> usize {
     let layer = if layer == "opening" {
         "shard_log"
@@ -78,7 +78,7 @@ fn read_paths(mut text: &str, mut path: Vec<String>, found: &mut Vec<Vec<String>
     found.push(path);
 }
 
-/// What a file uses, by paths from the crate's root. `module` is the file's own.
+/// The paths that a file uses, relative to the crate root. `module` is the file's module path.
 fn used_paths(text: &str, module: &[String]) -> Vec<Vec<String>> {
     let is_code = |line: &&str| !line.trim_start().starts_with("//");
     let text: String = text.lines().filter(is_code).collect::<Vec<_>>().join("\n");
@@ -114,7 +114,7 @@ fn module_of(inside: &Path) -> Vec<String> {
     names.map(str::to_owned).collect()
 }
 
-/// What `lib.rs` gives on, with the room that it comes from.
+/// Maps each re-export of `lib.rs` to its layer.
 fn exported(top: &str) -> BTreeMap<String, String> {
     let mut found = Vec::new();
     for (at, _) in top.match_indices("\npub") {
@@ -127,7 +127,7 @@ fn exported(top: &str) -> BTreeMap<String, String> {
     found.into_iter().map(name).collect()
 }
 
-/// What `text`, the file at `inside` the log's folder, uses and may not.
+/// The layering violations in `text`, the file at `inside` below `src`.
 fn forbidden(inside: &Path, text: &str, exported: &BTreeMap<String, String>) -> Vec<String> {
     let module = module_of(inside);
     let mut found = Vec::new();

@@ -98,7 +98,7 @@ fn a_group_without_a_header_harms_only_those_who_do_not_go_on_behind_it() {
     damage_header(&simulator.disk(), 3);
     let found = recovered(&mut simulator, &known(4));
     let suspects = suspects(&found);
-    // Partition 3 never had a record, which nobody can know without the group.
+    // Partition 3 never had a record, but recovery cannot know that without the group.
     let ids: Vec<_> = suspects.keys().copied().collect();
     assert_eq!(ids, [partition(1), partition(2), partition(3)]);
     assert!(
@@ -205,7 +205,7 @@ fn a_start_without_new_suspects_sets_nothing_aside_and_a_deleted_topic_is_no_lon
     );
 }
 
-/// Wherever a startup that sets journals aside is cut short, the next one finds the same.
+/// A crash at any step of quarantining journals does not change the next recovery's result.
 #[test]
 fn a_cut_at_any_step_of_setting_aside_changes_nothing() {
     let expected = {
@@ -269,7 +269,7 @@ fn written_batches_are_read_after_a_failed_flush() {
         simulator.run(async {
             let rig = start_any(disk.clone(), options.clone(), &config).await;
             let log = &rig.logs[&0];
-            // The last group tells that the one before it was written.
+            // The last group proves that the previous one was written.
             for length in [5, 300_000, 5] {
                 let batch = batch(&[vec![b'x'; length]], 1);
                 let end = log.log_end_offset();

@@ -6,7 +6,7 @@ use corelog_protocol::{Offset, ProducerId};
 
 use super::{Aborted, Checkpointed, Summary, TransactionIndex};
 
-/// What a checkpoint says of a log with one list.
+/// The checkpointed state of a log with one transaction index.
 pub(crate) fn example_transactions() -> Checkpointed {
     let mut summary = Summary::default();
     summary.push(&aborted(7, 90, 110, 105));

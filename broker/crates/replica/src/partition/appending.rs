@@ -30,7 +30,8 @@ pub(super) async fn append(shared: &Rc<PartitionInner>, produce: QueuedProduce) 
         Origin::Coordinator => AppendOrigin::Coordinator,
         _ => AppendOrigin::Client,
     };
-    // acks=all needs no leader lease: a deposed leader cannot get the ISR's acknowledgements.
+    // acks=all does not wait for the lease: a deposed leader cannot get the ISR's acknowledgements.
+    // It fails below only if the lease has expired and the metadata is outdated too.
     if command.acks != Acks::All
         && let Err(rejection) = shared.wait_for_lease().await
     {

@@ -98,7 +98,7 @@ mod tests {
         })
     }
 
-    /// What Kafka's `LeaderEpochFileCache` answers after the same leaders.
+    /// Expects the results of Kafka's `LeaderEpochFileCache` for the same epochs.
     #[test]
     fn epochs_end_where_kafkas_leaders_say() {
         let written: Log = (&[(1, 0), (4, 50)], 4, 0, 80);

@@ -103,7 +103,7 @@ pub struct PartitionOffsets {
     pub durability: Durability,
 }
 
-/// An answer about one partition.
+/// The result of a request for one partition.
 #[derive(Clone, Debug)]
 pub struct Outcome<T> {
     pub result: Result<T, ApiError>,

@@ -77,7 +77,7 @@ fn first_unproven(
     let from = match action {
         RepairAction::Nothing | RepairAction::Quarantine(_) => return None,
         RepairAction::TruncateTo(end) => end,
-        // What lies below the leader's log start was deleted on purpose.
+        // Records below the leader's log start offset were deleted on purpose.
         RepairAction::ResetTo(start) => start.max(log.log_start),
     };
     (from < log.log_end && log.at(from) < Some(unproven_before)).then_some(from)

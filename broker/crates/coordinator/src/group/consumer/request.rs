@@ -25,7 +25,7 @@ pub struct Heartbeat {
     /// An empty pattern ends the subscription by pattern.
     pub subscribed_topic_regex: Option<String>,
     pub server_assignor: Option<String>,
-    /// What the member owns now.
+    /// The partitions that the member currently owns.
     pub owned: Option<Partitions>,
     /// Set if this heartbeat was translated from a JoinGroup.
     pub classic: Option<ClassicMember>,

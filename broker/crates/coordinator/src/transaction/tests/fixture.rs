@@ -38,7 +38,7 @@ pub(super) struct Fixture {
     pub log: BTreeMap<TransactionalId, TransactionValue>,
     pub records: usize,
     pub responses: BTreeMap<Ticket, CommandResult>,
-    /// Those whose markers are not written yet.
+    /// Transactions whose markers are not written yet.
     pub decided_transactions: Vec<DecidedTransaction>,
     /// When the connection was accepted over which commands come.
     pub connected: Instant,

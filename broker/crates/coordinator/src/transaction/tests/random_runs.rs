@@ -49,7 +49,7 @@ struct World {
     held_up: Vec<Request>,
     handed: BTreeMap<Ticket, (Request, Instant)>,
     markers: Vec<(TransactionalId, TopicPartition, Marker)>,
-    /// What partitions have open: in which epoch, and whose batches.
+    /// The open transactions of each partition, with their producer epochs and batches.
     open: BTreeMap<(TopicPartition, ProducerId), (ProducerEpoch, BTreeSet<Transaction>)>,
     owners: BTreeMap<ProducerIdAndEpoch, usize>,
     asked_to_commit: BTreeSet<Transaction>,

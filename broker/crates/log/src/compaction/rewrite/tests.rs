@@ -18,7 +18,7 @@ const DAY: Duration = Duration::from_secs(24 * 3600);
 struct Log {
     bytes: Vec<u8>,
     next: i64,
-    /// What the log remembers of a producer: its epoch, and its last record in it.
+    /// Each producer's epoch, and its last offset in that epoch.
     producers: BTreeMap<ProducerId, (ProducerEpoch, Option<Offset>)>,
     aborted: Vec<(ProducerId, RangeInclusive<Offset>)>,
 }
@@ -55,7 +55,7 @@ impl Log {
         self.compact_with(first_dirty, now, 1 << 20).0
     }
 
-    /// The same with so many bytes for the offset map; also how far it came.
+    /// Compacts with an offset map of `map_bytes`. Also returns the offset that the round reached.
     fn compact_with(&self, first_dirty: i64, now: i64, map_bytes: usize) -> (Log, i64) {
         let map = OffsetMap::new(map_bytes, 0.9, SipHasher24::new_with_keys(1, 2));
         let mut last_batches = LastBatches::default();

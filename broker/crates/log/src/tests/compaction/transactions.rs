@@ -12,7 +12,7 @@ use super::*;
 use crate::testing::rig::synced;
 use crate::{MemoryWait, ReadLimits};
 
-/// Those with an odd id get a new epoch with every marker.
+/// Producers with an odd id bump their epoch with every marker.
 const PRODUCERS: i64 = 4;
 
 /// What was appended at one offset.

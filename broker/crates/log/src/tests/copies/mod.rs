@@ -92,7 +92,7 @@ fn three(base_offset: i64, epoch: i32) -> Vec<u8> {
     placed(&batch(&vec![vec![7; 100]; 3], 1), base_offset, epoch)
 }
 
-/// What compaction leaves of a batch that has to stay.
+/// The empty batch that compaction retains in place of `batch`.
 fn emptied(batch: &[u8]) -> Vec<u8> {
     let mut empty = Vec::new();
     empty_batch(&BatchView::parse(batch).unwrap().0, &mut empty);
@@ -204,7 +204,7 @@ fn a_batch_larger_than_a_segment_is_copied() {
     });
 }
 
-/// What a log says of its epochs after each step of a replica that leads now and then.
+/// The leader epoch cache after each step of a replica that alternates between roles.
 fn epochs_of_a_changing_role() -> Vec<Vec<(i32, i64)>> {
     Restarts::new(1, config()).next(async |_, log| {
         let mut seen = Vec::new();

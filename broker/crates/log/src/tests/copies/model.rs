@@ -41,7 +41,7 @@ pub(super) struct State {
     pub(super) start: i64,
     pub(super) end: i64,
     pub(super) committed: i64,
-    /// Those that have a batch.
+    /// The leader epochs that have a batch.
     pub(super) epochs: Vec<(i32, i64)>,
     batches: Vec<Batch>,
 }

@@ -12,7 +12,7 @@ use corelog_protocol::{
 
 use crate::{MemoryWait, PartitionLog, ReadError, ReadLimits};
 
-/// What a batch is.
+/// The kind of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     /// A record of an idempotent producer, in no transaction.
@@ -35,7 +35,7 @@ pub(super) struct Sent {
     pub(super) key: u8,
 }
 
-/// What a log is to remember of a producer.
+/// A producer's expected state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Remembered {
     pub(super) epoch: i16,
@@ -120,7 +120,7 @@ impl History {
         sequence
     }
 
-    /// What lies at `end` and after it was never sent.
+    /// Forgets the batches from `end` on.
     pub(super) fn truncate(&mut self, end: i64) {
         let sent = std::mem::take(self).sent;
         for sent in sent.into_iter().take(end as usize) {
@@ -189,7 +189,7 @@ impl History {
     }
 }
 
-/// What a client makes of one committed read.
+/// A client's view of one `read_committed` fetch.
 pub(super) struct Seen {
     pub(super) offsets: BTreeSet<i64>,
     pub(super) next_offset: i64,
@@ -233,7 +233,7 @@ pub(super) async fn read_committed(
     })
 }
 
-/// Reads all that is stable, so many bytes at a time, and compares it with what was sent.
+/// Reads up to the last stable offset in bounded fetches, and checks them against the history.
 pub(super) async fn check_reads(
     log: &PartitionLog,
     history: &History,

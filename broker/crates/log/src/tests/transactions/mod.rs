@@ -32,7 +32,7 @@ use history::{ABORT, COMMIT, History, Kind, Sent, check_reads, read_committed};
 
 const SEEDS: u64 = 200;
 
-/// What happens to a log beside appends.
+/// An operation that runs concurrently with appends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Maintenance {
     Truncated,
@@ -84,7 +84,7 @@ impl Partition {
         }
     }
 
-    /// What a log that is fsynced holds is what was sent, as far as it reaches.
+    /// Checks that the fsynced log is a prefix of the history.
     async fn check(&self, log: &PartitionLog) -> Result<(), String> {
         let (end, decided) = (log.log_end_offset().get(), self.decided.get());
         if end < decided {

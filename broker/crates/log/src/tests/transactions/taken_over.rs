@@ -133,8 +133,8 @@ fn txn_indexes_that_no_checkpoint_names_are_rebuilt_and_named() {
     assert_eq!(checkpoint.partitions[&partition(0)].transactions, named);
 }
 
-/// Stops a broker whose log holds these batches, and has its checkpoint say of transactions what
-/// one of format 3 does. It knows no producer, as after taking over.
+/// Writes a log with these batches and a checkpoint as in format 3: without transaction or producer
+/// state, as after an import.
 fn from_format_3(simulator: &mut Simulator, batches: &[(i64, Kind)]) -> History {
     from_format_3_with(simulator, LogConfig::default(), batches)
 }
@@ -256,7 +256,7 @@ fn a_transaction_that_is_opened_right_after_an_upgrade_outlives_a_kill() {
     });
 }
 
-/// A shard whose log is not open yet, and what opens it and tells where it ends.
+/// Starts a shard without opening its log. The returned function opens it and yields its end.
 async fn before_opening(disk: Storage) -> impl AsyncFn() -> Result<i64, LogError> {
     let recovered = recover(&disk, &known(1)).await.unwrap();
     let (pool, id) = (BufferPool::new(MEMORY), ShardId::new(0));

@@ -1,4 +1,4 @@
-//! What happens at each limit.
+//! Behaviour at each configured limit.
 
 use std::time::Duration;
 

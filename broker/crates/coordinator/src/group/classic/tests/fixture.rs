@@ -170,7 +170,7 @@ impl Fixture {
         }
     }
 
-    /// The id that a new member is told to join with.
+    /// The member id returned with MEMBER_ID_REQUIRED.
     pub(super) fn given_id(&mut self, client: &str) -> MemberId {
         let token = self.send_join(join(client));
         match self.reply(token) {

@@ -101,7 +101,7 @@ fn a_request_that_waits_is_fenced_when_the_process_is_replaced() {
     assert!(fixture.waits(sync));
     let replaced = fixture.send_join(join_static("x", &format!("i{follower}")));
     assert_eq!(fixture.refused(sync), ErrorCode::FencedInstanceId);
-    // The leader has been told of the old id: all have to join again.
+    // The leader's member list has the old id, so all members must rejoin.
     assert_eq!(fixture.group.state(), GroupState::PreparingRebalance);
     assert!(fixture.waits(replaced));
 }

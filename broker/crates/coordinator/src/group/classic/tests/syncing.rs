@@ -22,7 +22,7 @@ fn members_wait_for_the_leader_and_get_what_it_assigned() {
     );
     assert_eq!(fixture.assigned(leader), bytes("p0"));
     assert_eq!(fixture.assigned(follower), bytes("p1"));
-    // One who asks later gets it at once; the leader gave it nothing.
+    // A late SyncGroup returns immediately; the leader assigned this member nothing.
     let late = fixture.send_sync(&memberships[2], &[]);
     assert_eq!(fixture.assigned(late), bytes(""));
 

@@ -29,7 +29,7 @@ pub(super) struct Client {
     pub(super) revoking: Partitions,
     /// Partitions assigned and not reported as revoked. Must be disjoint across members.
     pub(super) told: Partitions,
-    /// It keeps what it must revoke, and goes on with heartbeats.
+    /// Keeps sending heartbeats, but never revokes a partition.
     pub(super) is_stubborn: bool,
     /// It sends nothing; the coordinator has yet to find out.
     pub(super) is_silent: bool,
@@ -37,9 +37,9 @@ pub(super) struct Client {
     pub(super) is_member: bool,
     /// The next heartbeat must be a full one.
     pub(super) says_all: bool,
-    /// What it last said that it owns.
+    /// The owned partitions that it last reported.
     reported: Partitions,
-    /// When the coordinator last heard of it.
+    /// When the coordinator last received its heartbeat.
     pub(super) last_heard: Instant,
 }
 

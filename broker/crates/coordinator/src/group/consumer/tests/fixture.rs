@@ -60,7 +60,7 @@ impl Fixture {
         self.send(&join(member, topics)).unwrap()
     }
 
-    /// A heartbeat that says what the member owns.
+    /// A heartbeat that reports the member's owned partitions.
     #[track_caller]
     pub(super) fn report(&mut self, member: &str, owned: &Partitions) -> HeartbeatReply {
         let mut heartbeat = going_on(member, self.current(member).member_epoch);
@@ -68,7 +68,7 @@ impl Fixture {
         self.send(&heartbeat).unwrap()
     }
 
-    /// A heartbeat that says nothing new.
+    /// A heartbeat with no changed fields.
     #[track_caller]
     pub(super) fn beat(&mut self, member: &str) -> HeartbeatReply {
         let epoch = self.current(member).member_epoch;

@@ -7,7 +7,7 @@ use corelog_runtime::testing::seeds_for_steps;
 use super::simulation::{Fault, Simulation};
 use crate::group::consumer::canary::{Canary, plant};
 
-/// Random steps in all, unless `CORELOG_TEST_STEPS` says how many.
+/// The total number of random steps. `CORELOG_TEST_STEPS` overrides it.
 const STEPS: u64 = 60_000;
 /// Random steps of one seed, between which the group is left to settle.
 const STEPS_OF_SEED: u64 = 600;

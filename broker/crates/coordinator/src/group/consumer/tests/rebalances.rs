@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::fixture::{Fixture, REBALANCE_TIMEOUT};
 use crate::group::consumer::{GroupState, MemberState, Partitions};
 
-/// Lets everybody report what they were told until nothing changes any more.
+/// All members acknowledge their assignments until the group is stable.
 #[track_caller]
 fn settle(fixture: &mut Fixture, members: &[&str]) {
     for _ in 0..10 {

@@ -207,8 +207,8 @@ impl Simulation {
             .collect()
     }
 
-    /// No partition has two owners: neither by what members were told and have not reported as
-    /// revoked, nor by what the coordinator believes.
+    /// No partition has two owners, either in the members' unrevoked assignments or in the
+    /// coordinator's state.
     fn check_owners(&self) -> Result<(), Fault> {
         let mut told = Partitions::new();
         for client in self.clients.values() {

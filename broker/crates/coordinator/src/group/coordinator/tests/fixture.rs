@@ -23,7 +23,7 @@ pub(super) struct Fixture {
     pub(super) topics: Topics,
     pub(super) now: Instant,
     pub(super) unix_millis: i64,
-    /// What a reader of the partition sees, in order: keys and values.
+    /// The keys and values in the `__consumer_offsets` partition, in order.
     pub(super) log: Vec<(Bytes, Option<Bytes>)>,
     /// The same with what transactions wrote.
     pub(super) entries: Vec<Entry>,
@@ -225,7 +225,7 @@ impl Fixture {
         self.entries.extend(entries);
     }
 
-    /// Another coordinator takes over, with what the log says.
+    /// Fails over to a new coordinator, which loads the log.
     pub(super) fn move_coordinator(&mut self) {
         self.coordinator = load(&self.config, &self.log);
         self.coordinator.loaded(self.now);

@@ -96,8 +96,8 @@ impl World {
         self.deliver();
     }
 
-    /// A static member is started again, perhaps with the other protocol. Only those of the consumer protocol say
-    /// that they will be back.
+    /// Restarts a static member, possibly with the other protocol. Only the consumer protocol has a
+    /// temporary leave.
     fn restart(&mut self, name: &str, classic: bool) {
         let instance_id = match &self.members[name] {
             Member::Classic(client) => client.instance_id.clone(),
@@ -332,8 +332,8 @@ fn who_waits_for_a_classic_rebalance_is_sent_to_join_the_consumer_group() {
     assert_eq!(codes.collect::<Vec<_>>(), [ErrorCode::RebalanceInProgress]);
 }
 
-/// The last member of the consumer protocol goes, and those who are left commit what they have read before they
-/// join again.
+/// The last consumer protocol member leaves, and the classic members commit offsets before they
+/// rejoin.
 #[test]
 fn offsets_are_committed_while_a_group_goes_back() {
     for restarts in [false, true] {

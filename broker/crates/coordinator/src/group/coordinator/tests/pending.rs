@@ -22,7 +22,7 @@ pub(super) const fn producer(id: i64, epoch: i16) -> ProducerIdAndEpoch {
     }
 }
 
-/// What a fetch says of one partition.
+/// The OffsetFetch result for one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Seen {
     Nothing,
@@ -121,7 +121,7 @@ impl Fixture {
         self.coordinator = coordinator;
     }
 
-    /// What fetches of `orders-0` in group `g` say, before and after a load.
+    /// The OffsetFetch results for `orders-0` in group `g`, before and after a reload.
     #[track_caller]
     fn expect(&mut self, any: Seen, stable: Seen) {
         for when in ["as decided", "as loaded"] {

@@ -1,5 +1,5 @@
-//! Transactions, plain commits and deletions in any order: what is fetched is what the log says, live, after a
-//! load, and after a compaction.
+//! Random transactions, plain commits and deletions. OffsetFetch must match the log: live, after a
+//! reload, and after compaction.
 
 use corelog_protocol::TransactionOutcome;
 use corelog_protocol::kafka::GroupRecord;
@@ -12,7 +12,7 @@ use super::pending::{Seen, producer};
 use crate::group::coordinator::canary::{Canary, plant};
 use crate::group::coordinator::*;
 
-/// Random steps in all, unless `CORELOG_TEST_STEPS` says how many.
+/// The total number of random steps. `CORELOG_TEST_STEPS` overrides it.
 const STEPS: u64 = 3_000;
 const STEPS_OF_SEED: u64 = 100;
 const GROUPS: [&str; 2] = ["g", "h"];

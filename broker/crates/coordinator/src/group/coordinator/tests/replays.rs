@@ -12,7 +12,7 @@ use super::fixture::{Fixture, commit, go_on, join, load, member, partition};
 use crate::group::consumer::HeartbeatEpoch;
 use crate::group::coordinator::*;
 
-/// Random steps in all, unless `CORELOG_TEST_STEPS` says how many.
+/// The total number of random steps. `CORELOG_TEST_STEPS` overrides it.
 const STEPS: u64 = 9_000;
 const STEPS_OF_SEED: u64 = 150;
 

@@ -1,4 +1,4 @@
-//! What the broker's configuration means for groups.
+//! The broker's group settings.
 
 use std::time::Duration;
 

@@ -69,7 +69,7 @@ impl Fixture {
         self.clock + Duration::from_millis(milliseconds)
     }
 
-    /// Appends `records` of 100 bytes each for waiter `who`, with a timeout of one second.
+    /// Appends `records` of 100 bytes each for `waiter`, with a timeout of one second.
     fn append(&mut self, who: u32, records: i64, acks: Acks) -> Completions<u32, u32> {
         let base = self.log_end;
         self.log_end += records;

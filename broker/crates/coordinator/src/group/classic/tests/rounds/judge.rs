@@ -16,7 +16,7 @@ pub(super) enum Fault {
     TwoOwners(String),
     /// A replaced static member was not fenced.
     NotFenced(String),
-    /// The group is stable, and nobody reads a partition.
+    /// The group is stable, but a partition has no consumer.
     LostPartition(String),
     /// A rebalance outlasts its timeouts.
     StuckRebalance(String),

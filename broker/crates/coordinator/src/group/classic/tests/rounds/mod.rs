@@ -24,7 +24,7 @@ use world::World;
 
 use crate::group::classic::canary::{Canary, plant};
 
-/// Random steps in all, unless `CORELOG_TEST_STEPS` says how many.
+/// The total number of random steps. `CORELOG_TEST_STEPS` overrides it.
 const STEPS: u64 = 40_000;
 /// Steps before faults stop and convergence is checked.
 const STEPS_PER_SEED: u64 = 2_000;

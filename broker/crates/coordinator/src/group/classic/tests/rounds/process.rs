@@ -22,7 +22,7 @@ pub(super) enum Request {
     Leave(LeaveRequest),
 }
 
-/// What comes back: a reply, or the end of the connection.
+/// The result of a request: a reply, or a disconnect.
 #[derive(Clone, Debug)]
 pub(super) enum Response {
     Reply(Reply),
@@ -39,7 +39,7 @@ pub(super) enum ClientState {
     Syncing,
     /// Reading what it owns.
     Running,
-    /// Told to join again, and not polling. Its heartbeats go on.
+    /// Must rejoin, but is not polling. It still sends heartbeats.
     Busy,
     Stopped,
 }
@@ -61,7 +61,7 @@ pub(super) struct Process {
     /// From the last JoinGroup response.
     pub(super) generation: Option<i32>,
     pub(super) owned: BTreeSet<TopicPartition>,
-    /// What it last owned, for the sticky assignors.
+    /// The previous assignment, for the sticky assignors.
     previous: Vec<TopicPartition>,
     previous_generation: Option<i32>,
     protocol: Option<String>,

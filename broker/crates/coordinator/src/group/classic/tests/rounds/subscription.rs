@@ -1,5 +1,4 @@
-//! What the members write into subscriptions and assignments. The group never looks inside, so that
-//! any bytes do: these are lines of text.
+//! A text encoding of subscriptions and assignments, which are opaque to the coordinator.
 
 use bytes::Bytes;
 use corelog_client::assignors::{PartitionCounts, Shares, Subscriber};
