@@ -10,8 +10,8 @@
 //! The modules are layers. Each uses only those to its right:
 //!
 //! ```text
-//! aside, quarantine, shard_log, opening → recovery → compaction → checkpoint → journal
-//!     → truncation → reading → partition → producers → segments → transactions → resources
+//! replica_quarantine, quarantine, shard_log, opening → recovery → compaction → checkpoint
+//!     → journal → truncation → reading → partition → producers → segments → transactions → resources
 //! ```
 //!
 //! All state belongs to one shard and uses `Rc`, `Cell` and `RefCell`; no borrow is held across an
@@ -21,7 +21,7 @@
 //!
 //! Formats: `broker/docs/on_disk_format.md`.
 
-mod aside;
+mod replica_quarantine;
 pub mod canary;
 mod checkpoint;
 mod compaction;
@@ -49,13 +49,13 @@ mod tests;
 mod transactions;
 mod truncation;
 
-pub use aside::{CorruptCopyAction, QuarantineReason};
+pub use replica_quarantine::{CorruptCopyAction, QuarantineReason};
 pub use compaction::Throttler;
 pub use error::{AppendError, LogError, LogFailure, ReadError, RearrangeError, RecoveryError};
 pub use opening::{CreatedLogs, DirSnapshot, NewPartition};
 pub use options::{CompactionConfig, CompactionOptions, JournalOptions, LogConfig, LogOptions};
 pub use partition::AppendReservation;
-pub use partition::folder::{PARTITION_METADATA, owner_named_in, remove_deleted_topics};
+pub use partition::directory::{PARTITION_METADATA, owner_named_in, remove_deleted_topics};
 pub use partition::{
     AppendInfo, LogExtent, PartitionLog, PartitionStart, Retained, RetentionRules, SegmentOverview,
 };

@@ -1,7 +1,7 @@
 //! Opens existing logs and creates new ones. Both work on many partitions at once, to share reads
 //! and fsyncs.
 
-mod lists;
+mod txn_indexes;
 mod manifest;
 mod unknown_transactions;
 
@@ -17,7 +17,7 @@ use futures_util::future::LocalBoxFuture;
 
 use super::canary::{Canary, is_planted};
 use super::compaction::finish_interrupted;
-use super::partition::folder::{
+use super::partition::directory::{
     self, EPOCH_CHECKPOINT, MAX_SMALL_FILE_BYTES, PARTITION_METADATA, partition_metadata,
 };
 use super::partition::{
@@ -184,10 +184,10 @@ impl ShardLog {
         if is_new && log.log_end_offset() > Offset::ZERO {
             // Recovery can replay appends to an adopted log only if a checkpoint covers that log.
             self.checkpoint_now().await?;
-            folder::claim_if_free(&resources.storage, id, log.folder()).await?;
+            directory::claim_if_free(&resources.storage, id, log.folder()).await?;
         } else if let Some(txn_recovery) = txn_recovery {
             txn_recovery.finish(self, &log).await?;
-        } else if lists::differ_from_checkpoint(&log) {
+        } else if txn_indexes::differ_from_checkpoint(&log) {
             // Recovery would append to the index files at their outdated checkpointed lengths.
             self.checkpoint_now().await?;
         }
@@ -329,7 +329,7 @@ fn partial_block(folder: &Path, start: &PartitionStart) -> Option<Part> {
 
 /// The remaining work on the transaction indexes of a newly opened log.
 enum TxnIndexState {
-    Known(lists::UnverifiedIndexes),
+    Known(txn_indexes::UnverifiedIndexes),
     /// They must be rebuilt from the batches. Holds the base offsets of the segments that have
     /// another broker's index file.
     Unknown(Vec<Offset>),
@@ -367,20 +367,20 @@ impl LogLoader<'_> {
 
     /// Opens the log, creating its directory if needed. Without `start`, existing segments are
     /// adopted (see [`adoption`]). Another broker's directory is claimed only after a checkpoint
-    /// covers it; see [`folder::claim_if_free`].
+    /// covers it; see [`directory::claim_if_free`].
     async fn open(
         self,
         start: Option<PartitionStart>,
         view: DirSnapshot,
     ) -> Result<(Rc<PartitionLog>, TxnIndexState), LogError> {
         let storage = self.storage();
-        let owner = folder::owner_in(&self.folder, view.owner)?;
+        let owner = directory::owner_in(&self.folder, view.owner)?;
         if let Some(owner) = &owner {
             self.check_owner_is_intact(owner, start.as_ref())?;
         }
-        let is_ours = folder::is_owned_by(self.id, &self.folder, owner)?;
+        let is_ours = directory::is_owned_by(self.id, &self.folder, owner)?;
         if !is_ours {
-            folder::create(storage, &self.folder).await?;
+            directory::create(storage, &self.folder).await?;
         }
         let mut entries = match view.entries {
             Err(error) if error.kind() == io::ErrorKind::NotFound => self.list().await?,
@@ -414,14 +414,14 @@ impl LogLoader<'_> {
                 let reason = format!("the segments of {} are missing", folder.display());
                 return Err(self.suspect(reason));
             }
-            folder::claim(storage, id, folder).await?;
+            directory::claim(storage, id, folder).await?;
         }
         if start.transactions.is_unknown()
             && !may_hold_foreign_transactions(folder, &entries, &start)
         {
             start.transactions = Checkpointed::default();
         }
-        let lengths = lists::lengths(&entries);
+        let lengths = txn_indexes::lengths(&entries);
         let segments = self.segments(entries, &mut start).await?;
         let (transactions, lists) = if start.transactions.is_unknown() {
             let files = lengths.iter().filter(|(_, length)| **length > 0);
@@ -432,7 +432,7 @@ impl LogLoader<'_> {
             )
         } else {
             let (transactions, unverified_indexes) =
-                lists::find(&start, &segments, &lengths, is_new);
+                txn_indexes::find(&start, &segments, &lengths, is_new);
             (transactions, TxnIndexState::Known(unverified_indexes))
         };
         let first_dirty = match &self.config.compaction {
@@ -508,7 +508,7 @@ impl LogLoader<'_> {
             let path = self.folder.join(&entry.name);
             if path.extension().is_some_and(|it| it == DELETED_SUFFIX) {
                 self.shard.segments().removal.take_over(path);
-            } else if let Some(base) = folder::sidecar_base(&path) {
+            } else if let Some(base) = directory::sidecar_base(&path) {
                 sidecars.push((base, path, entry.len));
             } else if let Some(base) = base_offset_of(&entry.name) {
                 match self

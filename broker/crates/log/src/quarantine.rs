@@ -2,7 +2,7 @@
 //! an operator.
 //!
 //! Entries are named `<partition>.<unix milliseconds>.<reason>`. The broker never reads them, and
-//! removes only corrupt replicas automatically (`aside`).
+//! removes only corrupt replicas automatically (`replica_quarantine`).
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -12,7 +12,7 @@ use corelog_protocol::record::split_batches;
 use corelog_runtime::unix_millis;
 use futures_util::future::LocalBoxFuture;
 
-use super::partition::{PartitionLog, folder};
+use super::partition::{PartitionLog, directory};
 use super::paths::QUARANTINE_DIR;
 use super::segments::log_file_name;
 use super::{LogError, ReadError, ShardLog};
@@ -59,7 +59,7 @@ impl PartitionLog {
             return Ok(path);
         };
         // If this fails, the partial copy is still valid data and is reported like a complete one.
-        let _ = folder::remove_partition_dir(&self.resources.storage, &path, None).await;
+        let _ = directory::remove_partition_dir(&self.resources.storage, &path, None).await;
         Err(error)
     }
 

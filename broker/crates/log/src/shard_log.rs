@@ -15,7 +15,7 @@ use super::canary::{Canary, is_planted};
 use super::checkpoint::Checkpointer;
 use super::compaction::Compaction;
 use super::journal::{GroupCommitter, JournalFiles};
-use super::partition::{OpenLogs, PartitionLog, folder, write_out_large_tails};
+use super::partition::{OpenLogs, PartitionLog, directory, write_out_large_tails};
 use super::paths::{DATA_FOLDER, JOURNAL_FOLDER};
 use super::resources::{FetchMemory, LogStats, Resources, TaskTracker, failure_marker};
 use super::segments::Segments;
@@ -138,7 +138,7 @@ impl ShardLog {
         log.compaction.ended().await;
         // A running checkpoint may still write to the log's files. Later ones will not.
         drop(resources.checkpoints.turn().await);
-        folder::remove(&log).await
+        directory::remove(&log).await
     }
 
     /// Deletes the directory of a partition that could not be opened. Its topic id is recorded as
@@ -154,7 +154,7 @@ impl ShardLog {
                 return Ok(());
             };
             let path = Path::new(DATA_FOLDER).join(folder);
-            folder::remove_unopened(&resources.storage, id, &path).await
+            directory::remove_unopened(&resources.storage, id, &path).await
         })
     }
 
@@ -174,10 +174,10 @@ impl ShardLog {
                 return Ok(());
             };
             match self.declare_empty(id).await? {
-                Some(log) => folder::remove(&log).await,
+                Some(log) => directory::remove(&log).await,
                 None => {
                     let path = Path::new(DATA_FOLDER).join(folder);
-                    folder::remove_unopened(&self.resources().storage, id, &path).await
+                    directory::remove_unopened(&self.resources().storage, id, &path).await
                 }
             }
         })

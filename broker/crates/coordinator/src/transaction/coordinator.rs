@@ -13,7 +13,7 @@ use corelog_protocol::{LeaderEpoch, ProducerId};
 use corelog_runtime::Instant;
 use corelog_types::{Marker, TopicPartition, TransactionalId};
 
-use super::entry::{
+use super::metadata::{
     NoSpareId, Phase, RequestContext, TransactionMetadata, TransactionStats, Transition,
 };
 use super::pending_records::PendingRecords;

@@ -23,7 +23,7 @@
 //! |---|---|
 //! | `coordinator` | all ids, and the records, responses and markers to emit |
 //! | `rules` | what each command does in each state |
-//! | `entry` | the state of one id and its transitions |
+//! | `metadata` | the state of one id and its transitions |
 //! | `partitions` | the partitions of one transaction |
 //! | `record` | conversion to and from Kafka's transaction log records |
 //! | `schedule` | ids ordered by timeout, expiration and eviction |
@@ -34,7 +34,7 @@ pub mod canary;
 mod command;
 mod config;
 mod coordinator;
-mod entry;
+mod metadata;
 mod error;
 mod partitions;
 mod pending_records;
@@ -48,5 +48,5 @@ mod tests;
 pub use command::{Command, Description, Response, Scope};
 pub use config::TransactionConfig;
 pub use coordinator::{Coordinator, DecidedTransaction, LoadedState};
-pub use entry::{RequestContext, TransactionStats};
+pub use metadata::{RequestContext, TransactionStats};
 pub use error::TransactionError;

@@ -10,7 +10,7 @@ use corelog_protocol::{ProducerEpoch, Timestamp, TransactionOutcome, Transaction
 use corelog_types::{ProducerIdAndEpoch, Protocol};
 
 use super::TransactionConfig;
-use super::entry::{LAST_EPOCH, Phase, RequestContext, TransactionMetadata};
+use super::metadata::{LAST_EPOCH, Phase, RequestContext, TransactionMetadata};
 use super::partitions::Partitions;
 
 /// The first `transaction.version` in which EndTxn bumps the epoch.

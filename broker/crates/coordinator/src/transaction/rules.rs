@@ -20,7 +20,7 @@ use corelog_runtime::Instant;
 use corelog_types::{ProducerIdAndEpoch, Protocol, TopicPartition, TransactionalId};
 
 use super::canary::{Canary, is_planted};
-use super::entry::{NoSpareId, Phase, TransactionMetadata, Transition};
+use super::metadata::{NoSpareId, Phase, TransactionMetadata, Transition};
 use super::{Command, Description, Response, TransactionConfig, TransactionError};
 
 /// Why a command did not complete.

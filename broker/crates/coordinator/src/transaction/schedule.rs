@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use corelog_runtime::Instant;
 use corelog_types::TransactionalId;
 
-use super::entry::{Phase, TransactionMetadata};
+use super::metadata::{Phase, TransactionMetadata};
 
 type ByDue = BTreeSet<(Instant, TransactionalId)>;
 

@@ -16,7 +16,7 @@ use super::plan::{ClosedSegment, GroupLimits, groups};
 use super::rewrite::{Outcome, Round};
 use super::scratch::ScratchMemory;
 use super::source::SegmentReader;
-use super::stop::CleanerError;
+use super::error::CleanerError;
 use super::swap::swap;
 use crate::canary::{Canary, is_planted};
 use crate::options::CompactionConfig;

@@ -11,7 +11,7 @@ use corelog_runtime::{AlignedBuffer, BLOCK, File, OpenMode, Storage, Task, spawn
 
 use super::Compaction;
 use super::source::SegmentReader;
-use super::stop::CleanerError;
+use super::error::CleanerError;
 use crate::canary::{Canary, is_planted};
 use crate::partition::PartitionLog;
 use crate::segments::{Checksums, MAX_SEGMENT_BYTES, Segment, SegmentIndex, base_offset_of};

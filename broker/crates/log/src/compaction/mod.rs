@@ -26,7 +26,7 @@ mod plan;
 mod rewrite;
 mod scratch;
 mod source;
-mod stop;
+mod error;
 mod swap;
 mod throttler;
 mod transactions;
@@ -48,7 +48,7 @@ use super::resources::Resources;
 use super::segments::{Segment, Segments};
 use clean::Job;
 use plan::{ClosedSegment, Dirtiness, is_too_young};
-use stop::CleanerError;
+use error::CleanerError;
 pub(crate) use swap::finish_interrupted;
 pub use throttler::Throttler;
 

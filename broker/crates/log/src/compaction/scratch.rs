@@ -7,7 +7,7 @@ use corelog_protocol::record::{BatchView, CompressionError, FilterError, ReadBat
 use corelog_runtime::Charge;
 
 use super::rewrite::Round;
-use super::stop::CleanerError;
+use super::error::CleanerError;
 use crate::resources::Memory;
 
 /// The limit for a decompressed batch, further capped at an eighth of the memory budget. A larger

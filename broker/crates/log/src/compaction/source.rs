@@ -4,7 +4,7 @@ use corelog_protocol::record::{BATCH_HEADER_BYTES, BATCH_PREFIX_BYTES};
 use corelog_runtime::{Charge, ReadBuffer, Task, is_media_error, spawn};
 
 use super::Compaction;
-use super::stop::CleanerError;
+use super::error::CleanerError;
 use crate::segments::{FileGuard, Segment};
 
 /// Consecutive whole batches.

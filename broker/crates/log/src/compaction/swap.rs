@@ -26,7 +26,7 @@ use corelog_types::TopicPartition;
 
 use super::Compaction;
 use super::cleaned::{self, Cleaned, base_of};
-use super::stop::CleanerError;
+use super::error::CleanerError;
 use crate::canary::{Canary, is_planted};
 use crate::partition::PartitionLog;
 use crate::segments::{

@@ -7,7 +7,7 @@ use corelog_protocol::Offset;
 use corelog_runtime::timeout;
 
 use super::Compaction;
-use super::stop::CleanerError;
+use super::error::CleanerError;
 use crate::canary::{Canary, is_planted};
 use crate::partition::PartitionLog;
 use crate::segments::{FirstCrc, Segment};

@@ -15,7 +15,7 @@ use std::time::Duration;
 use corelog_protocol::ShardId;
 use corelog_runtime::{BLOCK, BufferPool, Device, File, Notify, OpenMode, Storage, sleep};
 
-use super::pace::AppendThrottle;
+use super::append_throttle::AppendThrottle;
 use crate::{JournalOptions, LogError, LogFailure, ShardFile};
 
 /// One write while filling a new file with zeros.

@@ -9,7 +9,7 @@ mod files;
 pub(crate) mod format;
 mod forming;
 mod group;
-mod pace;
+mod append_throttle;
 pub(crate) mod partial_blocks;
 mod scan;
 mod unflushed;

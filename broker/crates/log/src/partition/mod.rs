@@ -4,10 +4,10 @@
 //! partition's task appends; any number of tasks read.
 
 mod append;
-mod as_is;
+mod follower_append;
 mod compaction_state;
 pub(crate) mod first_dirty;
-pub(crate) mod folder;
+pub(crate) mod directory;
 mod group_flushed;
 mod log;
 mod manifest;

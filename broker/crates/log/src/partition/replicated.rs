@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use corelog_protocol::{LeaderEpoch, Offset};
 
 use super::PartitionLog;
-use super::folder::{EPOCH_CHECKPOINT, encode_epochs};
+use super::directory::{EPOCH_CHECKPOINT, encode_epochs};
 use crate::canary::{Canary, is_planted};
 
 impl PartitionLog {

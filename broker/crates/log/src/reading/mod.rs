@@ -11,7 +11,7 @@ mod checks;
 mod committed;
 mod each_batch;
 mod from_segments;
-mod lists;
+mod txn_indexes;
 mod nonblocking;
 mod search;
 mod span;

@@ -20,7 +20,7 @@ use corelog_types::TopicPartition;
 use crc32c::crc32c;
 
 use super::log_start_checkpoint::{LOG_START_CHECKPOINT, read_log_starts};
-use crate::partition::folder::{EPOCH_CHECKPOINT, last_epoch_in};
+use crate::partition::directory::{EPOCH_CHECKPOINT, last_epoch_in};
 use crate::partition::{Gaps, ListedSegment, Manifest};
 use crate::producers::Producers;
 use crate::resources::Resources;

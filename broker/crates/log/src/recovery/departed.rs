@@ -13,7 +13,7 @@ use corelog_types::TopicPartition;
 use futures_util::future::LocalBoxFuture;
 
 use super::{KnownTopics, Recovered};
-use crate::partition::folder;
+use crate::partition::directory;
 use crate::paths::{DATA_FOLDER, QUARANTINE_DIR};
 use crate::{LogError, RecoveryError};
 
@@ -104,7 +104,7 @@ impl Recovered {
                 continue;
             }
             let path = data.join(&entry.name);
-            let owner = folder::owner_of(storage, &path).await?;
+            let owner = directory::owner_of(storage, &path).await?;
             let owner = owner.and_then(|it| it.parse::<TopicId>().ok());
             if owner.is_none() || owner == placed.map(|id| id.topic_id) {
                 continue;
@@ -112,10 +112,10 @@ impl Recovered {
             let files = storage.list(&path).await;
             let files = files.map_err(LogError::io("list", &path))?;
             let is_empty = |it: &DirEntry| {
-                !it.is_dir && (it.len == 0 || it.name == folder::PARTITION_METADATA)
+                !it.is_dir && (it.len == 0 || it.name == directory::PARTITION_METADATA)
             };
             match files.iter().all(is_empty) {
-                true => folder::remove_partition_dir(storage, &path, None).await?,
+                true => directory::remove_partition_dir(storage, &path, None).await?,
                 false => quarantine(storage, &entry.name).await?,
             }
             let synced = storage.sync_dir(data).await;
@@ -128,8 +128,8 @@ impl Recovered {
 /// Moves the partition's directory to `quarantine`, if it has one. The caller fsyncs `data`.
 async fn set_aside(storage: &Storage, id: TopicPartition, name: &str) -> Result<(), LogError> {
     let from = Path::new(DATA_FOLDER).join(name);
-    if folder::owner_of(storage, &from).await? != Some(id.topic_id.to_string()) {
-        return folder::remove_unopened(storage, id, &from).await;
+    if directory::owner_of(storage, &from).await? != Some(id.topic_id.to_string()) {
+        return directory::remove_unopened(storage, id, &from).await;
     }
     quarantine(storage, name).await
 }

@@ -29,7 +29,7 @@ use super::last_run::LastRun;
 use super::replay::ShardJournal;
 use crate::ShardFile;
 use crate::canary::{Canary, is_planted};
-use crate::partition::folder::{EPOCH_CHECKPOINT, PARTITION_METADATA, owner_named_in};
+use crate::partition::directory::{EPOCH_CHECKPOINT, PARTITION_METADATA, owner_named_in};
 use crate::paths::DATA_FOLDER;
 use crate::segments::base_offset_of;
 use crate::{PartitionStart, RecoveryError};

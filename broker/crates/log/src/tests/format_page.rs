@@ -17,7 +17,7 @@ use crate::checkpoint::format as checkpoint;
 use crate::checkpoint::format::Checkpoint;
 use crate::journal::format::{self, Entries, EntryHeader, EntryKind, GroupHeader};
 use crate::journal::partial_blocks;
-use crate::partition::{Gaps, ListedSegment, Manifest, folder};
+use crate::partition::{Gaps, ListedSegment, Manifest, directory};
 use crate::producers::{
     PRODUCER_BYTES, REMEMBERED_RUNS, RUN_BYTES, example_producers,
     example_producers_in_transactions,
@@ -92,11 +92,11 @@ fn constants() -> Vec<(String, String)> {
     );
     add(
         "partition.metadata: name",
-        folder::PARTITION_METADATA.to_owned(),
+        directory::PARTITION_METADATA.to_owned(),
     );
     add(
         "leader-epoch-checkpoint: name",
-        folder::EPOCH_CHECKPOINT.to_owned(),
+        directory::EPOCH_CHECKPOINT.to_owned(),
     );
     add("journal: magic", text(&format::GROUP_MAGIC.to_le_bytes()));
     add("journal: version", format::FORMAT_VERSION.to_string());
@@ -376,8 +376,8 @@ fn the_small_text_files_are_what_they_were() {
         (LeaderEpoch::new(0), Offset::new(0)),
         (LeaderEpoch::new(3), Offset::new(42)),
     ];
-    let text = folder::encode_epochs(&epochs);
+    let text = directory::encode_epochs(&epochs);
     assert_fixture("leader-epoch-checkpoint", text.as_bytes());
-    let text = folder::partition_metadata(id(0).topic_id);
+    let text = directory::partition_metadata(id(0).topic_id);
     assert_fixture("partition.metadata", text.as_bytes());
 }

@@ -481,7 +481,7 @@ fn batches_that_only_their_segment_holds_are_remembered() {
     let mut bytes = one(7, 3, 0).encode(b"v").to_vec();
     corelog_protocol::record::patch_base_offset(&mut bytes, Offset::ZERO, EPOCH);
     let folder = std::path::Path::new("data/topic-1");
-    let claimed = crate::partition::folder::partition_metadata(id.topic_id);
+    let claimed = crate::partition::directory::partition_metadata(id.topic_id);
     disk.put(&folder.join("partition.metadata"), claimed.as_bytes())
         .unwrap();
     let segment = crate::segments::log_file_name(Offset::ZERO);

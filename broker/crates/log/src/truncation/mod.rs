@@ -4,7 +4,7 @@
 //! before it would need the truncated blocks
 //! (`broker/docs/decisions/0003-a-truncation-is-a-checkpoint.md`).
 
-mod anew;
+mod full;
 mod lost_producers;
 
 use std::io;

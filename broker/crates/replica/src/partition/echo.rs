@@ -8,7 +8,7 @@ use std::rc::Rc;
 
 use corelog_runtime::{Instant, Notified, Notify};
 
-use super::news::ChangeQueue;
+use super::change_notifier::ChangeQueue;
 
 /// Shared by all partitions on one stream.
 pub(crate) type Echo = Rc<StreamEcho>;

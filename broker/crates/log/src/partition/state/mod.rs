@@ -9,7 +9,7 @@
 mod appends;
 mod committed;
 mod epochs;
-mod marks;
+mod positions;
 mod rolls;
 mod segments;
 #[cfg(test)]
@@ -30,8 +30,8 @@ use crate::segments::Segment;
 use crate::transactions::Transactions;
 use crate::{LogConfig, LogOptions};
 pub(crate) use appends::{Appended, OffsetAssignment};
-pub(crate) use marks::JournalPosition;
-use marks::LogPositions;
+pub(crate) use positions::JournalPosition;
+use positions::LogPositions;
 pub(crate) use truncations::{TruncationPoint, TruncationLocation};
 pub(crate) use writes::{LogSnapshot, NextWrite, WHOLE_CHUNK_BYTES, Write, WriteOutMode};
 

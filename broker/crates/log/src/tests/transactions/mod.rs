@@ -8,9 +8,9 @@
 //! gone.
 
 mod history;
-mod lists;
+mod txn_indexes;
 mod open;
-mod taken_over;
+mod imported;
 
 use std::cell::{Cell, RefCell};
 use std::time::Duration;

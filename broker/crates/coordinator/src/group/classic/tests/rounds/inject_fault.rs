@@ -5,7 +5,7 @@ use std::time::Duration;
 use corelog_types::GroupId;
 use rand::Rng;
 
-use super::judge::Fault;
+use super::invariants::Fault;
 use super::process::{ClientState, Process, Response};
 use super::world::{Event, TOPICS, World};
 use crate::group::classic::*;

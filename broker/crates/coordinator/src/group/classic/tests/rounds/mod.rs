@@ -12,14 +12,14 @@
 //! a static member.
 
 mod inject_fault;
-mod judge;
+mod invariants;
 mod process;
 mod subscription;
 mod world;
 
 use corelog_runtime::testing::seeds_for_steps;
 
-use judge::Fault;
+use invariants::Fault;
 use world::World;
 
 use crate::group::classic::canary::{Canary, plant};

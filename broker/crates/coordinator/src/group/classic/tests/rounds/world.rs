@@ -11,7 +11,7 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use uuid::Uuid;
 
-use super::judge::Fault;
+use super::invariants::Fault;
 use super::process::{ClientState, NextAction, Process, Request, Response};
 use crate::group::classic::*;
 

@@ -10,7 +10,7 @@ use corelog_runtime::unix_millis;
 use corelog_types::TopicPartition;
 use futures_util::future::LocalBoxFuture;
 
-use super::partition::folder;
+use super::partition::directory;
 use super::paths::{DATA_FOLDER, QUARANTINE_DIR};
 use super::{LogError, LogFailure, ShardLog};
 
@@ -93,7 +93,7 @@ impl ShardLog {
             log.compaction.ended().await;
             // A running checkpoint may still write to the log's files.
             drop(resources.checkpoints.turn().await);
-            let _released = folder::release(&log).await;
+            let _released = directory::release(&log).await;
             self.move_dir(&from, &to).await?;
         } else {
             self.move_dir(&from, &to).await?;
@@ -133,7 +133,7 @@ impl ShardLog {
             match decide(folder) {
                 CorruptCopyAction::Wait => {}
                 CorruptCopyAction::Remove => {
-                    folder::remove_partition_dir(storage, &path, None).await?
+                    directory::remove_partition_dir(storage, &path, None).await?
                 }
                 CorruptCopyAction::Keep => {
                     let kept = aside.join(format!(

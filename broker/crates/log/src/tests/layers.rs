@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 const LAYERS: [&str; 15] = [
     "parts",
     "inspect",
-    "aside",
+    "replica_quarantine",
     "quarantine",
     "shard_log",
     "opening",

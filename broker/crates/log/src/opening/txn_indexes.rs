@@ -7,7 +7,7 @@ use std::rc::Rc;
 use corelog_protocol::Offset;
 use corelog_runtime::DirEntry;
 
-use crate::partition::{PartitionLog, PartitionStart, folder};
+use crate::partition::{PartitionLog, PartitionStart, directory};
 use crate::segments::Segment;
 use crate::transactions::{EXTENSION, Summary, TransactionIndex, Transactions};
 
@@ -19,7 +19,7 @@ pub(super) type UnverifiedIndexes = Vec<(Rc<TransactionIndex>, bool)>;
 pub(super) fn lengths(entries: &[DirEntry]) -> BTreeMap<Offset, u64> {
     let lists = entries.iter().filter(|it| it.name.ends_with(EXTENSION));
     lists
-        .filter_map(|it| Some((folder::sidecar_base(Path::new(&it.name))?, it.len)))
+        .filter_map(|it| Some((directory::sidecar_base(Path::new(&it.name))?, it.len)))
         .collect()
 }
 

@@ -9,7 +9,7 @@ use corelog_runtime::{BufferPool, Simulator, Storage};
 use super::append_all;
 use super::history::Kind::{Plain, Transactional};
 use super::history::{ABORT, COMMIT, History, Kind, Sent, check_reads};
-use super::lists::{bytes_of, list};
+use super::txn_indexes::{bytes_of, list};
 use crate::checkpoint::format::Checkpoint;
 use crate::testing::rig::{MEMORY, Rig, known, partition, small_options, start, storage, synced};
 use crate::transactions::Checkpointed;
