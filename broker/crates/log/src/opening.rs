@@ -60,59 +60,59 @@ pub struct NewPartition {
 pub type CreatedLogs = BTreeMap<TopicPartition, Result<Rc<PartitionLog>, Rc<LogError>>>;
 
 impl ShardLog {
-    /// Opens the log of a partition whose directory is `data/<folder>`. `start` is what recovery
+    /// Opens the log of a partition whose directory is `data/<dir>`. `start` is what recovery
     /// found; without it the directory is new, or holds segments that another broker wrote.
     pub fn open_partition<'a>(
         &'a self,
         id: TopicPartition,
-        folder: &'a str,
+        dir: &'a str,
         config: LogConfig,
         start: Option<PartitionStart>,
     ) -> LocalBoxFuture<'a, Result<Rc<PartitionLog>, LogError>> {
         Box::pin(async move {
-            let view = self.look_into(vec![(folder.to_owned(), start.as_ref())]);
+            let view = self.look_into(vec![(dir.to_owned(), start.as_ref())]);
             let view = view.await.pop().expect("one for each folder");
-            self.open_viewed(id, folder, config, start, view).await
+            self.open_viewed(id, dir, config, start, view).await
         })
     }
 
     /// Prefetches the directories of partitions to be opened, each given with its recovered state.
     pub fn look_into<'a>(
         &'a self,
-        folders: Vec<(String, Option<&'a PartitionStart>)>,
+        dirs: Vec<(String, Option<&'a PartitionStart>)>,
     ) -> LocalBoxFuture<'a, Vec<DirSnapshot>> {
-        Box::pin(self.look_into_unboxed(folders))
+        Box::pin(self.look_into_unboxed(dirs))
     }
 
     async fn look_into_unboxed(
         &self,
-        folders: Vec<(String, Option<&PartitionStart>)>,
+        dirs: Vec<(String, Option<&PartitionStart>)>,
     ) -> Vec<DirSnapshot> {
-        let folders: Vec<_> = folders
+        let dirs: Vec<_> = dirs
             .into_iter()
-            .map(|(folder, start)| (Path::new(DATA_FOLDER).join(folder), start))
+            .map(|(dir, start)| (Path::new(DATA_FOLDER).join(dir), start))
             .collect();
         let storage = &self.resources().storage;
-        let mut parts: Vec<Part> = folders
+        let mut parts: Vec<Part> = dirs
             .iter()
-            .map(|(folder, _)| (folder.join(PARTITION_METADATA), 0, MAX_SMALL_FILE_BYTES))
+            .map(|(dir, _)| (dir.join(PARTITION_METADATA), 0, MAX_SMALL_FILE_BYTES))
             .collect();
-        let begun: Vec<Option<Part>> = folders
+        let begun: Vec<Option<Part>> = dirs
             .iter()
-            .map(|(folder, start)| partial_block(folder, (*start)?))
+            .map(|(dir, start)| partial_block(dir, (*start)?))
             .collect();
         parts.extend(begun.iter().flatten().cloned());
-        let known = folders.iter().filter(|(_, start)| start.is_some());
+        let known = dirs.iter().filter(|(_, start)| start.is_some());
         let epochs = known.map(|(it, _)| (it.join(EPOCH_CHECKPOINT), 0, MAX_SMALL_FILE_BYTES));
         let mut epochs = storage.read_parts(epochs.collect()).await.into_iter();
-        let epochs: Vec<_> = folders
+        let epochs: Vec<_> = dirs
             .iter()
             .map(|(_, start)| start.and_then(|_| epochs.next()))
             .collect();
         let mut read = storage.read_parts(parts).await.into_iter();
-        let mut owners: Vec<PartRead> = read.by_ref().take(folders.len()).collect();
-        sync_new_claims(storage, &folders, &mut owners).await;
-        let paths = folders.into_iter().map(|(folder, _)| folder).collect();
+        let mut owners: Vec<PartRead> = read.by_ref().take(dirs.len()).collect();
+        sync_new_claims(storage, &dirs, &mut owners).await;
+        let paths = dirs.into_iter().map(|(dir, _)| dir).collect();
         let listed = storage.list_folders(paths).await;
         let views = owners.into_iter().zip(listed).zip(begun).zip(epochs);
         views
@@ -129,18 +129,18 @@ impl ShardLog {
     pub fn open_viewed<'a>(
         &'a self,
         id: TopicPartition,
-        folder: &'a str,
+        dir: &'a str,
         config: LogConfig,
         start: Option<PartitionStart>,
         view: DirSnapshot,
     ) -> LocalBoxFuture<'a, Result<Rc<PartitionLog>, LogError>> {
-        Box::pin(self.open_viewed_unboxed(id, folder, config, start, view))
+        Box::pin(self.open_viewed_unboxed(id, dir, config, start, view))
     }
 
     async fn open_viewed_unboxed(
         &self,
         id: TopicPartition,
-        folder: &str,
+        dir: &str,
         config: LogConfig,
         start: Option<PartitionStart>,
         mut view: DirSnapshot,
@@ -151,7 +151,7 @@ impl ShardLog {
         let opening = LogLoader {
             shard: self,
             id,
-            folder: Path::new(DATA_FOLDER).join(folder),
+            dir: Path::new(DATA_FOLDER).join(dir),
             config,
         };
         let lacks_manifest = start.as_ref().is_some_and(|it| it.manifest.is_none());
@@ -184,7 +184,7 @@ impl ShardLog {
         if is_new && log.log_end_offset() > Offset::ZERO {
             // Recovery can replay appends to an adopted log only if a checkpoint covers that log.
             self.checkpoint_now().await?;
-            directory::claim_if_free(&resources.storage, id, log.folder()).await?;
+            directory::claim_if_free(&resources.storage, id, log.dir()).await?;
         } else if let Some(txn_recovery) = txn_recovery {
             txn_recovery.finish(self, &log).await?;
         } else if txn_indexes::differ_from_checkpoint(&log) {
@@ -227,27 +227,27 @@ impl ShardLog {
         let path = |partition: &NewPartition| data.join(&partition.folder);
         let created = storage.create_folders(new.iter().map(path).collect()).await;
         let created = created.map_err(LogError::io("create folders in", data))?;
-        let folders: Vec<(NewPartition, PathBuf)> = new
+        let dirs: Vec<(NewPartition, PathBuf)> = new
             .into_iter()
             .zip(created)
             .filter_map(|(partition, is_new)| {
-                let folder = path(&partition);
-                is_new.then_some((partition, folder))
+                let dir = path(&partition);
+                is_new.then_some((partition, dir))
             })
             .collect();
-        if folders.is_empty() {
+        if dirs.is_empty() {
             return Ok(Vec::new());
         }
         let synced = storage.sync_dir(data).await;
         synced.map_err(LogError::io("sync", data))?;
-        let claims = folders.iter().map(|(partition, folder)| {
+        let claims = dirs.iter().map(|(partition, dir)| {
             let ours = partition_metadata(partition.id.topic_id);
-            (folder.join(PARTITION_METADATA), ours.into_bytes())
+            (dir.join(PARTITION_METADATA), ours.into_bytes())
         });
         let claimed = storage.replace_files(claims.collect()).await;
         claimed.map_err(LogError::io("write to", data))?;
-        let logs = folders.into_iter().map(|(partition, folder)| {
-            let log = Rc::new(self.empty_log(partition, folder));
+        let logs = dirs.into_iter().map(|(partition, dir)| {
+            let log = Rc::new(self.empty_log(partition, dir));
             self.logs().insert(&log);
             log
         });
@@ -257,10 +257,10 @@ impl ShardLog {
         Ok(logs)
     }
 
-    fn empty_log(&self, partition: NewPartition, folder: PathBuf) -> PartitionLog {
+    fn empty_log(&self, partition: NewPartition, dir: PathBuf) -> PartitionLog {
         let interval = partition.config.index_interval_bytes;
         let open_files = &self.segments().open_files;
-        let active = Segment::create(open_files, &folder, Offset::ZERO, interval);
+        let active = Segment::create(open_files, &dir, Offset::ZERO, interval);
         let opened = LoadedLog {
             config: partition.config,
             start: PartitionStart::empty(),
@@ -269,13 +269,13 @@ impl ShardLog {
             producers: Producers::default(),
             transactions: Transactions::default(),
         };
-        self.new_log(partition.id, folder, opened, Offset::ZERO)
+        self.new_log(partition.id, dir, opened, Offset::ZERO)
     }
 
     fn new_log(
         &self,
         id: TopicPartition,
-        folder: PathBuf,
+        dir: PathBuf,
         opened: LoadedLog,
         first_dirty: Offset,
     ) -> PartitionLog {
@@ -284,7 +284,7 @@ impl ShardLog {
             self.segments(),
             self.logs(),
             id,
-            folder,
+            dir,
             opened,
             first_dirty,
         )
@@ -296,14 +296,14 @@ impl ShardLog {
 /// corrupt log.
 async fn sync_new_claims(
     storage: &Storage,
-    folders: &[(PathBuf, Option<&PartitionStart>)],
+    dirs: &[(PathBuf, Option<&PartitionStart>)],
     owners: &mut [PartRead],
 ) {
-    let (claims, owners): (Vec<_>, Vec<_>) = folders
+    let (claims, owners): (Vec<_>, Vec<_>) = dirs
         .iter()
         .zip(owners)
         .filter(|((_, start), owner)| start.is_none() && owner.is_ok())
-        .map(|((folder, _), owner)| (folder.join(PARTITION_METADATA), owner))
+        .map(|((dir, _), owner)| (dir.join(PARTITION_METADATA), owner))
         .unzip();
     if claims.is_empty() || is_planted(Canary::ClaimNotSynced) {
         return;
@@ -321,9 +321,9 @@ async fn sync_new_claims(
 }
 
 /// The location of the log's partial last block, or `None` if the log ends at a block boundary.
-fn partial_block(folder: &Path, start: &PartitionStart) -> Option<Part> {
+fn partial_block(dir: &Path, start: &PartitionStart) -> Option<Part> {
     let begun = usize::try_from(start.position % BLOCK as u64).expect("less than a block");
-    let path = folder.join(log_file_name(start.segment_base));
+    let path = dir.join(log_file_name(start.segment_base));
     (begun > 0).then(|| (path, start.position - begun as u64, begun))
 }
 
@@ -339,7 +339,7 @@ enum TxnIndexState {
 struct LogLoader<'a> {
     shard: &'a ShardLog,
     id: TopicPartition,
-    folder: PathBuf,
+    dir: PathBuf,
     config: LogConfig,
 }
 
@@ -356,8 +356,8 @@ impl LogLoader<'_> {
     }
 
     async fn list(&self) -> Result<Vec<DirEntry>, LogError> {
-        let entries = self.storage().list(&self.folder).await;
-        entries.map_err(LogError::io("list", &self.folder))
+        let entries = self.storage().list(&self.dir).await;
+        entries.map_err(LogError::io("list", &self.dir))
     }
 
     async fn remove(&self, path: &Path) -> Result<(), LogError> {
@@ -374,23 +374,23 @@ impl LogLoader<'_> {
         view: DirSnapshot,
     ) -> Result<(Rc<PartitionLog>, TxnIndexState), LogError> {
         let storage = self.storage();
-        let owner = directory::owner_in(&self.folder, view.owner)?;
+        let owner = directory::owner_in(&self.dir, view.owner)?;
         if let Some(owner) = &owner {
             self.check_owner_is_intact(owner, start.as_ref())?;
         }
-        let is_ours = directory::is_owned_by(self.id, &self.folder, owner)?;
+        let is_ours = directory::is_owned_by(self.id, &self.dir, owner)?;
         if !is_ours {
-            directory::create(storage, &self.folder).await?;
+            directory::create(storage, &self.dir).await?;
         }
         let mut entries = match view.entries {
             Err(error) if error.kind() == io::ErrorKind::NotFound => self.list().await?,
-            entries => entries.map_err(LogError::io("list", &self.folder))?,
+            entries => entries.map_err(LogError::io("list", &self.dir))?,
         };
         // The end of the closed segments is not yet known for another broker's log.
         let known_end = start.as_ref().map(|start| start.segment_base);
         let closed_end = known_end.unwrap_or(Offset::new(i64::MAX));
-        let (id, folder, config) = (self.id, &self.folder, &self.config);
-        if finish_interrupted(storage, id, folder, config, &entries, closed_end).await? {
+        let (id, dir, config) = (self.id, &self.dir, &self.config);
+        if finish_interrupted(storage, id, dir, config, &entries, closed_end).await? {
             entries = self.list().await?;
         }
         let (is_new, mut is_adopted) = (start.is_none(), false);
@@ -411,13 +411,13 @@ impl LogLoader<'_> {
             // lost.
             let has_segments = entries.iter().any(|it| base_offset_of(&it.name).is_some());
             if !has_segments && start.log_start < start.segment_base {
-                let reason = format!("the segments of {} are missing", folder.display());
+                let reason = format!("the segments of {} are missing", dir.display());
                 return Err(self.suspect(reason));
             }
-            directory::claim(storage, id, folder).await?;
+            directory::claim(storage, id, dir).await?;
         }
         if start.transactions.is_unknown()
-            && !may_hold_foreign_transactions(folder, &entries, &start)
+            && !may_hold_foreign_transactions(dir, &entries, &start)
         {
             start.transactions = Checkpointed::default();
         }
@@ -437,7 +437,7 @@ impl LogLoader<'_> {
         };
         let first_dirty = match &self.config.compaction {
             Some(_) => {
-                first_dirty::read(storage, folder, start.log_start, start.segment_base).await
+                first_dirty::read(storage, dir, start.log_start, start.segment_base).await
             }
             None => None,
         };
@@ -455,7 +455,7 @@ impl LogLoader<'_> {
         };
         let log = self
             .shard
-            .new_log(self.id, self.folder, opened, first_dirty);
+            .new_log(self.id, self.dir, opened, first_dirty);
         log.retire_below_log_start();
         Ok((Rc::new(log), lists))
     }
@@ -474,7 +474,7 @@ impl LogLoader<'_> {
             owner.chars().count() == expected.len() && pairs.filter(|(a, b)| a != b).count() == 1;
         let is_known = start.is_some_and(|it| it.next_offset > Offset::ZERO);
         if is_known && (is_one_off || owner.parse::<TopicId>().is_err()) {
-            let path = self.folder.join(PARTITION_METADATA);
+            let path = self.dir.join(PARTITION_METADATA);
             return Err(self.suspect(format!(
                 "{} is damaged; if the folder is this partition's, remove that file and restart the broker",
                 path.display()
@@ -490,7 +490,7 @@ impl LogLoader<'_> {
             false => Origin::Foreign,
         };
         let resources = self.shard.resources();
-        let adopted = adoption::adopt(resources, self.id, &self.folder, &self.config, origin);
+        let adopted = adoption::adopt(resources, self.id, &self.dir, &self.config, origin);
         Ok(adopted.await?.unwrap_or_else(PartitionStart::empty))
     }
 
@@ -505,7 +505,7 @@ impl LogLoader<'_> {
         let mut needless = Vec::new();
         let mut sidecars = Vec::new();
         for entry in &entries {
-            let path = self.folder.join(&entry.name);
+            let path = self.dir.join(&entry.name);
             if path.extension().is_some_and(|it| it == DELETED_SUFFIX) {
                 self.shard.segments().removal.take_over(path);
             } else if let Some(base) = directory::sidecar_base(&path) {
@@ -540,7 +540,7 @@ impl LogLoader<'_> {
         let active = segments.entry(start.segment_base).or_insert_with(|| {
             let interval = self.config.index_interval_bytes;
             let open_files = &self.shard.segments().open_files;
-            let active = Segment::create(open_files, &self.folder, start.segment_base, interval);
+            let active = Segment::create(open_files, &self.dir, start.segment_base, interval);
             Rc::new(active)
         });
         if active.size() != start.position {
@@ -554,8 +554,8 @@ impl LogLoader<'_> {
         if !needless.is_empty() {
             // A file that reappeared after a power loss could later be mistaken for a closed
             // segment.
-            let synced = self.storage().sync_dir(&self.folder).await;
-            synced.map_err(LogError::io("sync", &self.folder))?;
+            let synced = self.storage().sync_dir(&self.dir).await;
+            synced.map_err(LogError::io("sync", &self.dir))?;
         }
         Ok(segments)
     }
@@ -605,7 +605,7 @@ impl LogLoader<'_> {
         }
         let interval = self.config.index_interval_bytes;
         let files = &self.shard.segments().open_files;
-        let segment = Segment::existing(files, &self.folder, base, interval, size, length, sealed);
+        let segment = Segment::existing(files, &self.dir, base, interval, size, length, sealed);
         Ok(Some(segment))
     }
 
@@ -618,7 +618,7 @@ impl LogLoader<'_> {
         read: Option<PartRead>,
     ) -> Result<Tail, LogError> {
         let mut tail = Tail::default();
-        let Some((path, block, begun)) = partial_block(&self.folder, start) else {
+        let Some((path, block, begun)) = partial_block(&self.dir, start) else {
             return Ok(tail);
         };
         let read = match read {

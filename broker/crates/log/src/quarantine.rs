@@ -64,7 +64,7 @@ impl PartitionLog {
     }
 
     async fn unused_path_in_quarantine(&self) -> io::Result<PathBuf> {
-        let name = self.folder().file_name().unwrap_or_default().display();
+        let name = self.dir().file_name().unwrap_or_default().display();
         let mut time = unix_millis();
         loop {
             let path = Path::new(QUARANTINE_DIR).join(format!("{name}.{time}.cut"));

@@ -50,22 +50,22 @@ impl ShardLog {
     pub fn set_aside<'a>(
         &'a self,
         id: TopicPartition,
-        folder: &'a str,
+        dir: &'a str,
         why: QuarantineReason,
     ) -> LocalBoxFuture<'a, Result<PathBuf, LogError>> {
-        Box::pin(self.set_aside_unboxed(id, folder, why))
+        Box::pin(self.quarantine_unboxed(id, dir, why))
     }
 
-    async fn set_aside_unboxed(
+    async fn quarantine_unboxed(
         &self,
         id: TopicPartition,
-        folder: &str,
+        dir: &str,
         why: QuarantineReason,
     ) -> Result<PathBuf, LogError> {
         let _under_way = self.begin_deletion()?.ok_or_else(LogFailure::closed)?;
-        let name = format!("{folder}.{}{}", unix_millis(), why.ending());
+        let name = format!("{dir}.{}{}", unix_millis(), why.ending());
         let (from, to) = (
-            Path::new(DATA_FOLDER).join(folder),
+            Path::new(DATA_FOLDER).join(dir),
             Path::new(QUARANTINE_DIR).join(name),
         );
         let storage = &self.resources().storage;
@@ -83,7 +83,7 @@ impl ShardLog {
             if log.dirty_bytes() > 0 {
                 let (from, end) = (log.state().checkpointed().next_offset, log.log_end_offset());
                 tracing::error!(
-                    partition = folder,
+                    partition = dir,
                     "the disk is full: the copy in quarantine may lack offsets {from} to {end}"
                 );
             }
@@ -92,7 +92,7 @@ impl ShardLog {
             resources.commits.flush_through(last_group).await?;
             log.compaction.ended().await;
             // A running checkpoint may still write to the log's files.
-            drop(resources.checkpoints.turn().await);
+            drop(resources.checkpoints.lock().await);
             let _released = directory::release(&log).await;
             self.move_dir(&from, &to).await?;
         } else {
@@ -118,31 +118,31 @@ impl ShardLog {
         let Some(_under_way) = self.begin_deletion()? else {
             return Ok(());
         };
-        let (storage, aside) = (&self.resources().storage, Path::new(QUARANTINE_DIR));
-        let entries = match storage.list(aside).await {
+        let (storage, quarantine_dir) = (&self.resources().storage, Path::new(QUARANTINE_DIR));
+        let entries = match storage.list(quarantine_dir).await {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-            entries => entries.map_err(LogError::io("list", aside))?,
+            entries => entries.map_err(LogError::io("list", quarantine_dir))?,
         };
         for entry in entries {
             let stamped = entry.name.strip_suffix(QuarantineReason::Damaged.ending());
             let parts = stamped.and_then(|it| it.rsplit_once('.'));
-            let Some((folder, time)) = parts.filter(|_| entry.is_dir) else {
+            let Some((dir, time)) = parts.filter(|_| entry.is_dir) else {
                 continue;
             };
-            let path = aside.join(&entry.name);
-            match decide(folder) {
+            let path = quarantine_dir.join(&entry.name);
+            match decide(dir) {
                 CorruptCopyAction::Wait => {}
                 CorruptCopyAction::Remove => {
                     directory::remove_partition_dir(storage, &path, None).await?
                 }
                 CorruptCopyAction::Keep => {
-                    let kept = aside.join(format!(
-                        "{folder}.{time}{}",
+                    let kept = quarantine_dir.join(format!(
+                        "{dir}.{time}{}",
                         QuarantineReason::Diverged.ending()
                     ));
                     self.move_dir(&path, &kept).await?;
                     tracing::error!(
-                        partition = folder,
+                        partition = dir,
                         path = %kept.display(),
                         "an unclean election or a reassignment came before a damaged replica was replaced, so it may \
                          hold acknowledged records that its leader lacks: its files stay in quarantine"

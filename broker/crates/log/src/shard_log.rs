@@ -131,13 +131,13 @@ impl ShardLog {
             return Ok(());
         };
         log.mark_deleted();
-        let has_room = || resources.disk_space.blocked_checkpoint_path().is_none();
-        resources.commits.record_deletion(id, has_room).await?;
+        let has_disk_space = || resources.disk_space.blocked_checkpoint_path().is_none();
+        resources.commits.record_deletion(id, has_disk_space).await?;
         // Wait before taking the checkpoint lock: the compaction may itself be waiting for a
         // checkpoint, through memory or a truncation.
         log.compaction.ended().await;
         // A running checkpoint may still write to the log's files. Later ones will not.
-        drop(resources.checkpoints.turn().await);
+        drop(resources.checkpoints.lock().await);
         directory::remove(&log).await
     }
 
@@ -146,14 +146,14 @@ impl ShardLog {
     pub fn delete_unopened<'a>(
         &'a self,
         id: TopicPartition,
-        folder: &'a str,
+        dir: &'a str,
     ) -> LocalBoxFuture<'a, Result<(), LogError>> {
         Box::pin(async move {
             let resources = self.resources();
             let Some(_under_way) = self.begin_deletion()? else {
                 return Ok(());
             };
-            let path = Path::new(DATA_FOLDER).join(folder);
+            let path = Path::new(DATA_FOLDER).join(dir);
             directory::remove_unopened(&resources.storage, id, &path).await
         })
     }
@@ -167,7 +167,7 @@ impl ShardLog {
     pub fn remove_replica<'a>(
         &'a self,
         id: TopicPartition,
-        folder: &'a str,
+        dir: &'a str,
     ) -> LocalBoxFuture<'a, Result<(), LogError>> {
         Box::pin(async move {
             let Some(_under_way) = self.begin_deletion()? else {
@@ -176,7 +176,7 @@ impl ShardLog {
             match self.declare_empty(id).await? {
                 Some(log) => directory::remove(&log).await,
                 None => {
-                    let path = Path::new(DATA_FOLDER).join(folder);
+                    let path = Path::new(DATA_FOLDER).join(dir);
                     directory::remove_unopened(&self.resources().storage, id, &path).await
                 }
             }
@@ -208,7 +208,7 @@ impl ShardLog {
         self.checkpoint_unless_disk_full().await?;
         if let Some(log) = &log {
             log.compaction.ended().await;
-            drop(resources.checkpoints.turn().await);
+            drop(resources.checkpoints.lock().await);
         }
         Ok(log)
     }
@@ -217,7 +217,7 @@ impl ShardLog {
     /// deletion that frees space.
     pub(super) async fn checkpoint_unless_disk_full(&self) -> Result<(), LogFailure> {
         let resources = self.resources();
-        let mut checkpoint = pin!(resources.checkpoints.anew());
+        let mut checkpoint = pin!(resources.checkpoints.force());
         loop {
             match timeout(DISK_FULL_POLL_INTERVAL, checkpoint.as_mut()).await {
                 Ok(written) => return written,
@@ -284,14 +284,14 @@ impl ShardLog {
     #[doc(hidden)]
     pub fn is_fetch_memory_contended(&self) -> bool {
         let Resources {
-            lending, memory, ..
+            fetch_memory, memory, ..
         } = &**self.resources();
         // A permit for the whole limit may represent a larger read.
-        let held = match lending.lent() {
-            lent if lent == lending.limit() => memory.reads.budget(),
-            lent => lent,
+        let held = match fetch_memory.lent() {
+            used if used == fetch_memory.limit() => memory.reads.budget(),
+            used => used,
         };
-        lending.is_awaited() || memory.blocks_a_waiter(held + memory.compaction.in_share())
+        fetch_memory.is_awaited() || memory.blocks_a_waiter(held + memory.compaction.in_share())
     }
 
     /// While appends are waiting for memory, the disk or the journal: a counter that changes
@@ -311,15 +311,15 @@ impl ShardLog {
     /// The shard's fetch memory limit.
     #[inline]
     pub fn lending(&self) -> &FetchMemory {
-        &self.resources().lending
+        &self.resources().fetch_memory
     }
 
     /// Acquires memory for a copy of fetched bytes. Returns `None` if the logs have stopped or the
     /// reader does not wait; then only its fetch permit bounds the copy.
     #[doc(hidden)]
-    pub async fn charge(&self, bytes: usize, room: MemoryWait) -> Option<Charge> {
+    pub async fn charge(&self, bytes: usize, memory_wait: MemoryWait) -> Option<Charge> {
         let memory = &self.resources().memory;
-        match room {
+        match memory_wait {
             MemoryWait::Awaited => memory.charge_read(bytes).await,
             MemoryWait::IfFree => memory.reads.charge(bytes).ok(),
         }
@@ -337,7 +337,7 @@ impl ShardLog {
 
     /// Waits for a checkpoint that begins now: from then on nothing written before is replayed.
     pub fn checkpoint_now(&self) -> LocalBoxFuture<'_, Result<(), LogError>> {
-        Box::pin(async move { Ok(self.resources().checkpoints.anew().await?) })
+        Box::pin(async move { Ok(self.resources().checkpoints.force().await?) })
     }
 
     pub(super) fn resources(&self) -> &Rc<Resources> {
@@ -399,7 +399,7 @@ impl ShardLog {
 
     /// Appends rejected since startup because the disk was full.
     pub fn refused_for_room(&self) -> u64 {
-        self.resources().disk_space.refused()
+        self.resources().disk_space.rejected()
     }
 
     /// Whether there is space for a small file or a new segment.

@@ -14,7 +14,7 @@ use corelog_runtime::Instant;
 use corelog_types::{Marker, TopicPartition, TransactionalId};
 
 use super::metadata::{
-    NoSpareId, Phase, RequestContext, TransactionMetadata, TransactionStats, Transition,
+    NoProducerIdAvailable, Phase, RequestContext, TransactionMetadata, TransactionStats, Transition,
 };
 use super::pending_records::PendingRecords;
 use super::purgatory::{DelayedCommand, Purgatory};
@@ -76,14 +76,14 @@ pub struct LoadedState {
 
 impl<R> Coordinator<R> {
     /// Builds the coordinator. Transactions loaded in Prepare have their markers sent again.
-    pub fn new(load: LoadedState, moment: RequestContext<'_>) -> Self {
-        let backoff_ends = load.is_reload.then(|| moment.now + RELOAD_BACKOFF);
+    pub fn new(load: LoadedState, context: RequestContext<'_>) -> Self {
+        let backoff_ends = load.is_reload.then(|| context.now + RELOAD_BACKOFF);
         let mut coordinator = Self {
             config: load.config,
             epoch: load.epoch,
             entries: BTreeMap::new(),
             memory_bytes: 0,
-            excess_due: backoff_ends.unwrap_or(moment.now),
+            excess_due: backoff_ends.unwrap_or(context.now),
             schedule: Schedule::default(),
             purgatory: Purgatory::new(),
             spare_id: None,
@@ -95,8 +95,8 @@ impl<R> Coordinator<R> {
         };
         coordinator.pending_records.linger_until = backoff_ends;
         for (id, value) in load.values {
-            let mut entry = TransactionMetadata::from_record(&value, &coordinator.config, moment);
-            entry.newest_connection = load.is_reload.then_some(moment.now);
+            let mut entry = TransactionMetadata::from_record(&value, &coordinator.config, context);
+            entry.newest_connection = load.is_reload.then_some(context.now);
             if let (Phase::Empty | Phase::Complete(_), Some(ends)) = (entry.phase, backoff_ends) {
                 entry.due = entry.due.max(ends);
             }
@@ -108,7 +108,7 @@ impl<R> Coordinator<R> {
                 .extend(ending(&id, &entry, load.epoch));
             coordinator.insert(&id, entry);
             // All of the transaction's topics may have been deleted.
-            coordinator.complete_if_markers_written(&id, moment);
+            coordinator.complete_if_markers_written(&id, context);
         }
         coordinator
     }
@@ -119,15 +119,15 @@ impl<R> Coordinator<R> {
         id: TransactionalId,
         command: Command,
         reply: R,
-        moment: RequestContext<'_>,
+        context: RequestContext<'_>,
     ) {
         let waiter = DelayedCommand {
             id,
             command,
             reply,
-            turn: self.purgatory.next_arrival(moment.now),
+            arrival: self.purgatory.next_arrival(context.now),
         };
-        self.decide(waiter, None, moment);
+        self.decide(waiter, None, context);
     }
 
     /// Reports that a transaction's marker is durable in `partition`, or that the partition was
@@ -136,17 +136,17 @@ impl<R> Coordinator<R> {
         &mut self,
         id: &TransactionalId,
         partition: TopicPartition,
-        moment: RequestContext<'_>,
+        context: RequestContext<'_>,
     ) {
-        if let Some(entry) = self.entries.get_mut(id).filter(|entry| entry.is_ending()) {
+        if let Some(entry) = self.entries.get_mut(id).filter(|entry| entry.is_preparing()) {
             entry.partitions.remove(partition);
-            self.complete_if_markers_written(id, moment);
+            self.complete_if_markers_written(id, context);
         }
     }
 
     /// Expires delayed commands, transactions and idle ids, until the batch is full.
-    pub fn tick(&mut self, moment: RequestContext<'_>) {
-        while let Some((waiter, wait)) = self.purgatory.take_due(moment.now) {
+    pub fn tick(&mut self, context: RequestContext<'_>) {
+        while let Some((waiter, wait)) = self.purgatory.take_due(context.now) {
             // Keep no state for an id that was never created.
             if !self.entries.contains_key(&waiter.id)
                 && !self.purgatory.has_commands_for(&waiter.id)
@@ -157,16 +157,16 @@ impl<R> Coordinator<R> {
                 .push((waiter.reply, Err(wait.retriable_error())));
         }
         while !self.is_full()
-            && let Some(id) = self.schedule.take_due(moment.now)
+            && let Some(id) = self.schedule.take_due(context.now)
         {
             if self.entries[&id].phase == Phase::Ongoing {
-                self.time_out_if_due(&id, moment);
+                self.time_out_if_due(&id, context);
             } else {
                 self.forget(&id);
             }
         }
         while !self.is_full()
-            && self.excess_due <= moment.now
+            && self.excess_due <= context.now
             && let Some(id) = self.next_in_excess()
         {
             self.evict(&id);
@@ -191,13 +191,13 @@ impl<R> Coordinator<R> {
     }
 
     /// Provides an unused producer id. It is kept as a spare if it is no longer needed.
-    pub fn supply_producer_id(&mut self, producer_id: ProducerId, moment: RequestContext<'_>) {
+    pub fn supply_producer_id(&mut self, producer_id: ProducerId, context: RequestContext<'_>) {
         self.spare_id = Some(producer_id);
         while self.spare_id.is_some()
             && let Some(id) = self.awaiting_producer_id.pop_first()
         {
-            self.time_out_if_due(&id, moment);
-            self.resume(&id, moment);
+            self.time_out_if_due(&id, context);
+            self.resume(&id, context);
         }
     }
 
@@ -237,15 +237,15 @@ impl<R> Coordinator<R> {
 
     /// Returns the reply handles of all commands whose response has not been taken.
     pub fn into_replies(self) -> impl Iterator<Item = R> {
-        let answered = self.responses.into_iter().map(|(reply, _)| reply);
-        answered.chain(self.purgatory.into_replies())
+        let completed = self.responses.into_iter().map(|(reply, _)| reply);
+        completed.chain(self.purgatory.into_replies())
     }
 
     /// Describes the ids in `scope`, sorted by id.
     pub fn list(&self, scope: Scope) -> Vec<Description> {
         let entries = self.entries.iter().filter(|(_, entry)| match scope {
             Scope::All => true,
-            Scope::Open => entry.phase == Phase::Ongoing || entry.is_ending(),
+            Scope::Open => entry.phase == Phase::Ongoing || entry.is_preparing(),
         });
         entries.map(|(id, entry)| entry.describe(id)).collect()
     }
@@ -267,15 +267,15 @@ impl<R> Coordinator<R> {
     fn decide(
         &mut self,
         waiter: DelayedCommand<R>,
-        waited: Option<DelayReason>,
-        moment: RequestContext<'_>,
+        delay_reason: Option<DelayReason>,
+        context: RequestContext<'_>,
     ) {
         let DelayedCommand { id, command, .. } = &waiter;
-        let decided = self.change(id, moment, |entry, step| {
-            entry.decide(id, command, waited, step)
+        let decided = self.change(id, context, |entry, transition| {
+            entry.decide(id, command, delay_reason, transition)
         });
-        let result = match decided.unwrap_or_else(|| self.admit(id, command, moment)) {
-            Ok(answer) => Ok(answer),
+        let result = match decided.unwrap_or_else(|| self.admit(id, command, context)) {
+            Ok(response) => Ok(response),
             Err(Blocked::Rejected(error)) => Err(error),
             Err(Blocked::Delayed(wait)) if self.purgatory.is_full() => Err(wait.retriable_error()),
             Err(Blocked::Delayed(wait)) => {
@@ -293,21 +293,21 @@ impl<R> Coordinator<R> {
         &mut self,
         id: &TransactionalId,
         command: &Command,
-        moment: RequestContext<'_>,
+        context: RequestContext<'_>,
     ) -> Result<Response, Blocked> {
         let ids = self.entries.len();
-        let (evictions, room) = match self.evictions_for(id) {
+        let (evictions, capacity_check) = match self.evictions_for(id) {
             Some(evictions) => (evictions, Ok(())),
             None => (Vec::new(), Err(TransactionError::TooManyIds { ids })),
         };
-        let mut step = Transition {
-            moment,
+        let mut transition = Transition {
+            context,
             config: &self.config,
             spare_id: &mut self.spare_id,
             stats: &mut self.stats,
             is_changed: false,
         };
-        let decided = decide_unknown(command, room, &mut step);
+        let decided = decide_unknown(command, capacity_check, &mut transition);
         if let Err(Blocked::Rejected(TransactionError::TooManyIds { .. })) = &decided {
             self.stats.rejected_ids += 1;
         }
@@ -315,10 +315,10 @@ impl<R> Coordinator<R> {
         for idle in &evictions {
             self.evict(idle);
         }
-        let answer = Response::Producer(entry.current);
+        let response = Response::Producer(entry.current);
         self.insert(id, entry);
         self.pending_records.note(id, 0);
-        Ok(answer)
+        Ok(response)
     }
 
     /// The ids to evict so that `id` fits; `None` if too few are idle. Any excess from loading is
@@ -381,22 +381,22 @@ impl<R> Coordinator<R> {
     fn change<T>(
         &mut self,
         id: &TransactionalId,
-        moment: RequestContext<'_>,
+        context: RequestContext<'_>,
         decide: impl FnOnce(&mut TransactionMetadata, &mut Transition<'_>) -> T,
     ) -> Option<T> {
         // Use the map's own key, so that the schedule does not retain the request's allocation.
         let id = &self.entries.get_key_value(id)?.0.clone();
         let entry: &mut TransactionMetadata = self.entries.get_mut(id)?.as_mut();
-        let (phase, due, was_ending) = (entry.phase, entry.due, entry.is_ending());
-        let mut step = Transition {
-            moment,
+        let (phase, due, was_ending) = (entry.phase, entry.due, entry.is_preparing());
+        let mut transition = Transition {
+            context,
             config: &self.config,
             spare_id: &mut self.spare_id,
             stats: &mut self.stats,
             is_changed: false,
         };
-        let decided = decide(entry, &mut step);
-        if step.is_changed {
+        let decided = decide(entry, &mut transition);
+        if transition.is_changed {
             self.schedule.remove(id, phase, due);
             self.schedule.add(id, entry);
             self.decided_transactions
@@ -406,33 +406,33 @@ impl<R> Coordinator<R> {
                 "Prepare leads only to Complete"
             );
             match was_ending {
-                true => self.pending_records.note_complete(id, moment.now),
+                true => self.pending_records.note_complete(id, context.now),
                 false => self.pending_records.note(id, entry.partitions.bytes()),
             }
         }
         Some(decided)
     }
 
-    fn complete_if_markers_written(&mut self, id: &TransactionalId, moment: RequestContext<'_>) {
-        let is_complete = self.change(id, moment, |entry, step| {
+    fn complete_if_markers_written(&mut self, id: &TransactionalId, context: RequestContext<'_>) {
+        let is_complete = self.change(id, context, |entry, transition| {
             if let Phase::Prepare { outcome, .. } = entry.phase
                 && entry.partitions.is_empty()
             {
-                entry.enter(Phase::Complete(outcome), step);
+                entry.enter(Phase::Complete(outcome), transition);
             }
-            step.is_changed
+            transition.is_changed
         });
         if is_complete == Some(true) {
-            self.resume(id, moment);
+            self.resume(id, context);
         }
     }
 
-    fn time_out_if_due(&mut self, id: &TransactionalId, moment: RequestContext<'_>) {
-        let fenced = self.change(id, moment, |entry, step| {
-            if entry.phase == Phase::Ongoing && entry.due <= moment.now {
+    fn time_out_if_due(&mut self, id: &TransactionalId, context: RequestContext<'_>) {
+        let fenced = self.change(id, context, |entry, transition| {
+            if entry.phase == Phase::Ongoing && entry.due <= context.now {
                 let (producer, timeout) = (entry.current, entry.timeout());
-                entry.fence(step)?;
-                step.stats.timeouts += 1;
+                entry.fence(transition)?;
+                transition.stats.timeouts += 1;
                 tracing::info!(
                     transactional_id = %id,
                     "the transaction of {producer} is aborted: it was open for more than {timeout:?}"
@@ -440,18 +440,18 @@ impl<R> Coordinator<R> {
             }
             Ok(())
         });
-        if let Some(Err(NoSpareId)) = fenced {
+        if let Some(Err(NoProducerIdAvailable)) = fenced {
             self.awaiting_producer_id.insert(id.clone());
         }
     }
 
     /// Retries the delayed commands of an id.
-    fn resume(&mut self, id: &TransactionalId, moment: RequestContext<'_>) {
-        let is_ending = self.entries.get(id).is_some_and(|entry| entry.is_ending());
+    fn resume(&mut self, id: &TransactionalId, context: RequestContext<'_>) {
+        let is_preparing = self.entries.get(id).is_some_and(|entry| entry.is_preparing());
         for (waiter, wait) in self.purgatory.take_for(id) {
-            match is_ending && wait != DelayReason::ProducerId {
+            match is_preparing && wait != DelayReason::ProducerId {
                 true => self.purgatory.add(waiter, wait),
-                false => self.decide(waiter, Some(wait), moment),
+                false => self.decide(waiter, Some(wait), context),
             }
         }
     }
@@ -476,7 +476,7 @@ fn ending(
         id: id.clone(),
         marker: Marker {
             producer: ended,
-            epoch_after: entry.named().epoch,
+            epoch_after: entry.recorded_producer().epoch,
             outcome,
             coordinator_epoch: Some(epoch),
             leader_epoch: None,

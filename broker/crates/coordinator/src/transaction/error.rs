@@ -11,7 +11,7 @@ pub enum TransactionError {
          (transactional.id.expiration.ms), was evicted for newer ones, or another \
          producer has it now; make a new producer"
     )]
-    WrongProducer(ProducerId),
+    InvalidProducerIdMapping(ProducerId),
     #[error(
         "{0} is fenced: another producer has taken the transactional id over, or its transaction \
          was open for longer than transaction.timeout.ms"
@@ -23,7 +23,7 @@ pub enum TransactionError {
     )]
     Aborted(ProducerIdAndEpoch),
     #[error("there is no transaction to {outcome}: the transactional id is in state {state}")]
-    NothingToEnd {
+    InvalidTxnState {
         outcome: TransactionOutcome,
         state: TransactionState,
     },
@@ -61,10 +61,10 @@ impl TransactionError {
     pub(crate) fn code(&self) -> ErrorCode {
         match self {
             Self::NotFound => ErrorCode::TransactionalIdNotFound,
-            Self::WrongProducer(_) => ErrorCode::InvalidProducerIdMapping,
+            Self::InvalidProducerIdMapping(_) => ErrorCode::InvalidProducerIdMapping,
             Self::Fenced(_) => ErrorCode::ProducerFenced,
             Self::Aborted(_) | Self::PartitionNotAdded(_) => ErrorCode::TransactionAbortable,
-            Self::NothingToEnd { .. } => ErrorCode::InvalidTxnState,
+            Self::InvalidTxnState { .. } => ErrorCode::InvalidTxnState,
             Self::UnknownPartition(_) => ErrorCode::UnknownTopicOrPartition,
             Self::StaleConnection => ErrorCode::NotCoordinator,
             Self::MarkersPending => ErrorCode::ConcurrentTransactions,

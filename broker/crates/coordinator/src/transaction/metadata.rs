@@ -72,7 +72,7 @@ pub struct TransactionStats {
 
 /// The inputs and side effects of one state transition.
 pub(super) struct Transition<'a> {
-    pub moment: RequestContext<'a>,
+    pub context: RequestContext<'a>,
     pub config: &'a TransactionConfig,
     pub spare_id: &'a mut Option<ProducerId>,
     pub stats: &'a mut TransactionStats,
@@ -82,12 +82,12 @@ pub(super) struct Transition<'a> {
 
 /// A new producer id is needed and none is available. No state has changed.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct NoSpareId;
+pub(super) struct NoProducerIdAvailable;
 
 impl Transition<'_> {
-    fn new_producer(&mut self) -> Result<ProducerIdAndEpoch, NoSpareId> {
+    fn new_producer(&mut self) -> Result<ProducerIdAndEpoch, NoProducerIdAvailable> {
         Ok(ProducerIdAndEpoch {
-            id: self.spare_id.take().ok_or(NoSpareId)?,
+            id: self.spare_id.take().ok_or(NoProducerIdAvailable)?,
             epoch: self.config.first_epoch,
         })
     }
@@ -95,7 +95,7 @@ impl Transition<'_> {
     fn successor_of(
         &mut self,
         producer: ProducerIdAndEpoch,
-    ) -> Result<ProducerIdAndEpoch, NoSpareId> {
+    ) -> Result<ProducerIdAndEpoch, NoProducerIdAvailable> {
         match producer.epoch < LAST_EPOCH {
             true => Ok(bumped(producer)),
             false => self.new_producer(),
@@ -107,21 +107,21 @@ impl TransactionMetadata {
     pub(super) fn new(
         timeout_ms: i32,
         connected: Instant,
-        step: &mut Transition<'_>,
-    ) -> Result<Self, NoSpareId> {
+        transition: &mut Transition<'_>,
+    ) -> Result<Self, NoProducerIdAvailable> {
         let mut entry = Self {
-            current: step.new_producer()?,
+            current: transition.new_producer()?,
             last: None,
             timeout_ms,
             phase: Phase::Empty,
             protocol: Protocol::V1,
             partitions: Partitions::default(),
             started_ms: None,
-            updated_ms: step.moment.unix_millis,
-            due: step.moment.now,
+            updated_ms: transition.context.unix_millis,
+            due: transition.context.now,
             newest_connection: Some(connected),
         };
-        entry.enter(Phase::Empty, step);
+        entry.enter(Phase::Empty, transition);
         Ok(entry)
     }
 
@@ -129,7 +129,7 @@ impl TransactionMetadata {
         Duration::from_millis(self.timeout_ms.try_into().unwrap_or(0))
     }
 
-    pub(super) fn is_ending(&self) -> bool {
+    pub(super) fn is_preparing(&self) -> bool {
         matches!(self.phase, Phase::Prepare { .. })
     }
 
@@ -156,7 +156,7 @@ impl TransactionMetadata {
     }
 
     /// The producer id and epoch for records and descriptions; in Prepare, those of the markers.
-    pub(super) fn named(&self) -> ProducerIdAndEpoch {
+    pub(super) fn recorded_producer(&self) -> ProducerIdAndEpoch {
         match self.phase {
             Phase::Prepare { ended, .. } if ended != self.current => bumped(ended),
             _ => self.current,
@@ -165,8 +165,8 @@ impl TransactionMetadata {
 
     /// Bumps the epoch, or switches to a new producer id if epochs are exhausted. The old pair
     /// becomes `last`.
-    pub(super) fn bump_epoch(&mut self, step: &mut Transition<'_>) -> Result<(), NoSpareId> {
-        let successor = step.successor_of(self.current)?;
+    pub(super) fn bump_epoch(&mut self, transition: &mut Transition<'_>) -> Result<(), NoProducerIdAvailable> {
+        let successor = transition.successor_of(self.current)?;
         self.last = Some(std::mem::replace(&mut self.current, successor));
         // No request with the new epoch can be stale yet.
         self.newest_connection = None;
@@ -174,24 +174,24 @@ impl TransactionMetadata {
     }
 
     /// Resets the id to Empty.
-    pub(super) fn clear(&mut self, step: &mut Transition<'_>) {
+    pub(super) fn clear(&mut self, transition: &mut Transition<'_>) {
         assert!(
             matches!(self.phase, Phase::Empty | Phase::Complete(_)),
             "no transaction is open"
         );
         self.started_ms = None;
         self.protocol = Protocol::V1;
-        self.enter(Phase::Empty, step);
+        self.enter(Phase::Empty, transition);
     }
 
-    pub(super) fn begin(&mut self, protocol: Protocol, step: &mut Transition<'_>) {
+    pub(super) fn begin(&mut self, protocol: Protocol, transition: &mut Transition<'_>) {
         assert!(
             matches!(self.phase, Phase::Empty | Phase::Complete(_)),
             "no transaction is open"
         );
-        self.started_ms = Some(step.moment.unix_millis);
+        self.started_ms = Some(transition.context.unix_millis);
         self.protocol = protocol;
-        self.enter(Phase::Ongoing, step);
+        self.enter(Phase::Ongoing, transition);
     }
 
     /// Commits or aborts the transaction. V2 also bumps the epoch.
@@ -199,52 +199,52 @@ impl TransactionMetadata {
         &mut self,
         outcome: TransactionOutcome,
         protocol: Protocol,
-        step: &mut Transition<'_>,
-    ) -> Result<(), NoSpareId> {
-        assert!(!self.is_ending(), "the outcome in Prepare is final");
+        transition: &mut Transition<'_>,
+    ) -> Result<(), NoProducerIdAvailable> {
+        assert!(!self.is_preparing(), "the outcome in Prepare is final");
         let ended = self.current;
         self.protocol = match protocol {
             Protocol::V2 if !is_planted(Canary::EpochNotRaised) => {
-                self.bump_epoch(step)?;
+                self.bump_epoch(transition)?;
                 Protocol::V2
             }
             _ => Protocol::V1,
         };
         match outcome {
-            TransactionOutcome::Commit => step.stats.commits += 1,
-            TransactionOutcome::Abort => step.stats.aborts += 1,
+            TransactionOutcome::Commit => transition.stats.commits += 1,
+            TransactionOutcome::Abort => transition.stats.aborts += 1,
         }
         match self.partitions.is_empty() {
-            true => self.enter(Phase::Complete(outcome), step),
-            false => self.enter(Phase::Prepare { outcome, ended }, step),
+            true => self.enter(Phase::Complete(outcome), transition),
+            false => self.enter(Phase::Prepare { outcome, ended }, transition),
         }
         Ok(())
     }
 
     /// Aborts the transaction and bumps the epoch, which fences the producer's later batches and
     /// requests.
-    pub(super) fn fence(&mut self, step: &mut Transition<'_>) -> Result<(), NoSpareId> {
+    pub(super) fn fence(&mut self, transition: &mut Transition<'_>) -> Result<(), NoProducerIdAvailable> {
         assert!(
             self.phase == Phase::Ongoing,
             "only an open transaction is fenced"
         );
-        self.end(TransactionOutcome::Abort, Protocol::V2, step)
+        self.end(TransactionOutcome::Abort, Protocol::V2, transition)
     }
 
-    pub(super) fn enter(&mut self, phase: Phase, step: &mut Transition<'_>) {
+    pub(super) fn enter(&mut self, phase: Phase, transition: &mut Transition<'_>) {
         self.phase = phase;
-        self.due = step.moment.now
+        self.due = transition.context.now
             + match phase {
                 Phase::Ongoing => self.timeout(),
                 Phase::Prepare { .. } => Duration::ZERO,
-                Phase::Empty | Phase::Complete(_) => step.config.id_expiration,
+                Phase::Empty | Phase::Complete(_) => transition.config.id_expiration,
             };
-        self.touch(step);
+        self.touch(transition);
     }
 
-    pub(super) fn touch(&mut self, step: &mut Transition<'_>) {
-        self.updated_ms = step.moment.unix_millis;
-        step.is_changed = true;
+    pub(super) fn touch(&mut self, transition: &mut Transition<'_>) {
+        self.updated_ms = transition.context.unix_millis;
+        transition.is_changed = true;
     }
 }
 

@@ -18,7 +18,7 @@ pub(super) struct DelayedCommand<R> {
     pub id: TransactionalId,
     pub command: Command,
     pub reply: R,
-    pub turn: ArrivalKey,
+    pub arrival: ArrivalKey,
 }
 
 /// Orders commands by arrival, and therefore by deadline.
@@ -57,9 +57,9 @@ impl<R> Purgatory<R> {
 
     pub(super) fn add(&mut self, waiter: DelayedCommand<R>, wait: DelayReason) {
         assert!(!self.is_full(), "the caller checks the limit");
-        let turns = self.by_id.entry(waiter.id.clone()).or_default();
-        turns.insert(waiter.turn);
-        self.waiters.insert(waiter.turn, (waiter, wait));
+        let arrivals = self.by_id.entry(waiter.id.clone()).or_default();
+        arrivals.insert(waiter.arrival);
+        self.waiters.insert(waiter.arrival, (waiter, wait));
     }
 
     /// Removes the id's delayed commands, in arrival order.
@@ -67,8 +67,8 @@ impl<R> Purgatory<R> {
         &mut self,
         id: &TransactionalId,
     ) -> Vec<(DelayedCommand<R>, DelayReason)> {
-        let turns = self.by_id.remove(id).into_iter().flatten();
-        let waiters = turns.filter_map(|turn| self.waiters.remove(&turn));
+        let arrivals = self.by_id.remove(id).into_iter().flatten();
+        let waiters = arrivals.filter_map(|arrival| self.waiters.remove(&arrival));
         waiters.collect()
     }
 
@@ -77,16 +77,16 @@ impl<R> Purgatory<R> {
     }
 
     pub(super) fn due(&self) -> Option<Instant> {
-        self.waiters.first_key_value().map(|(turn, _)| turn.until)
+        self.waiters.first_key_value().map(|(arrival, _)| arrival.until)
     }
 
     /// Removes a command whose deadline has passed.
     pub(super) fn take_due(&mut self, now: Instant) -> Option<(DelayedCommand<R>, DelayReason)> {
         let first = self.waiters.first_entry();
         let (waiter, wait) = first.filter(|first| first.key().until <= now)?.remove();
-        if let Some(turns) = self.by_id.get_mut(&waiter.id) {
-            turns.remove(&waiter.turn);
-            if turns.is_empty() {
+        if let Some(arrivals) = self.by_id.get_mut(&waiter.id) {
+            arrivals.remove(&waiter.arrival);
+            if arrivals.is_empty() {
                 self.by_id.remove(&waiter.id);
             }
         }
@@ -103,7 +103,7 @@ impl DelayReason {
     pub(super) fn retriable_error(self) -> TransactionError {
         match self {
             Self::ProducerId => TransactionError::NoProducerId,
-            Self::Markers | Self::Takeover(_) | Self::Abort => TransactionError::MarkersPending,
+            Self::Markers | Self::EpochFence(_) | Self::Abort => TransactionError::MarkersPending,
         }
     }
 }

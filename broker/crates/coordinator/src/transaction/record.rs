@@ -18,12 +18,12 @@ const EPOCH_BUMP_VERSION: i16 = 2;
 
 impl TransactionMetadata {
     pub(super) fn to_record(&self) -> TransactionValue {
-        let named = self.named();
+        let recorded_producer = self.recorded_producer();
         TransactionValue {
-            producer_id: named.id,
-            producer_epoch: named.epoch,
+            producer_id: recorded_producer.id,
+            producer_epoch: recorded_producer.epoch,
             previous_producer_id: self.last.map(|last| last.id),
-            next_producer_id: Some(self.current.id).filter(|&id| id != named.id),
+            next_producer_id: Some(self.current.id).filter(|&id| id != recorded_producer.id),
             timeout_ms: self.timeout_ms,
             state: self.state(),
             topics: self.partitions.to_record(),
@@ -39,9 +39,9 @@ impl TransactionMetadata {
     pub(super) fn from_record(
         value: &TransactionValue,
         config: &TransactionConfig,
-        moment: RequestContext<'_>,
+        context: RequestContext<'_>,
     ) -> Self {
-        let named = ProducerIdAndEpoch {
+        let recorded_producer = ProducerIdAndEpoch {
             id: value.producer_id,
             epoch: value.producer_epoch,
         };
@@ -49,7 +49,7 @@ impl TransactionMetadata {
         let next = value
             .next_producer_id
             .map(|id| ProducerIdAndEpoch { id, epoch });
-        let current = next.unwrap_or(named);
+        let current = next.unwrap_or(recorded_producer);
         let last = value.previous_producer_id.map(|id| match id == current.id {
             true => previous_epoch(current),
             false => ProducerIdAndEpoch {
@@ -58,8 +58,8 @@ impl TransactionMetadata {
             },
         });
         let (protocol, ended) = match value.client_version {
-            EPOCH_BUMP_VERSION.. => (Protocol::V2, previous_epoch(named)),
-            _ => (Protocol::V1, named),
+            EPOCH_BUMP_VERSION.. => (Protocol::V2, previous_epoch(recorded_producer)),
+            _ => (Protocol::V1, recorded_producer),
         };
         let prepare = |outcome| Phase::Prepare { outcome, ended };
         let phase = match value.state {
@@ -76,13 +76,13 @@ impl TransactionMetadata {
             timeout_ms: value.timeout_ms,
             phase,
             protocol,
-            partitions: Partitions::from_record(&value.topics, moment.image),
+            partitions: Partitions::from_record(&value.topics, context.image),
             started_ms: value.started.map(Timestamp::get),
             updated_ms: value.updated.get(),
-            due: moment.now,
+            due: context.now,
             newest_connection: None,
         };
-        entry.due += entry.time_left(config, moment.unix_millis);
+        entry.due += entry.time_left(config, context.unix_millis);
         entry
     }
 

@@ -20,7 +20,7 @@ use corelog_runtime::Instant;
 use corelog_types::{ProducerIdAndEpoch, Protocol, TopicPartition, TransactionalId};
 
 use super::canary::{Canary, is_planted};
-use super::metadata::{NoSpareId, Phase, TransactionMetadata, Transition};
+use super::metadata::{NoProducerIdAvailable, Phase, TransactionMetadata, Transition};
 use super::{Command, Description, Response, TransactionConfig, TransactionError};
 
 /// Why a command did not complete.
@@ -38,7 +38,7 @@ pub(super) enum DelayReason {
     /// A new producer id; the command is then retried.
     ProducerId,
     /// The markers of the transaction that this Init fenced; it then returns this id and epoch.
-    Takeover(ProducerIdAndEpoch),
+    EpochFence(ProducerIdAndEpoch),
     /// The markers of the transaction that this Abort ended; it then succeeds.
     Abort,
 }
@@ -49,8 +49,8 @@ impl From<TransactionError> for Blocked {
     }
 }
 
-impl From<NoSpareId> for Blocked {
-    fn from(_: NoSpareId) -> Self {
+impl From<NoProducerIdAvailable> for Blocked {
+    fn from(_: NoProducerIdAvailable) -> Self {
         Self::Delayed(DelayReason::ProducerId)
     }
 }
@@ -59,8 +59,8 @@ impl From<NoSpareId> for Blocked {
 /// id: the transactional id expired or was evicted, so all its transactions are complete.
 pub(super) fn decide_unknown(
     command: &Command,
-    room: Result<(), TransactionError>,
-    step: &mut Transition<'_>,
+    capacity_check: Result<(), TransactionError>,
+    transition: &mut Transition<'_>,
 ) -> Result<TransactionMetadata, Blocked> {
     let error = match *command {
         Command::Init {
@@ -68,32 +68,32 @@ pub(super) fn decide_unknown(
             connected,
             ..
         } => {
-            check_timeout(timeout_ms, step.config)?;
-            room?;
-            return Ok(TransactionMetadata::new(timeout_ms, connected, step)?);
+            check_timeout(timeout_ms, transition.config)?;
+            capacity_check?;
+            return Ok(TransactionMetadata::new(timeout_ms, connected, transition)?);
         }
         Command::AddPartitions { producer, .. }
         | Command::Verify { producer, .. }
         | Command::End { producer, .. }
-        | Command::Abort { producer } => TransactionError::WrongProducer(producer.id),
+        | Command::Abort { producer } => TransactionError::InvalidProducerIdMapping(producer.id),
         Command::Describe => TransactionError::NotFound,
     };
     Err(error.into())
 }
 
 impl TransactionMetadata {
-    /// Handles a command. `waited` is set when a delayed command is retried.
+    /// Handles a command. `delay_reason` is set when a delayed command is retried.
     pub(super) fn decide(
         &mut self,
         id: &TransactionalId,
         command: &Command,
-        waited: Option<DelayReason>,
-        step: &mut Transition<'_>,
+        delay_reason: Option<DelayReason>,
+        transition: &mut Transition<'_>,
     ) -> Result<Response, Blocked> {
-        match waited {
+        match delay_reason {
             Some(DelayReason::Abort) => return Ok(Response::Done),
-            Some(DelayReason::Takeover(new_owner)) if new_owner == self.current => {
-                return self.complete_init(step);
+            Some(DelayReason::EpochFence(new_owner)) if new_owner == self.current => {
+                return self.complete_init(transition);
             }
             _ => {}
         }
@@ -102,22 +102,22 @@ impl TransactionMetadata {
                 current,
                 timeout_ms,
                 connected,
-            } => self.init(current, timeout_ms, connected, step),
+            } => self.init(current, timeout_ms, connected, transition),
             Command::AddPartitions {
                 producer,
                 ref partitions,
                 protocol,
                 connected,
             } => {
-                self.check_owner(producer, protocol)?;
+                self.validate_producer_epoch(producer, protocol)?;
                 self.check_connection(protocol, connected)?;
-                self.add_partitions(partitions, protocol, step)
+                self.add_partitions(partitions, protocol, transition)
             }
             Command::Verify {
                 producer,
                 partition,
             } => {
-                self.check_owner(producer, Protocol::V1)?;
+                self.validate_producer_epoch(producer, Protocol::V1)?;
                 match self.phase == Phase::Ongoing && self.partitions.contains(partition) {
                     true => Ok(Response::Done),
                     false => Err(TransactionError::PartitionNotAdded(producer).into()),
@@ -132,13 +132,13 @@ impl TransactionMetadata {
                 if protocol == Protocol::V2 && self.was_ended_with_epoch_bump(producer) {
                     return self.handle_retried_end(producer, outcome);
                 }
-                self.check_owner(producer, protocol)?;
+                self.validate_producer_epoch(producer, protocol)?;
                 if !is_planted(Canary::LateEndTaken) {
                     self.check_connection(protocol, connected)?;
                 }
-                self.handle_end(outcome, protocol, step)
+                self.handle_end(outcome, protocol, transition)
             }
-            Command::Abort { producer } => self.abort(producer, step),
+            Command::Abort { producer } => self.abort(producer, transition),
             Command::Describe => Ok(Response::Described(self.describe(id))),
         }
     }
@@ -146,7 +146,7 @@ impl TransactionMetadata {
     pub(super) fn describe(&self, id: &TransactionalId) -> Description {
         Description {
             transactional_id: id.clone(),
-            producer: self.named(),
+            producer: self.recorded_producer(),
             state: self.state(),
             timeout_ms: self.timeout_ms,
             started_ms: self.started_ms,
@@ -156,44 +156,44 @@ impl TransactionMetadata {
 
     fn init(
         &mut self,
-        by: Option<ProducerIdAndEpoch>,
+        expected_producer: Option<ProducerIdAndEpoch>,
         timeout_ms: i32,
         connected: Instant,
-        step: &mut Transition<'_>,
+        transition: &mut Transition<'_>,
     ) -> Result<Response, Blocked> {
-        check_timeout(timeout_ms, step.config)?;
-        let is_repeated = match by {
-            Some(by) if by != self.current && Some(by) != self.last => {
-                return Err(TransactionError::Fenced(by).into());
+        check_timeout(timeout_ms, transition.config)?;
+        let is_retry = match expected_producer {
+            Some(expected_producer) if expected_producer != self.current && Some(expected_producer) != self.last => {
+                return Err(TransactionError::Fenced(expected_producer).into());
             }
-            by => by.is_some_and(|by| by != self.current),
+            expected_producer => expected_producer.is_some_and(|expected_producer| expected_producer != self.current),
         };
-        if self.is_ending() {
+        if self.is_preparing() {
             return Err(Blocked::Delayed(DelayReason::Markers));
         }
-        if is_repeated {
+        if is_retry {
             return Ok(Response::Producer(self.current));
         }
         if self.phase == Phase::Ongoing {
-            self.fence(step)?;
-            step.stats.fenced += u64::from(by.is_none());
+            self.fence(transition)?;
+            transition.stats.fenced += u64::from(expected_producer.is_none());
         } else {
-            self.bump_epoch(step)?;
+            self.bump_epoch(transition)?;
         }
-        self.last = by;
+        self.last = expected_producer;
         self.timeout_ms = timeout_ms;
         // Accept a connection of any age: a standby producer may have connected long ago.
         self.newest_connection = Some(connected);
-        self.complete_init(step)
+        self.complete_init(transition)
     }
 
     /// Completes the Init that bumped the epoch.
-    fn complete_init(&mut self, step: &mut Transition<'_>) -> Result<Response, Blocked> {
+    fn complete_init(&mut self, transition: &mut Transition<'_>) -> Result<Response, Blocked> {
         match self.phase {
             Phase::Prepare { .. } => {
-                return Err(Blocked::Delayed(DelayReason::Takeover(self.current)));
+                return Err(Blocked::Delayed(DelayReason::EpochFence(self.current)));
             }
-            Phase::Empty | Phase::Complete(_) => self.clear(step),
+            Phase::Empty | Phase::Complete(_) => self.clear(transition),
             // A retry of this Init completed first, and the producer has begun a transaction.
             Phase::Ongoing => {}
         }
@@ -204,16 +204,16 @@ impl TransactionMetadata {
         &mut self,
         partitions: &[TopicPartition],
         protocol: Protocol,
-        step: &mut Transition<'_>,
+        transition: &mut Transition<'_>,
     ) -> Result<Response, Blocked> {
-        if self.is_ending() {
+        if self.is_preparing() {
             return Err(Blocked::Delayed(DelayReason::Markers));
         }
-        let has_grown = self.partitions.add(partitions, step.moment.image)?;
+        let has_grown = self.partitions.add(partitions, transition.context.image)?;
         if self.phase != Phase::Ongoing {
-            self.begin(protocol, step);
+            self.begin(protocol, transition);
         } else if has_grown {
-            self.touch(step);
+            self.touch(transition);
         }
         Ok(Response::Done)
     }
@@ -222,10 +222,10 @@ impl TransactionMetadata {
         &mut self,
         outcome: TransactionOutcome,
         protocol: Protocol,
-        step: &mut Transition<'_>,
+        transition: &mut Transition<'_>,
     ) -> Result<Response, Blocked> {
         match (self.phase, protocol) {
-            (Phase::Ongoing, _) => self.end(outcome, protocol, step)?,
+            (Phase::Ongoing, _) => self.end(outcome, protocol, transition)?,
             (_, Protocol::V1) if self.outcome() == Some(outcome) => {}
             (Phase::Prepare { .. }, Protocol::V2) => {
                 return Err(Blocked::Delayed(DelayReason::Markers));
@@ -233,8 +233,8 @@ impl TransactionMetadata {
             // A batch may be in flight to a partition that was not added yet. The epoch bump fences
             // it.
             (_, Protocol::V2) if outcome == TransactionOutcome::Abort => {
-                self.end(outcome, protocol, step)?;
-                self.started_ms = Some(step.moment.unix_millis);
+                self.end(outcome, protocol, transition)?;
+                self.started_ms = Some(transition.context.unix_millis);
             }
             _ => return Err(self.nothing_to_end(outcome)),
         }
@@ -244,12 +244,12 @@ impl TransactionMetadata {
     /// Handles an EndTxn from a producer that has not learned that its transaction ended.
     fn handle_retried_end(
         &self,
-        by: ProducerIdAndEpoch,
+        expected_producer: ProducerIdAndEpoch,
         outcome: TransactionOutcome,
     ) -> Result<Response, Blocked> {
         match outcome {
             _ if self.outcome() == Some(outcome) => Ok(Response::Producer(self.current)),
-            TransactionOutcome::Commit => Err(TransactionError::Aborted(by).into()),
+            TransactionOutcome::Commit => Err(TransactionError::Aborted(expected_producer).into()),
             TransactionOutcome::Abort => Err(self.nothing_to_end(outcome)),
         }
     }
@@ -257,7 +257,7 @@ impl TransactionMetadata {
     fn abort(
         &mut self,
         producer: ProducerIdAndEpoch,
-        step: &mut Transition<'_>,
+        transition: &mut Transition<'_>,
     ) -> Result<Response, Blocked> {
         use TransactionOutcome::Abort;
         let is_latest = match self.phase {
@@ -268,7 +268,7 @@ impl TransactionMetadata {
             return Err(self.not_the_owner(producer).into());
         }
         if self.phase == Phase::Ongoing {
-            self.fence(step)?;
+            self.fence(transition)?;
         }
         match self.phase {
             Phase::Prepare { outcome: Abort, .. } => Err(Blocked::Delayed(DelayReason::Abort)),
@@ -282,7 +282,7 @@ impl TransactionMetadata {
         self.last == Some(producer) && self.outcome().is_some() && self.protocol == Protocol::V2
     }
 
-    fn check_owner(
+    fn validate_producer_epoch(
         &self,
         producer: ProducerIdAndEpoch,
         protocol: Protocol,
@@ -301,10 +301,10 @@ impl TransactionMetadata {
     }
 
     fn not_the_owner(&self, producer: ProducerIdAndEpoch) -> TransactionError {
-        let known = [Some(self.current), Some(self.named()), self.last];
+        let known = [Some(self.current), Some(self.recorded_producer()), self.last];
         match known.into_iter().flatten().any(|it| it.id == producer.id) {
             true => TransactionError::Fenced(producer),
-            false => TransactionError::WrongProducer(producer.id),
+            false => TransactionError::InvalidProducerIdMapping(producer.id),
         }
     }
 
@@ -326,7 +326,7 @@ impl TransactionMetadata {
 
     fn nothing_to_end(&self, outcome: TransactionOutcome) -> Blocked {
         let state = self.state();
-        Blocked::Rejected(TransactionError::NothingToEnd { outcome, state })
+        Blocked::Rejected(TransactionError::InvalidTxnState { outcome, state })
     }
 }
 

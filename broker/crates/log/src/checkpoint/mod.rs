@@ -184,7 +184,7 @@ impl Checkpointer {
         }
         self.journal.recycle(covered);
         resources.count(|stats| stats.checkpoints += 1);
-        checkpoints.is_durable(number);
+        checkpoints.mark_durable(number);
         if scope == Scope::Changes {
             self.evict_idle_indexes(unchanged).await;
         }

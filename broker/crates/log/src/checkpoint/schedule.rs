@@ -28,12 +28,12 @@ impl Checkpointer {
             if end.is_stopped() {
                 return;
             }
-            let turn = checkpoints.turn().await;
+            let guard = checkpoints.lock().await;
             if checkpoints.last_is_written() && !is_planted(Canary::CheckpointAfterFinal) {
                 return; // it happened while this task waited for the lock
             }
             let written = self.write(Scope::Changes).await;
-            drop(turn);
+            drop(guard);
             match written {
                 Ok(()) => resources.disk_space.on_checkpoint_written(),
                 Err(CheckpointError::NoSpace { path, source }) => {
@@ -67,12 +67,12 @@ impl Checkpointer {
             resources.check()?;
             // If the journal is full, this waits for a background checkpoint.
             resources.commits.flush_all().await?;
-            let turn = resources.checkpoints.turn().await;
+            let guard = resources.checkpoints.lock().await;
             let written = self.write(Scope::Everything).await;
             if written.is_ok() {
                 resources.checkpoints.mark_last_written();
             }
-            drop(turn);
+            drop(guard);
             match written {
                 Ok(()) => return Ok(()),
                 Err(CheckpointError::NoSpace { path, source }) => {

@@ -56,9 +56,9 @@ impl<'a> Job<'a> {
         let now = Timestamp::new(unix_millis());
         let (last_batches, retention) = (self.last_batches(end), self.config.delete_retention);
         let mut round = Round::new(map, last_batches, self.first_dirty, now, retention);
-        let mut turn = YieldBudget::default();
+        let mut yield_budget = YieldBudget::default();
         let mut scratch = ScratchMemory::take(&self.compaction.resources.memory).await?;
-        self.note_keys(&mut round, end, &mut scratch, &mut turn)
+        self.note_keys(&mut round, end, &mut scratch, &mut yield_budget)
             .await?;
         let fill = round.map().fill_percent();
         self.compaction.map_fill_percent.set(fill);
@@ -77,7 +77,7 @@ impl<'a> Job<'a> {
             }
         };
         for group in groups(&self.closed[..reached], limits) {
-            self.rewrite(&mut round, group, &mut scratch, &mut turn)
+            self.rewrite(&mut round, group, &mut scratch, &mut yield_budget)
                 .await?;
         }
         self.remember(&round).await
@@ -119,13 +119,13 @@ impl<'a> Job<'a> {
         if !is_first || batch.base_offset() >= self.first_dirty {
             return Ok(());
         }
-        let (storage, folder) = (&self.compaction.resources.storage, self.log.folder());
+        let (storage, dir) = (&self.compaction.resources.storage, self.log.dir());
         let _no_truncation = self.log.segments_lock.acquire(1).await;
-        if !first_dirty::leaves_transactions_out(storage, folder).await {
+        if !first_dirty::leaves_transactions_out(storage, dir).await {
             return Ok(());
         }
-        let forgotten = first_dirty::forget(storage, folder).await;
-        forgotten.map_err(|error| CleanerError::failed("remove", folder, &error))?;
+        let forgotten = first_dirty::forget(storage, dir).await;
+        forgotten.map_err(|error| CleanerError::failed("remove", dir, &error))?;
         self.log.compaction.set_first_dirty(Offset::ZERO);
         Err(CleanerError::Ended)
     }
@@ -160,7 +160,7 @@ impl<'a> Job<'a> {
         round: &mut Round,
         end: Offset,
         scratch: &mut ScratchMemory<'_>,
-        turn: &mut YieldBudget,
+        yield_budget: &mut YieldBudget,
     ) -> Result<(), CleanerError> {
         for (segment, closed) in self.segments.iter().zip(&self.closed) {
             if closed.end <= self.first_dirty {
@@ -186,7 +186,7 @@ impl<'a> Job<'a> {
                         return Ok(());
                     }
                     rest = after;
-                    turn.took(batch.size_in_bytes()).await;
+                    yield_budget.took(batch.size_in_bytes()).await;
                 }
                 scratch.shrink_to_default(round);
                 self.step(run.bytes.len()).await?;
@@ -203,7 +203,7 @@ impl<'a> Job<'a> {
         round: &mut Round,
         group: Range<usize>,
         scratch: &mut ScratchMemory<'_>,
-        turn: &mut YieldBudget,
+        yield_budget: &mut YieldBudget,
     ) -> Result<(), CleanerError> {
         let sources = &self.segments[group.clone()];
         if sources.iter().all(|source| source.size() == 0) {
@@ -213,7 +213,7 @@ impl<'a> Job<'a> {
         let interval = self.log.state().config().index_interval_bytes;
         let mut output = Output::new(self.compaction, self.log, &sources[0], largest, interval);
         let finished = async {
-            self.fill(round, group, &mut output, scratch, turn).await?;
+            self.fill(round, group, &mut output, scratch, yield_budget).await?;
             if let Some(crc) = output.first_crc() {
                 self.compaction
                     .persist_first_crc(self.log, &sources[0], crc)
@@ -243,7 +243,7 @@ impl<'a> Job<'a> {
         group: Range<usize>,
         output: &mut Output<'_>,
         scratch: &mut ScratchMemory<'_>,
-        turn: &mut YieldBudget,
+        yield_budget: &mut YieldBudget,
     ) -> Result<(), CleanerError> {
         let (sources, closed) = (&self.segments[group.clone()], &self.closed[group]);
         // An imported log may have empty segments at the end of the group.
@@ -285,7 +285,7 @@ impl<'a> Job<'a> {
                         }
                     }
                     rest = after;
-                    turn.took(batch.size_in_bytes()).await;
+                    yield_budget.took(batch.size_in_bytes()).await;
                 }
                 if scratch.shrink_to_default(round) {
                     out = Vec::new();
@@ -361,14 +361,14 @@ impl<'a> Job<'a> {
     }
 
     async fn remember(&self, round: &Round) -> Result<(), CleanerError> {
-        let (storage, folder) = (&self.compaction.resources.storage, self.log.folder());
+        let (storage, dir) = (&self.compaction.resources.storage, self.log.dir());
         let end = round.end();
         let _no_truncation = self.log.segments_lock.acquire(1).await;
         if self.log.state().truncations() != self.truncations {
             return Err(CleanerError::Ended);
         }
-        let written = first_dirty::write(storage, folder, end, round.met_transactions()).await;
-        written.map_err(|error| CleanerError::failed("write", folder, &error))?;
+        let written = first_dirty::write(storage, dir, end, round.met_transactions()).await;
+        written.map_err(|error| CleanerError::failed("write", dir, &error))?;
         self.log.compaction.set_first_dirty(end);
         Ok(())
     }

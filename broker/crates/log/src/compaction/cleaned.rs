@@ -224,10 +224,10 @@ impl<'a> Writer<'a> {
     async fn write(&mut self, bytes: &[u8]) -> Result<(), CleanerError> {
         let mut rest = bytes;
         while !rest.is_empty() {
-            let room = (self.buffer.len() - self.gathered).min(rest.len());
-            let (now, later) = rest.split_at(room);
-            self.buffer[self.gathered..self.gathered + room].copy_from_slice(now);
-            self.gathered += room;
+            let capacity = (self.buffer.len() - self.gathered).min(rest.len());
+            let (now, later) = rest.split_at(capacity);
+            self.buffer[self.gathered..self.gathered + capacity].copy_from_slice(now);
+            self.gathered += capacity;
             rest = later;
             if self.gathered == self.buffer.len() {
                 self.start_write().await?;
@@ -297,8 +297,8 @@ impl<'a> Writer<'a> {
             self.start_write().await?;
         }
         self.end_write().await?;
-        let cut = self.file.truncate(size).await;
-        cut.map_err(|error| CleanerError::failed("truncate", &self.path, &error))?;
+        let truncated = self.file.truncate(size).await;
+        truncated.map_err(|error| CleanerError::failed("truncate", &self.path, &error))?;
         if !is_planted(Canary::SourcesRemovedBeforeSwap) {
             let synced = self.file.sync_data().await;
             synced.map_err(|error| CleanerError::failed("sync", &self.path, &error))?;

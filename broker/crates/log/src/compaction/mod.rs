@@ -217,7 +217,7 @@ impl Compaction {
                 reason,
             } => {
                 tracing::error!(
-                    partition = %log.folder().display(),
+                    partition = %log.dir().display(),
                     path = %path.display(),
                     position,
                     "a partition cannot be compacted until the broker is restarted: \
@@ -228,7 +228,7 @@ impl Compaction {
             }
             CleanerError::Damaged(error) => {
                 tracing::error!(
-                    partition = %log.folder().display(),
+                    partition = %log.dir().display(),
                     "a partition cannot be compacted until the broker is restarted: {error}"
                 );
                 log.compaction.uncleanable.set(true);
@@ -265,7 +265,7 @@ impl Compaction {
         let checkpoints = &self.resources.checkpoints;
         let logs: Vec<_> = {
             // With the checkpoint lock held, each log's checkpointed state is durable.
-            let _written = checkpoints.turn().await;
+            let _written = checkpoints.lock().await;
             let logs = self.logs.all().into_iter().filter_map(|log| {
                 let checkpointed = log.state().checkpointed().segment_base;
                 let readable = readable(log.id())?.min(log.state().removable_end());

@@ -62,9 +62,9 @@ pub(super) async fn swap(
     sources: &[Rc<Segment>],
     cleaned: Cleaned,
 ) -> Result<(), CleanerError> {
-    let (storage, folder) = (&compaction.resources.storage, log.folder());
+    let (storage, dir) = (&compaction.resources.storage, log.dir());
     let failed = |operation: &'static str, error: io::Error| {
-        CleanerError::Failed(LogFailure::new(operation, folder, &error))
+        CleanerError::Failed(LogFailure::new(operation, dir, &error))
     };
     let mut open = Vec::with_capacity(sources.len());
     for source in sources {
@@ -87,22 +87,22 @@ pub(super) async fn swap(
     let swap = swap_path(first.path());
     if let Err(error) = storage.rename(&cleaned.path, &swap).await {
         // Nothing was replaced yet, so a full disk only aborts this compaction.
-        let stop = CleanerError::failed("rename", folder, &error);
+        let stop = CleanerError::failed("rename", dir, &error);
         return Err(cleaned::remove(storage, &cleaned.path, stop).await);
     }
     if !is_planted(Canary::SourcesRemovedBeforeSwap) {
-        let synced = storage.sync_dir(folder).await;
+        let synced = storage.sync_dir(dir).await;
         synced.map_err(|error| failed("sync", error))?;
     }
     let bases = sources.iter().map(|source| source.base_offset());
-    remove_sources(storage, folder, bases)
+    remove_sources(storage, dir, bases)
         .await
         .map_err(|error| failed("remove", error))?;
     let renamed = storage.rename(&swap, first.path()).await;
     renamed.map_err(|error| failed("rename", error))?;
     let segment = replace_segments(compaction, log, sources, &cleaned);
     drop(open);
-    let synced = storage.sync_dir(folder).await;
+    let synced = storage.sync_dir(dir).await;
     synced.map_err(|error| failed("sync", error))?;
     for source in sources {
         // If a reader still has the file open, its space is freed when the reader finishes.
@@ -134,7 +134,7 @@ fn replace_segments(
     let mut state = log.state_mut();
     let segment = Rc::new(Segment::existing(
         &compaction.shard_segments.open_files,
-        log.folder(),
+        log.dir(),
         sources[0].base_offset(),
         state.config().index_interval_bytes,
         cleaned.size,
@@ -151,11 +151,11 @@ fn replace_segments(
 /// Durably removes the sidecar files of all sources, and the logs of all but the first.
 async fn remove_sources(
     storage: &Storage,
-    folder: &Path,
+    dir: &Path,
     bases: impl Iterator<Item = Offset>,
 ) -> io::Result<()> {
     for (n, base) in bases.enumerate() {
-        let log = folder.join(log_file_name(base));
+        let log = dir.join(log_file_name(base));
         if n > 0 {
             storage.remove_if_there(&log).await?;
         }
@@ -168,7 +168,7 @@ async fn remove_sources(
                 .await?;
         }
     }
-    storage.sync_dir(folder).await
+    storage.sync_dir(dir).await
 }
 
 /// `00000000000000000042.log.swap`
@@ -183,7 +183,7 @@ fn swap_path(log: &Path) -> PathBuf {
 pub(crate) async fn finish_interrupted(
     storage: &Storage,
     id: TopicPartition,
-    folder: &Path,
+    dir: &Path,
     config: &LogConfig,
     entries: &[DirEntry],
     closed_end: Offset,
@@ -205,7 +205,7 @@ pub(crate) async fn finish_interrupted(
             Some(base) => swaps.push((base, entry.len)),
             // Incomplete logs, and indexes, which can be rebuilt.
             None => {
-                let path = folder.join(&entry.name);
+                let path = dir.join(&entry.name);
                 let removed = storage.remove_if_there(&path).await;
                 removed.map_err(LogError::io("remove", &path))?;
             }
@@ -215,7 +215,7 @@ pub(crate) async fn finish_interrupted(
         complete(
             storage,
             id,
-            folder,
+            dir,
             config,
             entries,
             closed_end,
@@ -230,13 +230,13 @@ pub(crate) async fn finish_interrupted(
 async fn complete(
     storage: &Storage,
     id: TopicPartition,
-    folder: &Path,
+    dir: &Path,
     config: &LogConfig,
     entries: &[DirEntry],
     closed_end: Offset,
     (base, size): (Offset, u64),
 ) -> Result<(), LogError> {
-    let log = folder.join(log_file_name(base));
+    let log = dir.join(log_file_name(base));
     let swap = swap_path(&log);
     let suspect = |reason: String| LogError::Suspect {
         topic_partition: id,
@@ -277,14 +277,14 @@ async fn complete(
     let sources = std::iter::once(base).chain(replaced);
     // The process may have died before the fsync of step 2. A power loss could then undo the rename
     // but keep the removals.
-    let synced = storage.sync_dir(folder).await;
-    synced.map_err(LogError::io("sync", folder))?;
-    let removed = remove_sources(storage, folder, sources).await;
-    removed.map_err(LogError::io("remove from", folder))?;
+    let synced = storage.sync_dir(dir).await;
+    synced.map_err(LogError::io("sync", dir))?;
+    let removed = remove_sources(storage, dir, sources).await;
+    removed.map_err(LogError::io("remove from", dir))?;
     let renamed = storage.rename(&swap, &log).await;
     renamed.map_err(LogError::io("rename", &swap))?;
-    let synced = storage.sync_dir(folder).await;
-    synced.map_err(LogError::io("sync", folder))?;
+    let synced = storage.sync_dir(dir).await;
+    synced.map_err(LogError::io("sync", dir))?;
     let mut index = walked.index;
     index.close();
     for (extension, bytes) in [

@@ -50,7 +50,7 @@ impl Compaction {
     }
 
     async fn checkpoint(&self, log: &PartitionLog) -> Result<(), CleanerError> {
-        let mut checkpoint = pin!(self.resources.checkpoints.anew());
+        let mut checkpoint = pin!(self.resources.checkpoints.force());
         // On a full disk the checkpoint may wait for a deletion that waits for this compaction.
         while !self.is_over(log) {
             if let Ok(written) = timeout(CANCEL_POLL_INTERVAL, &mut checkpoint).await {

@@ -16,16 +16,16 @@ pub(super) struct AppendThrottle {
 #[derive(Clone, Copy)]
 struct Progress {
     /// Free journal bytes when the checkpoint started.
-    room: u64,
+    capacity: u64,
     steps: u64,
     done: u64,
 }
 
 impl AppendThrottle {
     /// Starts a checkpoint of `steps` steps.
-    pub(super) fn begin(&self, room: u64, steps: usize) {
+    pub(super) fn begin(&self, capacity: u64, steps: usize) {
         self.checkpoint.set(Some(Progress {
-            room,
+            capacity,
             steps: steps as u64,
             done: 0,
         }));
@@ -48,7 +48,7 @@ impl AppendThrottle {
     pub(super) fn reserve(&self) -> u64 {
         self.checkpoint.get().map_or(0, |progress| {
             let left = progress.steps.saturating_sub(progress.done);
-            progress.room / 4 * 3 / progress.steps.max(1) * left
+            progress.capacity / 4 * 3 / progress.steps.max(1) * left
         })
     }
 }
@@ -59,18 +59,18 @@ mod tests {
 
     #[test]
     fn the_journal_may_be_filled_as_far_as_the_checkpoint_is() {
-        let pace = AppendThrottle::default();
-        assert_eq!(pace.reserve(), 0);
-        pace.begin(4000, 10);
-        assert_eq!(pace.reserve(), 3000);
-        (0..5).for_each(|_| pace.step(1));
-        assert_eq!(pace.reserve(), 1500);
-        pace.step(8);
-        assert_eq!(pace.reserve(), 0);
-        pace.begin(4000, 10);
-        pace.end();
-        assert_eq!(pace.reserve(), 0);
-        pace.begin(4000, 0);
-        assert_eq!(pace.reserve(), 0, "a checkpoint of nothing");
+        let throttle = AppendThrottle::default();
+        assert_eq!(throttle.reserve(), 0);
+        throttle.begin(4000, 10);
+        assert_eq!(throttle.reserve(), 3000);
+        (0..5).for_each(|_| throttle.step(1));
+        assert_eq!(throttle.reserve(), 1500);
+        throttle.step(8);
+        assert_eq!(throttle.reserve(), 0);
+        throttle.begin(4000, 10);
+        throttle.end();
+        assert_eq!(throttle.reserve(), 0);
+        throttle.begin(4000, 0);
+        assert_eq!(throttle.reserve(), 0, "a checkpoint of nothing");
     }
 }

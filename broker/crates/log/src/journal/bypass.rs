@@ -14,7 +14,7 @@ use corelog_types::TopicPartition;
 
 use super::extent_checksum::extent_checksum;
 use super::format::{EntryHeader, EntryKind};
-use super::forming::{BypassingChunk, FormingGroup, GROUP_BYTES, Member};
+use super::forming::{BypassingChunk, FormingGroup, GROUP_BYTES, PartitionEntry};
 use crate::LogOptions;
 use crate::canary::{Canary, is_planted};
 use crate::partition::{
@@ -46,15 +46,15 @@ pub(super) fn take_from(log: &Rc<PartitionLog>, group: &mut FormingGroup) -> boo
     }
     let takes_all = mark.cursor() == log_end;
     state.set_queued(!takes_all);
-    group.is_waited_for |= takes_bytes && awaits_flush;
-    group.wants_write |= takes_bytes && state.config().durability == Durability::Written;
-    group.wants_flush |= group.is_waited_for;
-    let has_moved = takes_all && push_moves(id, state, &mut mark, group);
+    group.has_fsync_waiters |= takes_bytes && awaits_flush;
+    group.has_written_durability |= takes_bytes && state.config().durability == Durability::Written;
+    group.wants_flush |= group.has_fsync_waiters;
+    let has_moved = takes_all && push_roll_and_log_start(id, state, &mut mark, group);
     if takes_bytes || has_moved {
         mark.end_with(group.sequence);
         let bypassing = &group.bypassing[first_bypassing..];
         state.take_into_group(mark.clone(), bypassing.iter().map(|chunk| chunk.start));
-        group.members.push(Member {
+        group.members.push(PartitionEntry {
             log: Rc::clone(log),
             mark,
         });
@@ -85,7 +85,7 @@ fn push_roll(
 
 /// Adds entries for a pending roll or log start offset change, after all of the log's data. Returns
 /// whether there were any.
-fn push_moves(
+fn push_roll_and_log_start(
     id: TopicPartition,
     state: &LogState,
     mark: &mut JournalPosition,
@@ -116,10 +116,10 @@ fn epoch_at(epochs: &[(LeaderEpoch, Offset)], offset: Offset) -> LeaderEpoch {
 /// The bypass threshold. It scales with the queue length, because a separate write and fsync must
 /// pay off against sharing the journal's.
 fn bypass_bytes(options: &LogOptions, queued_logs: usize) -> u64 {
-    let alone = options.bypass_bytes;
-    alone
+    let base_threshold = options.bypass_bytes;
+    base_threshold
         .saturating_mul(queued_logs as u64)
-        .min(CONTENDED_BYPASS_BYTES.max(alone))
+        .min(CONTENDED_BYPASS_BYTES.max(base_threshold))
         .min(options.journal.file_bytes / 4)
 }
 
@@ -156,8 +156,8 @@ fn bypass_start(chunk: &Chunk, at: u64) -> u64 {
     }
 }
 
-/// Selects whole batches, at least one, for a group with `room` bytes of inline capacity left.
-fn next_slice(state: &LogState, at: u64, room: usize, bypass_bytes: u64) -> GroupSlice {
+/// Selects whole batches, at least one, for a group with `capacity` inline bytes left.
+fn next_slice(state: &LogState, at: u64, capacity: usize, bypass_bytes: u64) -> GroupSlice {
     let tail = state.tail();
     let first = tail
         .chunk_at(at)
@@ -184,27 +184,27 @@ fn next_slice(state: &LogState, at: u64, room: usize, bypass_bytes: u64) -> Grou
                 break; // the batch belongs to the next segment
             }
             let taken = batch.end() - at;
-            let carried = taken - bypassed;
+            let inline_bytes = taken - bypassed;
             let group_bytes = GROUP_BYTES as u64;
-            if chosen == from || (carried <= room as u64 && taken <= group_bytes) {
+            if chosen == from || (inline_bytes <= capacity as u64 && taken <= group_bytes) {
                 (chosen, bypassed_by_chosen) = (index + 1, bypassed);
-            } else if carried > (room + MAX_CHUNK_BYTES) as u64 || taken > group_bytes {
+            } else if inline_bytes > (capacity + MAX_CHUNK_BYTES) as u64 || taken > group_bytes {
                 break;
             }
         }
         (chosen, bypassed_by_chosen)
     };
-    let (mut behind, bypassed) = choose(true);
+    let (mut end_index, bypassed) = choose(true);
     let bypasses = bypassed >= bypass_bytes;
     if !bypasses {
-        behind = choose(false).0;
+        end_index = choose(false).0;
     }
-    let last = &tail.batches[behind - 1];
+    let last = &tail.batches[end_index - 1];
     GroupSlice {
         segment,
         base_offset: tail.batches[from].follows(),
         next_offset: last.next_offset,
-        has_gaps: tail.batches.range(from..behind).any(|it| it.gap > 0),
+        has_gaps: tail.batches.range(from..end_index).any(|it| it.gap > 0),
         end: last.end(),
         bypasses,
     }
@@ -244,7 +244,7 @@ fn push_entries(
         log_start: mark.log_start(),
         data_crc,
     };
-    let carry = |range: Range<u64>, group: &mut FormingGroup| {
+    let push_inline = |range: Range<u64>, group: &mut FormingGroup| {
         if !range.is_empty() {
             let header = entry(EntryKind::Append, &range, 0);
             let slices = tail.slices(range.start, range.end);
@@ -257,7 +257,7 @@ fn push_entries(
         let whole = whole.take_while(|chunk| chunk.end() <= range.end);
         for chunk in whole.filter(|chunk| may_bypass(state, chunk, range.start)) {
             let extent = bypass_start(chunk, range.start)..chunk.end();
-            carry(carried_to..extent.start, group);
+            push_inline(carried_to..extent.start, group);
             carried_to = extent.end;
             let bytes = chunk.slice(0, chunk.len());
             let data_crc = extent_checksum(tail, &extent);
@@ -272,5 +272,5 @@ fn push_entries(
             });
         }
     }
-    carry(carried_to..range.end, group);
+    push_inline(carried_to..range.end, group);
 }

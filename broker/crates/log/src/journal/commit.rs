@@ -18,7 +18,7 @@ use futures_util::future::{join_all, select};
 use super::early_copies::EarlyCopies;
 use super::files::{JournalFiles, JournalSlot};
 use super::format::ENTRY_HEADER_BYTES;
-use super::forming::{BypassingChunk, FormingGroup, Member};
+use super::forming::{BypassingChunk, FormingGroup, PartitionEntry};
 use super::group::{GroupBuilder, GroupMetadata};
 use super::unflushed::UnsyncedFiles;
 use crate::LogFailure;
@@ -45,10 +45,10 @@ struct Group {
     /// When its write began.
     began: Instant,
     /// The group survives a process crash: it was written, or has an early copy in the page cache.
-    is_safe: bool,
+    survives_process_crash: bool,
     is_written: bool,
-    is_waited_for: bool,
-    members: Vec<Member>,
+    has_fsync_waiters: bool,
+    members: Vec<PartitionEntry>,
     files: UnsyncedFiles,
 }
 
@@ -123,7 +123,7 @@ impl GroupCommitter {
             match self.next_group() {
                 NextGroup::Now => {}
                 NextGroup::In(time) => {
-                    let _news_or_not = timeout(time, commits.work()).await;
+                    let _timed_out = timeout(time, commits.work()).await;
                     continue;
                 }
                 NextGroup::Later => {
@@ -133,13 +133,13 @@ impl GroupCommitter {
             }
             // Wait for journal space before forming the group. Only a checkpoint frees space, and
             // it would wait for the group's bypassing chunks.
-            if !self.files.has_room(resources.memory.journal.budget()) {
+            if !self.files.has_capacity(resources.memory.journal.budget()) {
                 resources.checkpoints.request();
-                self.files.room().await;
+                self.files.wait_for_capacity().await;
                 continue;
             }
-            if self.files.is_ahead() {
-                self.files.room().await;
+            if self.files.is_throttled() {
+                self.files.wait_for_capacity().await;
                 continue;
             }
             let builder = spare.take().unwrap_or_else(GroupBuilder::new);
@@ -150,7 +150,7 @@ impl GroupCommitter {
                 commits.drained_without_group();
                 continue;
             }
-            commits.placing();
+            commits.begin_placing();
             let length = group.builder.encoded_bytes();
             let slot = self.files.place(length, group.sequence);
             let slot = slot.expect("there was room for the largest group");
@@ -165,7 +165,7 @@ impl GroupCommitter {
             if end.is_stopped() {
                 return;
             }
-            commits.is_placed(group.sequence);
+            commits.mark_placed(group.sequence);
             group.builder.encode(&stamp, &mut buffer);
             if slot.file_changed && self.files.is_half_used() {
                 resources.checkpoints.request();
@@ -192,8 +192,8 @@ impl GroupCommitter {
             let age = resources.options.journal.flush_age;
             resources.commits.flush_by(now() + age);
         }
-        let is_much = resources.options.pace.unflushed() >= IDLE_FSYNC_BYTES;
-        if is_much && !self.awaits_idle.replace(true) {
+        let is_over_threshold = resources.options.pace.unflushed() >= IDLE_FSYNC_BYTES;
+        if is_over_threshold && !self.awaits_idle.replace(true) {
             let commit = Rc::clone(self);
             resources
                 .tasks
@@ -205,7 +205,7 @@ impl GroupCommitter {
     async fn fsync_when_idle(&self) {
         let resources = &self.resources;
         // A slow write in flight means that the disk is busy; an fsync would delay the next one.
-        while self.writing.get() > 0 || !resources.options.pace.pauses(IDLE_DELAY, now()) {
+        while self.writing.get() > 0 || !resources.options.pace.is_idle_for(IDLE_DELAY, now()) {
             select(pin!(sleep(IDLE_DELAY)), pin!(resources.end.wait_stopped())).await;
             if resources.end.is_stopped() {
                 return;
@@ -226,7 +226,7 @@ impl GroupCommitter {
             return NextGroup::Now;
         }
         let headers = BLOCK + commits.queue_len() * 2 * ENTRY_HEADER_BYTES;
-        if commits.wants_write() && self.early_copies.has_capacity_for(bytes + headers) {
+        if commits.has_written_durability() && self.early_copies.has_capacity_for(bytes + headers) {
             let since = self.last_began.get().map(|began| now() - began);
             return match since.and_then(|since| EARLY_COPY_INTERVAL.checked_sub(since)) {
                 Some(left) if writing >= GROUPS_IN_FLIGHT => NextGroup::In(left),
@@ -252,7 +252,7 @@ impl GroupCommitter {
     ) -> GroupBuilder<BufferSlice> {
         let segments = group.bypassing.iter().map(|chunk| &chunk.segment);
         let files = UnsyncedFiles::new(&slot.journal, segments);
-        let is_copied = group.wants_write
+        let is_copied = group.has_written_durability
             && group.bypassing.is_empty()
             // The start of a recycled file may hold an older group whose length would make recovery
             // skip the next ones.
@@ -265,9 +265,9 @@ impl GroupCommitter {
         self.groups.borrow_mut().push_back(Group {
             sequence: group.sequence,
             began,
-            is_safe: is_copied,
+            survives_process_crash: is_copied,
             is_written: false,
-            is_waited_for: group.is_waited_for,
+            has_fsync_waiters: group.has_fsync_waiters,
             members: group.members,
             files,
         });
@@ -339,7 +339,7 @@ impl GroupCommitter {
             let mut groups = self.groups.borrow_mut();
             let group = index_of(&groups, sequence).and_then(|index| groups.get_mut(index));
             if let Some(group) = group {
-                (group.is_safe, group.is_written) = (true, true);
+                (group.survives_process_crash, group.is_written) = (true, true);
             }
             for group in groups_after(&groups, self.written.get()).take_while(|it| it.is_written) {
                 self.written.set(group.sequence);
@@ -350,7 +350,7 @@ impl GroupCommitter {
 
     fn notify_written(&self) {
         let groups = self.groups.borrow();
-        for group in groups_after(&groups, self.safe.get()).take_while(|it| it.is_safe) {
+        for group in groups_after(&groups, self.safe.get()).take_while(|it| it.survives_process_crash) {
             self.safe.set(group.sequence);
             for member in &group.members {
                 member.log.group_written(&member.mark);
@@ -403,11 +403,11 @@ impl GroupCommitter {
             for member in flushed.iter().flat_map(|group| &group.members) {
                 member.log.group_flushed(&member.mark);
             }
-            commits.is_flushed(written);
+            commits.mark_flushed(written);
             // A checkpoint is cheap right after an fsync. Later, it might interrupt a burst.
             resources
                 .checkpoints
-                .note_bypassed(0, self.most_unflushed() / 2);
+                .note_bypassed(0, self.max_unflushed_bytes() / 2);
         }
     }
 
@@ -419,10 +419,10 @@ impl GroupCommitter {
                 .resources
                 .options
                 .pace
-                .is_due(self.most_unflushed(), now())
+                .is_due(self.max_unflushed_bytes(), now())
     }
 
-    fn most_unflushed(&self) -> u64 {
+    fn max_unflushed_bytes(&self) -> u64 {
         self.resources.options.journal.checkpoint_bytes
     }
 
@@ -434,9 +434,9 @@ impl GroupCommitter {
     fn begin_flush(&self, written: u64) -> Flush<'_> {
         let groups = self.groups.borrow();
         let mut written = groups.iter().take_while(|group| group.sequence <= written);
-        let is_waited_for = written.any(|group| group.is_waited_for);
+        let has_fsync_waiters = written.any(|group| group.has_fsync_waiters);
         let pace = &self.resources.options.pace;
-        pace.begin_flush(self.most_unflushed(), is_waited_for, now())
+        pace.begin_flush(self.max_unflushed_bytes(), has_fsync_waiters, now())
     }
 
     /// Fsyncs all files written by the groups up to `written`.

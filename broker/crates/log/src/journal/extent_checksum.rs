@@ -34,8 +34,8 @@ pub(super) fn extent_checksum(tail: &Tail, extent: &Range<u64>) -> u32 {
         let outside = from - covered.start + (covered.end - to);
         if to.saturating_sub(from) >= MIN_COMBINE_BYTES && outside < MIN_COMBINE_BYTES / 2 {
             let whole = batch_checksum(tail, covered.start);
-            let behind = read(0, to, covered.end);
-            let up_to = first_piece(whole, behind, length(to..covered.end));
+            let after = read(0, to, covered.end);
+            let up_to = first_piece(whole, after, length(to..covered.end));
             let part = second_piece(up_to, read(0, covered.start, from), length(from..to));
             crc = join(read(crc, at, from), part, length(from..to));
         } else {

@@ -39,7 +39,7 @@ pub(crate) struct OpenJournal {
     pub(crate) file: File,
     pub(crate) path: PathBuf,
     /// A cache flush of this device is equivalent to an fsync of the file.
-    pub(crate) is_saved_by: Option<Device>,
+    pub(crate) flush_device: Option<Device>,
 }
 
 struct JournalFile {
@@ -63,7 +63,7 @@ pub(crate) struct JournalFiles {
     files: RefCell<Vec<JournalFile>>,
     active: Cell<usize>,
     position: Cell<u64>,
-    room: Notify,
+    capacity_freed: Notify,
     pace: AppendThrottle,
 }
 
@@ -74,14 +74,14 @@ impl ThrottleGuard<'_> {
     /// Reports checkpoint progress.
     pub(crate) fn step(&self, steps: usize) {
         self.0.pace.step(steps);
-        self.0.room.notify_waiters();
+        self.0.capacity_freed.notify_waiters();
     }
 }
 
 impl Drop for ThrottleGuard<'_> {
     fn drop(&mut self) {
         self.0.pace.end();
-        self.0.room.notify_waiters();
+        self.0.capacity_freed.notify_waiters();
     }
 }
 
@@ -91,7 +91,7 @@ impl JournalFiles {
     pub(crate) async fn open(
         storage: &Storage,
         pool: &BufferPool,
-        folder: &Path,
+        dir: &Path,
         shard: ShardId,
         options: &JournalOptions,
     ) -> Result<JournalFiles, LogError> {
@@ -101,11 +101,11 @@ impl JournalFiles {
             files: RefCell::new(Vec::new()),
             active: Cell::new(0),
             position: Cell::new(0),
-            room: Notify::new(),
+            capacity_freed: Notify::new(),
             pace: AppendThrottle::default(),
         };
         files
-            .allocate_files(storage, folder, shard, options)
+            .allocate_files(storage, dir, shard, options)
             .await?;
         files.prepare(pool, 0).await?;
         Ok(files)
@@ -115,14 +115,14 @@ impl JournalFiles {
     async fn allocate_files(
         &self,
         storage: &Storage,
-        folder: &Path,
+        dir: &Path,
         shard: ShardId,
         options: &JournalOptions,
     ) -> Result<(), LogError> {
         let mut tries = 0;
         let mut index = 0;
         while index < options.files {
-            let path = folder.join(ShardFile::Journal(index).name(shard));
+            let path = dir.join(ShardFile::Journal(index).name(shard));
             match open_preallocated(storage, &path, self.file_bytes).await {
                 Ok(prepared) => {
                     self.prepared.borrow_mut().insert(index, prepared);
@@ -154,8 +154,8 @@ impl JournalFiles {
                 }
             }
         }
-        let synced = storage.sync_dir(folder).await;
-        synced.map_err(LogError::io("sync", folder))
+        let synced = storage.sync_dir(dir).await;
+        synced.map_err(LogError::io("sync", dir))
     }
 
     /// Adds file `index` to the ring if it was allocated, and zero-fills it if it is new. An
@@ -182,18 +182,18 @@ impl JournalFiles {
         }
         self.files.borrow_mut().push(JournalFile {
             open: Rc::new(OpenJournal {
-                is_saved_by: file.is_saved_by(),
+                flush_device: file.is_saved_by(),
                 file,
                 path,
             }),
             last_sequence: None,
         });
-        self.room.notify_waiters();
+        self.capacity_freed.notify_waiters();
         Ok(())
     }
 
     /// Whether there is space for a group of `length` bytes, capped at the file size.
-    pub(crate) fn has_room(&self, length: usize) -> bool {
+    pub(crate) fn has_capacity(&self, length: usize) -> bool {
         let length = (length as u64).min(self.file_bytes);
         let files = self.files.borrow();
         self.position.get() + length <= self.file_bytes
@@ -208,7 +208,7 @@ impl JournalFiles {
     }
 
     /// Whether appends must wait for the running checkpoint to make progress.
-    pub(crate) fn is_ahead(&self) -> bool {
+    pub(crate) fn is_throttled(&self) -> bool {
         self.free_bytes() < self.pace.reserve()
     }
 
@@ -254,17 +254,17 @@ impl JournalFiles {
             }
         }
         drop(files);
-        self.room.notify_waiters();
+        self.capacity_freed.notify_waiters();
     }
 
     /// Wakes the tasks that wait for space, so that they notice that the logs have stopped.
     pub(crate) fn wake(&self) {
-        self.room.notify_waiters();
+        self.capacity_freed.notify_waiters();
     }
 
     /// Resolves when a file may have become free, or a checkpoint has made progress.
-    pub(crate) async fn room(&self) {
-        self.room.notified().await;
+    pub(crate) async fn wait_for_capacity(&self) {
+        self.capacity_freed.notified().await;
     }
 
     /// Whether half of the files are full, which triggers a checkpoint. Larger checkpoints are more

@@ -17,7 +17,7 @@ pub(super) const GROUP_BYTES: usize = 4 << 20;
 const GROUP_INLINE_BYTES: usize = 768 << 10;
 
 /// A log with entries in a group, and its position after that group.
-pub(super) struct Member {
+pub(super) struct PartitionEntry {
     pub(super) log: Rc<PartitionLog>,
     pub(super) mark: JournalPosition,
 }
@@ -36,12 +36,12 @@ pub(super) struct FormingGroup {
     pub(super) sequence: u64,
     pub(super) builder: GroupBuilder<BufferSlice>,
     pub(super) bypassing: Vec<BypassingChunk>,
-    pub(super) members: Vec<Member>,
+    pub(super) members: Vec<PartitionEntry>,
     pub(super) wants_flush: bool,
     /// The group has transactional records, or records of a topic with `sync` durability.
-    pub(super) is_waited_for: bool,
+    pub(super) has_fsync_waiters: bool,
     /// The group has records of a topic with `written` durability.
-    pub(super) wants_write: bool,
+    pub(super) has_written_durability: bool,
     pub(super) bytes: usize,
     /// The queue length when the group was started.
     pub(super) queued_logs: usize,
@@ -64,8 +64,8 @@ impl FormingGroup {
             bypassing: Vec::new(),
             members: Vec::new(),
             wants_flush: false,
-            is_waited_for: false,
-            wants_write: false,
+            has_fsync_waiters: false,
+            has_written_durability: false,
             bytes: 0,
             queued_logs: commits.queue_len(),
             inline_limit: GROUP_INLINE_BYTES.min(quarter),

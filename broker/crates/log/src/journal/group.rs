@@ -47,14 +47,14 @@ impl<D: Deref<Target = [u8]>> GroupBuilder<D> {
     pub(crate) fn push(&mut self, header: EntryHeader, pieces: impl IntoIterator<Item = D>) {
         let first = self.pieces.len();
         self.pieces.extend(pieces);
-        let carried: usize = self.pieces[first..].iter().map(|piece| piece.len()).sum();
+        let inline_bytes: usize = self.pieces[first..].iter().map(|piece| piece.len()).sum();
         assert_eq!(
-            carried,
+            inline_bytes,
             header.carried_bytes(),
             "an entry carries what its header says"
         );
         self.entries.push((header, self.pieces.len() - first));
-        self.body_length += ENTRY_HEADER_BYTES + carried;
+        self.body_length += ENTRY_HEADER_BYTES + inline_bytes;
     }
 
     /// Bytes of the entries so far.

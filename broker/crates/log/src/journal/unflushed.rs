@@ -42,8 +42,8 @@ impl UnsyncedFiles {
         let on_their_own = self.sync_journals(|device| device.is_none());
         let (synced, flushed) = join(on_their_own, self.sync_segments(storage)).await;
         let flushed = synced.and(flushed)?;
-        let cheats = is_planted(Canary::JournalFsyncSkipped) || is_planted(Canary::FlushedTooEarly);
-        if cheats && !flushed.is_empty() {
+        let skips_fsync = is_planted(Canary::JournalFsyncSkipped) || is_planted(Canary::FlushedTooEarly);
+        if skips_fsync && !flushed.is_empty() {
             return Ok(());
         }
         // A segment skips its fsync if an earlier one covered it, and that one may have started
@@ -65,7 +65,7 @@ impl UnsyncedFiles {
         &self,
         chooses: impl Fn(Option<Device>) -> bool,
     ) -> Result<(), LogFailure> {
-        let chosen = self.journals.iter().filter(|it| chooses(it.is_saved_by));
+        let chosen = self.journals.iter().filter(|it| chooses(it.flush_device));
         let syncs = chosen.map(|journal| async move {
             let synced = journal.file.sync_data().await;
             synced.map_err(|error| LogFailure::new("sync", &journal.path, &error))

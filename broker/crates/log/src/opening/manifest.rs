@@ -129,7 +129,7 @@ impl LogLoader<'_> {
     }
 
     fn missing_segment(&self, base: Offset) -> LogError {
-        let path = self.folder.join(log_file_name(base));
+        let path = self.dir.join(log_file_name(base));
         self.suspect(format!("{} is missing", path.display()))
     }
 
@@ -180,13 +180,13 @@ impl LogLoader<'_> {
         }
         Err(self.suspect(format!(
             "no segment of {} holds offsets {from} up to, but not including, {until}",
-            self.folder.display()
+            self.dir.display()
         )))
     }
 
     /// Looks for `quarantine/<partition>-<time>`, where a repair keeps what it removed.
     async fn was_repaired(&self) -> bool {
-        let name = self.folder.file_name().unwrap_or_default();
+        let name = self.dir.file_name().unwrap_or_default();
         let prefix = format!("{}-", name.display());
         let kept = self.storage().list(Path::new(QUARANTINE_DIR)).await;
         kept.is_ok_and(|kept| kept.iter().any(|it| it.name.starts_with(&prefix)))

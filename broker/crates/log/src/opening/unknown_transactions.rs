@@ -30,11 +30,11 @@ const REPAIR: &str = "stop the broker and run `corelog log repair` on its data f
 /// `__consumer_offsets` always qualifies: every startup reads it anyway, and an open transaction
 /// there would block its group forever.
 pub(super) fn may_hold_foreign_transactions(
-    folder: &Path,
+    dir: &Path,
     entries: &[DirEntry],
     start: &PartitionStart,
 ) -> bool {
-    let name = folder.file_name().and_then(|name| name.to_str());
+    let name = dir.file_name().and_then(|name| name.to_str());
     let topic = name.and_then(|name| Some(name.rsplit_once('-')?.0));
     let is_kafkas = |entry: &DirEntry| {
         let extension = Path::new(&entry.name).extension();
@@ -62,7 +62,7 @@ impl TransactionRecovery {
         files: Vec<Offset>,
     ) -> Result<TransactionRecovery, LogError> {
         tracing::info!(
-            folder = %log.folder().display(),
+            folder = %log.dir().display(),
             bytes = log.size_bytes(),
             "reading a log once for transactions that Kafka may have left in it"
         );
@@ -75,24 +75,24 @@ impl TransactionRecovery {
         let damage = txn_recovery.read_segments(log).await?;
         if !txn_recovery.has_transactions() {
             if let Some(error) = damage {
-                let folder = log.folder().display();
-                tracing::warn!(%folder, "{error}; the rest shows no transaction and is served; {REPAIR}");
+                let dir = log.dir().display();
+                tracing::warn!(folder = %dir, "{error}; the rest shows no transaction and is served; {REPAIR}");
             }
             return Ok(txn_recovery);
         }
         if let Some(error) = damage {
             // Not `Suspect`, whose remedy accepts data loss.
             let source = io::Error::other(format!("{error}; {REPAIR}"));
-            return Err(LogError::io("recover the transactions of", log.folder())(
+            return Err(LogError::io("recover the transactions of", log.dir())(
                 source,
             ));
         }
-        let room = &shard.resources().disk_space;
-        if room.blocked_checkpoint_path().is_some()
-            || !room.has_free_space().await
-            || !room.may_grow().await
+        let disk_space = &shard.resources().disk_space;
+        if disk_space.blocked_checkpoint_path().is_some()
+            || !disk_space.has_free_space().await
+            || !disk_space.may_grow().await
         {
-            return Err(no_room(log));
+            return Err(disk_full(log));
         }
         Ok(txn_recovery)
     }
@@ -110,7 +110,7 @@ impl TransactionRecovery {
     ) -> Result<(), LogError> {
         let last_epoch = log.with_epochs(|epochs| epochs.last().map(|(epoch, _)| *epoch));
         let (epoch, end) = (last_epoch.unwrap_or(LeaderEpoch::ZERO), self.read_to);
-        let markers = markers_for_open(&self.scan, log.folder(), end, epoch);
+        let markers = markers_for_open(&self.scan, log.dir(), end, epoch);
         if !markers.is_empty() {
             match log.append(&markers, end, epoch, None).await {
                 Ok(_) => log.flush().await?,
@@ -118,7 +118,7 @@ impl TransactionRecovery {
                 Err(AppendError::DiskFull { .. }) if log.log_end_offset() == end => {
                     // The disk has filled up. The log is unchanged, so opening can be retried.
                     shard.logs().remove(log.id());
-                    return Err(no_room(log));
+                    return Err(disk_full(log));
                 }
                 Err(error) => return Err(until_restart(log, &error)),
             }
@@ -179,29 +179,29 @@ impl TransactionRecovery {
 /// Waits until a checkpoint completes or finds the disk full. The latter is also safe, because
 /// appends are then rejected until a checkpoint succeeds.
 async fn checkpoint_or_disk_full(shard: &ShardLog) -> Result<(), LogError> {
-    let room = &shard.resources().disk_space;
-    let refusal = async {
+    let disk_space = &shard.resources().disk_space;
+    let rejection = async {
         loop {
-            let appends = room.refused();
-            room.expedited().await;
-            if room.refused() == appends && room.blocked_checkpoint_path().is_some() {
+            let appends = disk_space.rejected();
+            disk_space.expedited().await;
+            if disk_space.rejected() == appends && disk_space.blocked_checkpoint_path().is_some() {
                 return;
             }
         }
     };
-    match select(pin!(shard.checkpoint_now()), pin!(refusal)).await {
+    match select(pin!(shard.checkpoint_now()), pin!(rejection)).await {
         Either::Left((written, _)) => written,
         Either::Right(_) => Ok(()),
     }
 }
 
 /// A retriable error: the partition is opened again once there is free space.
-fn no_room(log: &PartitionLog) -> LogError {
-    LogError::io("record the transactions of", log.folder())(io::ErrorKind::StorageFull.into())
+fn disk_full(log: &PartitionLog) -> LogError {
+    LogError::io("record the transactions of", log.dir())(io::ErrorKind::StorageFull.into())
 }
 
 /// A non-retriable error: the log may have grown, so its recovered state is stale.
 fn until_restart(log: &PartitionLog, error: &dyn std::error::Error) -> LogError {
     let source = io::Error::other(format!("{error}; fix that and restart the broker"));
-    LogError::io("abort the open transactions of", log.folder())(source)
+    LogError::io("abort the open transactions of", log.dir())(source)
 }

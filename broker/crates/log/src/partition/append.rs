@@ -102,12 +102,12 @@ impl PartitionLog {
     pub(super) async fn adopt(
         &self,
         reservation: AppendReservation,
-        placing: OffsetAssignment,
+        offset_assignment: OffsetAssignment,
     ) -> Result<Option<AppendReservation>, AppendError> {
         let bytes = reservation.len();
         let (run, roll) = self
             .state()
-            .run_for_one_segment(&reservation, placing, unix_millis())?;
+            .run_for_one_segment(&reservation, offset_assignment, unix_millis())?;
         if run == bytes && !roll {
             let segment = self.active_segment();
             self.remove_unused_segment(&segment).await?;
@@ -122,7 +122,7 @@ impl PartitionLog {
                 let small = small.unwrap_or_else(|_| AppendBuffer::unpooled(BLOCK));
                 let appended = self
                     .state_mut()
-                    .adopt(reservation, small, placing, unix_millis);
+                    .adopt(reservation, small, offset_assignment, unix_millis);
                 self.resources.count(|stats| stats.berths_adopted += 1);
                 self.submit_to_journal(&appended, bytes);
                 return Ok(None);
@@ -184,11 +184,11 @@ impl PartitionLog {
     pub(super) async fn append_run(
         &self,
         batches: &[u8],
-        placing: OffsetAssignment,
+        offset_assignment: OffsetAssignment,
     ) -> Result<(usize, Timestamp), AppendError> {
         let (run, roll) = self
             .state()
-            .run_for_one_segment(batches, placing, unix_millis())?;
+            .run_for_one_segment(batches, offset_assignment, unix_millis())?;
         let limit = self.resources.memory.largest_batches();
         if run > limit {
             let (bytes, limit) = (run, limit as u64);
@@ -197,7 +197,7 @@ impl PartitionLog {
         // Roll only after the next segment is allocated, so that a full disk leaves the log
         // unchanged.
         let segment = match roll {
-            true => self.state().successor(),
+            true => self.state().next_segment(),
             false => self.active_segment(),
         };
         self.remove_unused_segment(&segment).await?;
@@ -212,7 +212,7 @@ impl PartitionLog {
         self.take_memory(run).await?;
         let appended = self
             .state_mut()
-            .append(&batches[..run], placing, unix_millis)?;
+            .append(&batches[..run], offset_assignment, unix_millis)?;
         self.submit_to_journal(&appended, run);
         Ok((run, appended.max_timestamp))
     }
@@ -229,7 +229,7 @@ impl PartitionLog {
             unused_segment.close().await?;
             match storage.remove_file(unused_segment.path()).await {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-                _ => storage.sync_dir(self.folder()).await,
+                _ => storage.sync_dir(self.dir()).await,
             }
         };
         removed.await.map_err(|error| {
@@ -280,7 +280,7 @@ impl PartitionLog {
             Ok(buffers) => buffers,
             Err(_) => {
                 // Boxed, so that this rare wait does not enlarge every append's future.
-                let mut charge = Box::pin(self.wait_for_memory(Plan::most_for(bytes))).await?;
+                let mut charge = Box::pin(self.wait_for_memory(Plan::max_bytes_for(bytes))).await?;
                 // The tail may have shrunk meanwhile.
                 plan = self.state_mut().plan_memory(bytes, largest_chunk);
                 let take = |size: &usize| tails.append_buffer_from(&mut charge, *size);

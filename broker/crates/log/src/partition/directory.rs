@@ -24,20 +24,20 @@ pub(crate) const MAX_SMALL_FILE_BYTES: usize = 1 << 20;
 
 /// The topic id in a directory's `partition.metadata`: `None` without that file, empty if it has no
 /// id.
-pub(crate) async fn owner_of(storage: &Storage, folder: &Path) -> Result<Option<String>, LogError> {
-    let part = (folder.join(PARTITION_METADATA), 0, MAX_SMALL_FILE_BYTES);
+pub(crate) async fn owner_of(storage: &Storage, dir: &Path) -> Result<Option<String>, LogError> {
+    let part = (dir.join(PARTITION_METADATA), 0, MAX_SMALL_FILE_BYTES);
     let read = storage.read_parts(vec![part]).await.pop();
-    owner_in(folder, read.expect("one for each part"))
+    owner_in(dir, read.expect("one for each part"))
 }
 
-pub(crate) fn owner_in(folder: &Path, metadata: PartRead) -> Result<Option<String>, LogError> {
+pub(crate) fn owner_in(dir: &Path, metadata: PartRead) -> Result<Option<String>, LogError> {
     match metadata {
         Ok((bytes, _)) => {
             let text = String::from_utf8_lossy(&bytes);
             Ok(Some(owner_named_in(&text).to_owned()))
         }
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(LogError::io("read", &folder.join(PARTITION_METADATA))(
+        Err(error) => Err(LogError::io("read", &dir.join(PARTITION_METADATA))(
             error,
         )),
     }
@@ -54,14 +54,14 @@ pub fn owner_named_in(metadata: &str) -> &str {
 /// error if it is another topic's.
 pub(crate) fn is_owned_by(
     id: TopicPartition,
-    folder: &Path,
+    dir: &Path,
     owner: Option<String>,
 ) -> Result<bool, LogError> {
     let expected = id.topic_id.to_string();
     match owner {
         Some(found) if found == expected => Ok(true),
         Some(found) => Err(LogError::ForeignFolder {
-            path: folder.to_owned(),
+            path: dir.to_owned(),
             found: if found.is_empty() {
                 "an unreadable partition.metadata".to_owned()
             } else {
@@ -73,9 +73,9 @@ pub(crate) fn is_owned_by(
     }
 }
 
-pub(crate) async fn create(storage: &Storage, folder: &Path) -> Result<(), LogError> {
-    let created = storage.create_dir_all(folder).await;
-    created.map_err(LogError::io("create", folder))?;
+pub(crate) async fn create(storage: &Storage, dir: &Path) -> Result<(), LogError> {
+    let created = storage.create_dir_all(dir).await;
+    created.map_err(LogError::io("create", dir))?;
     let parent = Path::new(DATA_FOLDER);
     let synced = storage.sync_dir(parent).await;
     synced.map_err(LogError::io("sync", parent))
@@ -91,11 +91,11 @@ pub(crate) fn partition_metadata(topic_id: TopicId) -> String {
 pub(crate) async fn claim_if_free(
     storage: &Storage,
     id: TopicPartition,
-    folder: &Path,
+    dir: &Path,
 ) -> Result<(), LogError> {
-    match is_owned_by(id, folder, owner_of(storage, folder).await?)? {
+    match is_owned_by(id, dir, owner_of(storage, dir).await?)? {
         true => Ok(()),
-        false => claim(storage, id, folder).await,
+        false => claim(storage, id, dir).await,
     }
 }
 
@@ -103,9 +103,9 @@ pub(crate) async fn claim_if_free(
 pub(crate) async fn claim(
     storage: &Storage,
     id: TopicPartition,
-    folder: &Path,
+    dir: &Path,
 ) -> Result<(), LogError> {
-    let path = folder.join(PARTITION_METADATA);
+    let path = dir.join(PARTITION_METADATA);
     let ours = partition_metadata(id.topic_id);
     let written = storage.replace_if_room(&path, ours.as_bytes()).await;
     written.map_err(LogError::io("write", &path))
@@ -128,16 +128,16 @@ pub fn remove_deleted_topics<'a>(
             .list(data)
             .await
             .map_err(LogError::io("list", data))?;
-        let folders = entries.into_iter().filter(|entry| entry.is_dir);
-        let folders: Vec<PathBuf> = folders.map(|entry| data.join(entry.name)).collect();
-        let metadata = folders.iter();
+        let dirs = entries.into_iter().filter(|entry| entry.is_dir);
+        let dirs: Vec<PathBuf> = dirs.map(|entry| data.join(entry.name)).collect();
+        let metadata = dirs.iter();
         let metadata = metadata.map(|it| (it.join(PARTITION_METADATA), 0, MAX_SMALL_FILE_BYTES));
         let read = storage.read_parts(metadata.collect()).await;
-        for (folder, read) in folders.into_iter().zip(read) {
-            let owner = owner_in(&folder, read)?;
+        for (dir, read) in dirs.into_iter().zip(read) {
+            let owner = owner_in(&dir, read)?;
             if owner.is_some_and(|id| deleted.contains(&id)) {
-                tracing::info!(path = %folder.display(), "removing what is left of a deleted topic");
-                remove_partition_dir(storage, &folder, None).await?;
+                tracing::info!(path = %dir.display(), "removing what is left of a deleted topic");
+                remove_partition_dir(storage, &dir, None).await?;
             }
         }
         Ok(())
@@ -147,7 +147,7 @@ pub fn remove_deleted_topics<'a>(
 /// Removes a deleted partition's directory. The deletion was recorded before.
 pub(crate) async fn remove(log: &PartitionLog) -> Result<(), LogError> {
     let _released = release(log).await;
-    remove_partition_dir(&log.resources.storage, log.folder(), Some(log)).await
+    remove_partition_dir(&log.resources.storage, log.dir(), Some(log)).await
 }
 
 /// Closes the files of a deleted log. Nothing else touches its directory until the result is
@@ -158,7 +158,7 @@ pub(crate) async fn release(log: &PartitionLog) -> impl Sized {
     log.compaction.ended().await;
     // Later holders of this lock see the deletion and write no transaction index.
     drop(log.lock_txn_indexes().await);
-    let nothing_else = log.shard_segments.removal.leave(log.folder()).await;
+    let nothing_else = log.shard_segments.removal.leave(log.dir()).await;
     log.retire();
     log.close_files().await;
     (nothing_else, permit)
@@ -170,16 +170,16 @@ pub(crate) async fn release(log: &PartitionLog) -> impl Sized {
 pub(crate) async fn remove_unopened(
     storage: &Storage,
     id: TopicPartition,
-    folder: &Path,
+    dir: &Path,
 ) -> Result<(), LogError> {
-    match owner_of(storage, folder).await? {
+    match owner_of(storage, dir).await? {
         Some(owner) if owner == id.topic_id.to_string() => {
-            remove_partition_dir(storage, folder, None).await?;
+            remove_partition_dir(storage, dir, None).await?;
         }
         Some(_) => {}
-        None => match storage.list(folder).await {
+        None => match storage.list(dir).await {
             Ok(entries) if entries.is_empty() => {
-                remove_partition_dir(storage, folder, None).await?
+                remove_partition_dir(storage, dir, None).await?
             }
             // The directory is missing, or holds files that are not ours.
             _ => {}
@@ -200,15 +200,15 @@ pub(crate) fn sidecar_base(path: &Path) -> Option<Offset> {
 /// directory. If the log was open, the space of large files is freed gradually afterwards.
 pub(crate) async fn remove_partition_dir(
     storage: &Storage,
-    folder: &Path,
+    dir: &Path,
     was_open: Option<&PartitionLog>,
 ) -> Result<(), LogError> {
     let entries = storage
-        .list(folder)
+        .list(dir)
         .await
-        .map_err(LogError::io("list", folder))?;
+        .map_err(LogError::io("list", dir))?;
     for entry in entries {
-        let path = folder.join(&entry.name);
+        let path = dir.join(&entry.name);
         match was_open {
             Some(log)
                 if entry.len > log.resources.options.removal_step_bytes
@@ -225,10 +225,10 @@ pub(crate) async fn remove_partition_dir(
         }
     }
     storage
-        .remove_dir(folder)
+        .remove_dir(dir)
         .await
-        .map_err(LogError::io("remove", folder))?;
-    let parent = folder.parent().unwrap_or(Path::new(DATA_FOLDER));
+        .map_err(LogError::io("remove", dir))?;
+    let parent = dir.parent().unwrap_or(Path::new(DATA_FOLDER));
     storage
         .sync_dir(parent)
         .await

@@ -17,58 +17,58 @@ use corelog_runtime::{Storage, is_full};
 pub(crate) const FILE_NAME: &str = "cleaner-offset-checkpoint";
 const LARGEST_FILE: u64 = 4096;
 
-fn path(folder: &Path) -> PathBuf {
-    folder.join(FILE_NAME)
+fn path(dir: &Path) -> PathBuf {
+    dir.join(FILE_NAME)
 }
 
 /// Reads the offset, raised to `log_start`. Returns `None` if it is beyond `closed_end`, the end of
 /// the closed segments.
 pub(crate) async fn read(
     storage: &Storage,
-    folder: &Path,
+    dir: &Path,
     log_start: Offset,
     closed_end: Offset,
 ) -> Option<Offset> {
-    let (offset, _) = load(storage, folder).await?;
+    let (offset, _) = load(storage, dir).await?;
     (offset <= closed_end).then_some(offset.max(log_start))
 }
 
 /// Whether the file has version 0, so that transactions below its offset may be uncompacted.
-pub(crate) async fn leaves_transactions_out(storage: &Storage, folder: &Path) -> bool {
-    let found = load(storage, folder).await;
+pub(crate) async fn leaves_transactions_out(storage: &Storage, dir: &Path) -> bool {
+    let found = load(storage, dir).await;
     found.is_some_and(|(_, with_transactions)| !with_transactions)
 }
 
-async fn load(storage: &Storage, folder: &Path) -> Option<(Offset, bool)> {
-    let bytes = storage.read_file(&path(folder), LARGEST_FILE).await.ok()?;
+async fn load(storage: &Storage, dir: &Path) -> Option<(Offset, bool)> {
+    let bytes = storage.read_file(&path(dir), LARGEST_FILE).await.ok()?;
     decode(std::str::from_utf8(&bytes).ok()?)
 }
 
 /// Durably writes the offset, and whether transactions below it were compacted.
 pub(crate) async fn write(
     storage: &Storage,
-    folder: &Path,
+    dir: &Path,
     offset: Offset,
     with_transactions: bool,
 ) -> io::Result<()> {
-    let name = folder.file_name().unwrap_or_default().to_string_lossy();
+    let name = dir.file_name().unwrap_or_default().to_string_lossy();
     let (topic, partition) = name.rsplit_once('-').unwrap_or((&name, "0"));
     let version = u8::from(with_transactions);
     let text = format!("{version}\n1\n{topic} {partition} {offset}\n");
     storage
-        .replace_if_room(&path(folder), text.as_bytes())
+        .replace_if_room(&path(dir), text.as_bytes())
         .await
 }
 
 /// Durably removes the file, which makes the whole log dirty.
 ///
 /// Callers retry after `StorageFull`. A failed fsync is final, so its error never has that kind.
-pub(crate) async fn forget(storage: &Storage, folder: &Path) -> io::Result<()> {
-    match storage.remove_file(&path(folder)).await {
+pub(crate) async fn forget(storage: &Storage, dir: &Path) -> io::Result<()> {
+    match storage.remove_file(&path(dir)).await {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         _ => {}
     }
-    match storage.sync_dir(folder).await {
+    match storage.sync_dir(dir).await {
         Err(error) if is_full(&error) => Err(io::Error::other(error)),
         synced => synced,
     }
@@ -105,17 +105,17 @@ mod tests {
         let mut simulator = Simulator::new(1);
         let storage = Storage::simulated(simulator.disk());
         simulator.run(async {
-            let folder = Path::new("my-topic-3");
-            storage.create_dir_all(folder).await.unwrap();
+            let dir = Path::new("my-topic-3");
+            storage.create_dir_all(dir).await.unwrap();
             let between = |start, end| {
                 let (start, end) = (Offset::new(start), Offset::new(end));
-                read(&storage, folder, start, end)
+                read(&storage, dir, start, end)
             };
             assert_eq!(between(0, 100).await, None, "missing");
-            write(&storage, folder, Offset::new(42), false)
+            write(&storage, dir, Offset::new(42), false)
                 .await
                 .unwrap();
-            let bytes = storage.read_file(&path(folder), 100).await.unwrap();
+            let bytes = storage.read_file(&path(dir), 100).await.unwrap();
             assert_eq!(bytes, b"0\n1\nmy-topic 3 42\n");
             assert_eq!(between(0, 100).await, Some(Offset::new(42)));
             assert_eq!(
@@ -124,12 +124,12 @@ mod tests {
                 "the log begins later"
             );
             assert_eq!(between(0, 41).await, None, "behind what is closed");
-            assert!(leaves_transactions_out(&storage, folder).await);
-            write(&storage, folder, Offset::new(50), true)
+            assert!(leaves_transactions_out(&storage, dir).await);
+            write(&storage, dir, Offset::new(50), true)
                 .await
                 .unwrap();
             assert_eq!(between(0, 100).await, Some(Offset::new(50)));
-            assert!(!leaves_transactions_out(&storage, folder).await);
+            assert!(!leaves_transactions_out(&storage, dir).await);
             for text in [
                 "",
                 "0\n1\n",
@@ -138,7 +138,7 @@ mod tests {
                 "0\n1\na 0 -5\n",
             ] {
                 let bytes = text.as_bytes();
-                storage.replace_file(&path(folder), bytes).await.unwrap();
+                storage.replace_file(&path(dir), bytes).await.unwrap();
                 assert_eq!(between(0, 100).await, None, "{text:?}");
             }
         });

@@ -65,7 +65,7 @@ impl PartitionLog {
 
     async fn append_runs_as_is(&self, batches: &[u8]) -> Result<Timestamp, AppendError> {
         if self.state().would_hide_dropped_tombstones() {
-            self.resources.checkpoints.anew().await?;
+            self.resources.checkpoints.force().await?;
         }
         let (mut rest, mut max_timestamp) = (batches, Timestamp::NONE);
         while let Ok((first, _)) = BatchView::parse(rest) {

@@ -19,7 +19,7 @@ use crate::{LogConfig, LogFailure};
 /// The log of one partition.
 pub struct PartitionLog {
     id: TopicPartition,
-    folder: PathBuf,
+    dir: PathBuf,
     pub(crate) resources: Rc<Resources>,
     pub(crate) shard_segments: Rc<Segments>,
     /// The shard's open logs, including this one.
@@ -51,13 +51,13 @@ impl PartitionLog {
         shard_segments: &Rc<Segments>,
         open_logs: &Rc<OpenLogs>,
         id: TopicPartition,
-        folder: PathBuf,
+        dir: PathBuf,
         opened: LoadedLog,
         first_dirty: Offset,
     ) -> PartitionLog {
         PartitionLog {
             id,
-            folder,
+            dir,
             resources: Rc::clone(resources),
             shard_segments: Rc::clone(shard_segments),
             open_logs: Rc::downgrade(open_logs),
@@ -82,8 +82,8 @@ impl PartitionLog {
     }
 
     #[doc(hidden)]
-    pub fn folder(&self) -> &Path {
-        &self.folder
+    pub fn dir(&self) -> &Path {
+        &self.dir
     }
 
     /// Never held across an `.await`.
@@ -146,8 +146,8 @@ impl PartitionLog {
     /// for one.
     #[doc(hidden)]
     pub async fn is_disk_full(&self) -> bool {
-        let room = &self.resources.disk_space;
-        room.blocked_path().is_some() || !room.has_free_space().await
+        let disk_space = &self.resources.disk_space;
+        disk_space.blocked_path().is_some() || !disk_space.has_free_space().await
     }
 
     /// The latest leader epoch.

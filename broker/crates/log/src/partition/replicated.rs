@@ -19,7 +19,7 @@ impl PartitionLog {
     /// The path and the contents of the log's `leader-epoch-checkpoint`.
     pub(crate) fn epochs_file(&self) -> (PathBuf, Vec<u8>) {
         let text = self.with_epochs(encode_epochs);
-        (self.folder().join(EPOCH_CHECKPOINT), text.into_bytes())
+        (self.dir().join(EPOCH_CHECKPOINT), text.into_bytes())
     }
 
     /// Starts a leader epoch at the log end offset, unless the log already has an equal or higher

@@ -26,7 +26,7 @@ impl PartitionLog {
         self.close_active();
         self.flush().await?;
         let checkpoints = &self.resources.checkpoints;
-        let no_checkpoint = checkpoints.turn().await;
+        let no_checkpoint = checkpoints.lock().await;
         if self.state().is_deleted() {
             return Ok(());
         }
@@ -47,14 +47,14 @@ impl PartitionLog {
         self.state_mut().begun(&next);
         drop(no_checkpoint);
         self.notify_changed();
-        checkpoints.anew().await
+        checkpoints.force().await
     }
 
     /// Rolls the active segment if it is not empty, and queues the journal entry.
     pub(crate) fn close_active(&self) {
         let mut state = self.state_mut();
         if state.active().size() > 0 && !state.is_deleted() {
-            let next = state.successor();
+            let next = state.next_segment();
             state.roll(&next);
             self.enqueue_commit(&mut state, 0);
         }

@@ -74,7 +74,7 @@ pub(crate) struct Plan {
 
 impl Plan {
     /// An upper bound of the memory for appending `length` bytes to any tail.
-    pub(crate) fn most_for(length: usize) -> usize {
+    pub(crate) fn max_bytes_for(length: usize) -> usize {
         match length {
             ..LARGE_APPEND => (length + BLOCK).next_multiple_of(SMALL_CHUNK),
             _ => (length + BLOCK).next_multiple_of(BLOCK),
@@ -111,12 +111,12 @@ impl Chunk {
         self.start + self.len() as u64
     }
 
-    fn room(&self) -> usize {
+    fn spare_capacity(&self) -> usize {
         self.limit - self.len()
     }
 
     pub(crate) fn is_full(&self) -> bool {
-        self.room() == 0
+        self.spare_capacity() == 0
     }
 
     /// Whether the chunk is filled to its nominal size, so that it can be written in place.
@@ -161,7 +161,7 @@ impl Chunk {
     }
 
     /// Truncates the chunk to `length` and closes it.
-    fn cut_to(&mut self, length: usize) {
+    fn shorten_to(&mut self, length: usize) {
         self.limit = length;
         self.written_out = self.written_out.min(length);
     }
@@ -172,7 +172,7 @@ impl Chunk {
     }
 
     fn append(&mut self, bytes: &[u8]) -> usize {
-        let take = bytes.len().min(self.room());
+        let take = bytes.len().min(self.spare_capacity());
         let taken = self.buffer.append(&bytes[..take]);
         assert_eq!(taken, take);
         taken
@@ -232,7 +232,7 @@ impl Tail {
                 if is_large {
                     last.close_at_block_end();
                 }
-                left = left.saturating_sub(last.room());
+                left = left.saturating_sub(last.spare_capacity());
             }
         }
         let mut sizes = Vec::new();
@@ -282,10 +282,10 @@ impl Tail {
                 Rc::ptr_eq(&replaced.segment, segment),
                 "a segment that was closed takes no more bytes"
             );
-            let taker = &mut self.chunks[first];
-            let moved = taker.append(&replaced.slice(0, replaced.len()));
+            let target = &mut self.chunks[first];
+            let moved = target.append(&replaced.slice(0, replaced.len()));
             assert_eq!(moved, replaced.len(), "less than a block fits any chunk");
-            taker.written_out = replaced.written_out;
+            target.written_out = replaced.written_out;
         }
     }
 
@@ -368,7 +368,7 @@ impl Tail {
         last.fill_from_disk(&begun);
         last.written_out = written_out;
         self.chunks.truncate(index + 1);
-        self.chunks[index].cut_to(block);
+        self.chunks[index].shorten_to(block);
         if block == 0 {
             self.chunks.pop_back();
         }

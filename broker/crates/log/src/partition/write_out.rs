@@ -67,7 +67,7 @@ pub(crate) async fn write_out_large_tails(resources: Rc<Resources>, logs: Rc<Ope
                 Err(failure) => resources.fail(failure),
             }
             checkpoint_for_memory(&resources, running.get());
-            resources.write_outs.look_again();
+            resources.write_outs.wake();
         });
     }
 }
@@ -85,25 +85,25 @@ impl PartitionLog {
     /// Writes journaled data to the segments, without fsync. Returns the snapshot for a checkpoint.
     pub(crate) async fn write_out(
         self: &Rc<Self>,
-        reach: WriteOutMode,
+        mode: WriteOutMode,
     ) -> Result<LogSnapshot, LogFailure> {
         let _only_one = self.writing.acquire(1).await;
-        let (log_snapshot, until) = self.state_mut().begin_write_out(reach);
-        let written = self.write_until(reach, until).await;
+        let (log_snapshot, until) = self.state_mut().begin_write_out(mode);
+        let written = self.write_until(mode, until).await;
         let is_complete = written.is_ok();
-        self.state_mut().end_write_out(reach, until, is_complete);
+        self.state_mut().end_write_out(mode, until, is_complete);
         written.map(|()| log_snapshot)
     }
 
     async fn write_until(
         self: &Rc<Self>,
-        reach: WriteOutMode,
+        mode: WriteOutMode,
         until: u64,
     ) -> Result<(), LogFailure> {
         debug_assert!(self.writing.available() == 0, "the write lock is held");
         loop {
             self.resources.check()?;
-            let next = self.state().next_write(reach, until);
+            let next = self.state().next_write(mode, until);
             let write = match next {
                 NextWrite::Write(write) => write,
                 NextWrite::InFlight => {
@@ -112,13 +112,13 @@ impl PartitionLog {
                 }
                 NextWrite::Nothing => return Ok(()),
             };
-            if write.uncovered > 0 {
+            if write.without_backup > 0 {
                 assert_eq!(
-                    reach,
+                    mode,
                     WriteOutMode::WholeBlocks,
                     "a checkpoint saves partial blocks first"
                 );
-                self.cover_soon(&write);
+                self.schedule_block_backup(&write);
                 return Ok(());
             }
             self.write(&write).await?;
@@ -128,7 +128,7 @@ impl PartitionLog {
     /// Journals a backup of a partial block, and requeues the write-out once it is durable. Waiting
     /// here could deadlock: a full journal needs a checkpoint, which may need this log's write
     /// lock.
-    fn cover_soon(self: &Rc<Self>, write: &Write) {
+    fn schedule_block_backup(self: &Rc<Self>, write: &Write) {
         let Some(bytes) = self.state_mut().begin_covering(write) else {
             return;
         };
@@ -140,14 +140,14 @@ impl PartitionLog {
         };
         let truncations = self.state().truncations();
         // Capture only the range, because `write` pins memory.
-        let uncovered = write.start..write.start + write.uncovered as u64;
+        let without_backup = write.start..write.start + write.without_backup as u64;
         let log = Rc::clone(self);
         self.resources.tasks.spawn(async move {
             let resources = &log.resources;
             if resources.commits.record_block(block).await.is_err() {
                 return; // the logs have stopped
             }
-            if log.state_mut().covered(&uncovered, truncations) {
+            if log.state_mut().mark_backed_up(&without_backup, truncations) {
                 resources.write_outs.request(log.id());
             }
         });
@@ -155,7 +155,7 @@ impl PartitionLog {
 
     async fn write(&self, write: &Write) -> Result<(), LogFailure> {
         assert!(
-            write.uncovered == 0,
+            write.without_backup == 0,
             "a block is backed up before it is rewritten"
         );
         let resources = &self.resources;

@@ -131,8 +131,8 @@ fn batches_that_follow_each_other_are_one_run_and_its_parts_are_found() {
     assert_eq!(part(first, 6), Some((10, 15)));
     assert_eq!(part(first + 2, 3), Some((12, 14)), "behind the wrap");
     assert_eq!(part(2, 1), Some((15, 15)));
-    let (before, behind, longer) = (part(first - 1, 1), part(3, 1), part(2, 2));
-    assert_eq!((before, behind, longer), (None, None, None));
+    let (before, after, longer) = (part(first - 1, 1), part(3, 1), part(2, 2));
+    assert_eq!((before, after, longer), (None, None, None));
 }
 
 /// Sequences wrap around within a producer's lifetime.

@@ -37,11 +37,11 @@ impl BatchPrefix {
         let delta = i32_at(23)?;
         // The batch's end offset must not overflow.
         let next_offset = base_offset.checked_add(i64::from(delta) + 1)?;
-        let sane = header.get(16) == Some(&2)
+        let is_plausible = header.get(16) == Some(&2)
             && base_offset >= 0
             && delta >= 0
             && length + BATCH_PREFIX_BYTES >= BATCH_HEADER_BYTES;
-        sane.then_some(BatchPrefix {
+        is_plausible.then_some(BatchPrefix {
             size: BATCH_PREFIX_BYTES + length,
             base_offset,
             last_offset: next_offset - 1,

@@ -30,11 +30,11 @@ impl PartitionLog {
                 false => self.aborted_within(from, read.next_offset).await?,
             };
             if self.state().transactions().invalidations() == invalidations {
-                let told = |it: &Aborted| AbortedTransaction {
+                let to_response = |it: &Aborted| AbortedTransaction {
                     producer_id: it.producer_id,
                     first_offset: it.first_offset,
                 };
-                return Ok((read, aborted.iter().map(told).collect()));
+                return Ok((read, aborted.iter().map(to_response).collect()));
             }
         }
     }

@@ -39,7 +39,7 @@ impl PartitionLog {
             }
             for batch in split_batches(&bytes) {
                 let batch = batch.map_err(|error| ReadError::Corrupt {
-                    path: self.folder().to_owned(),
+                    path: self.dir().to_owned(),
                     position: 0,
                     reason: format!("at offset {at}: {error}"),
                 })?;

@@ -66,7 +66,7 @@ impl PartitionLog {
         window: usize,
     ) -> Result<SegmentRead, ReadError> {
         // A reader that holds memory must not wait for more, or readers could deadlock.
-        let has_room =
+        let has_memory =
             |length: usize| bounds.may_wait || self.resources.memory.reads.charge(length).is_ok();
         let base = span.segment.base_offset();
         if bounds.from < base {
@@ -77,7 +77,7 @@ impl PartitionLog {
         checked.map_err(|reason| span.corrupt(0, &reason))?;
         let mut ahead = match self.read_aheads.take(bounds.from, &span.segment) {
             Some(ahead) => ahead,
-            None if !has_room(SEARCH_BYTES) => return Ok(SegmentRead::Nothing),
+            None if !has_memory(SEARCH_BYTES) => return Ok(SegmentRead::Nothing),
             None => match self.find_batch(span, bounds.from).await? {
                 Some(at) => ReadAhead::begin(bounds.from, &span.segment, at.position, at.follows),
                 None => return self.behind(span, bounds.from),
@@ -99,7 +99,7 @@ impl PartitionLog {
                     .min(self.resources.memory.reads.budget()),
                 false => window,
             };
-            if !has_room(length) {
+            if !has_memory(length) {
                 return Ok(SegmentRead::Nothing);
             }
             let read = span.read(&self.resources, position, length).await?;
@@ -113,7 +113,7 @@ impl PartitionLog {
                 // Read the whole batch, which exceeds the window or the read-ahead. Release the
                 // partial read first, so as not to wait while holding memory.
                 ahead.forget();
-                if !has_room(size) {
+                if !has_memory(size) {
                     return Ok(SegmentRead::Nothing);
                 }
                 let read = span.read(&self.resources, position, size).await?;

@@ -182,15 +182,15 @@ impl PartitionLog {
         loop {
             let fetch_permit = match portion.room {
                 _ if wanted == 0 || from >= until => FetchPermit::default(),
-                MemoryWait::Awaited => resources.lending.acquire_bytes(wanted).await,
-                MemoryWait::IfFree => match resources.lending.try_acquire_bytes(wanted) {
+                MemoryWait::Awaited => resources.fetch_memory.acquire_bytes(wanted).await,
+                MemoryWait::IfFree => match resources.fetch_memory.try_acquire_bytes(wanted) {
                     Some(fetch_permit) => fetch_permit,
                     None => return Ok(ReadBatches::default()),
                 },
             };
             let mut read = self.read_pieces(from, until, &portion).await?;
             wanted = read.held_bytes();
-            if let Some(fetch_permit) = resources.lending.fit(fetch_permit, wanted) {
+            if let Some(fetch_permit) = resources.fetch_memory.fit(fetch_permit, wanted) {
                 read.fetch_permit = fetch_permit;
                 return Ok(read);
             }

@@ -134,7 +134,7 @@ impl PartitionLog {
         at: Offset,
     ) -> Result<(BatchView<'a>, &'a [u8]), ReadError> {
         BatchView::parse(bytes).map_err(|error| ReadError::Corrupt {
-            path: self.folder().to_owned(),
+            path: self.dir().to_owned(),
             position: 0,
             reason: format!("offset {at}: {error}"),
         })

@@ -33,7 +33,7 @@ use crate::{LogConfig, LogError, PartitionStart};
 pub(crate) use transactions::markers_for_open;
 
 /// Suffix of a segment that was excluded from the log.
-const SET_ASIDE_SUFFIX: &str = "set-aside";
+const QUARANTINE_SUFFIX: &str = "set-aside";
 /// The memory needed to scan one directory.
 const MEMORY_BYTES: usize = 4 << 20;
 /// One line for each election.
@@ -51,17 +51,17 @@ pub(crate) enum Origin {
     Foreign,
 }
 
-/// Adopts the segments in `folder`. Returns `None` if there are none.
+/// Adopts the segments in `dir`. Returns `None` if there are none.
 pub(crate) async fn adopt(
     resources: &Resources,
     id: TopicPartition,
-    folder: &Path,
+    dir: &Path,
     config: &LogConfig,
     origin: Origin,
 ) -> Result<Option<PartitionStart>, LogError> {
     let storage = &resources.storage;
-    let listed = storage.list(folder).await;
-    let entries = listed.map_err(LogError::io("list", folder))?;
+    let listed = storage.list(dir).await;
+    let entries = listed.map_err(LogError::io("list", dir))?;
     let mut files: BTreeMap<Offset, u64> = entries
         .into_iter()
         .filter(|entry| !entry.is_dir)
@@ -73,20 +73,20 @@ pub(crate) async fn adopt(
     // Open logs may hold the memory indefinitely. Rather than wait, scan one directory at a time
     // outside the budget.
     let charge = resources.memory.reads.charge(MEMORY_BYTES);
-    let _turn = match charge {
+    let _permit = match charge {
         Ok(_) => None,
         Err(_) => Some(resources.adopting.acquire(1).await),
     };
     let adoption = Adoption {
         storage,
         id,
-        folder,
+        dir,
         index_interval_bytes: config.index_interval_bytes,
         origin,
     };
     if origin == Origin::Unacknowledged && log_start > Offset::ZERO {
         // The first segment was lost in a crash, so drop the rest too.
-        adoption.set_aside(files.keys()).await?;
+        adoption.quarantine(files.keys()).await?;
         return Ok(None);
     }
     let mut found = adoption.read(&files).await?;
@@ -105,7 +105,7 @@ pub(crate) async fn adopt(
     }
     let start = adoption.persist(&files, found, log_start).await?;
     tracing::info!(
-        folder = %folder.display(),
+        folder = %dir.display(),
         segments = files.len(),
         log_start = start.log_start.get(),
         log_end = start.next_offset.get(),
@@ -135,7 +135,7 @@ fn is_old_message(head: &[u8]) -> bool {
 struct Adoption<'a> {
     storage: &'a Storage,
     id: TopicPartition,
-    folder: &'a Path,
+    dir: &'a Path,
     index_interval_bytes: u64,
     origin: Origin,
 }
@@ -160,7 +160,7 @@ struct ScannedSegment {
 
 impl Adoption<'_> {
     fn path(&self, base: Offset) -> PathBuf {
-        self.folder.join(log_file_name(base))
+        self.dir.join(log_file_name(base))
     }
 
     fn suspect(&self, reason: String) -> LogError {
@@ -219,7 +219,7 @@ impl Adoption<'_> {
     /// Adds the last epoch of `leader-epoch-checkpoint` if it has no batches, because clients may
     /// have seen it.
     async fn add_last_epoch(&self, found: &mut ScannedLog) -> Result<(), LogError> {
-        let path = self.folder.join(EPOCH_CHECKPOINT);
+        let path = self.dir.join(EPOCH_CHECKPOINT);
         let text = match self.storage.read_file(&path, LARGEST_EPOCH_FILE).await {
             Ok(bytes) => bytes,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
@@ -239,7 +239,7 @@ impl Adoption<'_> {
         first: Offset,
         found: &ScannedLog,
     ) -> Result<Offset, LogError> {
-        let path = self.folder.join(LOG_START_CHECKPOINT);
+        let path = self.dir.join(LOG_START_CHECKPOINT);
         let deleted_below = match read_log_starts(self.storage, &path).await {
             Ok(starts) => starts.into_values().max(),
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
@@ -349,7 +349,7 @@ impl Adoption<'_> {
         log_start: Offset,
     ) -> Result<PartitionStart, LogError> {
         let is_left = |base: &&Offset| !found.segments.contains_key(base);
-        self.set_aside(files.keys().filter(is_left)).await?;
+        self.quarantine(files.keys().filter(is_left)).await?;
         let (active, position) = found
             .segments
             .last_key_value()
@@ -369,8 +369,8 @@ impl Adoption<'_> {
                 self.remove_beside(base, LIST_EXTENSION).await?;
             }
         }
-        let synced = self.storage.sync_dir(self.folder).await;
-        synced.map_err(LogError::io("sync", self.folder))?;
+        let synced = self.storage.sync_dir(self.dir).await;
+        synced.map_err(LogError::io("sync", self.dir))?;
         let mut gaps = Gaps::default();
         if self.origin == Origin::Foreign {
             gaps.allow_anywhere(found.next_offset);
@@ -416,35 +416,35 @@ impl Adoption<'_> {
 
     /// Renames segments out of the log instead of deleting them: they may only look unacknowledged
     /// because an old journal directory was restored.
-    async fn set_aside(&self, bases: impl Iterator<Item = &Offset>) -> Result<(), LogError> {
+    async fn quarantine(&self, bases: impl Iterator<Item = &Offset>) -> Result<(), LogError> {
         for &base in bases {
             let path = self.path(base);
-            let aside = self.free_name(&path).await?;
+            let quarantined = self.free_name(&path).await?;
             tracing::warn!(
-                path = %aside.display(),
+                path = %quarantined.display(),
                 "set aside a segment that no checkpoint or journal mentions"
             );
-            let renamed = self.storage.rename(&path, &aside).await;
+            let renamed = self.storage.rename(&path, &quarantined).await;
             renamed.map_err(LogError::io("rename", &path))?;
         }
-        let synced = self.storage.sync_dir(self.folder).await;
-        synced.map_err(LogError::io("sync", self.folder))
+        let synced = self.storage.sync_dir(self.dir).await;
+        synced.map_err(LogError::io("sync", self.dir))
     }
 
     /// An unused name for an excluded segment.
     async fn free_name(&self, path: &Path) -> Result<PathBuf, LogError> {
-        let mut aside = path.with_extension(format!("log.{SET_ASIDE_SUFFIX}"));
+        let mut quarantined = path.with_extension(format!("log.{QUARANTINE_SUFFIX}"));
         let mut number = 1;
         while self
             .storage
-            .exists(&aside)
+            .exists(&quarantined)
             .await
-            .map_err(LogError::io("look for", &aside))?
+            .map_err(LogError::io("look for", &quarantined))?
         {
             number += 1;
-            aside = path.with_extension(format!("log.{SET_ASIDE_SUFFIX}-{number}"));
+            quarantined = path.with_extension(format!("log.{QUARANTINE_SUFFIX}-{number}"));
         }
-        Ok(aside)
+        Ok(quarantined)
     }
 
     async fn truncate_and_sync(
@@ -462,8 +462,8 @@ impl Adoption<'_> {
                 bytes = length - whole,
                 "truncated the torn end of a segment"
             );
-            let cut = file.truncate(whole).await;
-            cut.map_err(LogError::io("truncate", &path))?;
+            let truncated = file.truncate(whole).await;
+            truncated.map_err(LogError::io("truncate", &path))?;
         }
         let synced = file.sync_data().await;
         synced.map_err(LogError::io("sync", &path))?;

@@ -27,9 +27,9 @@ impl CheckpointDigest {
     /// A checkpoint that cannot be read counts as missing.
     pub fn read(storage: &Storage) -> LocalBoxFuture<'_, Self> {
         Box::pin(async move {
-            let folder = Path::new(JOURNAL_FOLDER);
-            let entries = storage.list(folder).await.unwrap_or_default();
-            let mut paths: Vec<_> = entries.iter().map(|it| folder.join(&it.name)).collect();
+            let dir = Path::new(JOURNAL_FOLDER);
+            let entries = storage.list(dir).await.unwrap_or_default();
+            let mut paths: Vec<_> = entries.iter().map(|it| dir.join(&it.name)).collect();
             paths.retain(|it| matches!(ShardFile::of(it), Some((_, ShardFile::Checkpoint))));
             paths.sort();
             let (mut generation, mut crc) = (0, 0);

@@ -43,7 +43,7 @@ pub(super) async fn finish_departures(
     for id in unknown_partitions {
         let is_gone = match absence(id) {
             Some(AbsenceReason::Elsewhere { folder }) => {
-                has_gone(id, set_aside(storage, id, &folder).await)
+                has_gone(id, quarantine_partition(storage, id, &folder).await)
             }
             Some(AbsenceReason::TopicGone) => true,
             Some(AbsenceReason::NotInTopic { folder }) => {
@@ -85,10 +85,10 @@ impl Recovered {
         storage: &'a Storage,
         topics: &'a KnownTopics,
     ) -> LocalBoxFuture<'a, Result<(), LogError>> {
-        Box::pin(self.set_aside_unplaced_unboxed(storage, topics))
+        Box::pin(self.quarantine_unplaced_unboxed(storage, topics))
     }
 
-    async fn set_aside_unplaced_unboxed(
+    async fn quarantine_unplaced_unboxed(
         &self,
         storage: &Storage,
         topics: &KnownTopics,
@@ -126,7 +126,7 @@ impl Recovered {
 }
 
 /// Moves the partition's directory to `quarantine`, if it has one. The caller fsyncs `data`.
-async fn set_aside(storage: &Storage, id: TopicPartition, name: &str) -> Result<(), LogError> {
+async fn quarantine_partition(storage: &Storage, id: TopicPartition, name: &str) -> Result<(), LogError> {
     let from = Path::new(DATA_FOLDER).join(name);
     if directory::owner_of(storage, &from).await? != Some(id.topic_id.to_string()) {
         return directory::remove_unopened(storage, id, &from).await;
@@ -135,17 +135,17 @@ async fn set_aside(storage: &Storage, id: TopicPartition, name: &str) -> Result<
 }
 
 async fn quarantine(storage: &Storage, name: &str) -> Result<(), LogError> {
-    let (from, aside) = (Path::new(DATA_FOLDER).join(name), Path::new(QUARANTINE_DIR));
-    let to = aside.join(format!("{name}.{}.elsewhere", unix_millis()));
-    let created = storage.create_dir_all(aside).await;
-    created.map_err(LogError::io("create", aside))?;
+    let (from, quarantine_dir) = (Path::new(DATA_FOLDER).join(name), Path::new(QUARANTINE_DIR));
+    let to = quarantine_dir.join(format!("{name}.{}.elsewhere", unix_millis()));
+    let created = storage.create_dir_all(quarantine_dir).await;
+    created.map_err(LogError::io("create", quarantine_dir))?;
     // Otherwise a power loss could keep the rename but lose its target directory.
     let synced = storage.sync_dir(Path::new("")).await;
     synced.map_err(LogError::io("sync", Path::new(".")))?;
     let moved = storage.rename(&from, &to).await;
     moved.map_err(LogError::io("move", &from))?;
-    let synced = storage.sync_dir(aside).await;
-    synced.map_err(LogError::io("sync", aside))?;
+    let synced = storage.sync_dir(quarantine_dir).await;
+    synced.map_err(LogError::io("sync", quarantine_dir))?;
     tracing::error!(
         partition = name,
         path = %to.display(),

@@ -25,7 +25,7 @@ use crate::{Generation, PartitionStart, RecoveryError, ShardFile};
 /// A file of saved blocks, or a checkpoint, is copied up to this size.
 const LARGEST_COPY: u64 = MAX_CHECKPOINT_BYTES;
 /// The name prefix, before the generation, of a directory of preserved journals.
-pub(super) const SET_ASIDE_PREFIX: &str = "set-aside-";
+pub(super) const QUARANTINE_PREFIX: &str = "set-aside-";
 
 #[derive(Debug)]
 pub(super) struct LastRun {
@@ -64,8 +64,8 @@ impl LastShard {
 }
 
 /// The directory that protects a generation's journals from reuse.
-pub(super) fn set_aside_dir(generation: Generation) -> PathBuf {
-    Path::new(JOURNAL_FOLDER).join(format!("{SET_ASIDE_PREFIX}{}", generation.number))
+pub(super) fn journal_quarantine_dir(generation: Generation) -> PathBuf {
+    Path::new(JOURNAL_FOLDER).join(format!("{QUARANTINE_PREFIX}{}", generation.number))
 }
 
 impl LastRun {
@@ -83,10 +83,10 @@ impl LastRun {
             },
             Err(error) => return Err(error),
         };
-        let aside = set_aside_dir(run.generation);
-        let exists = storage.exists(&aside).await;
-        if exists.map_err(RecoveryError::io("stat", &aside))? {
-            files.extend(list_files(storage, &aside).await?);
+        let quarantine_dir = journal_quarantine_dir(run.generation);
+        let exists = storage.exists(&quarantine_dir).await;
+        if exists.map_err(RecoveryError::io("stat", &quarantine_dir))? {
+            files.extend(list_files(storage, &quarantine_dir).await?);
         }
         let mut shards: BTreeMap<ShardId, Vec<(ShardFile, PathBuf)>> = BTreeMap::new();
         for path in files {
@@ -129,9 +129,9 @@ impl LastRun {
             // either.
             let data = Path::new(DATA_FOLDER);
             let listed = storage.list(data).await;
-            let folders = listed.map_err(RecoveryError::io("list", data))?;
+            let dirs = listed.map_err(RecoveryError::io("list", data))?;
             let has_run = rules.has_replicas && later_generation(storage, files, 0).await.is_some();
-            if has_run || !folders.is_empty() || files.iter().any(|path| is_journal(path)) {
+            if has_run || !dirs.is_empty() || files.iter().any(|path| is_journal(path)) {
                 let problem = "missing".to_owned();
                 return Err(RecoveryError::Checkpoint { path, problem });
             }
@@ -217,23 +217,23 @@ impl LastRun {
     /// Moves these shards' files to a directory where they are never reused, with copies of the
     /// files that recovery overwrites. Recovery reads them there until the next `start.checkpoint`
     /// is written.
-    pub(super) async fn set_aside(
+    pub(super) async fn quarantine(
         &self,
         storage: &Storage,
         shards: &[LastShard],
     ) -> Result<(), RecoveryError> {
-        let folder = set_aside_dir(self.generation);
-        let created = storage.create_dir_all(&folder).await;
-        created.map_err(RecoveryError::io("create", &folder))?;
+        let dir = journal_quarantine_dir(self.generation);
+        let created = storage.create_dir_all(&dir).await;
+        created.map_err(RecoveryError::io("create", &dir))?;
         // The directory must be durable before files move into it.
-        let journal_folder = Path::new(JOURNAL_FOLDER);
-        let synced = storage.sync_dir(journal_folder).await;
-        synced.map_err(RecoveryError::io("sync", journal_folder))?;
+        let journal_dir = Path::new(JOURNAL_FOLDER);
+        let synced = storage.sync_dir(journal_dir).await;
+        synced.map_err(RecoveryError::io("sync", journal_dir))?;
         for path in [start_checkpoint_path(), partial_blocks::path()] {
             let Some(name) = path.file_name() else {
                 continue;
             };
-            let copy = folder.join(name);
+            let copy = dir.join(name);
             match storage.read_file(&path, LARGEST_COPY).await {
                 Ok(bytes) => {
                     let written = storage.replace_file(&copy, &bytes).await;
@@ -249,7 +249,7 @@ impl LastRun {
                 let Some(name) = path.file_name() else {
                     continue;
                 };
-                let target = folder.join(name);
+                let target = dir.join(name);
                 if *path == target {
                     continue; // an earlier attempt came this far
                 }
@@ -263,9 +263,9 @@ impl LastRun {
             }
         }
         // Fsync the target first, so that a crash cannot leave a file in neither directory.
-        for folder in [&folder, Path::new(JOURNAL_FOLDER)] {
-            let synced = storage.sync_dir(folder).await;
-            synced.map_err(RecoveryError::io("sync", folder))?;
+        for dir in [&dir, Path::new(JOURNAL_FOLDER)] {
+            let synced = storage.sync_dir(dir).await;
+            synced.map_err(RecoveryError::io("sync", dir))?;
         }
         Ok(())
     }
@@ -275,11 +275,11 @@ fn is_journal(path: &Path) -> bool {
     matches!(ShardFile::of(path), Some((_, ShardFile::Journal(_))))
 }
 
-async fn list_files(storage: &Storage, folder: &Path) -> Result<Vec<PathBuf>, RecoveryError> {
-    let listed = storage.list(folder).await;
-    let entries = listed.map_err(RecoveryError::io("list", folder))?;
+async fn list_files(storage: &Storage, dir: &Path) -> Result<Vec<PathBuf>, RecoveryError> {
+    let listed = storage.list(dir).await;
+    let entries = listed.map_err(RecoveryError::io("list", dir))?;
     let files = entries.into_iter().filter(|entry| !entry.is_dir);
-    Ok(files.map(|entry| folder.join(entry.name)).collect())
+    Ok(files.map(|entry| dir.join(entry.name)).collect())
 }
 
 /// Loads a checkpoint, and whether its version has high watermarks. Returns `None` if it is

@@ -29,8 +29,8 @@ pub async fn read_log_starts(storage: &Storage, path: &Path) -> io::Result<LogSt
 }
 
 /// The file of one partition.
-pub fn encode_log_start(folder: &str, log_start: Offset) -> String {
-    let (topic, partition) = folder.rsplit_once('-').unwrap_or((folder, "0"));
+pub fn encode_log_start(dir: &str, log_start: Offset) -> String {
+    let (topic, partition) = dir.rsplit_once('-').unwrap_or((dir, "0"));
     format!("0\n1\n{topic} {partition} {log_start}\n")
 }
 
@@ -63,7 +63,7 @@ mod tests {
     fn starts_are_read_as_kafka_writes_them_and_a_torn_list_is_not() {
         let found = decode("0\n2\norders 0 42\na-b 11 7\n");
         let expected = [("a-b-11", 7), ("orders-0", 42)];
-        let expected = expected.map(|(folder, at)| (folder.to_owned(), Offset::new(at)));
+        let expected = expected.map(|(dir, at)| (dir.to_owned(), Offset::new(at)));
         assert_eq!(found, Some(expected.into()));
         for empty in ["", "0\n0\n"] {
             assert_eq!(decode(empty), Some(LogStarts::new()));

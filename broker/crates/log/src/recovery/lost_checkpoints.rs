@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use corelog_runtime::Storage;
 use corelog_types::TopicPartition;
 
-use super::last_run::{LastRun, SET_ASIDE_PREFIX};
+use super::last_run::{LastRun, QUARANTINE_PREFIX};
 use super::replay::ShardJournal;
 use super::{KnownTopics, RecoveryRules};
 use crate::checkpoint::format::{Checkpoint, HEADER_BYTES, MAX_CHECKPOINT_BYTES, header};
@@ -86,14 +86,14 @@ pub(super) async fn unused_generation(
     storage: &Storage,
     files: &[PathBuf],
 ) -> Result<Generation, RecoveryError> {
-    let folder = Path::new(JOURNAL_FOLDER);
-    let entries = storage.list(folder).await;
-    let entries = entries.map_err(RecoveryError::io("list", folder))?;
-    let set_aside = entries.iter().filter_map(|entry| {
-        let number = entry.name.strip_prefix(SET_ASIDE_PREFIX)?;
+    let dir = Path::new(JOURNAL_FOLDER);
+    let entries = storage.list(dir).await;
+    let entries = entries.map_err(RecoveryError::io("list", dir))?;
+    let quarantined = entries.iter().filter_map(|entry| {
+        let number = entry.name.strip_prefix(QUARANTINE_PREFIX)?;
         number.parse::<u64>().ok()
     });
-    let used = set_aside.chain(later_generation(storage, files, 0).await);
+    let used = quarantined.chain(later_generation(storage, files, 0).await);
     Ok(Generation {
         number: used.max().unwrap_or(0) + 1,
         salt: 0,

@@ -40,7 +40,7 @@ pub use checkpoint_digest::CheckpointDigest;
 pub use departed::AbsenceReason;
 use departed::finish_departures;
 use journal_holes::possible_partitions;
-use last_run::{LastRun, LastShard, set_aside_dir};
+use last_run::{LastRun, LastShard, journal_quarantine_dir};
 pub use log_start_checkpoint::{
     LOG_START_CHECKPOINT, LogStarts, encode_log_start, read_log_starts,
 };
@@ -135,9 +135,9 @@ async fn replay_journals(
     rules: RecoveryRules,
 ) -> Result<Recovered, RecoveryError> {
     progress.begin("reading the journals", 0);
-    for folder in [Path::new(JOURNAL_FOLDER), Path::new(DATA_FOLDER)] {
-        let created = storage.create_dir_all(folder).await;
-        created.map_err(RecoveryError::io("create", folder))?;
+    for dir in [Path::new(JOURNAL_FOLDER), Path::new(DATA_FOLDER)] {
+        let created = storage.create_dir_all(dir).await;
+        created.map_err(RecoveryError::io("create", dir))?;
     }
     let root = Path::new("");
     let synced = storage.sync_dir(root).await;
@@ -187,10 +187,10 @@ async fn replay_journals(
     let is_new = |id: &TopicPartition| !old_suspects.contains_key(id);
     let new_suspects: BTreeSet<_> = outcome.suspects.keys().copied().filter(is_new).collect();
     if !new_suspects.is_empty() || !unknown.is_empty() || !dropped.is_empty() {
-        let folder = set_aside_dir(last_run.generation);
+        let dir = journal_quarantine_dir(last_run.generation);
         for id in &new_suspects {
             let reason = outcome.suspects.entry(*id).or_default();
-            *reason = format!("{reason}; its journals are kept in {}", folder.display());
+            *reason = format!("{reason}; its journals are kept in {}", dir.display());
         }
         let about = new_suspects
             .union(&unknown)
@@ -206,14 +206,14 @@ async fn replay_journals(
             })
             .map(|evidence| evidence.shard)
             .collect();
-        last_run.set_aside(storage, &shards).await?;
-        report_unknown_topics(&(&unknown | &dropped), &folder);
+        last_run.quarantine(storage, &shards).await?;
+        report_unknown_topics(&(&unknown | &dropped), &dir);
         for id in unknown {
             // If the metadata is restored, the unreplayed segments must not be taken as complete.
             let reason = format!(
                 "an earlier start found metadata that does not know its topic; its journals are \
                  kept in {}",
-                folder.display()
+                dir.display()
             );
             outcome.suspects.insert(id, reason);
         }
@@ -316,12 +316,12 @@ fn unknown_partitions(
         .collect()
 }
 
-fn report_unknown_topics(unknown: &BTreeSet<TopicPartition>, folder: &Path) {
+fn report_unknown_topics(unknown: &BTreeSet<TopicPartition>, dir: &Path) {
     let topics: BTreeSet<TopicId> = unknown.iter().map(|id| id.topic_id).collect();
     for topic_id in topics {
         tracing::error!(
             %topic_id,
-            set_aside = %folder.display(),
+            set_aside = %dir.display(),
             "the journal holds records of a topic that the metadata does not know; they are not \
              served: restore the metadata and the set-aside journals from before this start, or \
              recreate the topic and write its records again"

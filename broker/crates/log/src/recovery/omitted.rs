@@ -54,7 +54,7 @@ pub(super) async fn find_omitted(
     let has_checkpoints = journals.iter().any(|it| it.shard.has_checkpoint());
     let has_journals = journals.iter().any(|it| !it.shard.journals.is_empty());
     let may_lag = has_checkpoints || !has_journals;
-    for (&id, folder) in &topics.partitions {
+    for (&id, dir) in &topics.partitions {
         let is_named = journals.iter().any(|it| it.shard.overlay.contains(&id));
         if is_named || last_run.suspects.contains_key(&id) {
             continue;
@@ -73,10 +73,10 @@ pub(super) async fn find_omitted(
         if journals.iter().any(|it| it.journal.touched.contains(&id)) {
             continue; // the replay finds out whether anything is missing
         }
-        let folder = Path::new(DATA_FOLDER).join(folder);
+        let dir = Path::new(DATA_FOLDER).join(dir);
         let trace = match last_run.partitions.get(&id) {
-            None => has_epochs(storage, id, &folder).await?,
-            Some(start) if may_lag => changed_since_checkpoint(storage, start, &folder).await?,
+            None => has_epochs(storage, id, &dir).await?,
+            Some(start) if may_lag => changed_since_checkpoint(storage, start, &dir).await?,
             Some(_) => None,
         };
         if let Some(trace) = trace {
@@ -91,20 +91,20 @@ pub(super) async fn find_omitted(
 async fn has_epochs(
     storage: &Storage,
     id: TopicPartition,
-    folder: &Path,
+    dir: &Path,
 ) -> Result<Option<String>, RecoveryError> {
-    let path = folder.join(EPOCH_CHECKPOINT);
+    let path = dir.join(EPOCH_CHECKPOINT);
     let epochs = read_text(storage, &path).await?;
     if epochs.lines().nth(LINES_BEFORE_EPOCHS).is_none() {
         return Ok(None);
     }
     // Epochs prove nothing in another broker's directory that awaits adoption.
-    let owner = read_text(storage, &folder.join(PARTITION_METADATA)).await?;
+    let owner = read_text(storage, &dir.join(PARTITION_METADATA)).await?;
     if owner_named_in(&owner) != id.topic_id.to_string() {
         return Ok(None);
     }
-    let entries = storage.list(folder).await;
-    let entries = entries.map_err(RecoveryError::io("list", folder))?;
+    let entries = storage.list(dir).await;
+    let entries = entries.map_err(RecoveryError::io("list", dir))?;
     let is_begun = entries.iter().any(|entry| {
         base_offset_of(&entry.name).is_some_and(|base| base > Offset::ZERO || entry.len > 0)
     });
@@ -124,11 +124,11 @@ async fn read_text(storage: &Storage, path: &Path) -> Result<String, RecoveryErr
 async fn changed_since_checkpoint(
     storage: &Storage,
     start: &PartitionStart,
-    folder: &Path,
+    dir: &Path,
 ) -> Result<Option<String>, RecoveryError> {
-    let entries = match storage.list(folder).await {
+    let entries = match storage.list(dir).await {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        listed => listed.map_err(RecoveryError::io("list", folder))?,
+        listed => listed.map_err(RecoveryError::io("list", dir))?,
     };
     let mut first = None;
     for entry in entries {
@@ -142,12 +142,12 @@ async fn changed_since_checkpoint(
             std::cmp::Ordering::Greater => 0,
         };
         if entry.len > known && !entry.len.is_multiple_of(BLOCK as u64) {
-            let path = folder.join(&entry.name);
+            let path = dir.join(&entry.name);
             let (path, length) = (path.display(), entry.len);
             return Ok(Some(format!("{path} was trimmed to {length} bytes")));
         }
     }
-    let (log_start, folder) = (start.log_start, folder.display());
+    let (log_start, dir) = (start.log_start, dir.display());
     let is_gone = first.is_some_and(|first| first > log_start);
-    Ok(is_gone.then(|| format!("the segment of offset {log_start} was removed from {folder}")))
+    Ok(is_gone.then(|| format!("the segment of offset {log_start} was removed from {dir}")))
 }

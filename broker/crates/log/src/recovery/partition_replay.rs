@@ -42,7 +42,7 @@ impl From<RecoveryError> for ReplayError {
 }
 
 pub(super) struct PartitionReplay {
-    folder: PathBuf,
+    dir: PathBuf,
     start: PartitionStart,
     /// The checkpointed segment, position and offset, where verification starts.
     trusted: (Offset, u64, Offset),
@@ -60,21 +60,21 @@ pub(super) struct PartitionReplay {
 impl PartitionReplay {
     /// `block` is the checkpointed partial last block.
     pub(super) fn new(
-        folder: PathBuf,
+        dir: PathBuf,
         start: PartitionStart,
         block: Option<Vec<u8>>,
     ) -> Result<PartitionReplay, ReplayError> {
         let begun = usize::try_from(start.position % BLOCK as u64).expect("less than a block");
         let bytes = block.unwrap_or_default();
         if bytes.len() != begun {
-            let segment = folder.join(log_file_name(start.segment_base));
+            let segment = dir.join(log_file_name(start.segment_base));
             return Err(ReplayError::Suspect(format!(
                 "the last block of {} is not what the checkpoint says",
                 segment.display()
             )));
         }
         Ok(PartitionReplay {
-            folder,
+            dir,
             trusted: (start.segment_base, start.position, start.next_offset),
             closed: BTreeMap::new(),
             with_gaps: BTreeSet::new(),
@@ -91,8 +91,8 @@ impl PartitionReplay {
         })
     }
 
-    pub(super) fn folder(&self) -> &Path {
-        &self.folder
+    pub(super) fn dir(&self) -> &Path {
+        &self.dir
     }
 
     /// Bytes buffered and not yet written.
@@ -205,13 +205,13 @@ impl PartitionReplay {
     }
 
     fn path(&self, segment_base: Offset) -> PathBuf {
-        self.folder.join(log_file_name(segment_base))
+        self.dir.join(log_file_name(segment_base))
     }
 
     async fn open_file(&mut self, disk: &Disk<'_>) -> Result<&File, RecoveryError> {
         let file = match self.file.take() {
             Some(file) => file,
-            None => open_for_writing(disk, &self.folder, &self.path(self.segment_base)).await?,
+            None => open_for_writing(disk, &self.dir, &self.path(self.segment_base)).await?,
         };
         Ok(self.file.insert(file))
     }
@@ -267,7 +267,7 @@ impl PartitionReplay {
             manifest.gaps.allow_within_segments(self.next_offset);
         }
         segments.insert(active, self.rest);
-        let folder = self.folder;
+        let dir = self.dir;
         let (first, mut walked_to, mut next_offset) = self.trusted;
         let mut epochs = self.start.epochs;
         if self.next_offset > next_offset {
@@ -293,7 +293,7 @@ impl PartitionReplay {
             let note = |header: &BatchHeader, marker: Option<&EndMarker>| {
                 replayed_state.note(base, header, marker)
             };
-            let walked = read_back(disk, &folder, base, from, rest, note).await?;
+            let walked = read_back(disk, &dir, base, from, rest, note).await?;
             if let Some(reason) = walked.stopped {
                 let name = log_file_name(base);
                 return Err(ReplayError::Suspect(format!(
@@ -321,13 +321,13 @@ impl PartitionReplay {
                 self.next_offset
             )));
         }
-        let names = remove_leftovers(disk, &folder, entries, first, &segments).await?;
+        let names = remove_leftovers(disk, &dir, entries, first, &segments).await?;
         let mut unsynced = Unsynced::default();
         for (base, from, index) in &indexes {
-            reconcile_indexes(disk, &folder, &names, *base, *from, index, &mut unsynced).await?;
+            reconcile_indexes(disk, &dir, &names, *base, *from, index, &mut unsynced).await?;
         }
         for (base, (position, entries)) in replayed_state.entries {
-            let path = folder.join(log_file_name(base));
+            let path = dir.join(log_file_name(base));
             unsynced.extend_txn_index(
                 path.with_extension(transactions::EXTENSION),
                 position,
@@ -335,11 +335,11 @@ impl PartitionReplay {
             );
         }
         for (base, rest) in segments {
-            let behind = match base == active {
+            let trailing = match base == active {
                 true => TrailingBytes::Kept,
-                false => TrailingBytes::Cut,
+                false => TrailingBytes::Truncate,
             };
-            write_end(disk, &folder, base, rest, behind, &mut unsynced).await?;
+            write_end(disk, &dir, base, rest, trailing, &mut unsynced).await?;
         }
         let start = PartitionStart {
             applied_sequence: 0,
@@ -416,7 +416,7 @@ mod tests {
 
     use super::*;
 
-    const FOLDER: &str = "data/topic-0";
+    const DIR: &str = "data/topic-0";
     const EPOCH: LeaderEpoch = LeaderEpoch::new(1);
 
     /// A batch of one record at this offset; they all have the same length, which is no divisor of
@@ -465,7 +465,7 @@ mod tests {
         let simulated = simulator.disk();
         prepare(&simulated);
         let begun = start.position % BLOCK as u64;
-        let path = Path::new(FOLDER).join(log_file_name(start.segment_base));
+        let path = Path::new(DIR).join(log_file_name(start.segment_base));
         let block = simulated.contents(&path).map(|bytes| {
             let end = usize::try_from(start.position).unwrap();
             bytes[end - usize::try_from(begun).unwrap()..end].to_vec()
@@ -478,7 +478,7 @@ mod tests {
                 pool,
                 has_failed: false,
             };
-            let mut replay = PartitionReplay::new(FOLDER.into(), start, block)?;
+            let mut replay = PartitionReplay::new(DIR.into(), start, block)?;
             for entry in entries {
                 let data = match entry.kind {
                     EntryKind::Append => batch(entry.base_offset.get()),
@@ -488,7 +488,7 @@ mod tests {
                 // As if the buffer were full.
                 replay.write_whole_blocks(&disk).await?;
             }
-            let entries = storage.list(Path::new(FOLDER)).await;
+            let entries = storage.list(Path::new(DIR)).await;
             let (start, unsynced) = replay.finish(&disk, entries).await?;
             unsynced.persist(&storage).await?;
             Ok(start)
@@ -506,7 +506,7 @@ mod tests {
     }
 
     fn segment(disk: &SimulatedDisk, base: i64) -> Option<Vec<u8>> {
-        disk.contents(&Path::new(FOLDER).join(log_file_name(Offset::new(base))))
+        disk.contents(&Path::new(DIR).join(log_file_name(Offset::new(base))))
     }
 
     fn batches(offsets: std::ops::Range<i64>) -> Vec<u8> {

@@ -127,11 +127,11 @@ impl<'a> Replay<'a> {
         let mut checkpointed = Vec::new();
         let mut ends = Vec::new();
         for id in touched {
-            let folder = self.topics.partitions.get(&id);
-            if let (Some(folder), Some(start)) = (folder, self.partitions.get(&id))
+            let dir = self.topics.partitions.get(&id);
+            if let (Some(dir), Some(start)) = (dir, self.partitions.get(&id))
                 && start.position > 0
             {
-                let path = Path::new(DATA_FOLDER).join(folder);
+                let path = Path::new(DATA_FOLDER).join(dir);
                 let path = path.join(log_file_name(start.segment_base));
                 let begun = partial_bytes(start);
                 ends.push((path.clone(), start.position - begun as u64, begun));
@@ -224,9 +224,9 @@ impl<'a> Replay<'a> {
             self.suspect_all(unverified.on_hole(&hole)).await?;
         }
         self.suspect_all(unverified.into_suspects()).await?;
-        let folder = Path::new(JOURNAL_FOLDER);
+        let dir = Path::new(JOURNAL_FOLDER);
         let closed = journal.close().await;
-        closed.map_err(RecoveryError::io("close", folder))
+        closed.map_err(RecoveryError::io("close", dir))
     }
 
     /// Marks partitions as suspect and stops replaying them.
@@ -253,11 +253,11 @@ impl<'a> Replay<'a> {
         is_kept: bool,
         unverified: &mut UnverifiedPartitions,
     ) -> Result<bool, RecoveryError> {
-        let folder = Path::new(JOURNAL_FOLDER);
+        let dir = Path::new(JOURNAL_FOLDER);
         let body = journal
             .read_body(group)
             .await
-            .map_err(RecoveryError::io("read", folder))?;
+            .map_err(RecoveryError::io("read", dir))?;
         if !is_kept && !is_planted(Canary::ExtentsNotRead) {
             for (entry, _) in ScannedJournal::entries(group, &body).flatten() {
                 // Skip checkpointed extents: they were complete, and may have been deleted since.
@@ -299,9 +299,9 @@ impl<'a> Replay<'a> {
 
     /// Whether the segment holds the extent with the right CRC.
     async fn extent_is_whole(&self, entry: &EntryHeader) -> Result<bool, RecoveryError> {
-        let folder = &self.topics.partitions[&entry.topic_partition];
+        let dir = &self.topics.partitions[&entry.topic_partition];
         let path = Path::new(DATA_FOLDER)
-            .join(folder)
+            .join(dir)
             .join(log_file_name(entry.segment_base));
         let read = async {
             let file = self.disk.storage.open(&path, OpenMode::Read).await?;
@@ -389,10 +389,10 @@ impl<'a> Replay<'a> {
         if self.open.contains_key(&id) || self.suspects.contains_key(&id) {
             return Ok(());
         }
-        let folder = Path::new(DATA_FOLDER).join(&self.topics.partitions[&id]);
+        let dir = Path::new(DATA_FOLDER).join(&self.topics.partitions[&id]);
         let start = self.partitions.get(&id).cloned();
         let start = start.unwrap_or_else(PartitionStart::empty);
-        match PartitionReplay::new(folder, start, self.begun.get(&id).cloned()) {
+        match PartitionReplay::new(dir, start, self.begun.get(&id).cloned()) {
             Ok(partition) => {
                 self.open.insert(id, partition);
             }
@@ -460,9 +460,9 @@ impl<'a> Replay<'a> {
         partitions: Vec<(TopicPartition, PartitionReplay)>,
     ) -> Result<(), RecoveryError> {
         let (disk, count) = (&self.disk, partitions.len());
-        let folders = partitions.iter().map(|(_, it)| it.folder().to_owned());
-        let folders = disk.storage.list_folders(folders.collect()).await;
-        let mut finished = stream::iter(partitions.into_iter().zip(folders))
+        let dirs = partitions.iter().map(|(_, it)| it.dir().to_owned());
+        let dirs = disk.storage.list_folders(dirs.collect()).await;
+        let mut finished = stream::iter(partitions.into_iter().zip(dirs))
             .map(async |((id, partition), entries)| (id, partition.finish(disk, entries).await))
             .buffered(CONCURRENCY);
         let mut unsynced = Unsynced::default();

@@ -77,10 +77,10 @@ pub(super) struct Unsynced {
 }
 
 impl Unsynced {
-    fn write(&mut self, path: PathBuf, bytes: Vec<u8>, behind: TrailingBytes) {
+    fn write(&mut self, path: PathBuf, bytes: Vec<u8>, trailing: TrailingBytes) {
         self.bytes += bytes.len();
-        match behind {
-            TrailingBytes::Cut => self.files.push((path, bytes)),
+        match trailing {
+            TrailingBytes::Truncate => self.files.push((path, bytes)),
             TrailingBytes::Kept => self.beginnings.push((path, bytes)),
         }
     }
@@ -108,12 +108,12 @@ impl Unsynced {
     /// Performs the remaining writes, and fsyncs the files and their directory entries.
     pub(super) async fn persist(self, storage: &Storage) -> Result<(), RecoveryError> {
         let (mut paths, data) = (self.written, Path::new(DATA_FOLDER));
-        for (files, behind) in [
-            (self.files, TrailingBytes::Cut),
+        for (files, trailing) in [
+            (self.files, TrailingBytes::Truncate),
             (self.beginnings, TrailingBytes::Kept),
         ] {
             paths.extend(files.iter().map(|(path, _)| path.clone()));
-            let written = storage.write_files(files, behind).await;
+            let written = storage.write_files(files, trailing).await;
             written.map_err(RecoveryError::io("write to", data))?;
         }
         if !self.lists.is_empty() {
@@ -128,7 +128,7 @@ impl Unsynced {
             }
         }
         let caches: Vec<_> = self.caches.iter().map(|(path, _)| path.clone()).collect();
-        match storage.write_files(self.caches, TrailingBytes::Cut).await {
+        match storage.write_files(self.caches, TrailingBytes::Truncate).await {
             // Remove the possibly stale files. They are rebuilt on demand.
             Err(error) if error.kind() == io::ErrorKind::StorageFull => {
                 for path in caches {
@@ -151,11 +151,11 @@ impl Unsynced {
 
 pub(super) async fn open_for_writing(
     disk: &Disk<'_>,
-    folder: &Path,
+    dir: &Path,
     path: &Path,
 ) -> Result<File, RecoveryError> {
-    let created = disk.storage.create_dir_all(folder).await;
-    created.map_err(RecoveryError::io("create", folder))?;
+    let created = disk.storage.create_dir_all(dir).await;
+    created.map_err(RecoveryError::io("create", dir))?;
     let opened = disk.storage.open(path, OpenMode::CreateOrOpen).await;
     opened.map_err(RecoveryError::io("open", path))
 }
@@ -188,13 +188,13 @@ pub(super) async fn write_padded(
 /// Verifies a replayed segment, reading its end from memory, and calls `look` for each valid batch.
 pub(super) async fn read_back(
     disk: &Disk<'_>,
-    folder: &Path,
+    dir: &Path,
     base: Offset,
     from: ScanStart,
     rest: &SegmentTail,
     look: impl FnMut(&BatchHeader, Option<&EndMarker>),
 ) -> Result<ScanResult, RecoveryError> {
-    let path = folder.join(log_file_name(base));
+    let path = dir.join(log_file_name(base));
     let file = match from.position < rest.at {
         true => match disk.storage.open(&path, OpenMode::Read).await {
             Ok(file) => Some(file),
@@ -221,17 +221,17 @@ pub(super) async fn read_back(
     Ok(walked)
 }
 
-/// Writes a segment's end, or queues it if the segment is short. `behind` keeps the rest of the
+/// Writes a segment's end, or queues it if the segment is short. `trailing` keeps the rest of the
 /// file for the active segment, and truncates it for a closed one.
 pub(super) async fn write_end(
     disk: &Disk<'_>,
-    folder: &Path,
+    dir: &Path,
     base: Offset,
     rest: SegmentTail,
-    behind: TrailingBytes,
+    trailing: TrailingBytes,
     unsynced: &mut Unsynced,
 ) -> Result<(), RecoveryError> {
-    let path = folder.join(log_file_name(base));
+    let path = dir.join(log_file_name(base));
     if rest.end() == 0 {
         let exists = disk.storage.exists(&path).await;
         if !exists.map_err(RecoveryError::io("stat", &path))? {
@@ -239,14 +239,14 @@ pub(super) async fn write_end(
         }
     }
     if rest.at == 0 && rest.bytes.len() <= SHORT_SEGMENT {
-        unsynced.write(path, rest.bytes, behind);
+        unsynced.write(path, rest.bytes, trailing);
         return Ok(());
     }
-    let file = open_for_writing(disk, folder, &path).await?;
+    let file = open_for_writing(disk, dir, &path).await?;
     write_padded(disk, &file, &path, &rest.bytes, rest.at).await?;
-    if behind == TrailingBytes::Cut {
-        let cut = file.truncate(rest.end()).await;
-        cut.map_err(RecoveryError::io("truncate", &path))?;
+    if trailing == TrailingBytes::Truncate {
+        let truncated = file.truncate(rest.end()).await;
+        truncated.map_err(RecoveryError::io("truncate", &path))?;
     }
     let closed = file.close().await;
     closed.map_err(RecoveryError::io("close", &path))?;
@@ -259,14 +259,14 @@ pub(super) async fn write_end(
 /// removed, to be rebuilt. `names` lists the directory.
 pub(super) async fn reconcile_indexes(
     disk: &Disk<'_>,
-    folder: &Path,
+    dir: &Path,
     names: &BTreeSet<OsString>,
     base: Offset,
     from: u64,
     index: &SegmentIndex,
     unsynced: &mut Unsynced,
 ) -> Result<(), RecoveryError> {
-    let log = folder.join(log_file_name(base));
+    let log = dir.join(log_file_name(base));
     let paths = ["index", "timeindex"].map(|extension| log.with_extension(extension));
     let there: Vec<&PathBuf> = paths
         .iter()
@@ -304,18 +304,18 @@ pub(super) async fn reconcile_indexes(
 /// created if missing. Returns the remaining file names.
 pub(super) async fn remove_leftovers(
     disk: &Disk<'_>,
-    folder: &Path,
+    dir: &Path,
     entries: io::Result<Vec<DirEntry>>,
     first: Offset,
     segments: &BTreeMap<Offset, SegmentTail>,
 ) -> Result<BTreeSet<OsString>, RecoveryError> {
     let entries = match entries {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            let created = disk.storage.create_dir_all(folder).await;
-            created.map_err(RecoveryError::io("create", folder))?;
+            let created = disk.storage.create_dir_all(dir).await;
+            created.map_err(RecoveryError::io("create", dir))?;
             return Ok(BTreeSet::new());
         }
-        entries => entries.map_err(RecoveryError::io("list", folder))?,
+        entries => entries.map_err(RecoveryError::io("list", dir))?,
     };
     let mut left = BTreeSet::new();
     for entry in entries {
@@ -326,7 +326,7 @@ pub(super) async fn remove_leftovers(
             .and_then(|stem| base_offset_of(&format!("{stem}log")))
             .is_some_and(|base| segments.contains_key(&base));
         if is_unjournaled || outdated {
-            let path = folder.join(&entry.name);
+            let path = dir.join(&entry.name);
             let removed = disk.storage.remove_file(&path).await;
             removed.map_err(RecoveryError::io("remove", &path))?;
         } else {

@@ -52,7 +52,7 @@ impl CheckpointRequests {
     ///
     /// # Errors
     /// The logs have stopped.
-    pub(crate) async fn anew(&self) -> Result<(), LogFailure> {
+    pub(crate) async fn force(&self) -> Result<(), LogFailure> {
         let next = self.begun.get() + 1;
         self.request();
         select(self.durable.reached(next), pin!(self.end.wait_stopped())).await;
@@ -81,7 +81,7 @@ impl CheckpointRequests {
     }
 
     /// Takes the checkpoint lock. No other checkpoint reads or writes the logs while it is held.
-    pub(crate) async fn turn(&self) -> Permit {
+    pub(crate) async fn lock(&self) -> Permit {
         self.under_way.acquire(1).await
     }
 
@@ -95,7 +95,7 @@ impl CheckpointRequests {
         self.begun.get()
     }
 
-    pub(crate) fn is_durable(&self, number: u64) {
+    pub(crate) fn mark_durable(&self, number: u64) {
         assert!(number == self.begun.get(), "checkpoints do not overlap");
         self.durable.advance(number);
     }

@@ -39,7 +39,7 @@ pub(crate) struct CommitQueue {
     /// Pending bytes of the queued logs. Overcounts deleted logs until the queue is empty.
     queued_bytes: Cell<usize>,
     /// A queued log has `written` durability.
-    wants_write: Cell<bool>,
+    has_written_durability: Cell<bool>,
     control_entries: RefCell<VecDeque<ControlEntry>>,
     work: Notify,
     /// Notified after each drain, once its group, if any, is placed.
@@ -63,7 +63,7 @@ impl CommitQueue {
             end: Rc::clone(end),
             queue: RefCell::default(),
             queued_bytes: Cell::new(0),
-            wants_write: Cell::new(false),
+            has_written_durability: Cell::new(false),
             control_entries: RefCell::default(),
             work: Notify::new(),
             drained: Notify::new(),
@@ -87,7 +87,7 @@ impl CommitQueue {
     ) {
         self.queued_bytes.set(self.queued_bytes.get() + bytes);
         if bytes > 0 && durability == Durability::Written {
-            self.wants_write.set(true);
+            self.has_written_durability.set(true);
         }
         if !is_queued {
             self.queue.borrow_mut().push_back(log);
@@ -111,7 +111,7 @@ impl CommitQueue {
 
     /// Journals a partition's deletion.
     ///
-    /// Does not wait for the entry if `has_room` reports that a checkpoint is blocked on a full
+    /// Does not wait for the entry if `has_capacity` reports that a checkpoint is blocked on a full
     /// disk, since deleting the files is what frees space. This is safe because the metadata
     /// records the deletion; the entry only detects a metadata rollback.
     ///
@@ -120,12 +120,12 @@ impl CommitQueue {
     pub(crate) async fn record_deletion(
         &self,
         log: TopicPartition,
-        has_room: impl Fn() -> bool,
+        has_capacity: impl Fn() -> bool,
     ) -> Result<(), LogFailure> {
         self.end.check()?;
         self.add(ControlEntry::Deleted(log));
         // A group that is being placed may have bypass writes to the partition's segments.
-        while self.placing.get() || (self.has_control_entries() && has_room()) {
+        while self.placing.get() || (self.has_control_entries() && has_capacity()) {
             // Poll, because there is no notification here when a checkpoint finds the disk full.
             if let Ok(drained) = timeout(DISK_FULL_POLL_INTERVAL, self.next_drain()).await {
                 drained?;
@@ -258,8 +258,8 @@ impl CommitQueue {
         self.queued_bytes.get()
     }
 
-    pub(crate) fn wants_write(&self) -> bool {
-        self.wants_write.get()
+    pub(crate) fn has_written_durability(&self) -> bool {
+        self.has_written_durability.get()
     }
 
     pub(crate) fn next_control_entry(&self) -> Option<ControlEntry> {
@@ -282,7 +282,7 @@ impl CommitQueue {
             false => self.queued_bytes.get().saturating_sub(bytes),
         };
         self.queued_bytes.set(left);
-        self.wants_write.set(self.wants_write.get() && left > 0);
+        self.has_written_durability.set(self.has_written_durability.get() && left > 0);
     }
 
     /// Records a drain that produced no entries.
@@ -291,13 +291,13 @@ impl CommitQueue {
     }
 
     /// Records that a group is formed and about to be placed.
-    pub(crate) fn placing(&self) {
+    pub(crate) fn begin_placing(&self) {
         debug_assert!(!self.placing.get(), "one group is placed at a time");
         self.placing.set(true);
     }
 
     /// Records that `group` is placed.
-    pub(crate) fn is_placed(&self, group: u64) {
+    pub(crate) fn mark_placed(&self, group: u64) {
         debug_assert!(self.placing.get(), "the group was formed");
         debug_assert!(group == self.placed.get() + 1, "sequences are consecutive");
         self.placing.set(false);
@@ -326,7 +326,7 @@ impl CommitQueue {
     }
 
     /// Records that all groups up to `group` are fsynced.
-    pub(crate) fn is_flushed(&self, group: u64) {
+    pub(crate) fn mark_flushed(&self, group: u64) {
         debug_assert!(group <= self.placed.get(), "only placed groups are fsynced");
         self.flushed.advance(group);
         self.work.notify_waiters();

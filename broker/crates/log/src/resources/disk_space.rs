@@ -48,7 +48,7 @@ pub(crate) struct DiskSpace {
     /// The file that a checkpoint could not write, until one succeeds.
     checkpoint_blocked_on: RefCell<Option<PathBuf>>,
     /// Appends rejected since startup.
-    refused: Cell<u64>,
+    rejected: Cell<u64>,
     /// The target reserve for saved blocks and for the checkpoint, in bytes.
     reserve: Cell<[u64; 2]>,
     /// Pending file deletions skip their delay.
@@ -70,7 +70,7 @@ impl DiskSpace {
             tasks: tasks.clone(),
             append_blocked_on: RefCell::default(),
             checkpoint_blocked_on: RefCell::default(),
-            refused: Cell::default(),
+            rejected: Cell::default(),
             reserve: Cell::default(),
             is_expedited: Cell::default(),
             expedited: Notify::new(),
@@ -101,8 +101,8 @@ impl DiskSpace {
     }
 
     /// Appends rejected since startup because the disk was full.
-    pub(crate) fn refused(&self) -> u64 {
-        self.refused.get()
+    pub(crate) fn rejected(&self) -> u64 {
+        self.rejected.get()
     }
 
     /// Whether there is space for a small file or a new segment.
@@ -147,10 +147,10 @@ impl DiskSpace {
             return;
         }
         self.reserve.set(grown);
-        let room = Rc::clone(self);
+        let disk_space = Rc::clone(self);
         self.tasks.spawn(async move {
-            if let Err(failure) = room.hold_reserve().await {
-                room.end.fail(failure);
+            if let Err(failure) = disk_space.hold_reserve().await {
+                disk_space.end.fail(failure);
             }
         });
     }
@@ -164,7 +164,7 @@ impl DiskSpace {
 
     /// Records that an append was rejected because `path` could not be allocated.
     pub(crate) fn on_append_rejected(self: &Rc<Self>, path: &Path) {
-        self.refused.set(self.refused.get() + 1);
+        self.rejected.set(self.rejected.get() + 1);
         self.expedite_deletions();
         let before = self.append_blocked_on.replace(Some(path.to_owned()));
         if before.is_some() {
@@ -182,21 +182,21 @@ impl DiskSpace {
             ),
             Err(error) => tracing::warn!(shard, "no space left on the disk: {error}"),
         }
-        let room = Rc::clone(self);
-        self.tasks.spawn(async move { room.watch().await });
+        let disk_space = Rc::clone(self);
+        self.tasks.spawn(async move { disk_space.watch().await });
     }
 
     /// Clears the disk-full state once there is space and no append was rejected for one interval.
     async fn watch(&self) {
-        let mut refused = None;
+        let mut rejected = None;
         loop {
             select(pin!(sleep(POLL_INTERVAL)), pin!(self.end.wait_stopped())).await;
             if self.end.is_stopped() {
                 return;
             }
-            let refused_before = refused.replace(self.refused.get());
+            let rejected_before = rejected.replace(self.rejected.get());
             match self.has_enough().await {
-                Ok(true) if refused == refused_before => {
+                Ok(true) if rejected == rejected_before => {
                     self.append_blocked_on.take();
                     let shard = self.shard.get();
                     tracing::info!(

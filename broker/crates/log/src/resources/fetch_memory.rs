@@ -98,42 +98,42 @@ mod tests {
 
     #[test]
     fn readers_wait_at_the_bound_in_the_order_they_came() {
-        let lending = FetchMemory::new(100);
-        let first = lending.try_acquire_bytes(80).unwrap();
-        let mut large = pin!(lending.acquire_bytes(60));
+        let fetch_memory = FetchMemory::new(100);
+        let first = fetch_memory.try_acquire_bytes(80).unwrap();
+        let mut large = pin!(fetch_memory.acquire_bytes(60));
         assert!(large.as_mut().now_or_never().is_none());
-        assert!(lending.is_awaited());
-        assert!(lending.try_acquire_bytes(10).is_none(), "nobody overtakes");
+        assert!(fetch_memory.is_awaited());
+        assert!(fetch_memory.try_acquire_bytes(10).is_none(), "nobody overtakes");
         drop(first);
         assert_eq!(large.now_or_never().unwrap().bytes(), 60);
-        assert!(!lending.is_awaited());
+        assert!(!fetch_memory.is_awaited());
     }
 
     #[test]
     fn a_read_larger_than_the_bound_comes_alone() {
-        let lending = FetchMemory::new(100);
-        let small = lending.try_acquire_bytes(1).unwrap();
-        assert!(lending.try_acquire_bytes(500).is_none());
+        let fetch_memory = FetchMemory::new(100);
+        let small = fetch_memory.try_acquire_bytes(1).unwrap();
+        assert!(fetch_memory.try_acquire_bytes(500).is_none());
         drop(small);
-        let large = lending.try_acquire_bytes(500).unwrap();
-        assert_eq!((large.bytes(), lending.lent()), (100, 100));
+        let large = fetch_memory.try_acquire_bytes(500).unwrap();
+        assert_eq!((large.bytes(), fetch_memory.lent()), (100, 100));
     }
 
     #[test]
     fn a_permit_follows_what_was_read() {
-        let lending = FetchMemory::new(100);
-        let fetch_permit = lending
-            .fit(lending.try_acquire_bytes(50).unwrap(), 20)
+        let fetch_memory = FetchMemory::new(100);
+        let fetch_permit = fetch_memory
+            .fit(fetch_memory.try_acquire_bytes(50).unwrap(), 20)
             .unwrap();
-        assert_eq!(lending.lent(), 20);
-        let other = lending.try_acquire_bytes(70).unwrap();
+        assert_eq!(fetch_memory.lent(), 20);
+        let other = fetch_memory.try_acquire_bytes(70).unwrap();
         assert!(
-            lending.fit(fetch_permit, 40).is_none(),
+            fetch_memory.fit(fetch_permit, 40).is_none(),
             "110 bytes are above 100"
         );
-        assert_eq!(lending.lent(), 70, "what does not fit is given up");
+        assert_eq!(fetch_memory.lent(), 70, "what does not fit is given up");
         drop(other);
-        assert_eq!(lending.fit(FetchPermit::default(), 40).unwrap().bytes(), 40);
-        assert_eq!(lending.lent(), 0);
+        assert_eq!(fetch_memory.fit(FetchPermit::default(), 40).unwrap().bytes(), 40);
+        assert_eq!(fetch_memory.lent(), 0);
     }
 }

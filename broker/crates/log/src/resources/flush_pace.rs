@@ -102,10 +102,10 @@ impl FlushPace {
         self.state().is_due(most, now)
     }
 
-    /// Records the start of a flush. `is_waited_for` says whether an append waits for it.
-    pub(crate) fn begin_flush(&self, most: u64, is_waited_for: bool, now: Instant) -> Flush<'_> {
+    /// Records the start of a flush. `has_fsync_waiters` says whether an append waits for it.
+    pub(crate) fn begin_flush(&self, most: u64, has_fsync_waiters: bool, now: Instant) -> Flush<'_> {
         let mut state = self.state();
-        if is_waited_for {
+        if has_fsync_waiters {
             state.last_wait = Some(now);
         } else if state.is_due(most, now) {
             state.is_sustained = true;
@@ -129,7 +129,7 @@ impl FlushPace {
     }
 
     /// Whether the disk has been idle for `time`.
-    pub(crate) fn pauses(&self, time: Duration, now: Instant) -> bool {
+    pub(crate) fn is_idle_for(&self, time: Duration, now: Instant) -> bool {
         let state = self.state();
         let last = state.last_write.max(state.last_read);
         last.is_none_or(|last| now - last >= time)
@@ -201,9 +201,9 @@ mod tests {
             }
         }
 
-        fn flush(&mut self, is_waited_for: bool) -> Duration {
+        fn flush(&mut self, has_fsync_waiters: bool) -> Duration {
             let took = Duration::from_secs_f64(self.pace.unflushed() as f64 / (100 * MIB) as f64);
-            let flush = self.pace.begin_flush(MOST, is_waited_for, self.now);
+            let flush = self.pace.begin_flush(MOST, has_fsync_waiters, self.now);
             self.now += took;
             flush.end(self.now);
             took
@@ -250,10 +250,10 @@ mod tests {
     fn there_is_no_pause_while_the_disk_is_read() {
         let Rig { pace, now } = Rig::new();
         pace.wrote(100 * MIB, now);
-        assert!(pace.pauses(PAUSE, now + PAUSE));
+        assert!(pace.is_idle_for(PAUSE, now + PAUSE));
         pace.read(now + PAUSE);
-        assert!(!pace.pauses(PAUSE, now + PAUSE));
-        assert!(pace.pauses(PAUSE, now + 2 * PAUSE));
+        assert!(!pace.is_idle_for(PAUSE, now + PAUSE));
+        assert!(pace.is_idle_for(PAUSE, now + 2 * PAUSE));
     }
 
     #[test]

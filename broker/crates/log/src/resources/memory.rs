@@ -121,9 +121,9 @@ impl Memory {
         if self.end.is_stopped() {
             return None;
         }
-        let room = pin!(share.charge_wait(bytes));
+        let charged = pin!(share.charge_wait(bytes));
         let _wanted = (self.write_outs.want_memory(), Waiter::new(self, bytes));
-        match select(room, pin!(self.end.wait_stopped())).await {
+        match select(charged, pin!(self.end.wait_stopped())).await {
             Either::Left((charge, _)) => Some(charge),
             Either::Right(((), _)) => None,
         }

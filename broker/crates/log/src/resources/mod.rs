@@ -51,7 +51,7 @@ pub(crate) struct Resources {
     pub(crate) storage: Storage,
     pub(crate) disk_space: Rc<DiskSpace>,
     pub(crate) memory: Memory,
-    pub(crate) lending: FetchMemory,
+    pub(crate) fetch_memory: FetchMemory,
     pub(crate) end: Rc<Lifecycle>,
     pub(crate) commits: Rc<CommitQueue>,
     pub(crate) write_outs: Rc<WriteOutQueue>,
@@ -84,7 +84,7 @@ impl Resources {
         Rc::new(Resources {
             disk_space: Rc::new(DiskSpace::new(&storage, shard, &end, &tasks)),
             memory: Memory::new(pool, &end, &write_outs),
-            lending: FetchMemory::new(options.lent_bytes),
+            fetch_memory: FetchMemory::new(options.lent_bytes),
             commits: Rc::new(CommitQueue::new(&end)),
             checkpoints: Rc::new(CheckpointRequests::new(&end)),
             write_outs,

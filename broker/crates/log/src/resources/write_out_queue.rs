@@ -63,7 +63,7 @@ impl WriteOutQueue {
     }
 
     /// A write-out ended: another may begin.
-    pub(crate) fn look_again(&self) {
+    pub(crate) fn wake(&self) {
         self.work.notify_waiters();
     }
 

@@ -67,8 +67,8 @@ pub(crate) struct Source<'a> {
 impl Source<'_> {
     /// Whether the batch overlaps a trusted range.
     fn knows(&self, position: u64, size: usize) -> bool {
-        let behind = self.known.partition_point(|part| part.end <= position);
-        let part = self.known.get(behind);
+        let after = self.known.partition_point(|part| part.end <= position);
+        let part = self.known.get(after);
         part.is_some_and(|part| part.start < position + size as u64)
     }
 
@@ -325,6 +325,6 @@ fn plausible(bytes: &[u8], left: usize) -> Option<&BatchHeader> {
     /// Attribute bits above bit 6 are unused.
     const UNUSED: i16 = !0x7f;
     let (header, _) = BatchHeader::ref_from_prefix(bytes).ok()?;
-    let sane = header.check(left).is_ok() && header.attributes.get() & UNUSED == 0;
-    sane.then_some(header)
+    let is_plausible = header.check(left).is_ok() && header.attributes.get() & UNUSED == 0;
+    is_plausible.then_some(header)
 }

@@ -96,15 +96,15 @@ impl SegmentIndex {
     /// Appends the entries of `newer` that follow the last entry here.
     pub(crate) fn append(&mut self, newer: &SegmentIndex) {
         let last = self.offsets.last().copied();
-        let behind =
+        let after =
             |entry: &&(u32, u32)| last.is_none_or(|last| entry.0 > last.0 && entry.1 > last.1);
-        self.offsets.extend(newer.offsets.iter().filter(behind));
+        self.offsets.extend(newer.offsets.iter().filter(after));
         // `newer` tracked its maximum timestamp from scratch. Drop its entries below the earlier
         // maximum, or a lookup could skip records.
         let last = self.times.last().copied();
-        let behind =
+        let after =
             |entry: &&(i64, u32)| last.is_none_or(|last| entry.0 > last.0 && entry.1 >= last.1);
-        self.times.extend(newer.times.iter().filter(behind));
+        self.times.extend(newer.times.iter().filter(after));
         if let Some(entry) = newer.largest_timestamp
             && self
                 .largest_timestamp

@@ -402,12 +402,12 @@ mod tests {
         });
     }
 
-    /// Descriptors of this process for files below `folder`.
-    fn descriptors(folder: &Path) -> usize {
+    /// Descriptors of this process for files below `dir`.
+    fn descriptors(dir: &Path) -> usize {
         std::fs::read_dir("/proc/self/fd")
             .unwrap()
             .filter_map(|entry| std::fs::read_link(entry.ok()?.path()).ok())
-            .filter(|target| target.starts_with(folder))
+            .filter(|target| target.starts_with(dir))
             .filter(|target| target.extension().is_some_and(|it| it == "log"))
             .count()
     }
@@ -418,8 +418,8 @@ mod tests {
         // Beside the test binary: the system's temporary directory may be memory, without direct
         // I/O.
         let binary = std::env::current_exe().unwrap();
-        let folder = tempfile::tempdir_in(binary.parent().unwrap()).unwrap();
-        let root = folder.path().to_owned();
+        let dir = tempfile::tempdir_in(binary.parent().unwrap()).unwrap();
+        let root = dir.path().to_owned();
         launch_for_test(|| async move {
             let storage = Storage::real(root.clone()).await.unwrap();
             let open_files = OpenFiles::new(LIMIT);

@@ -131,8 +131,8 @@ impl SegmentDeleter {
     /// only closed.
     pub(crate) async fn empty(&self, file: File) -> io::Result<()> {
         let is_linked = file.links().await.map_or(true, |links| links > 0);
-        let has_room = self.emptied.borrow().len() < self.most_emptied;
-        if is_linked || !has_room || self.is_expedited() || self.resources.end.is_stopped() {
+        let has_capacity = self.emptied.borrow().len() < self.most_emptied;
+        if is_linked || !has_capacity || self.is_expedited() || self.resources.end.is_stopped() {
             return file.close().await;
         }
         self.emptied.borrow_mut().push_back(file);
@@ -163,18 +163,18 @@ impl SegmentDeleter {
 
     /// Cancels pending deletions in a directory that is being removed, and pauses all others while
     /// the guard is held.
-    pub(crate) async fn leave(&self, folder: &Path) -> Permit {
+    pub(crate) async fn leave(&self, dir: &Path) -> Permit {
         let permit = self.pause_deletions().await;
         self.retired
             .borrow_mut()
-            .retain(|retired| retired.segment.path().parent() != Some(folder));
+            .retain(|retired| retired.segment.path().parent() != Some(dir));
         let mut waiting = self.waiting.borrow_mut();
         waiting
             .files
-            .retain(|path, _| path.parent() != Some(folder));
+            .retain(|path, _| path.parent() != Some(dir));
         waiting
             .by_time
-            .retain(|(_, path)| path.parent() != Some(folder));
+            .retain(|(_, path)| path.parent() != Some(dir));
         permit
     }
 
@@ -196,7 +196,7 @@ impl SegmentDeleter {
     /// Renames and removes, until the logs stop.
     pub(crate) async fn run(self: Rc<Self>) {
         let end = &self.resources.end;
-        let mut pace = DeletionThrottle::default();
+        let mut throttle = DeletionThrottle::default();
         while !end.is_stopped() {
             let permit = self.pause_deletions().await;
             if end.is_stopped() {
@@ -215,7 +215,7 @@ impl SegmentDeleter {
             }
             if let Some(bytes) = self.give_back().await {
                 drop(permit);
-                let pause = pace.pause_after(&self.resources, bytes);
+                let pause = throttle.pause_after(&self.resources, bytes);
                 let is_urgent = self.is_expedited();
                 sleep(if is_urgent { SHORTEST_PAUSE } else { pause }).await;
                 continue;
@@ -285,9 +285,9 @@ impl SegmentDeleter {
 
     /// Immediately renames the files of a directory's retired segments. The caller holds
     /// [`SegmentDeleter::pause_deletions`].
-    pub(crate) async fn rename_retired_in(&self, folder: &Path) -> io::Result<()> {
+    pub(crate) async fn rename_retired_in(&self, dir: &Path) -> io::Result<()> {
         assert!(self.at_work.available() == 0, "deletions are paused");
-        let is_here = |retired: &Retired| retired.segment.path().parent() == Some(folder);
+        let is_here = |retired: &Retired| retired.segment.path().parent() == Some(dir);
         let (here, others): (VecDeque<_>, _) = self.retired.take().into_iter().partition(is_here);
         self.retired.replace(others);
         for Retired { segment, delay } in here {
@@ -331,15 +331,15 @@ impl SegmentDeleter {
             report(path, "close", file.close().await);
             return Ok(None);
         }
-        let folder = path.parent().expect("a segment lies in a folder");
-        match storage.sync_dir(folder).await {
+        let dir = path.parent().expect("a segment lies in a folder");
+        match storage.sync_dir(dir).await {
             Ok(()) => Ok(Some(file)),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 // The whole directory of an unopened partition was removed, including this file.
                 report(path, "close", file.close().await);
                 Ok(None)
             }
-            Err(error) => Err(LogFailure::new("sync", folder, &error)),
+            Err(error) => Err(LogFailure::new("sync", dir, &error)),
         }
     }
 

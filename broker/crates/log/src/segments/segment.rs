@@ -130,13 +130,13 @@ impl Segment {
     /// A segment that does not exist yet.
     pub(crate) fn create(
         open_files: &Rc<OpenFiles>,
-        folder: &Path,
+        dir: &Path,
         base_offset: Offset,
         index_interval_bytes: u64,
     ) -> Segment {
         Segment {
             base_offset,
-            path: folder.join(log_file_name(base_offset)),
+            path: dir.join(log_file_name(base_offset)),
             file: SegmentFile::new(open_files),
             size: Cell::new(0),
             found_size: Cell::new(0),
@@ -166,14 +166,14 @@ impl Segment {
     /// A segment found on disk, whose valid bytes end at `size`.
     pub(crate) fn existing(
         open_files: &Rc<OpenFiles>,
-        folder: &Path,
+        dir: &Path,
         base_offset: Offset,
         index_interval_bytes: u64,
         size: u64,
         allocated: u64,
         sealed: bool,
     ) -> Segment {
-        let segment = Segment::create(open_files, folder, base_offset, index_interval_bytes);
+        let segment = Segment::create(open_files, dir, base_offset, index_interval_bytes);
         segment.size.set(size);
         segment.found_size.set(size);
         *segment.checksums.borrow_mut() = Checksums::new(size);
@@ -188,17 +188,17 @@ impl Segment {
     }
 
     /// The segment that follows this one in its directory; it does not exist yet.
-    pub(crate) fn successor(&self, base_offset: Offset, index_interval_bytes: u64) -> Segment {
-        let folder = self.folder();
+    pub(crate) fn next_segment(&self, base_offset: Offset, index_interval_bytes: u64) -> Segment {
+        let dir = self.dir();
         Segment::create(
             self.file.open_files(),
-            folder,
+            dir,
             base_offset,
             index_interval_bytes,
         )
     }
 
-    fn folder(&self) -> &Path {
+    fn dir(&self) -> &Path {
         self.path
             .parent()
             .expect("a segment lies in its partition's folder")
@@ -377,7 +377,7 @@ impl Segment {
             flushed = file.flushes();
         }
         if self.has_unsynced_name() {
-            storage.sync_dir(self.folder()).await?;
+            storage.sync_dir(self.dir()).await?;
             self.dir_unsynced.set(false);
         }
         Ok(flushed)
@@ -624,7 +624,7 @@ impl Segment {
                 has_largest |= largest == Some(header.max_timestamp.get());
             };
             let base = self.base_offset;
-            let behind = walk_with(&source, base, interval, from, end, &mut look).await?;
+            let after = walk_with(&source, base, interval, from, end, &mut look).await?;
             // Retention relies on the last time index entry, so verify it against a batch.
             if let Some((from, to)) = known.around_largest_timestamp(end)
                 && Some(from) < position
@@ -632,8 +632,8 @@ impl Segment {
                 walk_with(&source, base, interval, self.walk_from(from), to, look).await?;
             }
             // The last entry is valid if it points to a batch with that last offset.
-            if has_largest && (entry.is_none() || behind.first_last_offset == entry) {
-                known.append(&behind.index);
+            if has_largest && (entry.is_none() || after.first_last_offset == entry) {
+                known.append(&after.index);
                 if self.is_sealed() {
                     known.close();
                 }

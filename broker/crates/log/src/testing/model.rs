@@ -38,9 +38,9 @@ pub struct Model {
     pub(crate) log_start: usize,
     pub(crate) requested_log_start: usize,
     /// The target of the truncation in progress.
-    pub(crate) cutting_to: Option<usize>,
+    pub(crate) truncating_to: Option<usize>,
     /// How often the log was truncated.
-    pub(crate) cuts: usize,
+    pub(crate) truncations: usize,
 }
 
 impl Model {
@@ -52,7 +52,7 @@ impl Model {
     /// that were sent. The model then adopts the unacknowledged records that survived.
     pub(crate) async fn check(&mut self, log: &PartitionLog, context: &str) -> Result<(), Fault> {
         let end = usize::try_from(log.log_end_offset().get()).unwrap();
-        if self.cutting_to.take() == Some(end) {
+        if self.truncating_to.take() == Some(end) {
             self.cut(end);
         }
         let acknowledged = self.acknowledged;
@@ -100,8 +100,8 @@ impl Model {
     pub(crate) fn cut(&mut self, end: usize) {
         self.truncate(end);
         self.acknowledged = self.acknowledged.min(end);
-        self.cutting_to = None;
-        self.cuts += 1;
+        self.truncating_to = None;
+        self.truncations += 1;
     }
 
     pub(crate) fn truncate(&mut self, end: usize) {

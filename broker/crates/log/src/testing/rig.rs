@@ -137,9 +137,9 @@ pub(crate) async fn start_if_recovered(
             continue;
         }
         let start = recovered.partitions.get(&id).cloned();
-        let folder = &topics.partitions[&id];
+        let dir = &topics.partitions[&id];
         match shard
-            .open_partition(id, folder, config.clone(), start)
+            .open_partition(id, dir, config.clone(), start)
             .await
         {
             Ok(log) => {

@@ -160,8 +160,8 @@ thread_local! {
 async fn check_checksums(rig: &Rig, context: &str) -> Result<(), Fault> {
     for (index, log) in &rig.logs {
         let storage = &log.resources.storage;
-        for entry in storage.list(log.folder()).await.unwrap() {
-            let path = log.folder().join(&entry.name);
+        for entry in storage.list(log.dir()).await.unwrap() {
+            let path = log.dir().join(&entry.name);
             if path.extension().is_none_or(|it| it != EXTENSION) {
                 continue;
             }
@@ -318,10 +318,10 @@ async fn read_for_ever(
             continue;
         }
         let from = Offset::new(random.random_range(start.get()..end.get()));
-        let cuts = model.borrow().cuts;
+        let truncations = model.borrow().truncations;
         let read = log.read(from, end, random.random_range(1..200_000)).await;
         let model = model.borrow();
-        if model.cuts != cuts || model.cutting_to.is_some() || log.log_start_offset() > from {
+        if model.truncations != truncations || model.truncating_to.is_some() || log.log_start_offset() > from {
             continue; // it read what is no longer there
         }
         let bytes = match read {
@@ -361,7 +361,7 @@ async fn rearrange(log: &PartitionLog, model: &RefCell<Model>, random: &mut StdR
             let Some(to) = batch_start(log, to).await else {
                 return;
             };
-            model.borrow_mut().cutting_to = Some(to);
+            model.borrow_mut().truncating_to = Some(to);
             let cut = log.truncate(Offset::new(i64::try_from(to).unwrap()));
             assert_eq!(usize::try_from(cut.await.unwrap().get()).unwrap(), to);
             model.borrow_mut().cut(to);

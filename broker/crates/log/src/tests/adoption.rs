@@ -12,10 +12,10 @@ use crate::testing::rig::{
 };
 use crate::{KnownTopics, LogConfig, LogError, recover};
 
-const FOLDER: &str = "data/topic-0";
+const DIR: &str = "data/topic-0";
 
 fn segment(base: i64) -> PathBuf {
-    Path::new(FOLDER).join(format!("{base:020}.log"))
+    Path::new(DIR).join(format!("{base:020}.log"))
 }
 
 /// A batch as a broker with this epoch stored it, one record for every offset.
@@ -127,7 +127,7 @@ fn suspect_reason(simulator: &mut Simulator) -> String {
 fn files(disk: &SimulatedDisk) -> Vec<(PathBuf, Vec<u8>)> {
     let files = disk.files().into_iter();
     files
-        .filter(|(path, _)| path.starts_with(FOLDER))
+        .filter(|(path, _)| path.starts_with(DIR))
         .map(|(path, _)| (path.clone(), disk.contents(&path).unwrap()))
         .collect()
 }
@@ -140,7 +140,7 @@ fn segments_of_another_broker_are_served_and_appended_to() {
         "00000000000000001000.txnindex",
         "00000000000000002000.snapshot",
     ] {
-        disk.put(&Path::new(FOLDER).join(name), b"Kafka's").unwrap();
+        disk.put(&Path::new(DIR).join(name), b"Kafka's").unwrap();
     }
     let simulated = storage(&simulator);
     simulator.run(async {
@@ -202,7 +202,7 @@ fn a_foreign_log_without_records_has_the_epoch_of_its_last_leader() {
     simulator.kill();
     let disk = simulator.disk();
     disk.put(&segment(1000), &[]).unwrap();
-    let epochs = Path::new(FOLDER).join("leader-epoch-checkpoint");
+    let epochs = Path::new(DIR).join("leader-epoch-checkpoint");
     disk.put(&epochs, b"0\n2\n1 0\n4 1000\n").unwrap();
     let simulated = storage(&simulator);
     simulator.run(async {
@@ -281,7 +281,7 @@ fn damage_before_the_end_of_a_foreign_log_is_rejected_and_nothing_changes() {
 fn a_directory_of_another_topic_is_rejected_until_its_metadata_is_removed() {
     let mut simulator = Simulator::new(5);
     let disk = two_foreign_segments(&mut simulator);
-    let metadata = Path::new(FOLDER).join("partition.metadata");
+    let metadata = Path::new(DIR).join("partition.metadata");
     disk.put(&metadata, b"version: 0\ntopic_id: AAAAAAAAAAAAAAAAAAAAAQ")
         .unwrap();
     let simulated = storage(&simulator);
@@ -294,8 +294,8 @@ fn a_directory_of_another_topic_is_rejected_until_its_metadata_is_removed() {
         let Err(error @ LogError::ForeignFolder { .. }) = opened.map(|_| ()) else {
             panic!("a folder of another topic was opened");
         };
-        let said = error.to_string();
-        assert!(said.contains("remove its partition.metadata"), "{said}");
+        let message = error.to_string();
+        assert!(message.contains("remove its partition.metadata"), "{message}");
         simulated.remove_file(&metadata).await.unwrap();
         let log = rig
             .shard
@@ -313,7 +313,7 @@ fn what_was_never_acknowledged_is_set_aside_when_its_beginning_is_missing() {
     let mut simulator = Simulator::new(6);
     let disk = two_foreign_segments(&mut simulator);
     let ours = format!("version: 0\ntopic_id: {}", partition(0).topic_id);
-    let metadata = Path::new(FOLDER).join("partition.metadata");
+    let metadata = Path::new(DIR).join("partition.metadata");
     disk.put(&metadata, ours.as_bytes()).unwrap();
     disk.flip_bit(&segment(1000), 900, 1).unwrap();
     // An earlier startup quarantined a segment of the same name.
@@ -326,10 +326,10 @@ fn what_was_never_acknowledged_is_set_aside_when_its_beginning_is_missing() {
         assert!(records.is_empty(), "{} records", records.len());
         append_durably(&rig, "more").await;
     });
-    for (base, aside) in [(1000, "log.set-aside"), (2000, "log.set-aside-2")] {
+    for (base, quarantined) in [(1000, "log.set-aside"), (2000, "log.set-aside-2")] {
         assert_eq!(disk.contents(&segment(base)), None);
-        let aside = segment(base).with_extension(aside);
-        assert!(disk.contents(&aside).is_some(), "its bytes are kept");
+        let quarantined = segment(base).with_extension(quarantined);
+        assert!(disk.contents(&quarantined).is_some(), "its bytes are kept");
     }
     assert_eq!(disk.contents(&earlier).unwrap(), b"earlier");
 }

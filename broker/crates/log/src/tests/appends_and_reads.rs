@@ -143,12 +143,12 @@ fn a_batch_larger_than_a_segment_is_rejected_and_changes_nothing() {
     simulator.run(async {
         let rig = start(disk, small_options(), &[config(Durability::Sync)]).await;
         let log = &rig.logs[&0];
-        let refused = log
+        let rejected = log
             .append(&batch(&[value(0, 300 << 10)], 1), Offset::ZERO, EPOCH, None)
             .await;
         assert!(
-            matches!(refused, Err(AppendError::TooLarge { limit: 262_144, .. })),
-            "{refused:?}"
+            matches!(rejected, Err(AppendError::TooLarge { limit: 262_144, .. })),
+            "{rejected:?}"
         );
         assert_eq!(log.log_end_offset(), Offset::ZERO);
         log.append(&batch(&[value(0, 100)], 1), Offset::ZERO, EPOCH, None)
@@ -228,12 +228,12 @@ fn a_failed_sync_stops_the_log_directory_for_good() {
             Offset::new(1),
             "nothing after it counts"
         );
-        let refused = log
+        let rejected = log
             .append(&batch(&[value(2, 100)], 1), Offset::new(2), EPOCH, None)
             .await;
         assert!(
-            matches!(refused, Err(AppendError::Stopped(_))),
-            "{refused:?}"
+            matches!(rejected, Err(AppendError::Stopped(_))),
+            "{rejected:?}"
         );
         assert!(
             log.read(Offset::ZERO, Offset::new(1), 100).await.is_ok(),

@@ -26,7 +26,7 @@ fn config() -> LogConfig {
     }
 }
 
-fn crowded_options() -> LogOptions {
+fn tight_options() -> LogOptions {
     let mut options = small_options();
     options.journal.checkpoint_bytes = 1 << 20;
     options
@@ -73,7 +73,7 @@ fn every_append_ends_although_the_journal_is_always_full() {
         let disk = storage(&simulator);
         simulator.run(async {
             let configs = vec![config(); 4];
-            let rig = start(disk.clone(), crowded_options(), &configs).await;
+            let rig = start(disk.clone(), tight_options(), &configs).await;
             let mut appenders = Vec::new();
             for (&index, log) in &rig.logs {
                 let log = log.clone();
@@ -92,7 +92,7 @@ fn every_append_ends_although_the_journal_is_always_full() {
                 model.check(log, &context).await.unwrap();
             }
             rig.shard.close().await.unwrap();
-            let again = start(disk.clone(), crowded_options(), &configs).await;
+            let again = start(disk.clone(), tight_options(), &configs).await;
             for (log, model) in again.logs.values().zip(&mut models) {
                 let context = format!("seed {seed}, after a clean stop");
                 model.check(log, &context).await.unwrap();
@@ -109,7 +109,7 @@ fn a_deletion_beside_a_checkpoint_harms_neither_the_shard_nor_the_successor() {
         let mut simulator = Simulator::new(seed);
         let disk = storage(&simulator);
         simulator.run(async {
-            let rig = start(disk.clone(), crowded_options(), &vec![config(); 2]).await;
+            let rig = start(disk.clone(), tight_options(), &vec![config(); 2]).await;
             let over = Rc::new(Cell::new(false));
             let busy = {
                 let (log, over) = (rig.logs[&0].clone(), over.clone());
@@ -170,7 +170,7 @@ fn a_power_cut_takes_nothing_from_many_partitions_behind_a_checkpoint() {
         let configs = vec![config(); 40];
         let mut models = vec![Model::default(); configs.len()];
         simulator.run(async {
-            let rig = start(disk.clone(), crowded_options(), &configs).await;
+            let rig = start(disk.clone(), tight_options(), &configs).await;
             sim_disk.set_syncs_together(together);
             let mut random = StdRng::seed_from_u64(seed);
             for _ in 0..3 {
@@ -193,7 +193,7 @@ fn a_power_cut_takes_nothing_from_many_partitions_behind_a_checkpoint() {
         });
         simulator.crash();
         simulator.run(async {
-            let again = start(disk.clone(), crowded_options(), &configs).await;
+            let again = start(disk.clone(), tight_options(), &configs).await;
             for (log, model) in again.logs.values().zip(&mut models) {
                 let context = format!("seed {seed}");
                 model.check(log, &context).await.unwrap();
@@ -212,12 +212,12 @@ fn a_disk_that_fills_at_the_end_of_a_segment_leaves_the_log_as_it_was() {
         let sim_disk = simulator.disk();
         simulator.run(async {
             let configs = vec![config(); 2];
-            let rig = start(disk.clone(), crowded_options(), &configs).await;
+            let rig = start(disk.clone(), tight_options(), &configs).await;
             let (log, other) = (&rig.logs[&0], &rig.logs[&1]);
             let mut random = StdRng::seed_from_u64(seed);
             let mut model = Model::default();
-            let mut refused = 0;
-            while refused < 3 {
+            let mut rejected = 0;
+            while rejected < 3 {
                 let values = values(&mut random, false);
                 let bytes = batch(&values, 1);
                 sim_disk.set_fault_hook(|operation, _| {
@@ -228,7 +228,7 @@ fn a_disk_that_fills_at_the_end_of_a_segment_leaves_the_log_as_it_was() {
                 match appended {
                     Ok(_) => model.send(values),
                     Err(AppendError::DiskFull { .. }) => {
-                        refused += 1;
+                        rejected += 1;
                         assert_eq!(log.log_end_offset().get() as usize, model.sent.len());
                         append_all(other, &mut random, 50).await;
                         let appended = log.append(&bytes, log.log_end_offset(), EPOCH, None);
@@ -241,7 +241,7 @@ fn a_disk_that_fills_at_the_end_of_a_segment_leaves_the_log_as_it_was() {
             synced(log).await;
             model.acknowledged = model.sent.len();
             rig.shard.close().await.unwrap();
-            let again = start(disk.clone(), crowded_options(), &configs).await;
+            let again = start(disk.clone(), tight_options(), &configs).await;
             let context = format!("seed {seed}");
             model.check(&again.logs[&0], &context).await.unwrap();
             again.shard.close().await.unwrap();

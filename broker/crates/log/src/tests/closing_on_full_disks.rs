@@ -73,8 +73,8 @@ fn a_file_that_got_no_space_does_not_pass_for_a_closed_segment() {
             sim_disk.set_fault_hook(|operation, _| {
                 (operation == Operation::Allocate).then_some(DiskFault::NoSpace)
             });
-            let refused = append(60_002).await;
-            assert!(matches!(refused, Err(AppendError::DiskFull { .. })));
+            let rejected = append(60_002).await;
+            assert!(matches!(rejected, Err(AppendError::DiskFull { .. })));
             sim_disk.clear_faults();
             if has_bytes {
                 // A file system may have given a part of what was asked for.
@@ -141,9 +141,9 @@ fn run_seed(seed: u64) -> Result<(), Fault> {
             let rig = start_checked(&disk, &plan, &models, &context).await?;
             Ok(Load::start(rig, &plan, &models, &sim_disk, random.random()).await)
         })?;
-        let mut weather = None;
+        let mut disk_filler = None;
         simulator.run(async {
-            weather = Some(spawn(change_room(sim_disk.clone(), random.random())));
+            disk_filler = Some(spawn(vary_free_space(sim_disk.clone(), random.random())));
         });
         let life = Duration::from_millis(random.random_range(1..200));
         simulator.run_until(life, pending::<()>());
@@ -155,7 +155,7 @@ fn run_seed(seed: u64) -> Result<(), Fault> {
         };
         let closed = simulator.run_until(stop, load.close(&models));
         assert!(closed.is_some() || is_cut_short, "{context}: it hangs");
-        simulator.run(async { drop(weather) });
+        simulator.run(async { drop(disk_filler) });
         if closed.is_some() {
             let left = (sim_disk.files(), sim_disk.counters());
             simulator.run_until(LONGEST_STOP, pending::<()>());
@@ -292,7 +292,7 @@ async fn append_until(
 }
 
 /// Repeatedly fills and frees the disk.
-async fn change_room(sim_disk: SimulatedDisk, seed: u64) {
+async fn vary_free_space(sim_disk: SimulatedDisk, seed: u64) {
     let mut random = StdRng::seed_from_u64(seed);
     loop {
         let files = sim_disk.files().into_iter();

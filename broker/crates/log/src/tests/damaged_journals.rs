@@ -134,7 +134,7 @@ fn run_seed(seed: u64) -> Result<Option<Served>, Fault> {
         return Ok(None);
     };
     let context = format!("{context}, {damage:?}");
-    simulator.run(damage.inflict(&disk, &storage, &mut random));
+    simulator.run(damage.inject(&disk, &storage, &mut random));
     let (first, touched) = simulator.run(async {
         let rig = start_any(storage.clone(), plan.options.clone(), &plan.configs).await;
         check_served(&rig, &models, &context).await?;
@@ -169,14 +169,14 @@ fn run_seed(seed: u64) -> Result<Option<Served>, Fault> {
 
 /// The segments of the partitions that are suspect.
 fn suspect_files(disk: &SimulatedDisk, rig: &Rig) -> BTreeMap<PathBuf, Option<Vec<u8>>> {
-    let folders: Vec<String> = rig
+    let dirs: Vec<String> = rig
         .suspects
         .keys()
         .map(|index| format!("data/topic-{index}"))
         .collect();
     disk.files()
         .into_iter()
-        .filter(|(path, _)| folders.iter().any(|folder| path.starts_with(folder)))
+        .filter(|(path, _)| dirs.iter().any(|dir| path.starts_with(dir)))
         .map(|(path, _)| (path.clone(), disk.contents(&path)))
         .collect()
 }
@@ -214,8 +214,8 @@ impl Damage {
         // The last sequence known to be fsynced, ignoring the groups about to be corrupted.
         let flushed_without = |gone: &dyn Fn(&Found) -> bool| {
             let left = groups.iter().filter(|group| !gone(group));
-            let told = left.map(|group| group.header.flushed_sequence).max();
-            told.unwrap_or(0).max(checkpointed)
+            let reported = left.map(|group| group.header.flushed_sequence).max();
+            reported.unwrap_or(0).max(checkpointed)
         };
         if random.random_range(0..6) == 0 {
             let mut paths: Vec<_> = groups.iter().map(|group| group.path.clone()).collect();
@@ -265,7 +265,7 @@ impl Damage {
         })
     }
 
-    async fn inflict(&self, disk: &SimulatedDisk, storage: &Storage, random: &mut StdRng) {
+    async fn inject(&self, disk: &SimulatedDisk, storage: &Storage, random: &mut StdRng) {
         match self {
             Damage::Bit { path, position } => {
                 let bit = random.random_range(0..8);

@@ -76,9 +76,9 @@ fn bits_that_pass() -> usize {
                     index * RECORDS + 2,
                     (index + 1) * RECORDS,
                 ] {
-                    let (bytes, is_told) = read_from(log, from).await;
+                    let (bytes, is_reported) = read_from(log, from).await;
                     let expected = &written[size * (from / RECORDS) as usize..];
-                    let is_right = expected.starts_with(&bytes) && (is_told || bytes == expected);
+                    let is_right = expected.starts_with(&bytes) && (is_reported || bytes == expected);
                     passed += usize::from(!is_right);
                 }
                 flip().unwrap();

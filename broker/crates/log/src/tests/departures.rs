@@ -18,15 +18,15 @@ use crate::{
     RecoveryRules, recover, recover_with_rules,
 };
 
-const FOLDER: &str = "topic-1";
+const DIR: &str = "topic-1";
 
 fn elsewhere() -> AbsenceReason {
-    let folder = FOLDER.to_owned();
+    let folder = DIR.to_owned();
     AbsenceReason::Elsewhere { folder }
 }
 
 fn not_in_topic() -> AbsenceReason {
-    let folder = FOLDER.to_owned();
+    let folder = DIR.to_owned();
     AbsenceReason::NotInTopic { folder }
 }
 
@@ -70,13 +70,13 @@ fn running(seed: u64) -> (Simulator, Storage, Rig) {
 }
 
 async fn give_up(rig: &Rig) {
-    let given_up = rig.shard.remove_replica(partition(1), FOLDER).await;
+    let given_up = rig.shard.remove_replica(partition(1), DIR).await;
     given_up.unwrap();
 }
 
 async fn take_back(rig: &Rig) -> Rc<PartitionLog> {
     let config = LogConfig::default();
-    let opened = rig.shard.open_partition(partition(1), FOLDER, config, None);
+    let opened = rig.shard.open_partition(partition(1), DIR, config, None);
     opened.await.unwrap()
 }
 
@@ -204,14 +204,14 @@ fn a_suspect_partition_that_leaves_and_comes_back_is_suspect_no_more() {
 fn no_power_cut_loses_a_replica_that_is_being_set_aside() {
     for steps in 1.. {
         let (mut simulator, disk, rig) = running(steps);
-        let set_aside = async move {
+        let quarantining = async move {
             assert!(rig.logs[&1].roll_idle());
-            let aside = rig
+            let quarantined = rig
                 .shard
-                .set_aside(partition(1), FOLDER, QuarantineReason::Diverged);
-            aside.await.unwrap();
+                .set_aside(partition(1), DIR, QuarantineReason::Diverged);
+            quarantined.await.unwrap();
         };
-        let is_done = simulator.run_steps(steps, set_aside).is_some();
+        let is_done = simulator.run_steps(steps, quarantining).is_some();
         simulator.crash();
         let configs = [LogConfig::default(), LogConfig::default()];
         let rig = simulator.run(crate::testing::rig::start_any(
@@ -225,7 +225,7 @@ fn no_power_cut_loses_a_replica_that_is_being_set_aside() {
             .filter(|(_, length)| *length > 0)
             .map(|(path, _)| path)
             .filter(|path| path.ends_with("00000000000000000000.log"))
-            .filter(|path| path.to_string_lossy().contains(FOLDER))
+            .filter(|path| path.to_string_lossy().contains(DIR))
             .collect();
         assert_eq!(holders.len(), 1, "after {steps} steps");
         let end = rig.logs.get(&1).map(|log| log.log_end_offset().get());
@@ -246,16 +246,16 @@ fn a_replica_that_is_set_aside_keeps_its_records_and_begins_anew() {
         let files = simulator.disk();
         simulator.run(async {
             let size = rig.logs[&1].size_bytes() as usize;
-            let aside = rig
+            let quarantined = rig
                 .shard
-                .set_aside(partition(1), FOLDER, why)
+                .set_aside(partition(1), DIR, why)
                 .await
                 .unwrap();
-            let segment = aside.join("00000000000000000000.log");
+            let segment = quarantined.join("00000000000000000000.log");
             let kept = files.durable_contents(&segment).unwrap();
             assert_eq!(split_batches(&kept[..size]).flatten().count(), 2);
             let opened =
-                (rig.shard).open_partition(partition(1), FOLDER, LogConfig::default(), None);
+                (rig.shard).open_partition(partition(1), DIR, LogConfig::default(), None);
             acknowledge(&opened.await.unwrap(), vec![3; 10]).await;
             rig.shard
                 .dispose_of_corrupt(|_| CorruptCopyAction::Wait)
@@ -300,13 +300,13 @@ fn a_partition_of_a_topic_that_the_cluster_does_not_know_goes_to_quarantine() {
 fn a_damaged_copy_that_is_kept_waits_for_an_operator() {
     let (mut simulator, _, rig) = running(1);
     simulator.run(async {
-        let set_aside = rig
+        let quarantining = rig
             .shard
-            .set_aside(partition(1), FOLDER, QuarantineReason::Damaged);
-        set_aside.await.unwrap();
+            .set_aside(partition(1), DIR, QuarantineReason::Damaged);
+        quarantining.await.unwrap();
         for decision in [CorruptCopyAction::Keep, CorruptCopyAction::Remove] {
             let disposed = rig.shard.dispose_of_corrupt(|folder| {
-                assert_eq!(folder, FOLDER);
+                assert_eq!(folder, DIR);
                 decision
             });
             disposed.await.unwrap();

@@ -56,20 +56,20 @@ fn misplace(disk: &SimulatedDisk, base: i64) {
 }
 
 /// The offsets at which a read is rejected.
-async fn refused(log: &PartitionLog) -> Vec<i64> {
-    let (mut refused, end) = (Vec::new(), log.log_end_offset());
+async fn rejected(log: &PartitionLog) -> Vec<i64> {
+    let (mut rejected, end) = (Vec::new(), log.log_end_offset());
     for from in 0..end.get() {
         log.release_memory(0);
         log.forget_read_aheads();
         match log.read(Offset::new(from), end, 1).await {
             Ok(read) => assert!(!read.is_empty(), "at {from}"),
             Err(ReadError::Corrupt { reason, .. }) if reason.contains("another log") => {
-                refused.push(from)
+                rejected.push(from)
             }
             Err(error) => panic!("{error}"),
         }
     }
-    refused
+    rejected
 }
 
 async fn compact(rig: &Rig) {
@@ -93,9 +93,9 @@ fn a_foreign_segment_is_rejected_at_every_offset_after_a_stop_and_after_a_kill()
                 }
             });
             run(&mut simulator, false, async |rig, disk| {
-                assert!(refused(&rig.logs[&0]).await.is_empty());
+                assert!(rejected(&rig.logs[&0]).await.is_empty());
                 misplace(&disk, base);
-                assert_eq!(refused(&rig.logs[&0]).await, Vec::from_iter(base..end));
+                assert_eq!(rejected(&rig.logs[&0]).await, Vec::from_iter(base..end));
             });
         }
     }
@@ -125,7 +125,7 @@ fn a_segment_that_is_truncated_to_its_start_may_begin_with_another_batch() {
         append(rig, 7, 100).await;
     });
     run(&mut simulator, false, async |rig, _| {
-        assert!(refused(&rig.logs[&0]).await.is_empty());
+        assert!(rejected(&rig.logs[&0]).await.is_empty());
     });
 }
 
@@ -141,7 +141,7 @@ fn compaction_rejects_a_foreign_segment_and_what_it_writes_is_checked_too() {
         rig.shard.close().await.unwrap();
     });
     run(&mut simulator, true, async |rig, disk| {
-        assert!(refused(&rig.logs[&0]).await.is_empty());
+        assert!(rejected(&rig.logs[&0]).await.is_empty());
         misplace(&disk, 0);
         compact(rig).await;
         compact(rig).await;
@@ -151,7 +151,7 @@ fn compaction_rejects_a_foreign_segment_and_what_it_writes_is_checked_too() {
                 .unwrap()
                 .contains("another log")
         );
-        assert_eq!(refused(&rig.logs[&0]).await, [0, 1, 2, 3, 4]);
+        assert_eq!(rejected(&rig.logs[&0]).await, [0, 1, 2, 3, 4]);
     });
 }
 
@@ -167,9 +167,9 @@ fn a_segment_that_was_compacted_just_before_a_kill_is_checked() {
         }
     });
     run(&mut simulator, false, async |rig, disk| {
-        assert!(refused(&rig.logs[&0]).await.is_empty());
+        assert!(rejected(&rig.logs[&0]).await.is_empty());
         misplace(&disk, 0);
-        assert_eq!(refused(&rig.logs[&0]).await, [0, 1, 2, 3, 4]);
+        assert_eq!(rejected(&rig.logs[&0]).await, [0, 1, 2, 3, 4]);
     });
 }
 
@@ -202,6 +202,6 @@ fn a_compaction_that_keeps_the_length_of_a_segment_is_no_damage() {
         assert_ne!(before, after);
     });
     run(&mut simulator, true, async |rig, _| {
-        assert!(refused(&rig.logs[&0]).await.is_empty());
+        assert!(rejected(&rig.logs[&0]).await.is_empty());
     });
 }

@@ -169,8 +169,8 @@ fn the_page_names_every_constant_of_the_formats() {
 }
 
 fn fixture_path(name: &str) -> PathBuf {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/tests/fixtures");
-    folder.join(name)
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/tests/fixtures");
+    dir.join(name)
 }
 
 /// These bytes are those of the committed file.

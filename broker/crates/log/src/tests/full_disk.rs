@@ -149,11 +149,11 @@ fn delete_on_a_full_disk(seed: u64) -> Result<(), String> {
         random.random_range(2..5)
     ];
     let mut models = vec![Model::default(); configs.len()];
-    let room = random.random_range(1 << 20..6 << 20);
+    let free_bytes = random.random_range(1 << 20..6 << 20);
     let is_restarted = random.random_range(0..3) > 0;
     simulator.run(async {
         let rig = start(disk.clone(), small_options(), &configs).await;
-        sim_disk.leave_room(Some(room));
+        sim_disk.leave_room(Some(free_bytes));
         for (log, model) in rig.logs.values().zip(&mut models) {
             while append(log, model, &mut random).await {}
         }

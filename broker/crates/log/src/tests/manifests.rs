@@ -17,7 +17,7 @@ use crate::{
     CompactionConfig, LogConfig, PartitionLog, Recovered, RecoveryRules, recover_with_rules,
 };
 
-const FOLDER: &str = "data/topic-0";
+const DIR: &str = "data/topic-0";
 const SHARD_CHECKPOINT: &str = "journal/shard-0.checkpoint";
 
 /// Five batches of [`append`] fill a segment.
@@ -56,7 +56,7 @@ fn stopped() -> Simulator {
 }
 
 fn segment(base: i64) -> PathBuf {
-    Path::new(FOLDER).join(log_file_name(Offset::new(base)))
+    Path::new(DIR).join(log_file_name(Offset::new(base)))
 }
 
 fn remove(simulator: &mut Simulator, path: &Path) {
@@ -145,7 +145,7 @@ fn a_lost_directory_is_found_although_its_last_segment_can_be_restored() {
             drop_manifests(&simulator);
         }
         for (path, _) in simulator.disk().files() {
-            if path.starts_with(FOLDER) {
+            if path.starts_with(DIR) {
                 remove(&mut simulator, &path);
             }
         }
@@ -212,7 +212,7 @@ fn after_a_reset_the_segments_are_served_as_they_are() {
 #[test]
 fn a_flipped_bit_in_the_topic_id_of_a_directory_is_damage() {
     let mut simulator = stopped();
-    let path = Path::new(FOLDER).join("partition.metadata");
+    let path = Path::new(DIR).join("partition.metadata");
     simulator.disk().flip_bit(&path, 25, 0).unwrap();
     let reason = suspicion(&mut simulator).unwrap();
     assert!(reason.contains("partition.metadata is damaged"), "{reason}");
@@ -221,7 +221,7 @@ fn a_flipped_bit_in_the_topic_id_of_a_directory_is_damage() {
 #[test]
 fn a_start_writes_the_epochs_of_an_idle_log_again() {
     let mut simulator = stopped();
-    let path = Path::new(FOLDER).join("leader-epoch-checkpoint");
+    let path = Path::new(DIR).join("leader-epoch-checkpoint");
     let written = simulator.disk().contents(&path);
     change(&simulator, &path, |_| Vec::new());
     assert_eq!(suspicion(&mut simulator), None);
@@ -314,8 +314,8 @@ fn a_journal_directory_that_went_back_as_a_whole_is_noticed() {
 fn a_directory_that_has_lost_its_journal_and_its_data_does_not_pass_for_a_new_one() {
     let mut simulator = stopped();
     assert_eq!(recover_in_cluster(&mut simulator).suspects, []);
-    for folder in ["journal", "data"] {
-        simulator.disk().lose(Path::new(folder)).unwrap();
+    for dir in ["journal", "data"] {
+        simulator.disk().lose(Path::new(dir)).unwrap();
     }
     assert_eq!(recover_in_cluster(&mut simulator).suspects.len(), 1);
 }

@@ -387,8 +387,8 @@ fn the_largest_batches_are_appended_read_and_searched_side_by_side_and_larger_on
                 let found = in_time("a search", log.find_timestamp(Timestamp::new(0), end)).await;
                 assert_eq!(found.unwrap().unwrap().1, Offset::ZERO);
             }
-            let refused = append_bytes(log, largest).await;
-            assert!(matches!(refused, Err(AppendError::TooLarge { .. })));
+            let rejected = append_bytes(log, largest).await;
+            assert!(matches!(rejected, Err(AppendError::TooLarge { .. })));
         });
         join_all(loads).await;
         in_time("a clean stop", rig.shard.close()).await.unwrap();

@@ -81,13 +81,13 @@ fn run_seed(seed: u64) -> Result<usize, Fault> {
         let context = format!("seed {seed}, left out");
         check_served(&rig, &models, &context).await?;
         for index in rig.suspects.keys() {
-            let folder = format!("data/topic-{index}");
-            let of_folder = |files: &[(PathBuf, Vec<u8>)]| -> Vec<_> {
-                let files = files.iter().filter(|(path, _)| path.starts_with(&folder));
+            let dir = format!("data/topic-{index}");
+            let of_dir = |files: &[(PathBuf, Vec<u8>)]| -> Vec<_> {
+                let files = files.iter().filter(|(path, _)| path.starts_with(&dir));
                 files.cloned().collect()
             };
-            let is_same = of_folder(&before) == of_folder(&data_files(&sim_disk));
-            assert!(is_same, "{context}: {folder} was changed");
+            let is_same = of_dir(&before) == of_dir(&data_files(&sim_disk));
+            assert!(is_same, "{context}: {dir} was changed");
         }
         Ok(rig.suspects.len())
     })

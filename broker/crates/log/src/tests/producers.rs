@@ -171,7 +171,7 @@ struct Plan {
     configs: Vec<LogConfig>,
     options: LogOptions,
     /// Logs are truncated, too.
-    cuts: bool,
+    truncates: bool,
 }
 
 fn configs(random: &mut StdRng) -> Vec<LogConfig> {
@@ -213,7 +213,7 @@ async fn round(
     let tasks = rig.logs.iter().map(|(index, log)| {
         let random = StdRng::seed_from_u64(random.random());
         let log = (log.clone(), rig.shard.clone());
-        work(log, &world[*index], plan.cuts, random)
+        work(log, &world[*index], plan.truncates, random)
     });
     join_all(tasks.collect::<Vec<_>>()).await;
     Ok(())
@@ -222,7 +222,7 @@ async fn round(
 async fn work(
     (log, shard): (Rc<PartitionLog>, ShardLog),
     history: &RefCell<History>,
-    cuts: bool,
+    truncates: bool,
     mut random: StdRng,
 ) {
     loop {
@@ -237,7 +237,7 @@ async fn work(
                 let to = random.random_range(0..=log.log_end_offset().get());
                 log.advance_log_start(Offset::new(to)).await.unwrap();
             }
-            _ if cuts => cut(&log, history, &mut random).await,
+            _ if truncates => cut(&log, history, &mut random).await,
             _ => {}
         }
     }
@@ -282,7 +282,7 @@ fn run_seed(seed: u64) -> Result<(), String> {
     let plan = Plan {
         options: options(&mut random),
         configs: configs(&mut random),
-        cuts: random.random_bool(0.3),
+        truncates: random.random_bool(0.3),
     };
     let world: World = plan.configs.iter().map(|_| RefCell::default()).collect();
     for number in 0..random.random_range(2..5) {
@@ -480,12 +480,12 @@ fn batches_that_only_their_segment_holds_are_remembered() {
     });
     let mut bytes = one(7, 3, 0).encode(b"v").to_vec();
     corelog_protocol::record::patch_base_offset(&mut bytes, Offset::ZERO, EPOCH);
-    let folder = std::path::Path::new("data/topic-1");
+    let dir = std::path::Path::new("data/topic-1");
     let claimed = crate::partition::directory::partition_metadata(id.topic_id);
-    disk.put(&folder.join("partition.metadata"), claimed.as_bytes())
+    disk.put(&dir.join("partition.metadata"), claimed.as_bytes())
         .unwrap();
     let segment = crate::segments::log_file_name(Offset::ZERO);
-    disk.put(&folder.join(&segment), &bytes).unwrap();
+    disk.put(&dir.join(&segment), &bytes).unwrap();
     simulator.run(async {
         let configs = vec![LogConfig::default(); 2];
         let rig = start(storage.clone(), small_options(), &configs).await;
@@ -494,8 +494,8 @@ fn batches_that_only_their_segment_holds_are_remembered() {
     });
 
     // Without the claim they are another cluster's, and so is the id.
-    let stranger = std::path::Path::new("data/topic-2");
-    disk.put(&stranger.join(&segment), &bytes).unwrap();
+    let foreign_dir = std::path::Path::new("data/topic-2");
+    disk.put(&foreign_dir.join(&segment), &bytes).unwrap();
     simulator.run(async {
         let configs = vec![LogConfig::default(); 3];
         let rig = start(storage.clone(), small_options(), &configs).await;

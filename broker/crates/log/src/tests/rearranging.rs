@@ -179,7 +179,7 @@ fn a_checkpoint_between_the_closing_of_a_segment_and_its_record_knows_the_last_b
     simulator.run(async {
         let (rig, log) = rig(&disk).await;
         append(&log, 1).await;
-        let next = log.state().successor();
+        let next = log.state().next_segment();
         log.state_mut().roll(&next); // and no group is told
         log.write_out(WriteOutMode::WholeBlocks).await.unwrap();
         log.release_memory(0);
@@ -552,7 +552,7 @@ fn enospc_from_the_fsync_after_removing_the_cleaner_checkpoint_is_final() {
         simulator.run(async {
             let (rig, log) = rig(&disk).await;
             append(&log, 3).await;
-            log.resources.checkpoints.anew().await.unwrap();
+            log.resources.checkpoints.force().await.unwrap();
             log.compaction.set_first_dirty(Offset::new(2));
             let mut write_failed = false;
             faults.set_fault_hook(move |operation, path| {
@@ -584,7 +584,7 @@ fn a_failed_fsync_before_a_truncation_is_final_and_a_full_disk_is_not() {
         simulator.run(async {
             let (rig, log) = rig(&disk).await;
             append(&log, 3).await;
-            log.resources.checkpoints.anew().await.unwrap();
+            log.resources.checkpoints.force().await.unwrap();
             log.compaction.set_first_dirty(Offset::new(2));
             let mut seen = 0;
             faults.set_fault_hook(move |operation, path| {
@@ -608,7 +608,7 @@ fn a_segment_truncated_to_nothing_forgets_its_age() {
     simulator.run(async {
         let (_rig, log) = rig(&disk).await;
         append(&log, 3).await;
-        log.resources.checkpoints.anew().await.unwrap();
+        log.resources.checkpoints.force().await.unwrap();
         assert_eq!(log.active_segment().first_timestamp(&disk).await, Some(1));
         log.truncate(Offset::new(1)).await.unwrap();
         assert_eq!(log.active_segment().created_at_ms(), Some(1));

@@ -20,7 +20,7 @@ use crate::testing::rig::{EPOCH, batch, partition, small_options, storage, synce
 use crate::{KnownTopics, LogConfig, PartitionLog, ShardLog, recover, remove_deleted_topics};
 
 const SEEDS: u64 = 100;
-const FOLDER: &str = "topic-0";
+const DIR: &str = "topic-0";
 const NEIGHBOUR: &str = "neighbour-0";
 
 /// The metadata, which is durable before a shard acts on it.
@@ -49,7 +49,7 @@ impl Metadata {
     }
 
     fn known(&self) -> KnownTopics {
-        let named = self.topic.map(|id| (id, FOLDER.to_owned()));
+        let named = self.topic.map(|id| (id, DIR.to_owned()));
         let neighbour = (partition(0), NEIGHBOUR.to_owned());
         KnownTopics {
             partitions: named.into_iter().chain([neighbour]).collect(),
@@ -120,14 +120,14 @@ async fn start(disk: &Storage, world: &RefCell<World>, context: &str) -> Result<
     .await
     .unwrap();
     let mut logs = BTreeMap::new();
-    for (&id, folder) in &topics.partitions {
+    for (&id, dir) in &topics.partitions {
         let start = recovered.partitions.get(&id).cloned();
         let config = LogConfig::default();
-        let log = shard.open_partition(id, folder, config, start).await;
-        let log = log.unwrap_or_else(|error| panic!("{context}: {folder}: {error}"));
-        logs.insert(folder.as_str(), log);
+        let log = shard.open_partition(id, dir, config, start).await;
+        let log = log.unwrap_or_else(|error| panic!("{context}: {dir}: {error}"));
+        logs.insert(dir.as_str(), log);
     }
-    let topic = logs.remove(FOLDER);
+    let topic = logs.remove(DIR);
     let neighbour = logs.remove(NEIGHBOUR).unwrap();
     if let Some(log) = &topic {
         let mut checked = world.borrow().model.clone();
@@ -164,7 +164,7 @@ async fn lives(
                     world.metadata.create()
                 };
                 let config = LogConfig::default();
-                let opened = shard.open_partition(id, FOLDER, config, None).await;
+                let opened = shard.open_partition(id, DIR, config, None).await;
                 opened.unwrap_or_else(|error| panic!("{context}: {error}"))
             }
         };

@@ -82,10 +82,10 @@ fn suspects(recovered: &Recovered) -> BTreeMap<TopicPartition, &str> {
         .collect()
 }
 
-fn files_below(disk: &SimulatedDisk, folder: &str) -> BTreeMap<PathBuf, Vec<u8>> {
+fn files_below(disk: &SimulatedDisk, dir: &str) -> BTreeMap<PathBuf, Vec<u8>> {
     disk.files()
         .into_iter()
-        .filter(|(path, _)| path.starts_with(folder))
+        .filter(|(path, _)| path.starts_with(dir))
         .map(|(path, _)| (path.clone(), disk.contents(&path).unwrap()))
         .collect()
 }

@@ -58,10 +58,10 @@ impl PartitionLog {
     /// Durably frees the file names of an empty log's closed segments, because their offsets will
     /// be reused.
     async fn remove_closed_segments(&self) -> Result<(), RearrangeError> {
-        let (resources, folder) = (&self.resources, self.folder());
+        let (resources, dir) = (&self.resources, self.dir());
         self.flush().await?;
         // After a checkpoint, recovery no longer needs them.
-        resources.checkpoints.anew().await?;
+        resources.checkpoints.force().await?;
         let removal = &self.shard_segments.removal;
         let _lists = self.lock_txn_indexes().await;
         while let Some(segment) = self.state_mut().take_segment_below_start() {
@@ -72,11 +72,11 @@ impl PartitionLog {
             return Err(RearrangeError::Deleted);
         }
         let removed = async {
-            removal.rename_retired_in(folder).await?;
-            resources.storage.sync_dir(folder).await
+            removal.rename_retired_in(dir).await?;
+            resources.storage.sync_dir(dir).await
         };
         removed.await.map_err(|error| {
-            let failure = LogFailure::new("removal", folder, &error);
+            let failure = LogFailure::new("removal", dir, &error);
             resources.fail(failure.clone());
             failure.into()
         })

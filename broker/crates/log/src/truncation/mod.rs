@@ -35,10 +35,10 @@ impl PartitionLog {
         Box::pin(async move {
             let _permit = self.segments_lock.acquire(1).await;
             self.state_mut().set_appending(true);
-            let cut = self.truncate_to(to).await;
+            let point = self.truncate_to(to).await;
             self.state_mut().set_appending(false);
             self.clamp_requested_fsync();
-            cut
+            point
         })
     }
 
@@ -87,31 +87,31 @@ impl PartitionLog {
         // Drain the journal. No append is running, so nothing new arrives.
         self.flush().await?;
         let (base, end) = {
-            let cut = self.find_truncation_point(to).await?;
-            (cut.segment.base_offset(), cut.next_offset)
+            let point = self.find_truncation_point(to).await?;
+            (point.segment.base_offset(), point.next_offset)
         };
         let producers = self.producers_after_truncation(end).await?;
         let aborted = self.aborted_after_truncation(base, end).await?;
         let buffer = AppendBuffer::unpooled(BLOCK);
         // A running checkpoint has a snapshot from before the truncation.
-        let no_checkpoint = resources.checkpoints.turn().await;
+        let no_checkpoint = resources.checkpoints.lock().await;
         let writing = self.writing.acquire(1).await;
-        let cut = self.find_truncation_point(to).await?;
+        let point = self.find_truncation_point(to).await?;
         // The file may be stale until the checkpoint writes the tail, so block index loading.
-        let index_load_guard = match cut.place {
-            TruncationLocation::InMemory { .. } => Some(cut.segment.block_index_load().await),
+        let index_load_guard = match point.place {
+            TruncationLocation::InMemory { .. } => Some(point.segment.block_index_load().await),
             TruncationLocation::InFile { .. } => None,
         };
         let lists = self.lock_txn_indexes().await;
-        self.remove_sidecars(&cut.segment).await?;
-        self.compacted_only_below(cut.segment.base_offset()).await?;
+        self.remove_sidecars(&point.segment).await?;
+        self.compacted_only_below(point.segment.base_offset()).await?;
         // The point of no return: only a restart undoes the in-memory truncation.
-        let cut_off = {
+        let truncated_segments = {
             let mut state = self.state_mut();
             if state.is_deleted() {
                 return Err(RearrangeError::Deleted);
             }
-            state.truncate_to(&cut, buffer, producers, &aborted)
+            state.truncate_to(&point, buffer, producers, &aborted)
         };
         resources
             .producers
@@ -119,16 +119,16 @@ impl PartitionLog {
         self.read_aheads.clear();
         drop((lists, writing, no_checkpoint));
         self.notify_changed();
-        resources.checkpoints.anew().await?;
+        resources.checkpoints.force().await?;
         drop(index_load_guard);
         // Durably free the file names before the log reaches those offsets again.
-        let removed = self.remove_truncated(&cut.segment, cut_off).await;
+        let removed = self.remove_truncated(&point.segment, truncated_segments).await;
         if let Err(failure) = removed {
             resources.fail(failure.clone());
             return Err(failure.into());
         }
         self.rewrite_epochs_file().await;
-        Ok(cut.next_offset)
+        Ok(point.next_offset)
     }
 
     /// The transaction index entries of the segment at `base` that survive a truncation to `end`.
@@ -154,17 +154,17 @@ impl PartitionLog {
             return Ok(());
         }
         self.compaction.set_first_dirty(base);
-        let (storage, folder) = (&self.resources.storage, self.folder());
-        let written = match first_dirty::write(storage, folder, base, false).await {
+        let (storage, dir) = (&self.resources.storage, self.dir());
+        let written = match first_dirty::write(storage, dir, base, false).await {
             Err(error) if error.kind() == io::ErrorKind::StorageFull => {
-                first_dirty::forget(storage, folder).await
+                first_dirty::forget(storage, dir).await
             }
             written => written,
         };
         written.map_err(|error| {
             // A retry must not skip the write.
             self.compaction.set_first_dirty(previous);
-            self.fail_truncation("write", folder, &error)
+            self.fail_truncation("write", dir, &error)
         })
     }
 
@@ -181,9 +181,9 @@ impl PartitionLog {
                 _ => {}
             }
         }
-        let synced = storage.sync_dir(self.folder()).await;
+        let synced = storage.sync_dir(self.dir()).await;
         synced.map_err(|error| {
-            let failure = LogFailure::new("sync", self.folder(), &error);
+            let failure = LogFailure::new("sync", self.dir(), &error);
             // A failed fsync is final even on a full disk. A deleted partition has no directory.
             if error.kind() != io::ErrorKind::NotFound {
                 self.resources.fail(failure.clone());
@@ -213,17 +213,17 @@ impl PartitionLog {
     async fn remove_truncated(
         &self,
         last: &Segment,
-        cut_off: Vec<Rc<Segment>>,
+        truncated_segments: Vec<Rc<Segment>>,
     ) -> Result<(), LogFailure> {
-        let (storage, folder) = (&self.resources.storage, self.folder());
-        let failed = |error| LogFailure::new("truncation", folder, &error);
+        let (storage, dir) = (&self.resources.storage, self.dir());
+        let failed = |error| LogFailure::new("truncation", dir, &error);
         let removal = &self.shard_segments.removal;
         let _paused = removal.pause_deletions().await;
-        for segment in cut_off {
+        for segment in truncated_segments {
             let renamed = removal.rename(&segment, now()).await;
             renamed.map_err(failed)?;
         }
-        let synced = storage.sync_dir(folder).await;
+        let synced = storage.sync_dir(dir).await;
         synced.map_err(failed)?;
         last.release_unused_blocks(storage).await.map_err(failed)
     }
@@ -231,13 +231,13 @@ impl PartitionLog {
     /// Finds the truncation point for offset `to`.
     async fn find_truncation_point(&self, to: Offset) -> Result<TruncationPoint, ReadError> {
         let in_memory = self.state().find_truncation_point(to);
-        if let Some(cut) = in_memory {
-            return Ok(cut);
+        if let Some(point) = in_memory {
+            return Ok(point);
         }
         let in_file = self.find_truncation_point_in_file(to).await?;
         // After a gap, the file may end inside the next batch's header.
-        let is_earlier = |cut: &TruncationPoint| {
-            Rc::ptr_eq(&cut.segment, &in_file.segment) && cut.position < in_file.position
+        let is_earlier = |point: &TruncationPoint| {
+            Rc::ptr_eq(&point.segment, &in_file.segment) && point.position < in_file.position
         };
         let in_memory = self.state().truncation_point_in_tail(to).filter(is_earlier);
         Ok(in_memory.unwrap_or(in_file))

@@ -60,7 +60,7 @@ impl AppendRules {
     /// Validates every batch of `payload`. One invalid batch rejects the whole produce.
     pub(crate) fn check(
         &self,
-        writer: AppendOrigin,
+        origin: AppendOrigin,
         payload: &[u8],
         now: Timestamp,
     ) -> Result<CheckedBatches, ApiError> {
@@ -71,7 +71,7 @@ impl AppendRules {
         let mut rewriting = Rewriting::None;
         for batch in split_batches(payload) {
             let batch = batch.map_err(reject_batch)?;
-            self.check_batch(writer, &batch, now)?;
+            self.check_batch(origin, &batch, now)?;
             rewriting = rewriting.max(self.rewriting(&batch));
             records += u64::from(batch.record_count());
             has_sequences |= batch.producer_id().is_some();
@@ -108,7 +108,7 @@ impl AppendRules {
 
     fn check_batch(
         &self,
-        writer: AppendOrigin,
+        origin: AppendOrigin,
         batch: &BatchView<'_>,
         now: Timestamp,
     ) -> Result<(), ApiError> {
@@ -117,7 +117,7 @@ impl AppendRules {
         match batch.validate() {
             // `validate` checks the producer fields last, so everything else has passed.
             Err(BatchError::Producer { sequence: -1, .. })
-                if writer == AppendOrigin::Coordinator => {}
+                if origin == AppendOrigin::Coordinator => {}
             validated => validated.map_err(reject_batch)?,
         }
         let checks_times = self.timestamp_type == TimestampType::CreateTime;

@@ -15,8 +15,8 @@ use futures_util::FutureExt;
 use super::append_rules::AppendOrigin;
 use super::batches::Batches;
 use super::mailbox::{Origin, QueuedProduce};
-use super::producers::{Duplicates, judge};
-use super::replica::{Appended, Retry, RoleGeneration};
+use super::producers::{Duplicates, check_sequences};
+use super::replica::{Appended, DuplicateProduce, RoleGeneration};
 use super::reply::ProduceReply;
 use super::request::{ProduceCommand, Produced};
 use super::rewriting::{Rewriting, rewritten};
@@ -26,7 +26,7 @@ use super::{PartitionCompletions, PartitionInner, reject_failed, send};
 pub(super) async fn append(shared: &Rc<PartitionInner>, produce: QueuedProduce) {
     let command = &produce.command;
     let metrics = &shared.metrics;
-    let writer = match produce.origin {
+    let origin = match produce.origin {
         Origin::Coordinator => AppendOrigin::Coordinator,
         _ => AppendOrigin::Client,
     };
@@ -42,12 +42,12 @@ pub(super) async fn append(shared: &Rc<PartitionInner>, produce: QueuedProduce) 
         Err(not_appended_in_time())
     } else if let Some(failure) = shared.shard_log.failure() {
         Err(reject_failed(&failure))
-    } else if let Err(rejection) = shared.check_not_replaced() {
+    } else if let Err(rejection) = shared.check_not_deposed() {
         Err(rejection)
     } else {
         let replica = shared.replica.borrow();
         let (epoch, acks) = (command.leader_epoch, command.acks);
-        replica.check_append(epoch, writer, acks, &command.batches, time)
+        replica.check_append(epoch, origin, acks, &command.batches, time)
     };
     let checked = match checked {
         Ok(checked) => checked,
@@ -61,28 +61,28 @@ pub(super) async fn append(shared: &Rc<PartitionInner>, produce: QueuedProduce) 
     let Some(QueuedProduce { command, reply, .. }) = admitted else {
         return;
     };
-    let held = if checked.has_sequences {
+    let original = if checked.has_sequences {
         if !is_transactional
             && let Err(rejection) = check_unknown_producer(shared, &command.batches)
         {
-            return shared.reject_producer(reply, rejection);
+            return shared.reject_for_producer_state(reply, rejection);
         }
-        let judge = |producers: &mut Producers| judge(producers, &command.batches);
-        match shared.log.with_producers(judge) {
-            Ok(held) => held,
-            Err(rejection) => return shared.reject_producer(reply, rejection),
+        let check_sequences = |producers: &mut Producers| check_sequences(producers, &command.batches);
+        match shared.log.with_producers(check_sequences) {
+            Ok(original) => original,
+            Err(rejection) => return shared.reject_for_producer_state(reply, rejection),
         }
     } else {
         Duplicates::Nothing
     };
-    let (mut batches, first) = match held {
+    let (mut batches, first) = match original {
         Duplicates::Nothing => (command.batches, None),
-        Duplicates::First { held, rest_from } => {
+        Duplicates::Prefix { original, rest_from } => {
             let rest = command.batches.into_bytes().slice(rest_from..);
-            (rest.into(), Some(held))
+            (rest.into(), Some(original))
         }
-        Duplicates::All(held) => {
-            return respond_to_retry(shared, &command, held, is_transactional, reply);
+        Duplicates::All(original) => {
+            return respond_to_retry(shared, &command, original, is_transactional, reply);
         }
     };
     let (leader_epoch, role_generation) = shared.leadership();
@@ -116,7 +116,7 @@ pub(super) async fn append(shared: &Rc<PartitionInner>, produce: QueuedProduce) 
     });
     // Coordinator appends never time out. A coordinator reloads its log after an error, and would
     // miss an append that completed later.
-    let has_deadline = matches!(writer, AppendOrigin::Client) && command.acks != Acks::None;
+    let has_deadline = matches!(origin, AppendOrigin::Client) && command.acks != Acks::None;
     let in_time = match appending.as_mut().now_or_never() {
         Some(appended) => Ok(appended),
         None if has_deadline => {
@@ -172,7 +172,7 @@ pub(super) async fn append(shared: &Rc<PartitionInner>, produce: QueuedProduce) 
                     bytes,
                     is_transactional,
                 };
-                shared.replica.borrow_mut().appended_in_part(part);
+                shared.replica.borrow_mut().appended_without_reply(part);
                 shared.advance();
             }
             return reject(reply, reject_append(&error));
@@ -181,7 +181,7 @@ pub(super) async fn append(shared: &Rc<PartitionInner>, produce: QueuedProduce) 
     metrics.produce_bytes.add(bytes);
     shared.traffic.produce_bytes.add(bytes);
     let Some(reply) = reply else {
-        shared.replica.borrow_mut().appended_in_part(appended);
+        shared.replica.borrow_mut().appended_without_reply(appended);
         return shared.advance();
     };
     let mut completions = PartitionCompletions::default();
@@ -256,7 +256,7 @@ async fn rewrite(
     time: Timestamp,
     deadline: Instant,
 ) -> Result<(Option<Permit>, Vec<u8>), ApiError> {
-    if rewriting == Rewriting::Quick {
+    if rewriting == Rewriting::SetMaxTimestamp {
         let rules = shared.replica.borrow().rules().clone();
         let stored = rewritten(&rules, &batches, time, batches.len())?;
         return Ok((None, stored));
@@ -280,7 +280,7 @@ async fn rewrite(
 fn respond_to_retry(
     shared: &PartitionInner,
     command: &ProduceCommand<Batches>,
-    held: Produced,
+    original: Produced,
     is_transactional: bool,
     reply: ProduceReply,
 ) {
@@ -288,12 +288,12 @@ fn respond_to_retry(
     let mut completions = PartitionCompletions::default();
     if is_transactional {
         let mut replica = shared.replica.borrow_mut();
-        replica.retried_in_transaction(held, command.deadline, reply, &mut completions);
+        replica.retried_in_transaction(original, command.deadline, reply, &mut completions);
     } else {
         let mut replica = shared.replica.borrow_mut();
         let durable_end = shared.log.end_offset_at(replica.durability());
-        let retry = Retry {
-            held,
+        let retry = DuplicateProduce {
+            original,
             durable_end,
             acks: command.acks,
             deadline: command.deadline,

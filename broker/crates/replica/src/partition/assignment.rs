@@ -48,7 +48,7 @@ impl Assignment<'_> {
         }
     }
 
-    pub(super) fn is_alone(&self) -> bool {
+    pub(super) fn is_single_replica(&self) -> bool {
         self.replicas.len() == 1
     }
 }

@@ -47,7 +47,7 @@ impl Partition {
             number,
             is_listed: Cell::new(false),
         });
-        let mut watchers = self.shared.news.watchers.borrow_mut();
+        let mut watchers = self.shared.change_notifier.watchers.borrow_mut();
         watchers.push((Rc::clone(list), Rc::clone(&entry)));
         ChangeSubscription {
             shared: Rc::clone(&self.shared),
@@ -120,7 +120,7 @@ impl ChangeSubscription {
 
 impl Drop for ChangeSubscription {
     fn drop(&mut self) {
-        let mut watchers = self.shared.news.watchers.borrow_mut();
+        let mut watchers = self.shared.change_notifier.watchers.borrow_mut();
         watchers.retain(|(_, entry)| !Rc::ptr_eq(entry, &self.entry));
     }
 }

@@ -24,16 +24,16 @@ impl Partition {
     }
 
     async fn delete_records_unboxed(&self, command: DeleteRecordsCommand) -> DeleteRecordsOutcome {
-        let (checked, marks, is_alone) = {
+        let (checked, offsets, is_single_replica) = {
             let replica = self.shared.replica.borrow();
             let checked = replica.check_deletion(command.leader_epoch, command.until);
-            (checked, replica.marks(), replica.is_alone())
+            (checked, replica.marks(), replica.is_single_replica())
         };
         let start = match checked {
             // Only a single replica can return early. A leader may be ahead of its followers
             // because of a deletion that the previous leader started.
-            Ok(start) if is_alone && start <= marks.log_start_offset => {
-                return Outcome::ok((), marks);
+            Ok(start) if is_single_replica && start <= offsets.log_start_offset => {
+                return Outcome::ok((), offsets);
             }
             Ok(start) => start,
             Err(rejection) => return self.shared.rejected(rejection),
@@ -80,7 +80,7 @@ impl PartitionInner {
     /// deletion.
     pub(super) fn propose_log_start(&self, wanted: Offset) -> Offset {
         let mut replica = self.replica.borrow_mut();
-        if replica.is_alone() {
+        if replica.is_single_replica() {
             return wanted;
         }
         let wanted = wanted.min(replica.marks().high_watermark);
@@ -90,7 +90,7 @@ impl PartitionInner {
             return Offset::ZERO;
         };
         if in_sync.ask_for_log_start(wanted) {
-            self.news.notify_waiters();
+            self.change_notifier.notify_waiters();
         }
         let confirmed = in_sync.confirmed_log_start();
         replica.settle_start(confirmed);

@@ -18,7 +18,7 @@ pub(crate) type Echo = Rc<StreamEcho>;
 pub(crate) struct StreamEcho {
     /// Send time of the latest timestamp that was echoed.
     sent_at: Cell<Option<Instant>>,
-    heard: Notify,
+    acknowledged: Notify,
     /// Send time of the latest request for an immediate echo.
     requested_at: Cell<Option<Instant>>,
     is_wanted: Cell<bool>,
@@ -41,7 +41,7 @@ impl StreamEcho {
 
     pub(crate) fn set(&self, sent_at: Option<Instant>) {
         self.sent_at.set(sent_at);
-        self.heard.notify_waiters();
+        self.acknowledged.notify_waiters();
     }
 
     /// Requests an echo of a timestamp at or after `since`, unless one is in flight. Concurrent
@@ -54,8 +54,8 @@ impl StreamEcho {
     }
 
     /// Resolves on the first echo after this call, even if it arrives before the first poll.
-    pub(super) fn heard(&self) -> Notified<'_> {
-        self.heard.notified()
+    pub(super) fn acknowledged(&self) -> Notified<'_> {
+        self.acknowledged.notified()
     }
 
     /// Returns true if an echo was requested. The caller must then send an empty frame with

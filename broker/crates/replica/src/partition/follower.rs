@@ -127,24 +127,24 @@ impl Follower {
     /// result.
     pub(super) fn apply_divergence_check(
         &mut self,
-        verdict: &DivergenceCheck,
+        divergence_check: &DivergenceCheck,
         log: LeaderEpochs<'_>,
         high_watermark: Offset,
     ) -> Result<RepairAction, ApiError> {
-        check_follows(verdict.asked_end_offset, log.log_end)?;
+        check_follows(divergence_check.asked_end_offset, log.log_end)?;
         self.begin();
-        let anew = RepairAction::ResetTo(verdict.log_start_offset);
-        let (kept, action) = match verdict.finding {
+        let reset = RepairAction::ResetTo(divergence_check.log_start_offset);
+        let (kept, action) = match divergence_check.finding {
             Divergence::Agreed => {
                 self.agrees = true;
                 return Ok(RepairAction::Nothing);
             }
             Divergence::Outdated {
                 lacks_tombstones: true,
-            } => return Ok(anew),
+            } => return Ok(reset),
             Divergence::Outdated {
                 lacks_tombstones: false,
-            } => (verdict.log_start_offset, anew),
+            } => (divergence_check.log_start_offset, reset),
             Divergence::Diverged { epoch, end } => {
                 let own_end = epoch.and_then(|epoch| log.end_of(epoch));
                 let end = own_end.map_or(end, |(_, own_end)| own_end.min(end));
@@ -152,7 +152,7 @@ impl Follower {
                 // differ.
                 let needs_reset = end < log.log_start || end == log.log_start && self.is_recovering;
                 match needs_reset {
-                    true => (end, anew),
+                    true => (end, reset),
                     false => (end, RepairAction::TruncateTo(end)),
                 }
             }
@@ -170,7 +170,7 @@ impl Follower {
     /// offset falls inside a batch.
     pub(super) fn check(
         &self,
-        share: &ReplicaBatch<impl Deref<Target = [u8]>>,
+        replica_batch: &ReplicaBatch<impl Deref<Target = [u8]>>,
         log: LeaderEpochs<'_>,
     ) -> Result<Option<Offset>, ApiError> {
         if !self.agrees {
@@ -179,13 +179,13 @@ impl Follower {
                 "the log has not passed the divergence check",
             ));
         }
-        check_follows(share.from, log.log_end)?;
-        let (mut first, mut end) = (None, share.from);
-        for batch in split_batches(&share.batches) {
+        check_follows(replica_batch.from, log.log_end)?;
+        let (mut first, mut end) = (None, replica_batch.from);
+        for batch in split_batches(&replica_batch.batches) {
             let batch = batch.map_err(|error| damaged(&error.to_string()))?;
             // The CRC does not cover the leader epoch.
-            check_epoch(batch.partition_leader_epoch(), share.leader_epoch)?;
-            if share.is_gapless && batch.base_offset() > end {
+            check_epoch(batch.partition_leader_epoch(), replica_batch.leader_epoch)?;
+            if replica_batch.is_gapless && batch.base_offset() > end {
                 return Err(damaged(&format!(
                     "the offsets from {end} to {} are missing, but the leader's log has no gap \
                      there",
@@ -200,9 +200,9 @@ impl Follower {
 
     /// Adopts the leader's offsets after the batches were appended, possibly only in part on a full
     /// disk.
-    pub(super) fn took<B>(&mut self, share: &ReplicaBatch<B>) {
-        self.high_watermark = self.high_watermark.max(share.high_watermark);
-        self.leader_log_start = self.leader_log_start.max(share.settled_start_offset);
+    pub(super) fn took<B>(&mut self, replica_batch: &ReplicaBatch<B>) {
+        self.high_watermark = self.high_watermark.max(replica_batch.high_watermark);
+        self.leader_log_start = self.leader_log_start.max(replica_batch.settled_start_offset);
     }
 }
 

@@ -36,8 +36,8 @@ impl Partition {
     ) -> impl Future<Output = Result<FollowerPosition, ApiError>> + use<> {
         let step = match step {
             FollowerCommand::Begin(leader_epoch) => FollowerCommand::Begin(leader_epoch),
-            FollowerCommand::Obey(verdict) => FollowerCommand::Obey(verdict),
-            FollowerCommand::Take(share) => FollowerCommand::Take(share.map(Batches::Received)),
+            FollowerCommand::Obey(divergence_check) => FollowerCommand::Obey(divergence_check),
+            FollowerCommand::Take(replica_batch) => FollowerCommand::Take(replica_batch.map(Batches::Received)),
         };
         let response = self.step(step, None);
         async { response.await.unwrap_or_else(|_| Err(stopping())) }
@@ -112,8 +112,8 @@ impl PartitionInner {
     ) -> Result<(), ApiError> {
         let leader_epoch = match &step {
             FollowerCommand::Begin(leader_epoch) => *leader_epoch,
-            FollowerCommand::Obey(verdict) => verdict.leader_epoch,
-            FollowerCommand::Take(share) => share.leader_epoch,
+            FollowerCommand::Obey(divergence_check) => divergence_check.leader_epoch,
+            FollowerCommand::Take(replica_batch) => replica_batch.leader_epoch,
         };
         self.replica
             .borrow()
@@ -131,15 +131,15 @@ impl PartitionInner {
                 }
                 Ok(())
             }
-            FollowerCommand::Obey(verdict) => self.apply_divergence_check(&verdict).await,
-            FollowerCommand::Take(share) => self.append_replica_batch(share, role_generation).await,
+            FollowerCommand::Obey(divergence_check) => self.apply_divergence_check(&divergence_check).await,
+            FollowerCommand::Take(replica_batch) => self.append_replica_batch(replica_batch, role_generation).await,
         }
     }
 
-    async fn apply_divergence_check(&self, verdict: &DivergenceCheck) -> Result<(), ApiError> {
+    async fn apply_divergence_check(&self, divergence_check: &DivergenceCheck) -> Result<(), ApiError> {
         let high_watermark = self.high_watermark();
         let action = self.as_follower(|follower, log| {
-            follower.apply_divergence_check(verdict, log, high_watermark)
+            follower.apply_divergence_check(divergence_check, log, high_watermark)
         })?;
         self.quarantine_before(action).await?;
         self.repair(action).await
@@ -158,7 +158,7 @@ impl PartitionInner {
                 self.log.start_anew_at(start).await
             }
             RepairAction::Quarantine(kept) => {
-                return Err(self.set_aside(&format!(
+                return Err(self.request_quarantine(&format!(
                     "this replica holds committed records from offset {kept} to {} that its leader lacks",
                     self.high_watermark()
                 )));
@@ -178,7 +178,7 @@ impl PartitionInner {
     }
 
     /// Stops serving and leaves the log intact, so that the shard can quarantine it.
-    pub(super) fn set_aside(&self, cause: &str) -> ApiError {
+    pub(super) fn request_quarantine(&self, cause: &str) -> ApiError {
         let reason = format!(
             "{cause}. It will be recopied, and its files are kept in the directory `quarantine`: \
              they may be the last copy"
@@ -192,16 +192,16 @@ impl PartitionInner {
 
     async fn append_replica_batch(
         &self,
-        share: ReplicaBatch<Batches>,
+        replica_batch: ReplicaBatch<Batches>,
         role_generation: RoleGeneration,
     ) -> Result<(), ApiError> {
-        if let Some(start) = self.as_follower(|follower, log| follower.check(&share, log))? {
+        if let Some(start) = self.as_follower(|follower, log| follower.check(&replica_batch, log))? {
             self.repair(RepairAction::ResetTo(start)).await?;
         }
         self.log
-            .note_dropped_tombstones(share.dropped_tombstones_end);
-        let (share, batches) = (share.marks(), share.batches);
-        let was_behind = self.log.log_end_offset() < share.high_watermark;
+            .note_dropped_tombstones(replica_batch.dropped_tombstones_end);
+        let (replica_batch, batches) = (replica_batch.marks(), replica_batch.batches);
+        let was_behind = self.log.log_end_offset() < replica_batch.high_watermark;
         self.appending.set(batches.len());
         let appended = match batches {
             Batches::Reserved(reservation) => self.log.append_reservation_as_is(reservation).await,
@@ -214,20 +214,20 @@ impl PartitionInner {
             Err(error) => return Err(reject_append(&error)),
             Ok(()) => Ok(()),
         };
-        let inherited_end = share.epoch_start_offset.min(self.log.log_end_offset());
+        let inherited_end = replica_batch.epoch_start_offset.min(self.log.log_end_offset());
         // To join the ISR it must fsync past the last transaction, which it may never see because
         // of compaction.
-        let has_caught_up = was_behind && self.log.log_end_offset() >= share.high_watermark;
-        let is_weaker = share.is_sync && self.replica.borrow().durability() != Durability::Sync;
+        let has_caught_up = was_behind && self.log.log_end_offset() >= replica_batch.high_watermark;
+        let is_weaker = replica_batch.is_sync && self.replica.borrow().durability() != Durability::Sync;
         if has_caught_up || is_weaker || self.log.end_offset_at(Durability::Sync) < inherited_end {
             self.log.request_fsync();
         }
         self.replica
             .borrow()
             .check_role_generation(role_generation)?;
-        self.replica.borrow_mut().follower()?.took(&share);
+        self.replica.borrow_mut().follower()?.took(&replica_batch);
         self.advance();
-        let start = share.log_start_offset.min(share.high_watermark);
+        let start = replica_batch.log_start_offset.min(replica_batch.high_watermark);
         let start = start.min(match appended {
             Ok(()) => self.log.log_end_offset(),
             Err(_) => self.high_watermark(),
@@ -238,7 +238,7 @@ impl PartitionInner {
                 .await?;
             self.move_log_start(start).await?;
         }
-        let settled = share.settled_start_offset.min(self.log.log_start_offset());
+        let settled = replica_batch.settled_start_offset.min(self.log.log_start_offset());
         self.replica.borrow_mut().settle_start(settled);
         appended
     }
@@ -255,16 +255,16 @@ impl PartitionInner {
     }
 
     fn position(&self) -> FollowerPosition {
-        let marks = self.replica.borrow().marks();
-        let log = log_offsets(&self.log, marks.durability);
+        let offsets = self.replica.borrow().marks();
+        let log = log_offsets(&self.log, offsets.durability);
         FollowerPosition {
             reached: FollowerOffsets {
-                leader_epoch: marks.leader_epoch,
+                leader_epoch: offsets.leader_epoch,
                 log_start_offset: log.log_start_offset,
                 log_end_offset: log.log_end_offset,
                 durable_end_offset: log.durable_end_offset,
                 flushed_end_offset: log.flushed_end_offset,
-                is_at_memory: marks.durability == Durability::Memory,
+                is_at_memory: offsets.durability == Durability::Memory,
             },
             last_epoch: self.with_leader_epochs(|epochs| epochs.last_record_epoch()),
             dropped_tombstones_end: self.log.dropped_tombstones_end(),

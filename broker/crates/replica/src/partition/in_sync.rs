@@ -166,12 +166,12 @@ impl IsrTracker {
         if let Some(follower) = self.followers.iter_mut().find(|it| it.broker == broker) {
             // Count the silence that ended the stream as lag. Otherwise each idle partition would
             // restart the timeout.
-            let heard = follower.echo.take().and_then(|it| it.get());
-            if let Some(heard) =
-                heard.filter(|at| follower.is_member && now.duration_since(*at) > LONG_SILENCE)
+            let acknowledged = follower.echo.take().and_then(|it| it.get());
+            if let Some(acknowledged) =
+                acknowledged.filter(|at| follower.is_member && now.duration_since(*at) > LONG_SILENCE)
             {
-                let (_, since) = follower.round.get_or_insert((Offset::ZERO, heard));
-                *since = heard.min(*since);
+                let (_, since) = follower.round.get_or_insert((Offset::ZERO, acknowledged));
+                *since = acknowledged.min(*since);
             }
             follower.has_given_up |= has_given_up && follower.counts();
         }

@@ -74,7 +74,7 @@ pub(super) struct LeaderLease {
     lease_wait_until: Option<Instant>,
     /// Leader transfer offers at this partition epoch that the controller has accepted or still
     /// may.
-    pub(super) offers: u32,
+    pub(super) pending_transfers: u32,
     /// When the lease expired, and when that was first noticed.
     expiry: Option<(Option<Instant>, Instant)>,
 }
@@ -106,7 +106,7 @@ impl LeaderLease {
 
     /// The latest time at which no newer leader is known to have existed.
     fn confirmed_at(&self, followers: Option<&IsrTracker>, now: Instant) -> Option<Instant> {
-        if self.offers > 0 {
+        if self.pending_transfers > 0 {
             return None;
         }
         let by_electable = followers.and_then(|followers| {
@@ -146,7 +146,7 @@ impl Partition {
                 partition_epoch: lease_inputs.partition_epoch,
                 electable_replicas: lease_inputs.electable_replicas,
                 lease_wait_until,
-                offers: same.as_ref().map_or(0, |it| it.offers),
+                pending_transfers: same.as_ref().map_or(0, |it| it.pending_transfers),
                 expiry: same.and_then(|it| it.expiry),
             })
         });
@@ -194,7 +194,7 @@ impl Partition {
     /// Fails pending produces if this leader has probably been replaced. On an isolated leader,
     /// acks=all produces would otherwise wait for their full timeout.
     pub(crate) fn reject_waiting_if_replaced(&self) {
-        if let Err(rejection) = self.shared.check_not_replaced() {
+        if let Err(rejection) = self.shared.check_not_deposed() {
             let mut completions = PartitionCompletions::default();
             (self.shared.replica.borrow_mut())
                 .reject_waiting_produces(&rejection, &mut completions);
@@ -236,7 +236,7 @@ impl PartitionInner {
     }
 
     /// Fails if the lease has expired and this broker would not learn of a new leader.
-    pub(super) fn check_not_replaced(&self) -> Result<(), ApiError> {
+    pub(super) fn check_not_deposed(&self) -> Result<(), ApiError> {
         let is_outdated = |it: &LeaderLease| it.read_index.borrow().is_outdated(now);
         let is_outdated = self
             .leader_lease
@@ -276,7 +276,7 @@ impl PartitionInner {
     /// OUT_OF_ORDER_SEQUENCE_NUMBER is fatal to a producer, and a new leader may have accepted the
     /// missing batches during this lease. That error is therefore sent only after a fresh
     /// leadership confirmation, from a separate task so that later produces are not delayed.
-    pub(super) fn reject_producer(self: &Rc<Self>, reply: ProduceReply, rejection: ApiError) {
+    pub(super) fn reject_for_producer_state(self: &Rc<Self>, reply: ProduceReply, rejection: ApiError) {
         let (rejection, asked) = (self.unless_lease_expired(rejection), now());
         if rejection.code != ErrorCode::OutOfOrderSequenceNumber || self.has_led_at(asked) {
             return self.reject(reply, rejection);
@@ -306,7 +306,7 @@ impl PartitionInner {
                 return Ok(());
             }
             match self.request_echoes(time) {
-                Some(echo) => drop(timeout(POLL_INTERVAL, echo.heard()).await),
+                Some(echo) => drop(timeout(POLL_INTERVAL, echo.acknowledged()).await),
                 None => sleep(POLL_INTERVAL).await,
             }
         }
@@ -356,8 +356,8 @@ impl PartitionInner {
     }
 
     pub(super) fn lease_expired(&self) -> ApiError {
-        let is_offered = (self.leader_lease.borrow().as_ref()).is_some_and(|it| it.offers > 0);
-        let words = match is_offered {
+        let is_offered = (self.leader_lease.borrow().as_ref()).is_some_and(|it| it.pending_transfers > 0);
+        let message = match is_offered {
             true => "a leader transfer is in progress for the partition: try again",
             false => {
                 "the leader lease has expired: this broker reaches neither a majority of the \
@@ -366,6 +366,6 @@ impl PartitionInner {
             }
         };
         let not_leading = self.replica.borrow().check_leads().err();
-        not_leading.unwrap_or_else(|| ApiError::new(ErrorCode::NotLeaderOrFollower, words))
+        not_leading.unwrap_or_else(|| ApiError::new(ErrorCode::NotLeaderOrFollower, message))
     }
 }

@@ -73,10 +73,10 @@ impl Partition {
         let (shared, log) = (&self.shared, &self.shared.log);
         shared.with_followers(leader_epoch, |_| Ok(()))?;
         let read = log.read(from, log.log_end_offset(), max_bytes).await;
-        let marks = self.batch_metadata(follower, leader_epoch, from)?;
+        let batch_metadata = self.batch_metadata(follower, leader_epoch, from)?;
         let read = read.map_err(|error| reject_read(&error));
         let read = read.inspect_err(|rejection| shared.report_if_corrupt(rejection))?;
-        Ok(marks.map(|()| read))
+        Ok(batch_metadata.map(|()| read))
     }
 
     /// Builds a `ReplicaBatch` without its payload. It is valid for the batches that
@@ -313,7 +313,7 @@ impl PartitionInner {
             Some(in_sync) => in_sync.damage = Some(reason),
             None => self.log.report_corruption(reason),
         }
-        self.news.notify_waiters();
+        self.change_notifier.notify_waiters();
     }
 
     /// Runs `decide` on the ISR state. Fails unless this replica has followers and has begun

@@ -48,11 +48,11 @@ impl Partition {
             let replica = shared.replica.borrow();
             replica.check_leads().ok()?;
             let followers = replica.in_sync()?;
-            let is_heard = followers.confirmed_at(successor)?.elapsed() < LEASE_DURATION;
+            let is_confirmed = followers.confirmed_at(successor)?.elapsed() < LEASE_DURATION;
             let is_ready = followers.is_member(successor) && followers.agreed(successor).is_some();
-            (is_heard && is_ready).then(|| replica.role_generation())?
+            (is_confirmed && is_ready).then(|| replica.role_generation())?
         };
-        shared.holds.set(shared.holds.get() + 1);
+        shared.produce_pauses.set(shared.produce_pauses.get() + 1);
         let hold = TransferGuard {
             shared: Rc::clone(shared),
             role_generation,
@@ -76,7 +76,7 @@ impl Partition {
         if let Some(leader_lease) = &mut *self.shared.leader_lease.borrow_mut()
             && leader_lease.partition_epoch == offer.partition_epoch
         {
-            leader_lease.offers = leader_lease.offers.saturating_sub(1);
+            leader_lease.pending_transfers = leader_lease.pending_transfers.saturating_sub(1);
         }
     }
 }
@@ -96,7 +96,7 @@ impl TransferGuard {
         self.has_all().then_some(())?;
         let mut leader_lease = self.shared.leader_lease.borrow_mut();
         let leader_lease = leader_lease.as_mut()?;
-        leader_lease.offers = leader_lease.offers.saturating_add(1);
+        leader_lease.pending_transfers = leader_lease.pending_transfers.saturating_add(1);
         Some(TransferOffer {
             leader_epoch: replica.leader_epoch(),
             partition_epoch: leader_lease.partition_epoch,
@@ -115,7 +115,7 @@ impl TransferGuard {
 
 impl Drop for TransferGuard {
     fn drop(&mut self) {
-        self.shared.holds.set(self.shared.holds.get() - 1);
+        self.shared.produce_pauses.set(self.shared.produce_pauses.get() - 1);
         self.shared.waker.wake();
     }
 }

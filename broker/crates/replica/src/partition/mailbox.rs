@@ -2,7 +2,7 @@
 //! follower.
 //!
 //! [`Mailbox::push`] never waits, so it fixes the order. A full mailbox still accepts a produce,
-//! but the caller must then stop reading its connection until [`Mailbox::room`] resolves. The
+//! but the caller must then stop reading its connection until [`Mailbox::wait_for_capacity`] resolves. The
 //! mailbox thus exceeds its limit by at most one request per connection, and no request overtakes
 //! another.
 //!
@@ -65,7 +65,7 @@ pub(crate) struct Mailbox {
     bytes: Cell<usize>,
     /// A lower bound on the produces' deadlines.
     earliest_deadline: Cell<Option<Instant>>,
-    room: Notify,
+    capacity_freed: Notify,
 }
 
 impl Mailbox {
@@ -79,7 +79,7 @@ impl Mailbox {
             count: Cell::new(0),
             bytes: Cell::new(0),
             earliest_deadline: Cell::new(None),
-            room: Notify::new(),
+            capacity_freed: Notify::new(),
         }
     }
 
@@ -111,7 +111,7 @@ impl Mailbox {
         self.step_bytes.get()
     }
 
-    pub(crate) fn pop_step(&self) -> Option<QueuedFollowerCommand> {
+    pub(crate) fn pop_follower_command(&self) -> Option<QueuedFollowerCommand> {
         let mut steps = self.steps.borrow_mut();
         let step = steps.pop_front()?;
         self.step_bytes
@@ -157,9 +157,9 @@ impl Mailbox {
     }
 
     /// Waits until the mailbox is no longer full.
-    pub(crate) async fn room(&self) {
+    pub(crate) async fn wait_for_capacity(&self) {
         while self.is_full() {
-            self.room.notified().await;
+            self.capacity_freed.notified().await;
         }
     }
 
@@ -219,7 +219,7 @@ impl Mailbox {
             self.earliest_deadline.set(None);
         }
         if was_full && !self.is_full() {
-            self.room.notify_waiters();
+            self.capacity_freed.notify_waiters();
         }
     }
 }

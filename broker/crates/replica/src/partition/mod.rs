@@ -142,9 +142,9 @@ struct PartitionInner {
     /// `None` for a single-replica partition.
     leader_lease: RefCell<Option<Box<LeaderLease>>>,
     /// Number of leader transfers that are pausing produces.
-    holds: Cell<u8>,
+    produce_pauses: Cell<u8>,
     /// Notified when the log, an offset or the role changes.
-    news: ChangeNotifier,
+    change_notifier: ChangeNotifier,
     waker: TaskWaker,
     /// New requests are rejected; the task ends once the accepted ones have completed.
     closing: Cell<bool>,
@@ -215,9 +215,9 @@ impl Partition {
             appending: Cell::new(0),
             is_writing: Cell::new(false),
             epoch_start_pending: Cell::new(false),
-            news: ChangeNotifier::default(),
+            change_notifier: ChangeNotifier::default(),
             leader_lease: RefCell::default(),
-            holds: Cell::new(0),
+            produce_pauses: Cell::new(0),
             waker: TaskWaker::default(),
             closing: Cell::new(false),
             appends_ended: Cell::new(false),
@@ -311,7 +311,7 @@ impl Partition {
         }
         // An append checks this too, but the one in progress may hang on the disk.
         if self.shared.is_writing.get()
-            && let Err(rejection) = self.shared.check_not_replaced()
+            && let Err(rejection) = self.shared.check_not_deposed()
         {
             return self.shared.reject(reply, rejection);
         }
@@ -404,7 +404,7 @@ impl Partition {
     /// never respond.
     #[doc(hidden)]
     pub fn stop_waiting_for_others(&self) {
-        if !self.shared.replica.borrow().is_alone() {
+        if !self.shared.replica.borrow().is_single_replica() {
             self.shared.reject_all_requests(stopping());
         }
     }
@@ -492,7 +492,7 @@ impl PartitionInner {
             told_start: replica.settled_start(),
             leads: replica.epoch_start().is_some(),
         });
-        self.news.notify_waiters();
+        self.change_notifier.notify_waiters();
         if let Some(failure) = self.shard_log.failure() {
             replica.reject_waiting_produces(&reject_failed(&failure), completions);
         }
@@ -512,11 +512,11 @@ impl PartitionInner {
         for produce in self.mailbox.take_all() {
             self.reject(produce.reply, rejection.clone());
         }
-        while let Some(step) = self.mailbox.pop_step() {
+        while let Some(step) = self.mailbox.pop_follower_command() {
             let _ = step.reply.send(Err(rejection.clone()));
         }
         self.verifications.borrow_mut().clear();
-        self.news.notify_waiters();
+        self.change_notifier.notify_waiters();
     }
 }
 

@@ -24,60 +24,60 @@ pub(crate) enum Duplicates {
     Nothing,
     /// The leading batches, from a partially appended attempt. New batches start at byte
     /// `rest_from`.
-    First { held: Produced, rest_from: usize },
+    Prefix { original: Produced, rest_from: usize },
     /// All of them, at these offsets.
     All(Produced),
 }
 
 /// Checks the sequences and epochs of validated batches, and identifies duplicates.
-pub(crate) fn judge(producers: &mut Producers, batches: &[u8]) -> Result<Duplicates, ApiError> {
-    let mut held: Option<Produced> = None;
+pub(crate) fn check_sequences(producers: &mut Producers, batches: &[u8]) -> Result<Duplicates, ApiError> {
+    let mut original: Option<Produced> = None;
     let mut rest_from = None;
-    let mut begun = PrecedingBatches::default();
+    let mut preceding = PrecedingBatches::default();
     let mut rest = batches;
     while !rest.is_empty() {
         let at = batches.len() - rest.len();
         let (batch, after) = BatchView::parse(rest).map_err(reject_batch)?;
         rest = after;
         let known = match ProducerBatchInfo::of(&batch) {
-            Some(stamp) => {
-                let known = match begun.get(stamp.id) {
-                    Some(begun) => {
-                        stamp.follows(begun.epoch, begun.next_sequence())?;
+            Some(batch_info) => {
+                let known = match preceding.get(batch_info.id) {
+                    Some(preceding) => {
+                        batch_info.check_sequence(preceding.epoch, preceding.next_sequence())?;
                         None
                     }
-                    None => stamp.find(producers.get(stamp.id))?,
+                    None => batch_info.find(producers.get(batch_info.id))?,
                 };
                 if known.is_none() && !rest.is_empty() {
-                    begun.set(stamp);
+                    preceding.set(batch_info);
                 }
                 known
             }
             None => None,
         };
         match known {
-            Some(known) if rest_from.is_none() => held = Some(extended(held, &known)),
-            Some(known) => return Err(retry_behind_new(&known)),
+            Some(known) if rest_from.is_none() => original = Some(extended(original, &known)),
+            Some(known) => return Err(duplicate_after_new_batch(&known)),
             None => rest_from = rest_from.or(Some(at)),
         }
     }
-    Ok(match (held, rest_from) {
+    Ok(match (original, rest_from) {
         (None, _) => Duplicates::Nothing,
-        (Some(held), None) => Duplicates::All(held),
-        (Some(held), Some(rest_from)) => Duplicates::First { held, rest_from },
+        (Some(original), None) => Duplicates::All(original),
+        (Some(original), Some(rest_from)) => Duplicates::Prefix { original, rest_from },
     })
 }
 
-fn extended(held: Option<Produced>, by: &Run) -> Produced {
-    match held {
+fn extended(original: Option<Produced>, by: &Run) -> Produced {
+    match original {
         None => Produced {
             base_offset: by.base_offset,
             last_offset: by.last_offset(),
             log_append_time: by.append_time(),
         },
-        Some(held) => Produced {
-            last_offset: held.last_offset.max(by.last_offset()),
-            ..held
+        Some(original) => Produced {
+            last_offset: original.last_offset.max(by.last_offset()),
+            ..original
         },
     }
 }
@@ -122,7 +122,7 @@ impl ProducerBatchInfo {
                 return Ok(repeated.filter(|_| !is_planted(Canary::DuplicateAppended)));
             }
         }
-        self.follows(known.epoch(), known.next_sequence())?;
+        self.check_sequence(known.epoch(), known.next_sequence())?;
         if !self.is_transactional && known.open_since().is_some() {
             return Err(ApiError::new(
                 ErrorCode::InvalidTxnState,
@@ -137,7 +137,7 @@ impl ProducerBatchInfo {
     }
 
     /// Checks the batch against the producer's current `epoch` and `next` expected sequence.
-    fn follows(&self, epoch: ProducerEpoch, next: Sequence) -> Result<(), ApiError> {
+    fn check_sequence(&self, epoch: ProducerEpoch, next: Sequence) -> Result<(), ApiError> {
         if self.epoch < epoch {
             if is_planted(Canary::FenceForgotten) {
                 return Ok(());
@@ -178,20 +178,20 @@ struct PrecedingBatches(Vec<ProducerBatchInfo>);
 
 impl PrecedingBatches {
     fn get(&self, id: ProducerId) -> Option<&ProducerBatchInfo> {
-        self.0.iter().find(|stamp| stamp.id == id)
+        self.0.iter().find(|batch_info| batch_info.id == id)
     }
 
-    fn set(&mut self, stamp: ProducerBatchInfo) {
-        match self.0.iter_mut().find(|it| it.id == stamp.id) {
-            Some(earlier) => *earlier = stamp,
-            None => self.0.push(stamp),
+    fn set(&mut self, batch_info: ProducerBatchInfo) {
+        match self.0.iter_mut().find(|it| it.id == batch_info.id) {
+            Some(earlier) => *earlier = batch_info,
+            None => self.0.push(batch_info),
         }
     }
 }
 
 /// A duplicate after a new batch is invalid: the response could not describe their offsets as one
 /// range.
-fn retry_behind_new(known: &Run) -> ApiError {
+fn duplicate_after_new_batch(known: &Run) -> ApiError {
     ApiError::new(
         ErrorCode::InvalidRecord,
         format!(

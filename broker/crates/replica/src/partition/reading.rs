@@ -278,7 +278,7 @@ impl PartitionInner {
         let is_due = logged.is_none_or(|at| at.elapsed() >= READ_ERROR_INTERVAL);
         if is_due && !matches!(error, ReadError::OutOfRange { .. }) && !self.closing.get() {
             self.read_error_logged.set(Some(now()));
-            let partition = self.log.folder().file_name().unwrap_or_default();
+            let partition = self.log.dir().file_name().unwrap_or_default();
             tracing::error!(partition = %partition.display(), "a consumer's read has failed: {error}");
         }
         reject_read(error)

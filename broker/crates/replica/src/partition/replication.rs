@@ -156,7 +156,7 @@ impl<B: Deref<Target = [u8]>> FollowerCommand<B> {
     /// The payload size.
     pub(super) fn bytes(&self) -> usize {
         match self {
-            Self::Take(share) => share.batches.len(),
+            Self::Take(replica_batch) => replica_batch.batches.len(),
             Self::Begin(_) | Self::Obey(_) => 0,
         }
     }

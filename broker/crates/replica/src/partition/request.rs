@@ -201,7 +201,7 @@ pub enum FetchedData {
 #[derive(Debug)]
 pub struct CopiedData {
     bytes: Bytes,
-    _loan: FetchPermit,
+    _fetch_permit: FetchPermit,
     _charge: Option<Charge>,
 }
 
@@ -210,7 +210,7 @@ impl CopiedData {
     pub fn new(bytes: Bytes, fetch_permit: FetchPermit, charge: Option<Charge>) -> Self {
         Self {
             bytes,
-            _loan: fetch_permit,
+            _fetch_permit: fetch_permit,
             _charge: charge,
         }
     }

@@ -28,8 +28,8 @@ impl Partition {
             let shared = &self.shared;
             let log = &shared.log;
             log.roll_if_due().await;
-            let is_alone = shared.replica.borrow().is_alone();
-            let under_disk_pressure = !is_alone && log.is_disk_full().await;
+            let is_single_replica = shared.replica.borrow().is_single_replica();
+            let under_disk_pressure = !is_single_replica && log.is_disk_full().await;
             if under_disk_pressure || shared.replica.borrow().decides_log_start() {
                 self.delete_old_segments(under_disk_pressure).await?;
             }
@@ -48,13 +48,13 @@ impl Partition {
         // retention.
         let passes_transactions = log.first_unstable_offset().is_some() && log.is_disk_full().await;
         let segments = log.segments();
-        let marks = self.marks();
+        let offsets = self.marks();
         let extent = LogExtent {
             segments: &segments,
             log_start: log.log_start_offset(),
             high_watermark: match passes_transactions {
-                true => marks.high_watermark,
-                false => marks.last_stable_offset,
+                true => offsets.high_watermark,
+                false => offsets.last_stable_offset,
             },
         };
         let now = Timestamp::new(unix_millis());

@@ -21,9 +21,9 @@ pub(crate) enum Rewriting {
     /// Stored as received.
     None,
     /// Computing the max timestamp from uncompressed records.
-    Quick,
+    SetMaxTimestamp,
     /// Compressing, decompressing or both.
-    Slow,
+    Recompress,
 }
 
 impl AppendRules {
@@ -34,8 +34,8 @@ impl AppendRules {
             .is_some_and(|codec| Some(codec.compression) != compression);
         match (has_other_codec, self.lacks_max_timestamp(batch)) {
             (false, false) => Rewriting::None,
-            (false, true) if compression == Some(Compression::None) => Rewriting::Quick,
-            _ => Rewriting::Slow,
+            (false, true) if compression == Some(Compression::None) => Rewriting::SetMaxTimestamp,
+            _ => Rewriting::Recompress,
         }
     }
 

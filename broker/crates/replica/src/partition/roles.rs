@@ -79,7 +79,7 @@ impl Partition {
         let role_generation = replica().role_generation();
         let mut end = None;
         let is_committed = || {
-            let has_failed = replica().is_alone() && shared.shard_log.failure().is_some();
+            let has_failed = replica().is_single_replica() && shared.shard_log.failure().is_some();
             let has_begun = replica().epoch_start().is_some();
             let high_watermark = replica().marks().high_watermark;
             has_failed
@@ -92,7 +92,7 @@ impl Partition {
     /// Covers changes from the time of the call, not from the first poll.
     #[doc(hidden)]
     pub fn news(&self) -> impl Future<Output = ()> + '_ {
-        self.shared.news.notified()
+        self.shared.change_notifier.notified()
     }
 }
 
@@ -113,11 +113,11 @@ impl PartitionInner {
         let mut replica = self.replica.borrow_mut();
         if replica.leads() && !self.is_writing.get() {
             self.log.note_epoch(replica.leader_epoch());
-            let marks = log_offsets(&self.log, replica.durability());
-            replica.begin_epoch(marks);
+            let offsets = log_offsets(&self.log, replica.durability());
+            replica.begin_epoch(offsets);
             // A duplicate marker waits for this fsync, since the original may be anywhere in the
             // log.
-            if marks.flushed_end_offset < marks.log_end_offset {
+            if offsets.flushed_end_offset < offsets.log_end_offset {
                 self.log.request_fsync();
             }
         }
@@ -145,7 +145,7 @@ impl PartitionInner {
             if let Some(failure) = self.shard_log.failure() {
                 return Err(reject_failed(&failure));
             }
-            self.news.notified().await;
+            self.change_notifier.notified().await;
         }
     }
 }

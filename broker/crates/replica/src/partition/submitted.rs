@@ -34,7 +34,7 @@ pub struct FullMailbox(Rc<PartitionInner>);
 impl FullMailbox {
     /// Waits until the mailbox has capacity again.
     pub async fn room(&self) {
-        self.0.mailbox.room().await;
+        self.0.mailbox.wait_for_capacity().await;
     }
 }
 

@@ -21,10 +21,10 @@ use super::request::Outcome;
 use super::{PartitionCompletions, PartitionInner, send, wake_readers};
 
 /// Bytes appended before yielding to the shard's other tasks.
-const BYTES_PER_TURN: usize = 1 << 20;
+const YIELD_BYTES: usize = 1 << 20;
 
 /// Capacity of the completion list to retain; a larger list is freed.
-const KEPT_ANSWERS: usize = 64;
+const RETAINED_COMPLETIONS: usize = 64;
 
 /// Wakes the partition's task for new work, an earlier deadline, or shutdown.
 #[derive(Default)]
@@ -48,13 +48,13 @@ impl TaskWaker {
 }
 
 pub(super) async fn run(shared: Rc<PartitionInner>) {
-    join(append_in_order(&shared), answer(&shared)).await;
+    join(append_in_order(&shared), complete_delayed_operations(&shared)).await;
     shared.finished.set();
 }
 
 /// Empties the mailbox, one append after the other. Ends when the partition is closing.
 async fn append_in_order(shared: &Rc<PartitionInner>) {
-    let mut turn_bytes = 0;
+    let mut bytes_since_yield = 0;
     while let Some(work) = next_work(shared).await {
         shared.is_writing.set(true);
         match work {
@@ -67,7 +67,7 @@ async fn append_in_order(shared: &Rc<PartitionInner>) {
                     _ => append(shared, produce).await,
                 }
                 // Notify now, so that replication starts before the local fsync.
-                shared.news.notify_waiters();
+                shared.change_notifier.notify_waiters();
             }
             // Boxed, so that this future does not enlarge every partition's task.
             Work::FollowerCommand(step) => Box::pin(run_follower_command(shared, *step)).await,
@@ -76,9 +76,9 @@ async fn append_in_order(shared: &Rc<PartitionInner>) {
         if shared.epoch_start_pending.get() {
             shared.begin_epoch();
         }
-        turn_bytes += shared.appending.take();
-        if turn_bytes >= BYTES_PER_TURN {
-            turn_bytes = 0;
+        bytes_since_yield += shared.appending.take();
+        if bytes_since_yield >= YIELD_BYTES {
+            bytes_since_yield = 0;
             yield_now().await;
         }
     }
@@ -93,13 +93,13 @@ enum Work {
 
 fn next_work(shared: &PartitionInner) -> impl Future<Output = Option<Work>> + '_ {
     poll_fn(|context| {
-        if shared.holds.get() == 0
+        if shared.produce_pauses.get() == 0
             && !shared.replica.borrow().waits_for_followers()
             && let Some(produce) = shared.mailbox.pop()
         {
             return Poll::Ready(Some(Work::Produce(produce)));
         }
-        if let Some(step) = shared.mailbox.pop_step() {
+        if let Some(step) = shared.mailbox.pop_follower_command() {
             return Poll::Ready(Some(Work::FollowerCommand(Box::new(step))));
         }
         if shared.closing.get() {
@@ -112,7 +112,7 @@ fn next_work(shared: &PartitionInner) -> impl Future<Output = Option<Work>> + '_
 
 /// Completes produces and wakes fetches as the log advances or they time out. Ends when the
 /// partition is closing and no produce is pending.
-async fn answer(shared: &PartitionInner) {
+async fn complete_delayed_operations(shared: &PartitionInner) {
     let mut completions = PartitionCompletions::default();
     let mut alarm = Alarm::default();
     // On a failed log `changed` is always ready, so polling it would spin.
@@ -153,7 +153,7 @@ async fn answer(shared: &PartitionInner) {
             Event::DeadlineReached => shared.expire(&mut completions),
             Event::Closed => return,
         }
-        if completions.produces.capacity() > KEPT_ANSWERS {
+        if completions.produces.capacity() > RETAINED_COMPLETIONS {
             completions = PartitionCompletions::default();
         }
     }
@@ -180,7 +180,7 @@ impl PartitionInner {
 
     fn expire(&self, completions: &mut PartitionCompletions) {
         let now = now();
-        let marks = {
+        let offsets = {
             let mut replica = self.replica.borrow_mut();
             replica.expire(now, completions);
             replica.marks()
@@ -189,7 +189,7 @@ impl PartitionInner {
         for produce in self.mailbox.take_expired(now) {
             produce
                 .reply
-                .send(Outcome::rejected(not_appended_in_time(), Some(marks)));
+                .send(Outcome::rejected(not_appended_in_time(), Some(offsets)));
         }
     }
 

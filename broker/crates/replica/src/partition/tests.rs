@@ -174,9 +174,9 @@ fn produces_get_their_offsets_in_the_order_of_the_calls() {
             assert_eq!(produced.base_offset.get(), expected);
             expected += n;
             assert_eq!(produced.last_offset.get(), expected - 1);
-            let marks = outcome.marks.unwrap();
-            assert!(marks.high_watermark > produced.last_offset);
-            assert_eq!(marks.leader_epoch, LeaderEpoch::new(3));
+            let offsets = outcome.marks.unwrap();
+            assert!(offsets.high_watermark > produced.last_offset);
+            assert_eq!(offsets.leader_epoch, LeaderEpoch::new(3));
         }
         assert_eq!(rig.metrics.produce_requests.get(), 10);
         assert_eq!(rig.metrics.produce_records.get(), 55);

@@ -61,16 +61,16 @@ impl<W> VerificationStates<W> {
     }
 
     /// Starts a verification and returns its id, or joins the one in flight and returns `None`.
-    pub(super) fn ask(&mut self, producer: ProducerIdAndEpoch, who: Option<W>) -> Option<u64> {
+    pub(super) fn request_verification(&mut self, producer: ProducerIdAndEpoch, waiter: Option<W>) -> Option<u64> {
         if let Some(VerificationState::InFlight { waiting, .. }) = self.producers.get_mut(&producer)
         {
-            waiting.extend(who);
+            waiting.extend(waiter);
             return None;
         }
         self.verification_queue += 1;
         let asked = VerificationState::InFlight {
             request: self.verification_queue,
-            waiting: who.into_iter().collect(),
+            waiting: waiter.into_iter().collect(),
         };
         self.producers.insert(producer, asked);
         Some(self.verification_queue)
@@ -79,7 +79,7 @@ impl<W> VerificationStates<W> {
     /// Records a batch from an unknown producer and returns the lowest sequence seen from it. The
     /// log accepts any first sequence, but if the first batch got a retriable error and the second
     /// were appended, the first never could be (KAFKA-14920).
-    pub(super) fn offered(&mut self, producer: ProducerIdAndEpoch, sequence: Sequence) -> Sequence {
+    pub(super) fn record_sequence(&mut self, producer: ProducerIdAndEpoch, sequence: Sequence) -> Sequence {
         let before = self.forget_unknown_producer(producer);
         let lowest = before.map_or(sequence, |it| it.min(sequence));
         if self.unknown_producers.len() >= MAX_UNKNOWN_PRODUCERS {
@@ -105,13 +105,13 @@ impl<W> VerificationStates<W> {
 
     /// Checks the first sequence of an unknown non-transactional producer. It must be zero, or the
     /// lowest sequence seen from it before. The error holds the lowest sequence so far.
-    pub(super) fn begins(
+    pub(super) fn check_first_sequence(
         &mut self,
         producer: ProducerIdAndEpoch,
         sequence: Sequence,
     ) -> Result<(), Sequence> {
         if sequence != Sequence::ZERO && !self.unknown_producers.contains(&(producer, sequence)) {
-            return Err(self.offered(producer, sequence));
+            return Err(self.record_sequence(producer, sequence));
         }
         self.forget_unknown_producer(producer);
         Ok(())
@@ -119,7 +119,7 @@ impl<W> VerificationStates<W> {
 
     /// Applies the coordinator's response and returns the waiters, or `None` if the verification
     /// was invalidated.
-    pub(super) fn answered(
+    pub(super) fn complete(
         &mut self,
         producer: ProducerIdAndEpoch,
         number: u64,
@@ -184,11 +184,11 @@ mod tests {
     fn unknown_producers_that_never_came_back_make_room_for_those_that_do() {
         let (mut verifications, fifth) = (VerificationStates::<()>::default(), Sequence::new(5));
         for id in 0..MAX_UNKNOWN_PRODUCERS as i64 {
-            verifications.offered(producer(100 + id, 0), fifth);
+            verifications.record_sequence(producer(100 + id, 0), fifth);
         }
         for expected in [Err(fifth), Ok(())] {
             for id in [1, 2] {
-                assert_eq!(verifications.begins(producer(id, 0), fifth), expected);
+                assert_eq!(verifications.check_first_sequence(producer(id, 0), fifth), expected);
             }
         }
     }
@@ -196,10 +196,10 @@ mod tests {
     #[test]
     fn one_verification_serves_all_who_wait() {
         let mut verifications = VerificationStates::default();
-        let request = verifications.ask(producer(1, 0), Some('a')).unwrap();
-        assert_eq!(verifications.ask(producer(1, 0), Some('b')), None);
+        let request = verifications.request_verification(producer(1, 0), Some('a')).unwrap();
+        assert_eq!(verifications.request_verification(producer(1, 0), Some('b')), None);
         assert!(!verifications.is_verified(producer(1, 0)));
-        let waited = verifications.answered(producer(1, 0), request, true);
+        let waited = verifications.complete(producer(1, 0), request, true);
         assert_eq!(waited, Some(vec!['a', 'b']));
         assert!(verifications.is_verified(producer(1, 0)));
         assert!(!verifications.is_verified(producer(1, 1)));
@@ -208,14 +208,14 @@ mod tests {
     #[test]
     fn a_response_from_before_the_marker_verifies_nobody() {
         let mut verifications = VerificationStates::<()>::default();
-        let before = verifications.ask(producer(1, 0), None).unwrap();
+        let before = verifications.request_verification(producer(1, 0), None).unwrap();
         assert_eq!(verifications.on_marker(producer(1, 0)), [producer(1, 0)]);
-        let after = verifications.ask(producer(1, 0), None).unwrap();
-        assert_eq!(verifications.answered(producer(1, 0), before, true), None);
+        let after = verifications.request_verification(producer(1, 0), None).unwrap();
+        assert_eq!(verifications.complete(producer(1, 0), before, true), None);
         assert!(verifications.is_in_flight(producer(1, 0)));
         assert!(
             verifications
-                .answered(producer(1, 0), after, false)
+                .complete(producer(1, 0), after, false)
                 .is_some()
         );
         assert!(verifications.producers.is_empty());
@@ -230,8 +230,8 @@ mod tests {
             producer(1, 5),
             producer(2, 0),
         ] {
-            let request = verifications.ask(it, None).unwrap();
-            verifications.answered(it, request, true);
+            let request = verifications.request_verification(it, None).unwrap();
+            verifications.complete(it, request, true);
         }
         assert_eq!(verifications.on_marker(producer(1, 4)), []);
         let left: Vec<_> = verifications.producers.keys().copied().collect();

@@ -46,7 +46,7 @@ impl PartitionInner {
         );
         match self.log.copy_to_quarantine(from, COPIED_BYTES_MAX).await {
             Ok(path) => {
-                let partition = self.log.folder().file_name().unwrap_or_default();
+                let partition = self.log.dir().file_name().unwrap_or_default();
                 tracing::error!(
                     partition = %partition.display(),
                     path = %path.display(),
@@ -62,7 +62,7 @@ impl PartitionInner {
                     .borrow()
                     .check_role_generation(role_generation)?;
                 self.replica.borrow_mut().follower()?;
-                Err(self.set_aside(&format!("{found}. They cannot be copied: {error}")))
+                Err(self.request_quarantine(&format!("{found}. They cannot be copied: {error}")))
             }
         }
     }

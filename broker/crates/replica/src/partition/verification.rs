@@ -16,7 +16,7 @@ use corelog_types::{ApiError, Marker, ProducerIdAndEpoch, Protocol, Sender, Topi
 
 use super::canary::{Canary, is_planted};
 use super::mailbox::{Origin, QueuedProduce};
-use super::producers::{Duplicates, judge};
+use super::producers::{Duplicates, check_sequences};
 use super::request::Outcome;
 use super::{Partition, PartitionInner, stopping};
 
@@ -59,28 +59,28 @@ pub struct TransactionContext {
 
 impl Verification {
     /// Delivers the coordinator's response, which resumes or rejects the parked produces.
-    pub fn answer(self, answer: &Result<(), ApiError>) {
+    pub fn answer(self, response: &Result<(), ApiError>) {
         let Some(shared) = self.partition.upgrade() else {
             return;
         };
         let mut verifications = shared.verifications.borrow_mut();
-        let Some(callers) = verifications.answered(self.producer, self.number, answer.is_ok())
+        let Some(callers) = verifications.complete(self.producer, self.number, response.is_ok())
         else {
             return;
         };
         drop(verifications);
         for caller in callers {
-            let _ = caller.send(answer.clone());
+            let _ = caller.send(response.clone());
         }
-        match answer {
+        match response {
             Ok(()) => shared.mailbox.unpark(self.producer),
             Err(rejection) => {
                 let rejection = to_produce_error(rejection);
-                let marks = Some(shared.replica.borrow().marks());
+                let offsets = Some(shared.replica.borrow().marks());
                 for produce in shared.mailbox.take_parked(self.producer) {
                     produce
                         .reply
-                        .send(Outcome::rejected(rejection.clone(), marks));
+                        .send(Outcome::rejected(rejection.clone(), offsets));
                 }
             }
         }
@@ -93,7 +93,7 @@ impl Partition {
     /// opened.
     #[doc(hidden)]
     pub fn is_verified(&self, producer: ProducerIdAndEpoch) -> bool {
-        self.shared.is_verified(producer) && self.shared.check_opening(producer).is_ok()
+        self.shared.is_verified(producer) && self.shared.check_can_open_transaction(producer).is_ok()
     }
 
     /// The open transactions whose producers have not written since `before_ms`, each with its
@@ -118,23 +118,23 @@ impl Partition {
     pub async fn add_to_transaction(
         &self,
         producer: ProducerIdAndEpoch,
-        claim: &TransactionContext,
+        context: &TransactionContext,
     ) -> Result<(), ApiError> {
         let shared = &self.shared;
         let role_generation = shared.replica.borrow().role_generation();
         shared.replica.borrow().check_leads()?;
         while !shared.is_verified(producer) {
             shared.check_accepts_produces()?;
-            let (caller, answer) = oneshot::channel();
-            ask(shared, producer, claim, Some(caller));
+            let (caller, response) = oneshot::channel();
+            request_verification(shared, producer, context, Some(caller));
             // The sender is dropped when a marker or a role change invalidates the verification.
-            answer.await.unwrap_or(Ok(()))?;
+            response.await.unwrap_or(Ok(()))?;
             shared
                 .replica
                 .borrow()
                 .check_role_generation(role_generation)?;
         }
-        shared.check_opening(producer)
+        shared.check_can_open_transaction(producer)
     }
 }
 
@@ -153,7 +153,7 @@ impl PartitionInner {
     }
 
     /// Checks that a verified producer can open or continue its transaction.
-    fn check_opening(&self, producer: ProducerIdAndEpoch) -> Result<(), ApiError> {
+    fn check_can_open_transaction(&self, producer: ProducerIdAndEpoch) -> Result<(), ApiError> {
         match self.open_transaction(producer) {
             Some(open) if open == producer => Ok(()),
             // The coordinator has ended every earlier transaction it knows of, so this one is
@@ -187,11 +187,11 @@ impl PartitionInner {
         // Other replicas may hold an open transaction that this one lacks, if its log was recopied
         // or it has been deposed. Only replicating the marker settles that.
         let is_past = |known: &Producer| known.epoch() > marker.producer.epoch;
-        let has_gone_on = || {
+        let has_newer_epoch = || {
             self.log
                 .with_producers(|all| all.get(marker.producer.id).is_some_and(is_past))
         };
-        !self.replica.borrow().is_alone() && !has_gone_on()
+        !self.replica.borrow().is_single_replica() && !has_newer_epoch()
     }
 }
 
@@ -199,7 +199,7 @@ impl PartitionInner {
 /// duplicate. Otherwise parks it until verification, or rejects it.
 pub(super) fn admit(shared: &Rc<PartitionInner>, produce: QueuedProduce) -> Option<QueuedProduce> {
     let awaited = match &produce.origin {
-        Origin::Transaction(claim) => awaited(shared, &produce, claim),
+        Origin::Transaction(context) => maybe_start_verification(shared, &produce, context),
         Origin::Coordinator => check_all_verified(shared, &produce.command.batches).map(|()| None),
         Origin::Client | Origin::Marker(_) => Err(ApiError::new(
             ErrorCode::InvalidTxnState,
@@ -209,7 +209,7 @@ pub(super) fn admit(shared: &Rc<PartitionInner>, produce: QueuedProduce) -> Opti
     match awaited {
         Ok(None) => return Some(produce),
         Ok(Some(producer)) => shared.mailbox.park(producer, produce),
-        Err(rejection) => shared.reject_producer(produce.reply, rejection),
+        Err(rejection) => shared.reject_for_producer_state(produce.reply, rejection),
     }
     None
 }
@@ -224,7 +224,7 @@ pub(super) fn check_unknown_producer(
     shared: &PartitionInner,
     batches: &[u8],
 ) -> Result<(), ApiError> {
-    if shared.replica.borrow().is_alone() {
+    if shared.replica.borrow().is_single_replica() {
         return Ok(());
     }
     let first = split_batches(batches).flatten().next();
@@ -237,7 +237,7 @@ pub(super) fn check_unknown_producer(
         return Ok(());
     }
     let producer = ProducerIdAndEpoch { id, epoch };
-    let begun = shared.verifications.borrow_mut().begins(producer, sequence);
+    let begun = shared.verifications.borrow_mut().check_first_sequence(producer, sequence);
     begun.map_err(|lowest| {
         let code = match lowest == sequence {
             // Clients retry this error without refreshing their metadata.
@@ -254,10 +254,10 @@ pub(super) fn check_unknown_producer(
 
 /// Returns the producer whose verification this produce must wait for, if any, and starts that
 /// verification.
-fn awaited(
+fn maybe_start_verification(
     shared: &Rc<PartitionInner>,
     produce: &QueuedProduce,
-    claim: &TransactionContext,
+    context: &TransactionContext,
 ) -> Result<Option<ProducerIdAndEpoch>, ApiError> {
     let batches = &produce.command.batches;
     if produce.command.acks == Acks::None {
@@ -273,19 +273,19 @@ fn awaited(
     if shared.open_transaction(producer) == Some(producer) {
         return Ok(None);
     }
-    let (held, is_known) = shared.log.with_producers(|producers| {
+    let (duplicates, is_known) = shared.log.with_producers(|producers| {
         let is_known = producers.get(producer.id).is_some();
-        (judge(producers, batches), is_known)
+        (check_sequences(producers, batches), is_known)
     });
-    if let Duplicates::All(_) = held? {
+    if let Duplicates::All(_) = duplicates? {
         return Ok(None);
     }
-    let first = match claim.sender.protocol {
+    let first = match context.sender.protocol {
         _ if is_known => sequence,
         Protocol::V1 => shared
             .verifications
             .borrow_mut()
-            .offered(producer, sequence),
+            .record_sequence(producer, sequence),
         Protocol::V2 => Sequence::ZERO,
     };
     if shared.is_verified(producer) || is_planted(Canary::VerificationSkipped) {
@@ -300,36 +300,36 @@ fn awaited(
                 ),
             ));
         }
-        return shared.check_opening(producer).map(|()| None);
+        return shared.check_can_open_transaction(producer).map(|()| None);
     }
     if shared.closing.get() {
         return Err(stopping());
     }
-    ask(shared, producer, claim, None);
+    request_verification(shared, producer, context, None);
     Ok(Some(producer))
 }
 
-fn ask(
+fn request_verification(
     shared: &Rc<PartitionInner>,
     producer: ProducerIdAndEpoch,
-    claim: &TransactionContext,
+    context: &TransactionContext,
     caller: Option<VerificationWaiter>,
 ) {
-    let Some(number) = shared.verifications.borrow_mut().ask(producer, caller) else {
+    let Some(number) = shared.verifications.borrow_mut().request_verification(producer, caller) else {
         return;
     };
-    claim
+    context
         .verification_queue
         .waiting
         .borrow_mut()
         .push(Verification {
             topic_partition: shared.log.id(),
             producer,
-            sender: claim.sender.clone(),
+            sender: context.sender.clone(),
             number,
             partition: Rc::downgrade(shared),
         });
-    claim.verification_queue.asked.notify_waiters();
+    context.verification_queue.asked.notify_waiters();
 }
 
 fn open_transaction(producer: &Producer) -> Option<(ProducerIdAndEpoch, Offset)> {
@@ -338,7 +338,7 @@ fn open_transaction(producer: &Producer) -> Option<(ProducerIdAndEpoch, Offset)>
 }
 
 /// The producer of a transactional batch.
-fn writer(batch: &BatchView<'_>) -> Option<ProducerIdAndEpoch> {
+fn transactional_producer(batch: &BatchView<'_>) -> Option<ProducerIdAndEpoch> {
     let id = batch.producer_id().filter(|_| batch.is_transactional())?;
     let epoch = batch.producer_epoch()?;
     Some(ProducerIdAndEpoch { id, epoch })
@@ -348,9 +348,9 @@ fn writer(batch: &BatchView<'_>) -> Option<ProducerIdAndEpoch> {
 fn only_producer(batches: &[u8]) -> Result<(ProducerIdAndEpoch, Sequence), ApiError> {
     let mut batches = split_batches(batches).flatten();
     let first = batches.next();
-    let first = first.and_then(|batch| Some((writer(&batch)?, batch.base_sequence()?)));
-    let is_alone = |(producer, _): &_| batches.all(|batch| writer(&batch) == Some(*producer));
-    first.filter(is_alone).ok_or_else(|| {
+    let first = first.and_then(|batch| Some((transactional_producer(&batch)?, batch.base_sequence()?)));
+    let is_only_producer = |(producer, _): &_| batches.all(|batch| transactional_producer(&batch) == Some(*producer));
+    first.filter(is_only_producer).ok_or_else(|| {
         ApiError::new(
             ErrorCode::InvalidRecord,
             "transactional batches are mixed with other batches: send them in a separate request",
@@ -359,14 +359,14 @@ fn only_producer(batches: &[u8]) -> Result<(ProducerIdAndEpoch, Sequence), ApiEr
 }
 
 fn check_all_verified(shared: &PartitionInner, batches: &[u8]) -> Result<(), ApiError> {
-    for producer in split_batches(batches).filter_map(|batch| writer(&batch.ok()?)) {
+    for producer in split_batches(batches).filter_map(|batch| transactional_producer(&batch.ok()?)) {
         if !shared.is_verified(producer) {
             return Err(ApiError::new(
                 ErrorCode::InvalidTxnState,
                 format!("the transaction of {producer} has ended"),
             ));
         }
-        shared.check_opening(producer)?;
+        shared.check_can_open_transaction(producer)?;
     }
     Ok(())
 }

@@ -31,7 +31,7 @@ const BATCHES_PER_SECOND: u64 = 8;
 /// Limits shared by all of a shard's catch-up reads.
 pub(super) struct CatchUpReads {
     permits: Semaphore,
-    pace: Throttler,
+    throttler: Throttler,
     /// Allows one corruption check at a time.
     checks: Semaphore,
 }
@@ -40,7 +40,7 @@ impl Default for CatchUpReads {
     fn default() -> Self {
         Self {
             permits: Semaphore::new(MAX_CATCH_UP_READS),
-            pace: Throttler::new(None),
+            throttler: Throttler::new(None),
             checks: Semaphore::new(1),
         }
     }
@@ -83,11 +83,11 @@ impl LeaderPartitions {
         priority: Priority,
         from: Offset,
     ) -> Result<ReplicaBatch<ReadBatches>, ApiError> {
-        let share = |max_bytes| led.partition.share(follower, led.epoch, from, max_bytes);
+        let read_batch = |max_bytes| led.partition.share(follower, led.epoch, from, max_bytes);
         let read = match priority {
-            Priority::InSync => share(REPLICA_BATCH_BYTES).await,
+            Priority::InSync => read_batch(REPLICA_BATCH_BYTES).await,
             Priority::CatchUp | Priority::Throttled => {
-                let (parts, CatchUpReads { permits, pace, .. }) =
+                let (parts, CatchUpReads { permits, throttler, .. }) =
                     (&self.context.parts, &self.catch_up_reads);
                 let own_rate =
                     || ThrottleSide::Leader.rate_of(&self.context.image(), parts.broker, led.id);
@@ -100,12 +100,12 @@ impl LeaderPartitions {
                 let _permit = permits.acquire(1).await;
                 let most = self.lower_rate(led, follower).unwrap_or(u64::MAX) / BATCHES_PER_SECOND;
                 let most = most.clamp(1, REPLICA_BATCH_BYTES as u64) as usize;
-                let read = share(pace.step(most, parts.log.appended_bytes())).await;
-                let bytes = read.as_ref().map_or(0, |share| share.batches.bytes);
+                let read = read_batch(throttler.step(most, parts.log.appended_bytes())).await;
+                let bytes = read.as_ref().map_or(0, |it| it.batches.bytes);
                 if let rate @ Some(_) = own_rate() {
                     throttle.spend(rate, bytes);
                 }
-                pace.spend(bytes as u64, parts.log.appended_bytes(), || false)
+                throttler.spend(bytes as u64, parts.log.appended_bytes(), || false)
                     .await;
                 read
             }

@@ -120,8 +120,8 @@ impl FollowerConnection {
         let (mut alarm, mut frame) = (Alarm::default(), Frame::default());
         let mut stamp_at = now();
         loop {
-            let marks_at = self.leader_sessions.borrow().high_watermarks_due_at();
-            let deadline = marks_at.map_or(stamp_at, |at| at.min(stamp_at));
+            let high_watermarks_at = self.leader_sessions.borrow().high_watermarks_due_at();
+            let deadline = high_watermarks_at.map_or(stamp_at, |at| at.min(stamp_at));
             self.changed.wait(&mut alarm, Some(deadline)).await;
             let now = now();
             frame.begin((now - self.began).as_nanos() as u64);

@@ -152,29 +152,29 @@ impl FollowerSessions {
         session.partition.reserve_for_replica_batch(length)
     }
 
-    pub(super) fn apply_divergence_check(&mut self, number: u64, verdict: DivergenceCheck) {
+    pub(super) fn apply_divergence_check(&mut self, number: u64, divergence_check: DivergenceCheck) {
         if let Some(session) = self.sessions.get_mut(&number) {
-            let pending = match verdict.finding {
+            let pending = match divergence_check.finding {
                 Divergence::Agreed => PendingCommand::Agreement,
                 Divergence::Diverged { .. } | Divergence::Outdated { .. } => {
                     PendingCommand::Handshake
                 }
             };
-            session.begin_step(pending, FollowerCommand::Obey(verdict), None);
+            session.begin_step(pending, FollowerCommand::Obey(divergence_check), None);
         }
     }
 
     pub(super) fn take(
         &mut self,
         number: u64,
-        share: ReplicaBatch<Batches>,
+        replica_batch: ReplicaBatch<Batches>,
         charge: Option<ReceivePermits>,
     ) {
-        let (from, length) = (share.from, share.batches.len());
+        let (from, length) = (replica_batch.from, replica_batch.batches.len());
         match self.sessions.get_mut(&number) {
             Some(session) => session.begin_step(
                 PendingCommand::ReplicaBatch { from, length },
-                FollowerCommand::Take(share),
+                FollowerCommand::Take(replica_batch),
                 charge,
             ),
             None => self.skipped(number, length, EndReason::Restarting),
@@ -261,11 +261,11 @@ impl FollowerSessions {
     fn process_change(&mut self, number: u64) {
         let may_report_durability = self.may_report_durability();
         while let Some(session) = self.sessions.get_mut(&number) {
-            let answered = session
+            let completed = session
                 .steps
                 .front_mut()
                 .and_then(|(pending, response)| Some((*pending, response.try_recv()?)));
-            let Some((pending, response)) = answered else {
+            let Some((pending, response)) = completed else {
                 if let Some(reason) = session.partition.take_corruption() {
                     let id = session.id;
                     self.give_up(number, id);
@@ -279,11 +279,11 @@ impl FollowerSessions {
                 return;
             };
             session.steps.pop_front();
-            self.answered(number, pending, response);
+            self.handle_response(number, pending, response);
         }
     }
 
-    fn answered(
+    fn handle_response(
         &mut self,
         number: u64,
         pending: PendingCommand,

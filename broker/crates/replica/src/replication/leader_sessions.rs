@@ -45,8 +45,8 @@ pub(super) struct LeaderSessions {
     /// Sessions with a replica batch to send.
     ready: VecDeque<u64>,
     /// Sessions with only a new high watermark to send, and when the first was queued.
-    marks: Vec<u64>,
-    marks_since: Option<Instant>,
+    pending_high_watermarks: Vec<u64>,
+    high_watermarks_since: Option<Instant>,
     /// Sessions that need an asynchronous read, the number of outstanding reads, and their results.
     unread: VecDeque<u64>,
     reads: usize,
@@ -92,8 +92,8 @@ impl LeaderSessions {
             generation: leading.generation(),
             responses: VecDeque::new(),
             ready: VecDeque::new(),
-            marks: Vec::new(),
-            marks_since: None,
+            pending_high_watermarks: Vec::new(),
+            high_watermarks_since: None,
             unread: VecDeque::new(),
             reads: 0,
             done_reads: Rc::default(),
@@ -147,11 +147,11 @@ impl LeaderSessions {
             }
             _ => return self.end_with(number, LeaderMessage::Retry),
         }
-        self.judge(number);
+        self.check_divergence(number);
     }
 
     /// Runs the divergence check for a session, if the partition is ready for it.
-    fn judge(&mut self, number: u64) {
+    fn check_divergence(&mut self, number: u64) {
         let Some(feed) = self.leader_sessions.get_mut(&number) else {
             return;
         };
@@ -180,7 +180,7 @@ impl LeaderSessions {
         };
         // The epoch may not have begun, or the follower may not be a known replica yet. A change
         // notification triggers a retry in both cases.
-        let Ok(verdict) = led
+        let Ok(divergence_check) = led
             .partition
             .judge(self.follower, feed.session.broker_epoch, &position)
         else {
@@ -191,14 +191,14 @@ impl LeaderSessions {
         if !led.partition.is_in_sync(self.follower) {
             self.leading.check_isr_now(led);
         }
-        feed.stage = match verdict.finding {
+        feed.stage = match divergence_check.finding {
             Divergence::Agreed => {
                 SessionState::Sending(Sending::new(position.reached.log_end_offset))
             }
             Divergence::Diverged { .. } | Divergence::Outdated { .. } => SessionState::Diverged,
         };
         self.responses
-            .push_back((number, LeaderMessage::DivergenceCheck(verdict)));
+            .push_back((number, LeaderMessage::DivergenceCheck(divergence_check)));
         self.queue(number);
         self.changed.notify();
     }
@@ -225,7 +225,7 @@ impl LeaderSessions {
     fn process_changes(&mut self, now: Instant) {
         if std::mem::replace(&mut self.generation, self.leading.generation()) != self.generation {
             for number in std::mem::take(&mut self.early) {
-                self.judge(number);
+                self.check_divergence(number);
             }
         }
         // Partitions that are enqueued during this loop wait for the next frame.
@@ -235,7 +235,7 @@ impl LeaderSessions {
                 .pop()
                 .expect("this task is the queue's only consumer");
             match self.leader_sessions.get(&number).map(|feed| &feed.stage) {
-                Some(SessionState::AwaitingCheck(_)) => self.judge(number),
+                Some(SessionState::AwaitingCheck(_)) => self.check_divergence(number),
                 Some(SessionState::Sending(_)) => self.process_change(number, now),
                 Some(SessionState::Diverged) | None => {}
             }

@@ -33,7 +33,7 @@ const LINGER: Duration = Duration::from_secs(5);
 /// one echoed.
 const ECHO_INTERVAL_NANOS: u64 = 200_000_000;
 /// Bytes received before yielding so that the partitions can append them.
-const BYTES_PER_TURN: usize = 256 << 10;
+const YIELD_BYTES: usize = 256 << 10;
 
 pub(super) struct LeaderLink {
     following: Rc<FollowerLinks>,
@@ -164,7 +164,7 @@ impl LeaderLink {
         mut reader: StreamReader,
         exchange: &ConnectionState,
     ) -> Result<Infallible, StreamError> {
-        let mut turn_bytes = 0;
+        let mut bytes_since_yield = 0;
         loop {
             let frame = reader.next().await?;
             let fields = &mut FieldReader::new(&frame);
@@ -178,18 +178,18 @@ impl LeaderLink {
             }
             while !fields.rest().is_empty() {
                 match LeaderMessage::read(fields).ok_or(StreamError::Unreadable)? {
-                    (number, LeaderMessage::ReplicaBatch(share)) => {
-                        let cost = cost(share.batches as usize);
+                    (number, LeaderMessage::ReplicaBatch(replica_batch)) => {
+                        let cost = cost(replica_batch.batches as usize);
                         if exchange.credit.replace(exchange.credit.get() - cost as i64) <= 0 {
                             return Err(StreamError::CreditExceeded);
                         }
-                        self.receive(number, share, &mut reader).await?;
-                        turn_bytes += cost;
+                        self.receive(number, replica_batch, &mut reader).await?;
+                        bytes_since_yield += cost;
                     }
-                    (number, LeaderMessage::DivergenceCheck(verdict)) => self
+                    (number, LeaderMessage::DivergenceCheck(divergence_check)) => self
                         .follower_sessions
                         .borrow_mut()
-                        .apply_divergence_check(number, verdict),
+                        .apply_divergence_check(number, divergence_check),
                     (number, LeaderMessage::Retry) => {
                         self.follower_sessions.borrow_mut().begin_again(number)
                     }
@@ -204,8 +204,8 @@ impl LeaderLink {
             if exchange.is_echo_due() {
                 self.changed.notify();
             }
-            if turn_bytes >= BYTES_PER_TURN {
-                turn_bytes = 0;
+            if bytes_since_yield >= YIELD_BYTES {
+                bytes_since_yield = 0;
                 yield_now().await;
             }
         }
@@ -215,10 +215,10 @@ impl LeaderLink {
     async fn receive(
         &self,
         number: u64,
-        share: ReplicaBatch<u32>,
+        replica_batch: ReplicaBatch<u32>,
         reader: &mut StreamReader,
     ) -> Result<(), StreamError> {
-        let length = share.batches as usize;
+        let length = replica_batch.batches as usize;
         let reservation = self.follower_sessions.borrow().reservation(number, length);
         let FollowerLinks {
             context, budget, ..
@@ -259,7 +259,7 @@ impl LeaderLink {
             .add(length as u64);
         self.follower_sessions
             .borrow_mut()
-            .take(number, share.map(|_| batches), charge);
+            .take(number, replica_batch.map(|_| batches), charge);
         Ok(())
     }
 

@@ -154,13 +154,13 @@ impl FollowerMessage {
                     bytes,
                 );
                 id.put(bytes);
-                put_reached(&position.reached, bytes);
+                put_follower_offsets(&position.reached, bytes);
                 put_epoch(position.last_epoch, bytes);
                 put_offsets([position.dropped_tombstones_end], bytes);
             }
             Self::FollowerOffsets(reached) => {
                 begin_item(if reached.is_at_memory { 7 } else { 2 }, session, bytes);
-                put_reached(reached, bytes);
+                put_follower_offsets(reached, bytes);
             }
             Self::Forget(EndReason::Restarting) => begin_item(3, session, bytes),
             Self::Forget(EndReason::Failed) => begin_item(4, session, bytes),
@@ -177,12 +177,12 @@ impl FollowerMessage {
             1 | 6 => Self::Follow(
                 TopicPartition::take(fields)?,
                 FollowerPosition {
-                    reached: read_reached(fields, kind == 6)?,
+                    reached: read_follower_offsets(fields, kind == 6)?,
                     last_epoch: LeaderEpoch::from_sentinel(fields.i32()?),
                     dropped_tombstones_end: fields.offset()?,
                 },
             ),
-            2 | 7 => Self::FollowerOffsets(read_reached(fields, kind == 7)?),
+            2 | 7 => Self::FollowerOffsets(read_follower_offsets(fields, kind == 7)?),
             3 => Self::Forget(EndReason::Restarting),
             4 => Self::Forget(EndReason::Failed),
             5 => Self::Forget(EndReason::Corruption(fields.offset()?)),
@@ -195,11 +195,11 @@ impl FollowerMessage {
 impl LeaderMessage {
     pub(super) fn put(&self, session: u64, bytes: &mut Vec<u8>) {
         match self {
-            Self::DivergenceCheck(verdict) => {
+            Self::DivergenceCheck(divergence_check) => {
                 begin_item(1, session, bytes);
-                put_epoch(Some(verdict.leader_epoch), bytes);
-                put_offsets([verdict.asked_end_offset, verdict.log_start_offset], bytes);
-                match verdict.finding {
+                put_epoch(Some(divergence_check.leader_epoch), bytes);
+                put_offsets([divergence_check.asked_end_offset, divergence_check.log_start_offset], bytes);
+                match divergence_check.finding {
                     Divergence::Agreed => bytes.push(0),
                     Divergence::Diverged { epoch, end } => {
                         bytes.push(1);
@@ -211,23 +211,23 @@ impl LeaderMessage {
                     }
                 }
             }
-            Self::ReplicaBatch(share) => {
-                let kind = match (share.is_gapless, share.is_sync) {
+            Self::ReplicaBatch(replica_batch) => {
+                let kind = match (replica_batch.is_gapless, replica_batch.is_sync) {
                     (false, false) => 2,
                     (false, true) => 5,
                     (true, false) => 6,
                     (true, true) => 7,
                 };
                 begin_item(kind, session, bytes);
-                put_epoch(Some(share.leader_epoch), bytes);
-                bytes.extend(share.batches.to_le_bytes());
+                put_epoch(Some(replica_batch.leader_epoch), bytes);
+                bytes.extend(replica_batch.batches.to_le_bytes());
                 let offsets = [
-                    share.from,
-                    share.high_watermark,
-                    share.epoch_start_offset,
-                    share.log_start_offset,
-                    share.settled_start_offset,
-                    share.dropped_tombstones_end,
+                    replica_batch.from,
+                    replica_batch.high_watermark,
+                    replica_batch.epoch_start_offset,
+                    replica_batch.log_start_offset,
+                    replica_batch.settled_start_offset,
+                    replica_batch.dropped_tombstones_end,
                 ];
                 put_offsets(offsets, bytes);
             }
@@ -246,7 +246,7 @@ impl LeaderMessage {
                 leader_epoch: LeaderEpoch::from_sentinel(fields.i32()?)?,
                 asked_end_offset: fields.offset()?,
                 log_start_offset: fields.offset()?,
-                finding: read_finding(fields)?,
+                finding: read_divergence(fields)?,
             }),
             2 | 5..=7 => Self::ReplicaBatch(ReplicaBatch {
                 leader_epoch: LeaderEpoch::from_sentinel(fields.i32()?)?,
@@ -283,7 +283,7 @@ fn put_offsets<const N: usize>(offsets: [Offset; N], bytes: &mut Vec<u8>) {
     }
 }
 
-fn put_reached(reached: &FollowerOffsets, bytes: &mut Vec<u8>) {
+fn put_follower_offsets(reached: &FollowerOffsets, bytes: &mut Vec<u8>) {
     put_epoch(Some(reached.leader_epoch), bytes);
     let offsets = [
         reached.log_start_offset,
@@ -294,7 +294,7 @@ fn put_reached(reached: &FollowerOffsets, bytes: &mut Vec<u8>) {
     put_offsets(offsets, bytes);
 }
 
-fn read_reached(fields: &mut FieldReader<'_>, is_at_memory: bool) -> Option<FollowerOffsets> {
+fn read_follower_offsets(fields: &mut FieldReader<'_>, is_at_memory: bool) -> Option<FollowerOffsets> {
     let reached = FollowerOffsets {
         leader_epoch: LeaderEpoch::from_sentinel(fields.i32()?)?,
         log_start_offset: fields.offset()?,
@@ -307,7 +307,7 @@ fn read_reached(fields: &mut FieldReader<'_>, is_at_memory: bool) -> Option<Foll
     (furthest.max(reached.flushed_end_offset) <= reached.log_end_offset).then_some(reached)
 }
 
-fn read_finding(fields: &mut FieldReader<'_>) -> Option<Divergence> {
+fn read_divergence(fields: &mut FieldReader<'_>) -> Option<Divergence> {
     Some(match fields.u8()? {
         0 => Divergence::Agreed,
         1 => Divergence::Diverged {

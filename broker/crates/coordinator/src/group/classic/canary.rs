@@ -12,5 +12,5 @@ canaries! {
     /// A replaced static member is not fenced.
     FenceForgotten,
     /// A JoinGroup stays parked after its response.
-    AnsweredTwice,
+    RespondedTwice,
 }

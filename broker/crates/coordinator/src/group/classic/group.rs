@@ -296,9 +296,9 @@ impl ClassicGroup {
                 .protocols
                 .iter()
                 .map(|protocol| protocol.name.as_str());
-            let liked = names.find(|name| votes.contains_key(name));
-            if let Some(liked) = liked {
-                *votes.entry(liked).or_default() += 1;
+            let preferred = names.find(|name| votes.contains_key(name));
+            if let Some(preferred) = preferred {
+                *votes.entry(preferred).or_default() += 1;
             }
         }
         let most = votes.iter().rev().max_by_key(|(_, votes)| **votes);

@@ -13,8 +13,8 @@ impl ClassicGroup {
         request: &HeartbeatRequest,
     ) -> Outcome {
         let mut outcome = Outcome::default();
-        let answer = self.try_heartbeat(at, request);
-        outcome.reply(token, Reply::Heartbeat(answer));
+        let response = self.try_heartbeat(at, request);
+        outcome.reply(token, Reply::Heartbeat(response));
         outcome
     }
 

@@ -177,28 +177,28 @@ impl Member {
     /// Completes the parked JoinGroup, if any.
     pub(super) fn respond_to_join(
         &mut self,
-        answer: impl FnOnce() -> Result<Joined, ClassicError>,
+        response: impl FnOnce() -> Result<Joined, ClassicError>,
         outcome: &mut Outcome,
     ) {
-        let waiting = match is_planted(Canary::AnsweredTwice) {
+        let waiting = match is_planted(Canary::RespondedTwice) {
             true => self.join,
             false => self.join.take(),
         };
         if let Some(token) = waiting {
-            outcome.reply(token, Reply::Join(answer()));
+            outcome.reply(token, Reply::Join(response()));
         }
     }
 
     /// Completes the parked SyncGroup. Returns whether there was one.
     pub(super) fn respond_to_sync(
         &mut self,
-        answer: impl FnOnce() -> Result<Synced, ClassicError>,
+        response: impl FnOnce() -> Result<Synced, ClassicError>,
         outcome: &mut Outcome,
     ) -> bool {
         let Some(token) = self.sync.take() else {
             return false;
         };
-        outcome.reply(token, Reply::Sync(answer()));
+        outcome.reply(token, Reply::Sync(response()));
         true
     }
 

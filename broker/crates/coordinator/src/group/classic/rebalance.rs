@@ -270,7 +270,7 @@ impl ClassicGroup {
     pub(super) fn joined(&self, member_id: &MemberId) -> Joined {
         let protocol = self.protocol.as_deref();
         let leads = self.is_leader(member_id);
-        let told = self.members.iter().filter(|_| leads);
+        let listed = self.members.iter().filter(|_| leads);
         Joined {
             member_id: member_id.clone(),
             generation: self.generation,
@@ -278,7 +278,7 @@ impl ClassicGroup {
             protocol: self.protocol.clone(),
             leader: self.leader.clone(),
             skip_assignment: false,
-            members: told
+            members: listed
                 .map(|(id, member)| JoinedMember {
                     member_id: id.clone(),
                     instance_id: member.instance_id.clone(),

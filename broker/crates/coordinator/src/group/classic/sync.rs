@@ -76,8 +76,8 @@ impl ClassicGroup {
 
     /// Checks the request's protocol type and name, if present, against the group's.
     fn check_protocol(&self, request: &SyncRequest) -> Result<(), ClassicError> {
-        let differs = |said: &Option<String>, is: &Option<String>| {
-            said.is_some() && is.is_some() && said != is
+        let differs = |requested: &Option<String>, is: &Option<String>| {
+            requested.is_some() && is.is_some() && requested != is
         };
         if differs(&request.protocol_type, &self.protocol_type)
             || differs(&request.protocol, &self.protocol)

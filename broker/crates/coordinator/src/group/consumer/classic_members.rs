@@ -72,12 +72,12 @@ impl ConsumerGroup {
                 protocols: classic::copied(request.protocols),
             }),
         };
-        let moment = RequestContext {
+        let context = RequestContext {
             now: at.now,
             unix_millis: at.unix_millis,
             topics,
         };
-        let outcome = self.process_heartbeat(&heartbeat, admission, &moment)?;
+        let outcome = self.process_heartbeat(&heartbeat, admission, &context)?;
         self.start_rebalance_timeout(&member_id, at.now);
         let joined = Joined {
             member_id,

@@ -44,7 +44,7 @@ impl ConsumerGroup {
         topics: &Topics,
     ) -> Result<Outcome, GroupError> {
         heartbeat.validate(&self.config.assignors)?;
-        let moment = RequestContext {
+        let context = RequestContext {
             now,
             unix_millis,
             topics,
@@ -52,11 +52,11 @@ impl ConsumerGroup {
         match heartbeat.epoch {
             HeartbeatEpoch::Join => {
                 let admission = self.admit(heartbeat)?;
-                self.process_heartbeat(heartbeat, admission, &moment)
+                self.process_heartbeat(heartbeat, admission, &context)
             }
             HeartbeatEpoch::At(epoch) => {
                 self.check_member(heartbeat, epoch)?;
-                self.process_heartbeat(heartbeat, Admission::Known, &moment)
+                self.process_heartbeat(heartbeat, Admission::Known, &context)
             }
             HeartbeatEpoch::Leave => self.leave(heartbeat),
             HeartbeatEpoch::LeaveTemporarily => self.leave_temporarily(heartbeat, now),
@@ -145,7 +145,7 @@ impl ConsumerGroup {
         &mut self,
         heartbeat: &Heartbeat,
         admission: Admission,
-        moment: &RequestContext<'_>,
+        context: &RequestContext<'_>,
     ) -> Result<Outcome, GroupError> {
         let id = &heartbeat.member_id;
         if self.state.epoch >= EPOCHS_END {
@@ -169,11 +169,11 @@ impl ConsumerGroup {
         }
         let mut is_changed = matches!(admission, Admission::New);
         is_changed |= self.update_member(id, &before, metadata, &mut records);
-        is_changed |= self.resolve_patterns(heartbeat, moment, &mut records);
-        let version = moment.topics.version();
+        is_changed |= self.resolve_patterns(heartbeat, context, &mut records);
+        let version = context.topics.version();
         let is_behind = self.state.epoch > self.state.target_epoch;
         if is_changed || is_behind || self.checked_metadata_version != Some(version) {
-            let hash = self.state.hash_of_subscribed(moment.topics);
+            let hash = self.state.hash_of_subscribed(context.topics);
             is_changed |= hash != self.state.metadata_hash;
             if is_changed {
                 self.raise_epoch(&mut records, hash);
@@ -181,11 +181,11 @@ impl ConsumerGroup {
             self.checked_metadata_version = Some(version);
         }
         if self.state.epoch > self.state.target_epoch {
-            self.assign(moment.topics, &mut records);
+            self.assign(context.topics, &mut records);
         }
 
-        self.await_heartbeat(id, moment.now);
-        let is_reassigned = self.reconcile(heartbeat, moment.now, &mut records);
+        self.await_heartbeat(id, context.now);
+        let is_reassigned = self.reconcile(heartbeat, context.now, &mut records);
         let current = &self.state.members[id].current;
         // A member with an older epoch may have missed the response with its assignment.
         let sends_assignment = heartbeat.epoch != HeartbeatEpoch::At(current.member_epoch)
@@ -267,10 +267,10 @@ impl ConsumerGroup {
     fn resolve_patterns(
         &mut self,
         heartbeat: &Heartbeat,
-        moment: &RequestContext<'_>,
+        context: &RequestContext<'_>,
         records: &mut Records,
     ) -> bool {
-        let version = moment.topics.version();
+        let version = context.topics.version();
         let pattern_of = |member: &Member| member.metadata.subscribed_topic_regex.clone();
         let patterns: BTreeSet<String> = if self.checked_metadata_version == Some(version) {
             let own = pattern_of(&self.state.members[&heartbeat.member_id]);
@@ -286,7 +286,7 @@ impl ConsumerGroup {
             let Ok(compiled) = pattern::compile(&pattern) else {
                 continue;
             };
-            let topics = pattern::resolve(&compiled, moment.topics);
+            let topics = pattern::resolve(&compiled, context.topics);
             let known = self.state.patterns.get(&pattern);
             if known.is_some_and(|known| known.topics == topics) {
                 continue;
@@ -294,7 +294,7 @@ impl ConsumerGroup {
             let value = Some(ResolvedPattern {
                 topics,
                 version,
-                timestamp_ms: moment.unix_millis,
+                timestamp_ms: context.unix_millis,
             });
             self.decide(records, Change::Pattern { pattern, value });
             is_changed = true;

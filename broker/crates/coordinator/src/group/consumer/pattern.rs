@@ -16,12 +16,12 @@ const COMPILED_BYTES_MAX: usize = 1024 * 1024;
 
 /// Compiles an untrusted pattern.
 pub fn compile(pattern: &str) -> Result<Regex, GroupError> {
-    let refused = |reason: String| GroupError::InvalidPattern {
+    let rejected = |reason: String| GroupError::InvalidPattern {
         pattern: shortened(pattern),
         reason,
     };
     if pattern.len() > PATTERN_BYTES_MAX {
-        return Err(refused(format!(
+        return Err(rejected(format!(
             "a pattern has at most {PATTERN_BYTES_MAX} bytes"
         )));
     }
@@ -30,7 +30,7 @@ pub fn compile(pattern: &str) -> Result<Regex, GroupError> {
             .size_limit(COMPILED_BYTES_MAX)
             .dfa_size_limit(COMPILED_BYTES_MAX)
             .build()
-            .map_err(|error| refused(error.to_string()))
+            .map_err(|error| rejected(error.to_string()))
     };
     // Compile it unwrapped first: `a)|(b` is invalid, but valid inside parentheses. A trailing
     // comment in a verbose pattern hides the closing parenthesis, and so is rejected.
@@ -103,8 +103,8 @@ mod tests {
             "(?x)a # b",
             &long,
         ] {
-            let refused = compile(pattern).expect_err(pattern);
-            assert_eq!(refused.code(), ErrorCode::InvalidRegularExpression);
+            let rejected = compile(pattern).expect_err(pattern);
+            assert_eq!(rejected.code(), ErrorCode::InvalidRegularExpression);
         }
     }
 }

@@ -21,13 +21,13 @@ impl Coordinator {
     /// Collects the offsets of existing topics, group by group, up to `most` offsets in total.
     pub fn all_committed(&self, topics: &Topics, most: usize) -> AllCommitted {
         let mut all = AllCommitted::default();
-        let mut room = most;
+        let mut remaining = most;
         for (group_id, group) in &self.groups {
             let count = group.offsets.current(topics).count();
-            if count > room || all.left_out > 0 {
+            if count > remaining || all.left_out > 0 {
                 all.left_out += count;
             } else if count > 0 {
-                room -= count;
+                remaining -= count;
                 let offsets = group.offsets.current(topics);
                 let offsets = offsets.map(|(topic, partition, committed)| {
                     (topic.to_owned(), partition, committed.offset)

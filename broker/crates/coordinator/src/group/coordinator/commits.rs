@@ -17,17 +17,17 @@ impl Group {
         &mut self,
         by: &MemberIdentity,
         commits: Vec<Commit>,
-        turn: &mut GroupContext<'_>,
+        scope: &mut GroupContext<'_>,
     ) -> Result<Response, CoordinatorError> {
-        let (group_id, moment) = (turn.group_id, turn.moment);
+        let (group_id, context) = (scope.group_id, scope.context);
         if by.is_anonymous() && self.has_members() {
             return Err(CoordinatorError::HasMembers(group_id.clone()));
         }
-        self.check_commit(group_id, by, false, moment.now)?;
-        check_topics(&commits, moment.topics)?;
+        self.check_commit(group_id, by, false, context.now)?;
+        check_topics(&commits, context.topics)?;
         for commit in commits {
             let offsets = &mut self.offsets;
-            offsets.commit(group_id, commit, moment.unix_millis, turn.records);
+            offsets.commit(group_id, commit, context.unix_millis, scope.records);
         }
         Ok(Response::OffsetsCommitted)
     }
@@ -37,18 +37,18 @@ impl Group {
         &mut self,
         by: &MemberIdentity,
         commits: Vec<Commit>,
-        turn: &mut GroupContext<'_>,
+        scope: &mut GroupContext<'_>,
     ) -> Result<Response, CoordinatorError> {
-        let (group_id, moment) = (turn.group_id, turn.moment);
+        let (group_id, context) = (scope.group_id, scope.context);
         // Producers older than KIP-447 send no member id.
         if !by.is_anonymous() {
-            self.check_commit(group_id, by, true, moment.now)?;
+            self.check_commit(group_id, by, true, context.now)?;
         }
-        check_topics(&commits, moment.topics)?;
+        check_topics(&commits, context.topics)?;
         for commit in commits {
             let offsets = &mut self.offsets;
-            let record = offsets.prepare(group_id, commit, moment.unix_millis, turn.records);
-            turn.in_transaction.push(record);
+            let record = offsets.prepare(group_id, commit, context.unix_millis, scope.records);
+            scope.in_transaction.push(record);
         }
         Ok(Response::OffsetsCommitted)
     }

@@ -17,7 +17,7 @@ impl Group {
     pub(super) fn expire(
         &mut self,
         group_id: &GroupId,
-        moment: &RequestContext<'_>,
+        context: &RequestContext<'_>,
         config: &CoordinatorConfig,
         most: usize,
         records: &mut Vec<GroupRecord>,
@@ -32,7 +32,7 @@ impl Group {
             Members::Classic(group) => group.offset_expiry(subscription),
         };
         let retention = i64::try_from(config.offsets_retention.as_millis()).unwrap_or(i64::MAX);
-        let now = moment.unix_millis;
+        let now = context.unix_millis;
         let is_older = |since: i64| now.saturating_sub(since) >= retention;
         let is_complete = self.offsets.delete_expired(
             group_id,

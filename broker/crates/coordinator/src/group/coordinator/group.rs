@@ -23,7 +23,7 @@ use crate::group::consumer::{self, ConsumerGroup, GroupError, Heartbeat, Heartbe
 /// The inputs and output buffers for handling one event in a group.
 pub(super) struct GroupContext<'a> {
     pub(super) group_id: &'a GroupId,
-    pub(super) moment: &'a RequestContext<'a>,
+    pub(super) context: &'a RequestContext<'a>,
     pub(super) config: &'a CoordinatorConfig,
     /// Identifies the current command.
     pub(super) token: Token,
@@ -169,33 +169,33 @@ impl Group {
         Some(next)
     }
 
-    pub(super) fn tick(&mut self, turn: &mut GroupContext<'_>) {
+    pub(super) fn tick(&mut self, scope: &mut GroupContext<'_>) {
         match &mut self.members {
             Members::None => {}
             Members::Consumer(group) => {
-                let fenced = group.tick(turn.moment.now);
-                turn.take_consumer(&fenced);
-                self.maybe_downgrade(turn);
+                let fenced = group.tick(scope.context.now);
+                scope.take_consumer(&fenced);
+                self.maybe_downgrade(scope);
             }
-            Members::Classic(group) => turn.take_classic(group.tick(turn.moment.into())),
+            Members::Classic(group) => scope.take_classic(group.tick(scope.context.into())),
         }
     }
 
     pub(super) fn handle(
         &mut self,
         command: Command,
-        turn: &mut GroupContext<'_>,
+        scope: &mut GroupContext<'_>,
     ) -> Result<Response, CoordinatorError> {
-        let (group_id, moment) = (turn.group_id, turn.moment);
+        let (group_id, context) = (scope.group_id, scope.context);
         match command {
-            Command::Heartbeat(heartbeat) => self.heartbeat(&heartbeat, turn),
+            Command::Heartbeat(heartbeat) => self.heartbeat(&heartbeat, scope),
             Command::Join(..)
             | Command::Sync(_)
             | Command::ClassicHeartbeat(_)
-            | Command::Leave(_) => self.classic(command, turn),
-            Command::CommitOffsets { by, commits } => self.commit(&by, commits, turn),
+            | Command::Leave(_) => self.classic(command, scope),
+            Command::CommitOffsets { by, commits } => self.commit(&by, commits, scope),
             Command::CommitInTransaction { by, commits, .. } => {
-                self.commit_in_transaction(&by, commits, turn)
+                self.commit_in_transaction(&by, commits, scope)
             }
             Command::FetchOffsets {
                 by,
@@ -203,17 +203,17 @@ impl Group {
                 topics,
             } => {
                 self.check_fetch(&by)?;
-                let found = self.offsets.fetch(topics, require_stable, moment.topics);
+                let found = self.offsets.fetch(topics, require_stable, context.topics);
                 Ok(Response::Offsets(found))
             }
             Command::DeleteOffsets { topics } => Ok(Response::OffsetsDeleted(self.delete_offsets(
                 group_id,
                 topics,
-                turn.records,
+                scope.records,
             ))),
             Command::Describe => Ok(Response::Described(self.describe())),
             Command::Delete => {
-                self.delete(group_id, turn.records)?;
+                self.delete(group_id, scope.records)?;
                 Ok(Response::Deleted {
                     is_complete: self.offsets.is_empty(),
                 })
@@ -225,18 +225,18 @@ impl Group {
     fn classic(
         &mut self,
         command: Command,
-        turn: &mut GroupContext<'_>,
+        scope: &mut GroupContext<'_>,
     ) -> Result<Response, CoordinatorError> {
         if let Members::Consumer(group) = &mut self.members
             && (!group.is_empty() || matches!(command, Command::Leave(_)))
         {
-            let answer = in_consumer_group(group, command, turn)?;
-            self.maybe_downgrade(turn);
-            return Ok(answer);
+            let response = in_consumer_group(group, command, scope)?;
+            self.maybe_downgrade(scope);
+            return Ok(response);
         }
-        let at = turn.moment.into();
-        let token = turn.token;
-        let group = self.classic_group(&command, turn)?;
+        let at = scope.context.into();
+        let token = scope.token;
+        let group = self.classic_group(&command, scope)?;
         let outcome = match command {
             Command::Join(request, uuid) => group.join(at, token, request, &mut || uuid),
             Command::Sync(request) => group.sync(at, token, request),
@@ -245,35 +245,35 @@ impl Group {
             other => unreachable!("not a classic protocol command: {other:?}"),
         };
         let records = outcome.records.iter().map(records::of_classic);
-        turn.records.extend(records);
-        let mut answer = Ok(Response::Deferred(token));
+        scope.records.extend(records);
+        let mut response = Ok(Response::Deferred(token));
         for (of, reply) in outcome.replies {
             match of == token {
-                true => answer = response_of(reply),
-                false => turn.released.push((of, response_of(reply))),
+                true => response = response_of(reply),
+                false => scope.released.push((of, response_of(reply))),
             }
         }
-        answer
+        response
     }
 
     /// Returns the classic group. A first JoinGroup converts a group that has no members.
     fn classic_group(
         &mut self,
         command: &Command,
-        turn: &mut GroupContext<'_>,
+        scope: &mut GroupContext<'_>,
     ) -> Result<&mut ClassicGroup, CoordinatorError> {
         if !matches!(self.members, Members::Classic(_)) {
             let begins = command.creates_group();
             match &mut self.members {
                 Members::Consumer(group) if begins && group.is_empty() => {
                     let ended = group.delete()?;
-                    turn.records.extend(ended.iter().map(records::of_consumer));
+                    scope.records.extend(ended.iter().map(records::of_consumer));
                 }
                 Members::None if begins => {}
                 _ => return Err(unknown_classic_member(command)),
             }
-            let config = turn.config.classic.clone();
-            let group = ClassicGroup::new(turn.group_id.clone(), config);
+            let config = scope.config.classic.clone();
+            let group = ClassicGroup::new(scope.group_id.clone(), config);
             self.members = Members::Classic(Box::new(group));
         }
         match &mut self.members {
@@ -326,24 +326,24 @@ impl Group {
     fn heartbeat(
         &mut self,
         heartbeat: &Heartbeat,
-        turn: &mut GroupContext<'_>,
+        scope: &mut GroupContext<'_>,
     ) -> Result<Response, CoordinatorError> {
-        let (moment, group_id) = (turn.moment, turn.group_id);
-        let (now, unix_millis, topics) = (moment.now, moment.unix_millis, moment.topics);
+        let (context, group_id) = (scope.context, scope.group_id);
+        let (now, unix_millis, topics) = (context.now, context.unix_millis, context.topics);
         let settings = topics.settings_of(group_id);
         if let Members::Consumer(group) = &mut self.members {
-            group.configure(&turn.config.consumer, settings);
+            group.configure(&scope.config.consumer, settings);
             let outcome = group.heartbeat(heartbeat, now, unix_millis, topics);
             if group.is_gone() {
                 self.members = Members::None;
             }
             let outcome = outcome?;
-            turn.take_consumer(&outcome.records);
-            self.maybe_downgrade(turn);
+            scope.take_consumer(&outcome.records);
+            self.maybe_downgrade(scope);
             return Ok(Response::Heartbeat(outcome.reply));
         }
         // Convert to a consumer group only if the heartbeat succeeds.
-        let config = Arc::clone(&turn.config.consumer);
+        let config = Arc::clone(&scope.config.consumer);
         let (mut group, migrated) = match &self.members {
             Members::Classic(_) if heartbeat.epoch != HeartbeatEpoch::Join => {
                 return Err(unknown_member(group_id, &heartbeat.member_id));
@@ -354,14 +354,14 @@ impl Group {
             }
             _ => (ConsumerGroup::new(group_id.clone(), config), Vec::new()),
         };
-        group.configure(&turn.config.consumer, settings);
+        group.configure(&scope.config.consumer, settings);
         let outcome = group.heartbeat(heartbeat, now, unix_millis, topics)?;
         if let Members::Classic(classic) = &mut self.members {
-            turn.take_classic(classic.end_after_migration());
+            scope.take_classic(classic.end_after_migration());
         }
         self.members = Members::Consumer(Box::new(group));
-        turn.take_consumer(&migrated);
-        turn.take_consumer(&outcome.records);
+        scope.take_consumer(&migrated);
+        scope.take_consumer(&outcome.records);
         Ok(Response::Heartbeat(outcome.reply))
     }
 
@@ -472,10 +472,10 @@ pub(super) fn unknown_member(group_id: &GroupId, member_id: &MemberId) -> Coordi
 }
 
 impl From<&RequestContext<'_>> for classic::RequestContext {
-    fn from(moment: &RequestContext<'_>) -> Self {
+    fn from(context: &RequestContext<'_>) -> Self {
         Self {
-            now: moment.now,
-            unix_millis: moment.unix_millis,
+            now: context.now,
+            unix_millis: context.unix_millis,
         }
     }
 }

@@ -11,19 +11,19 @@ use crate::group::consumer::{ConsumerGroup, GroupError};
 
 impl Group {
     /// Downgrades a consumer group that has only classic members left.
-    pub(super) fn maybe_downgrade(&mut self, turn: &mut GroupContext<'_>) {
+    pub(super) fn maybe_downgrade(&mut self, scope: &mut GroupContext<'_>) {
         let Members::Consumer(group) = &mut self.members else {
             return;
         };
-        let config = turn.config.classic.clone();
-        let Some(moving) = group.migrating_members(&config, turn.moment.topics) else {
+        let config = scope.config.classic.clone();
+        let Some(moving) = group.migrating_members(&config, scope.context.topics) else {
             return;
         };
-        let (id, at) = (turn.group_id.clone(), turn.moment.into());
-        turn.take_consumer(&group.end_after_migration());
+        let (id, at) = (scope.group_id.clone(), scope.context.into());
+        scope.take_consumer(&group.end_after_migration());
         let (classic, outcome) = ClassicGroup::migrated(id, config, moving, at);
         self.members = Members::Classic(Box::new(classic));
-        turn.take_classic(outcome);
+        scope.take_classic(outcome);
     }
 }
 
@@ -31,14 +31,14 @@ impl Group {
 pub(super) fn in_consumer_group(
     group: &mut ConsumerGroup,
     command: Command,
-    turn: &mut GroupContext<'_>,
+    scope: &mut GroupContext<'_>,
 ) -> Result<Response, CoordinatorError> {
-    let (moment, config) = (turn.moment, &turn.config.classic);
+    let (context, config) = (scope.context, &scope.config.classic);
     match command {
         Command::Join(request, uuid) => {
-            match group.join(request, uuid, config, moment.into(), moment.topics) {
+            match group.join(request, uuid, config, context.into(), context.topics) {
                 Ok((records, joined)) => {
-                    turn.take_consumer(&records);
+                    scope.take_consumer(&records);
                     Ok(Response::Joined(joined))
                 }
                 Err(GroupError::Classic(ClassicError::MemberIdRequired { member_id })) => {
@@ -48,14 +48,14 @@ pub(super) fn in_consumer_group(
             }
         }
         Command::Sync(request) => {
-            let synced = group.sync(&request, moment.now, moment.topics)?;
+            let synced = group.sync(&request, context.now, context.topics)?;
             Ok(Response::Synced(synced))
         }
         Command::ClassicHeartbeat(request) => {
-            group.classic_heartbeat(&request, moment.now)?;
+            group.classic_heartbeat(&request, context.now)?;
             Ok(Response::ClassicHeartbeatAccepted)
         }
-        Command::Leave(request) => Ok(Response::Left(expel(group, request, turn.records))),
+        Command::Leave(request) => Ok(Response::Left(expel(group, request, scope.records))),
         other => unreachable!("not a classic protocol command: {other:?}"),
     }
 }

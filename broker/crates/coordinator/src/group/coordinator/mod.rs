@@ -154,11 +154,11 @@ impl Coordinator {
         &mut self,
         group_id: &GroupId,
         command: Command,
-        moment: &RequestContext<'_>,
+        context: &RequestContext<'_>,
     ) -> Decision {
         let (mut records, mut in_transaction) = (Vec::new(), Vec::new());
         let producer = command.producer();
-        let result = self.decide(group_id, command, moment, &mut records, &mut in_transaction);
+        let result = self.decide(group_id, command, context, &mut records, &mut in_transaction);
         assert!(
             producer.is_some() || in_transaction.is_empty(),
             "transactional records have a producer"
@@ -168,7 +168,7 @@ impl Coordinator {
                 self.apply_in_transaction(producer, record);
             }
         }
-        self.settle(group_id);
+        self.remove_or_reschedule(group_id);
         Decision {
             records,
             in_transaction,
@@ -180,7 +180,7 @@ impl Coordinator {
         &mut self,
         group_id: &GroupId,
         command: Command,
-        moment: &RequestContext<'_>,
+        context: &RequestContext<'_>,
         records: &mut Vec<GroupRecord>,
         in_transaction: &mut Vec<GroupRecord>,
     ) -> Result<Response, CoordinatorError> {
@@ -197,7 +197,7 @@ impl Coordinator {
             });
         }
         if !is_known && !command.creates_group() {
-            return Group::respond_for_unknown_group(group_id, command, moment.topics);
+            return Group::respond_for_unknown_group(group_id, command, context.topics);
         }
         let group = self
             .groups
@@ -205,16 +205,16 @@ impl Coordinator {
             .or_insert_with(Group::new);
         let token = self.next_token;
         self.next_token = Token(token.0 + 1);
-        let mut turn = GroupContext {
+        let mut scope = GroupContext {
             group_id,
-            moment,
+            context,
             config: &self.config,
             token,
             records,
             in_transaction,
             released: &mut self.released,
         };
-        group.handle(command, &mut turn)
+        group.handle(command, &mut scope)
     }
 
     /// Takes the responses to parked requests. They may be sent once the records produced with them
@@ -224,7 +224,7 @@ impl Coordinator {
     }
 
     /// After an event, drops the group if nothing is left of it, or else updates its timer.
-    fn settle(&mut self, group_id: &GroupId) {
+    fn remove_or_reschedule(&mut self, group_id: &GroupId) {
         let Some(group) = self.groups.get_mut(group_id) else {
             return;
         };
@@ -261,15 +261,15 @@ impl Coordinator {
 
     /// Fences timed-out members, and deletes offsets that expired or whose topic was deleted. No
     /// response waits for the records. Their number is bounded; remaining work is due immediately.
-    pub fn tick(&mut self, moment: &RequestContext<'_>) -> Vec<GroupRecord> {
+    pub fn tick(&mut self, context: &RequestContext<'_>) -> Vec<GroupRecord> {
         let mut records = Vec::new();
-        self.fire_timers(moment, &mut records);
-        self.scan_offsets(moment, &mut records);
+        self.fire_timers(context, &mut records);
+        self.scan_offsets(context, &mut records);
         records
     }
 
-    fn fire_timers(&mut self, moment: &RequestContext<'_>, records: &mut Vec<GroupRecord>) {
-        let due = self.timers.iter().take_while(|(at, _)| *at <= moment.now);
+    fn fire_timers(&mut self, context: &RequestContext<'_>, records: &mut Vec<GroupRecord>) {
+        let due = self.timers.iter().take_while(|(at, _)| *at <= context.now);
         let due: Vec<(Instant, GroupId)> = due.cloned().collect();
         for timer in due {
             if records.len() >= RECORDS_PER_TICK {
@@ -281,7 +281,7 @@ impl Coordinator {
                 group.take_timer();
                 group.tick(&mut GroupContext {
                     group_id: &group_id,
-                    moment,
+                    context,
                     config: &self.config,
                     token: self.next_token,
                     records,
@@ -289,27 +289,27 @@ impl Coordinator {
                     released: &mut self.released,
                 });
             }
-            self.settle(&group_id);
+            self.remove_or_reschedule(&group_id);
         }
     }
 
-    fn scan_offsets(&mut self, moment: &RequestContext<'_>, records: &mut Vec<GroupRecord>) {
-        let is_due = |at: Option<Instant>| at.is_some_and(|at| at <= moment.now);
+    fn scan_offsets(&mut self, context: &RequestContext<'_>, records: &mut Vec<GroupRecord>) {
+        let is_due = |at: Option<Instant>| at.is_some_and(|at| at <= context.now);
         let expires = is_due(self.next_expiry);
         if self.pass.is_none() && (expires || is_due(self.gone_since)) {
             self.gone_since = None;
             if expires {
-                self.next_expiry = Some(moment.now + self.config.offsets_retention_check_interval);
+                self.next_expiry = Some(context.now + self.config.offsets_retention_check_interval);
             }
             self.pass = Some(OffsetScan {
-                begun: moment.now,
+                begun: context.now,
                 after: None,
                 expires,
             });
         }
         while let Some(pass) = &mut self.pass {
-            let room = RECORDS_PER_TICK.saturating_sub(records.len());
-            if room == 0 {
+            let remaining = RECORDS_PER_TICK.saturating_sub(records.len());
+            if remaining == 0 {
                 return;
             }
             let from = pass
@@ -324,15 +324,15 @@ impl Coordinator {
             let group_id = group_id.clone();
             let offsets = &mut group.offsets;
             let mut is_complete =
-                offsets.delete_stale_topics(&group_id, moment.topics, room, records);
+                offsets.delete_stale_topics(&group_id, context.topics, remaining, records);
             if pass.expires {
-                let room = RECORDS_PER_TICK.saturating_sub(records.len());
-                is_complete &= group.expire(&group_id, moment, &self.config, room, records);
+                let remaining = RECORDS_PER_TICK.saturating_sub(records.len());
+                is_complete &= group.expire(&group_id, context, &self.config, remaining, records);
             }
             if is_complete {
                 pass.after = Some(group_id.clone());
             }
-            self.settle(&group_id);
+            self.remove_or_reschedule(&group_id);
         }
     }
 

@@ -53,14 +53,14 @@ impl Pending {
         let pending = self.0.get_mut(&partition)?;
         let position = pending.iter().position(|(producer, _)| *producer == by)?;
         let (_, offset) = pending.remove(position);
-        let counts = outcome == TransactionOutcome::Commit;
-        if counts {
+        let is_commit = outcome == TransactionOutcome::Commit;
+        if is_commit {
             pending.drain(..position);
         }
         if pending.is_empty() {
             self.0.remove(&partition);
         }
-        counts.then_some(offset)
+        is_commit.then_some(offset)
     }
 }
 
@@ -154,7 +154,7 @@ impl Coordinator {
     pub fn end_transaction(&mut self, marker: &Marker) {
         if self.has_offsets_of(marker.producer) {
             for group_id in self.apply_marker(marker.producer.id, marker.outcome) {
-                self.settle(&group_id);
+                self.remove_or_reschedule(&group_id);
             }
         }
     }

@@ -15,8 +15,8 @@ use crate::transaction::purgatory::WAITERS_MAX;
 /// A producer takes the id, a moment after the one before.
 fn init(fixture: &mut Fixture, id: &str) -> Result<(), ErrorCode> {
     fixture.now += Duration::from_millis(1);
-    let ticket = fixture.hand(&id.try_into().unwrap(), fixture.init_of(None));
-    fixture.turn();
+    let ticket = fixture.submit(&id.try_into().unwrap(), fixture.init_of(None));
+    fixture.run_iteration();
     fixture.responses.remove(&ticket).unwrap().map(drop)
 }
 
@@ -67,8 +67,8 @@ fn an_id_is_not_evicted_before_its_transaction_is_complete() {
     assert_eq!(fixture.machine.take_stats().rejected_ids, 2);
     fixture.write_markers();
     assert_eq!(init(&mut fixture, "other"), Ok(()));
-    let refused = fixture.add_partitions(producer, &[A0], V2);
-    assert_eq!(refused, Err(ErrorCode::InvalidProducerIdMapping));
+    let rejected = fixture.add_partitions(producer, &[A0], V2);
+    assert_eq!(rejected, Err(ErrorCode::InvalidProducerIdMapping));
 }
 
 #[test]
@@ -107,7 +107,7 @@ fn partitions_that_do_not_fit_a_record_are_rejected_and_the_transaction_goes_on(
     );
     assert_eq!(fixture.describe().partitions, [A0]);
     // Large records fill the batch.
-    fixture.hand(
+    fixture.submit(
         &the_id(),
         fixture.add_partitions_of(producer, &all[..too_many / 2], V2),
     );
@@ -121,9 +121,9 @@ fn many_ids_expire_in_batches_of_a_bounded_size() {
     let mut fixture = Fixture::new();
     for number in 0..600 {
         let id = format!("{number:01000}");
-        fixture.hand(&id.as_str().try_into().unwrap(), fixture.init_of(None));
+        fixture.submit(&id.as_str().try_into().unwrap(), fixture.init_of(None));
     }
-    fixture.turn();
+    fixture.run_iteration();
     fixture.pass(fixture.config.id_expiration);
     assert!(
         (1..600).contains(&fixture.log.len()),
@@ -131,7 +131,7 @@ fn many_ids_expire_in_batches_of_a_bounded_size() {
         fixture.log.len()
     );
     assert!(fixture.machine.next_deadline() <= Some(fixture.now));
-    fixture.turn();
+    fixture.run_iteration();
     assert_eq!(fixture.log.len(), 0);
 }
 
@@ -140,10 +140,10 @@ fn one_command_too_many_does_not_wait() {
     let (mut fixture, producer) = Fixture::ongoing(V2);
     let producer = fixture.end(producer, Commit, V2).unwrap();
     for _ in 0..WAITERS_MAX {
-        fixture.hand(&the_id(), fixture.add_partitions_of(producer, &[A0], V2));
+        fixture.submit(&the_id(), fixture.add_partitions_of(producer, &[A0], V2));
     }
-    let refused = fixture.add_partitions(producer, &[A0], V2);
-    assert_eq!(refused, Err(ErrorCode::ConcurrentTransactions));
+    let rejected = fixture.add_partitions(producer, &[A0], V2);
+    assert_eq!(rejected, Err(ErrorCode::ConcurrentTransactions));
     fixture.write_markers();
     assert_eq!(fixture.responses.values().flatten().count(), WAITERS_MAX);
 }

@@ -17,9 +17,9 @@ fn partitions_are_recorded_once_and_those_of_one_turn_together() {
     fixture.add_partitions(producer, &[A0], V2).unwrap();
     assert_eq!(fixture.records, before);
     for new in [B0, A1] {
-        fixture.hand(&the_id(), fixture.add_partitions_of(producer, &[new], V2));
+        fixture.submit(&the_id(), fixture.add_partitions_of(producer, &[new], V2));
     }
-    fixture.turn();
+    fixture.run_iteration();
     assert_eq!(fixture.records, before + 1);
     assert_eq!(fixture.describe().partitions, [A0, A1, B0]);
 }
@@ -29,8 +29,8 @@ fn where_one_partition_is_unknown_none_is_added() {
     let mut fixture = Fixture::new();
     let producer = fixture.init(None).unwrap();
     for unknown in [partition(1, 2), partition(9, 0)] {
-        let refused = fixture.add_partitions(producer, &[A0, unknown], V1);
-        assert_eq!(refused, Err(ErrorCode::UnknownTopicOrPartition));
+        let rejected = fixture.add_partitions(producer, &[A0, unknown], V1);
+        assert_eq!(rejected, Err(ErrorCode::UnknownTopicOrPartition));
     }
     let described = fixture.describe();
     assert_eq!(described.state, TransactionState::Empty);
@@ -69,13 +69,13 @@ fn an_end_is_answered_before_its_markers_and_again_whenever_it_is_repeated() {
                 },
                 partitions: vec![A0],
             };
-            let refusal = match (protocol, other) {
+            let rejection = match (protocol, other) {
                 (V2, Commit) => TransactionAbortable,
                 _ => InvalidTxnState,
             };
             for markers in [vec![ending], vec![]] {
                 assert_eq!(fixture.end(producer, outcome, protocol), Ok(after));
-                assert_eq!(fixture.end(producer, other, protocol), Err(refusal));
+                assert_eq!(fixture.end(producer, other, protocol), Err(rejection));
                 assert_eq!(fixture.write_markers(), markers);
             }
         }
@@ -117,7 +117,7 @@ fn the_next_transaction_waits_for_the_markers_and_for_no_record_of_complete() {
 
 #[test]
 fn complete_rides_with_the_next_batch_or_gets_its_own_soon() {
-    for has_company in [true, false] {
+    for has_other_records in [true, false] {
         let (mut fixture, producer) = Fixture::ongoing(V2);
         fixture.end(producer, Commit, V2).unwrap();
         fixture.write_markers();
@@ -127,9 +127,9 @@ fn complete_rides_with_the_next_batch_or_gets_its_own_soon() {
         );
         let soon = fixture.now + COMPLETE_LINGER;
         assert_eq!(fixture.machine.next_deadline(), Some(soon));
-        if has_company {
-            fixture.hand(&"another".try_into().unwrap(), fixture.init_of(None));
-            fixture.turn();
+        if has_other_records {
+            fixture.submit(&"another".try_into().unwrap(), fixture.init_of(None));
+            fixture.run_iteration();
         } else {
             fixture.pass(COMPLETE_LINGER);
         }

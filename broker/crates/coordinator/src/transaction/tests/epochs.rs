@@ -47,8 +47,8 @@ fn nobody_acts_with_the_epoch_of_the_last_marker() {
     let (mut fixture, producer) = at_the_last_epoch();
     fixture.add_partitions(producer, &[A0], V2).unwrap();
     fixture.end(producer, Abort, V2).unwrap();
-    let refused = fixture.add_partitions(identity(100, 32_767), &[A0], V2);
-    assert_eq!(refused, Err(ErrorCode::ProducerFenced));
+    let rejected = fixture.add_partitions(identity(100, 32_767), &[A0], V2);
+    assert_eq!(rejected, Err(ErrorCode::ProducerFenced));
 }
 
 #[test]
@@ -83,7 +83,7 @@ fn a_timeout_at_the_last_epoch_waits_for_a_producer_id_without_a_timer() {
     assert_eq!(fixture.state(), TransactionState::Ongoing);
     assert_eq!(fixture.machine.next_deadline(), None);
     fixture.has_producer_ids = true;
-    fixture.turn();
+    fixture.run_iteration();
     assert_eq!(fixture.end(producer, Abort, V2), Ok(identity(101, 0)));
 }
 
@@ -100,7 +100,7 @@ fn a_command_waits_for_a_producer_id_but_not_for_ever() {
     assert!(!fixture.machine.wants_producer_id());
     let second = fixture.waits(fixture.init_of(None));
     fixture.has_producer_ids = true;
-    fixture.turn();
+    fixture.run_iteration();
     assert_eq!(
         fixture.responses[&second],
         Ok(Response::Producer(identity(100, 0)))

@@ -103,7 +103,7 @@ impl Fixture {
             available_since: now,
         };
         Self {
-            machine: Coordinator::new(load, moment(now, now, &image)),
+            machine: Coordinator::new(load, context(now, now, &image)),
             config,
             image,
             now,
@@ -128,26 +128,26 @@ impl Fixture {
     }
 
     /// Submits a command to the current batch.
-    pub(super) fn hand(&mut self, id: &TransactionalId, command: Command) -> Ticket {
+    pub(super) fn submit(&mut self, id: &TransactionalId, command: Command) -> Ticket {
         self.tickets += 1;
-        let moment = moment(self.now, self.began, &self.image);
+        let context = context(self.now, self.began, &self.image);
         self.machine
-            .handle(id.clone(), command, self.tickets, moment);
+            .handle(id.clone(), command, self.tickets, context);
         self.tickets
     }
 
     pub(super) fn mark(&mut self, id: &TransactionalId, partition: TopicPartition) {
-        let moment = moment(self.now, self.began, &self.image);
-        self.machine.marker_written(id, partition, moment);
+        let context = context(self.now, self.began, &self.image);
+        self.machine.marker_written(id, partition, context);
     }
 
     /// Ends the batch: persists its records, and releases its responses and markers.
-    pub(super) fn turn(&mut self) {
-        let moment = moment(self.now, self.began, &self.image);
-        self.machine.tick(moment);
+    pub(super) fn run_iteration(&mut self) {
+        let context = context(self.now, self.began, &self.image);
+        self.machine.tick(context);
         while self.has_producer_ids && self.machine.wants_producer_id() {
             let id = ProducerId::new(self.next_producer_id);
-            self.machine.supply_producer_id(id, moment);
+            self.machine.supply_producer_id(id, context);
             self.next_producer_id += 1;
         }
         let records = self.machine.take_records(self.now);
@@ -163,9 +163,9 @@ impl Fixture {
         }
         self.records += records.len();
         for (ticket, result) in self.machine.take_responses() {
-            let answered = result.map_err(|error| error.code());
+            let result = result.map_err(|error| error.code());
             assert_eq!(
-                self.responses.insert(ticket, answered),
+                self.responses.insert(ticket, result),
                 None,
                 "answered twice"
             );
@@ -179,11 +179,11 @@ impl Fixture {
     /// markers.
     fn assert_the_log_brings_it_back(&self) {
         let mut loaded = self.load(false, self.now);
-        let moment = moment(self.now, self.began, &self.image);
+        let context = context(self.now, self.began, &self.image);
         for DecidedTransaction { id, partitions, .. } in loaded.take_decided_transactions() {
             let lacking = &self.machine.entries[&id].partitions;
             for marker_written in partitions.into_iter().filter(|&it| !lacking.contains(it)) {
-                loaded.marker_written(&id, marker_written, moment);
+                loaded.marker_written(&id, marker_written, context);
             }
         }
         let durable = |machine: &Coordinator<Ticket>| {
@@ -206,7 +206,7 @@ impl Fixture {
             is_reload,
             available_since,
         };
-        Coordinator::new(load, moment(self.now, self.began, &self.image))
+        Coordinator::new(load, context(self.now, self.began, &self.image))
     }
 
     /// Discards the coordinator and its current batch, and reloads it from the log.
@@ -225,7 +225,7 @@ impl Fixture {
             self.responses.insert(ticket, unavailable);
         }
         self.decided_transactions.clear();
-        self.turn();
+        self.run_iteration();
     }
 
     pub(super) fn restart(&mut self) {
@@ -234,7 +234,7 @@ impl Fixture {
 
     pub(super) fn pass(&mut self, time: Duration) {
         self.now += time;
-        self.turn();
+        self.run_iteration();
     }
 
     /// Switches to a new connection. Returns the old one's accept time.
@@ -250,15 +250,15 @@ impl Fixture {
                 self.mark(&ending.id, partition);
             }
         }
-        self.turn();
+        self.run_iteration();
         decided_transactions
     }
 
     /// Runs a command in its own batch, and asserts that it is delayed.
     #[track_caller]
     pub(super) fn waits(&mut self, command: Command) -> Ticket {
-        let ticket = self.hand(&the_id(), command);
-        self.turn();
+        let ticket = self.submit(&the_id(), command);
+        self.run_iteration();
         assert_eq!(self.responses.get(&ticket), None);
         ticket
     }
@@ -266,8 +266,8 @@ impl Fixture {
     /// Runs a command in its own batch, and returns the response.
     #[track_caller]
     pub(super) fn ask(&mut self, command: Command) -> CommandResult {
-        let ticket = self.hand(&the_id(), command);
-        self.turn();
+        let ticket = self.submit(&the_id(), command);
+        self.run_iteration();
         self.responses.remove(&ticket).expect("it does not wait")
     }
 
@@ -322,8 +322,8 @@ impl Fixture {
         partitions: &[TopicPartition],
         protocol: Protocol,
     ) -> Result<(), ErrorCode> {
-        let answered = self.ask(self.add_partitions_of(producer, partitions, protocol));
-        answered.map(|answer| assert_eq!(answer, Response::Done))
+        let result = self.ask(self.add_partitions_of(producer, partitions, protocol));
+        result.map(|response| assert_eq!(response, Response::Done))
     }
 
     #[track_caller]
@@ -332,11 +332,11 @@ impl Fixture {
         producer: ProducerIdAndEpoch,
         partition: TopicPartition,
     ) -> Result<(), ErrorCode> {
-        let answered = self.ask(Command::Verify {
+        let result = self.ask(Command::Verify {
             producer,
             partition,
         });
-        answered.map(|answer| assert_eq!(answer, Response::Done))
+        result.map(|response| assert_eq!(response, Response::Done))
     }
 
     #[track_caller]
@@ -346,8 +346,8 @@ impl Fixture {
         outcome: TransactionOutcome,
         protocol: Protocol,
     ) -> Result<ProducerIdAndEpoch, ErrorCode> {
-        let answered = self.ask(self.end_of(producer, outcome, protocol));
-        answered.map(producer_of)
+        let result = self.ask(self.end_of(producer, outcome, protocol));
+        result.map(producer_of)
     }
 
     pub(super) fn describe(&mut self) -> Description {
@@ -362,14 +362,14 @@ impl Fixture {
     }
 }
 
-fn producer_of(answer: Response) -> ProducerIdAndEpoch {
-    match answer {
+fn producer_of(response: Response) -> ProducerIdAndEpoch {
+    match response {
         Response::Producer(producer) => producer,
         other => panic!("a producer was asked for: {other:?}"),
     }
 }
 
-fn moment(now: Instant, began: Instant, image: &MetadataImage) -> RequestContext<'_> {
+fn context(now: Instant, began: Instant, image: &MetadataImage) -> RequestContext<'_> {
     RequestContext {
         now,
         unix_millis: 1_700_000_000_000 + (now - began).as_millis() as i64,

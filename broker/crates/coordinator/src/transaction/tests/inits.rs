@@ -94,10 +94,10 @@ fn of_two_new_producers_that_wait_the_later_one_wins() {
         fixture.waits(fixture.init_of(None)),
     ];
     fixture.write_markers();
-    let told = [1, 2].map(|epoch| Ok(Response::Producer(identity(100, epoch))));
+    let expected = [1, 2].map(|epoch| Ok(Response::Producer(identity(100, epoch))));
     assert_eq!(
         tickets.map(|ticket| fixture.responses[&ticket].clone()),
-        told
+        expected
     );
 }
 
@@ -153,8 +153,8 @@ fn a_timeout_must_be_positive_and_at_most_the_brokers() {
         })
     };
     for epoch in 0..2 {
-        for refused in [i32::MIN, -1, 0, 900_001, i32::MAX] {
-            assert_eq!(init(refused), Err(ErrorCode::InvalidTransactionTimeout));
+        for rejected in [i32::MIN, -1, 0, 900_001, i32::MAX] {
+            assert_eq!(init(rejected), Err(ErrorCode::InvalidTransactionTimeout));
         }
         assert_eq!(init(900_000), Ok(Response::Producer(identity(100, epoch))));
     }

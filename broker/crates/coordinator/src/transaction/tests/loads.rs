@@ -17,12 +17,12 @@ fn a_decided_transaction_gets_all_its_markers_again_and_its_end_the_same_respons
     for protocol in [V1, V2] {
         let (mut fixture, producer) = Fixture::ongoing(protocol);
         fixture.add_partitions(producer, &[B0], protocol).unwrap();
-        let answer = fixture.end(producer, Commit, protocol);
+        let response = fixture.end(producer, Commit, protocol);
         let decided_transactions = fixture.decided_transactions.clone();
         fixture.mark(&the_id(), A0);
         fixture.restart();
         assert_eq!(fixture.decided_transactions, decided_transactions);
-        assert_eq!(fixture.end(producer, Commit, protocol), answer);
+        assert_eq!(fixture.end(producer, Commit, protocol), response);
     }
 }
 
@@ -30,7 +30,7 @@ fn a_decided_transaction_gets_all_its_markers_again_and_its_end_the_same_respons
 #[test]
 fn an_end_that_was_not_recorded_is_decided_when_it_is_repeated() {
     let (mut fixture, producer) = Fixture::ongoing(V2);
-    fixture.hand(&the_id(), fixture.end_of(producer, Commit, V2));
+    fixture.submit(&the_id(), fixture.end_of(producer, Commit, V2));
     fixture.restart();
     assert_eq!(fixture.state(), TransactionState::Ongoing);
     assert_eq!(fixture.decided_transactions, []);

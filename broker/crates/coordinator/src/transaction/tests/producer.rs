@@ -103,7 +103,7 @@ impl Producer {
         }
     }
 
-    pub(super) fn hear(&mut self, answered: CommandResult, now: Instant, random: &mut StdRng) {
+    pub(super) fn handle_response(&mut self, result: CommandResult, now: Instant, random: &mut StdRng) {
         self.request += 1;
         self.is_waiting = false;
         let partition = [A0, A1, B0][random.random_range(0..3)];
@@ -111,7 +111,7 @@ impl Producer {
             Protocol::V1 => NextRequest::Add(partition),
             Protocol::V2 => NextRequest::Write(partition),
         };
-        self.next_request = match (answered, self.next_request) {
+        self.next_request = match (result, self.next_request) {
             (Ok(Response::Producer(identity)), next_request) => {
                 self.identity = Some(identity);
                 self.commits += usize::from(next_request == NextRequest::End(Commit));

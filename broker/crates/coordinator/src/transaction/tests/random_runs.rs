@@ -42,12 +42,12 @@ struct Request {
 struct World {
     fixture: Fixture,
     random: StdRng,
-    is_calm: bool,
+    is_fault_free: bool,
     producers: Vec<Producer>,
     /// Requests in flight. `held_up` has those delayed on abandoned connections.
     network: Vec<Request>,
     held_up: Vec<Request>,
-    handed: BTreeMap<Ticket, (Request, Instant)>,
+    submitted: BTreeMap<Ticket, (Request, Instant)>,
     markers: Vec<(TransactionalId, TopicPartition, Marker)>,
     /// The open transactions of each partition, with their producer epochs and batches.
     open: BTreeMap<(TopicPartition, ProducerId), (ProducerEpoch, BTreeSet<Transaction>)>,
@@ -61,19 +61,19 @@ impl World {
         self.fixture.now += Duration::from_millis(1);
         match self
             .random
-            .random_range(0..if self.is_calm { 85 } else { 100 })
+            .random_range(0..if self.is_fault_free { 85 } else { 100 })
         {
             0..30 => self.send(),
             30..55 => self.deliver(),
-            55..70 => self.turn(),
+            55..70 => self.run_iteration(),
             70..85 => self.write_marker(),
             85..90 => self.break_connection(),
             90..95 => self.deliver_late(),
-            _ => self.trouble(),
+            _ => self.inject_fault(),
         }
     }
 
-    fn trouble(&mut self) {
+    fn inject_fault(&mut self) {
         match self.random.random_range(0..10) {
             0..2 => {
                 let id = IDS[self.random.random_range(0..IDS.len())];
@@ -85,7 +85,7 @@ impl World {
                 if let Some(it) = open {
                     let producer = it.producer;
                     self.fixture
-                        .hand(&it.transactional_id, Command::Abort { producer });
+                        .submit(&it.transactional_id, Command::Abort { producer });
                 }
             }
             6 => self.fixture.has_producer_ids = self.random.random_bool(0.7),
@@ -132,7 +132,7 @@ impl World {
 
     fn deliver(&mut self) {
         if let Some(request) = take_any(&mut self.network, &mut self.random) {
-            self.hand(request);
+            self.submit(request);
         }
     }
 
@@ -140,14 +140,14 @@ impl World {
         if self.random.random_bool(0.3)
             && let Some(request) = take_any(&mut self.held_up, &mut self.random)
         {
-            self.hand(request);
+            self.submit(request);
         }
     }
 
-    fn hand(&mut self, request: Request) {
+    fn submit(&mut self, request: Request) {
         let id = &self.producers[request.transaction.0].id;
-        let ticket = self.fixture.hand(id, request.command.clone());
-        self.handed.insert(ticket, (request, self.fixture.now));
+        let ticket = self.fixture.submit(id, request.command.clone());
+        self.submitted.insert(ticket, (request, self.fixture.now));
     }
 
     fn break_connection(&mut self) {
@@ -175,19 +175,19 @@ impl World {
             }
         }
         self.fixture.replace(is_reload);
-        self.turn();
+        self.run_iteration();
     }
 
-    fn turn(&mut self) {
-        self.fixture.turn();
-        for (ticket, answered) in std::mem::take(&mut self.fixture.responses) {
-            if let Some((request, _)) = self.handed.remove(&ticket) {
-                self.answer(request, answered);
+    fn run_iteration(&mut self) {
+        self.fixture.run_iteration();
+        for (ticket, result) in std::mem::take(&mut self.fixture.responses) {
+            if let Some((request, _)) = self.submitted.remove(&ticket) {
+                self.respond(request, result);
             }
         }
         let now = self.fixture.now;
         assert!(
-            self.handed
+            self.submitted
                 .values()
                 .all(|(_, since)| now - *since < MAX_DELAY)
         );
@@ -198,27 +198,27 @@ impl World {
         }
     }
 
-    fn answer(&mut self, request: Request, answered: CommandResult) {
+    fn respond(&mut self, request: Request, result: CommandResult) {
         let number = request.transaction.0;
-        let is_heard = self.producers[number].request == request.number;
-        if let Ok(Response::Producer(identity)) = answered {
+        let is_awaited = self.producers[number].request == request.number;
+        if let Ok(Response::Producer(identity)) = result {
             let owner = *self.owners.entry(identity).or_insert(number);
             assert_eq!(owner, number, "{identity} has two owners");
         }
         match (request.next_request, request.command) {
-            _ if answered.is_err() => {}
-            (NextRequest::End(outcome), _) if is_heard => self.decide(request.transaction, outcome),
+            _ if result.is_err() => {}
+            (NextRequest::End(outcome), _) if is_awaited => self.decide(request.transaction, outcome),
             (NextRequest::Write(partition), Command::AddPartitions { producer, .. }) => {
                 self.write(partition, producer, request.transaction);
             }
             // In V1, a late batch is detected by its sequence number.
-            (NextRequest::Write(partition), Command::Verify { producer, .. }) if is_heard => {
+            (NextRequest::Write(partition), Command::Verify { producer, .. }) if is_awaited => {
                 self.write(partition, producer, request.transaction);
             }
             _ => {}
         }
-        if is_heard {
-            self.producers[number].hear(answered, self.fixture.now, &mut self.random);
+        if is_awaited {
+            self.producers[number].handle_response(result, self.fixture.now, &mut self.random);
         }
     }
 
@@ -278,7 +278,7 @@ impl World {
             producer.next_request = NextRequest::Nothing;
         }
         self.step_until("all is answered", |it| {
-            it.network.is_empty() && it.handed.is_empty()
+            it.network.is_empty() && it.submitted.is_empty()
         });
     }
 }
@@ -296,11 +296,11 @@ fn run(seed: u64, first_epoch: i16) -> usize {
             ..TransactionConfig::default()
         }),
         random: StdRng::seed_from_u64(seed),
-        is_calm: false,
+        is_fault_free: false,
         producers: Vec::new(),
         network: Vec::new(),
         held_up: Vec::new(),
-        handed: BTreeMap::new(),
+        submitted: BTreeMap::new(),
         markers: Vec::new(),
         open: BTreeMap::new(),
         owners: BTreeMap::new(),
@@ -312,7 +312,7 @@ fn run(seed: u64, first_epoch: i16) -> usize {
     IDS.iter().for_each(|id| world.start_producer(id));
     (0..STEPS).for_each(|_| world.step());
 
-    world.is_calm = true;
+    world.is_fault_free = true;
     world.fixture.has_producer_ids = true;
     world.kill_producers();
     IDS.iter().for_each(|id| world.start_producer(id));

@@ -45,7 +45,7 @@ fn is_too_far(batch: &BatchView<'_>, base: Offset) -> bool {
 
 /// A run of batches while it is appended.
 struct Run {
-    placing: OffsetAssignment,
+    offset_assignment: OffsetAssignment,
     max_timestamp: Timestamp,
     new_producers: usize,
     new_transactions: usize,
@@ -73,7 +73,7 @@ impl LogState {
     pub(crate) fn run_for_one_segment(
         &self,
         batches: &[u8],
-        placing: OffsetAssignment,
+        offset_assignment: OffsetAssignment,
         now_ms: i64,
     ) -> Result<(usize, bool), AppendError> {
         let active = self.active();
@@ -91,7 +91,7 @@ impl LogState {
             let size = batch.size_in_bytes();
             let base = if roll { self.log_end() } else { base };
             if used + size as u64 > self.segment_limit()
-                || (placing == OffsetAssignment::AsIs && is_too_far(&batch, base))
+                || (offset_assignment == OffsetAssignment::AsIs && is_too_far(&batch, base))
             {
                 if run > 0 {
                     break;
@@ -121,10 +121,10 @@ impl LogState {
     pub(crate) fn append(
         &mut self,
         batches: &[u8],
-        placing: OffsetAssignment,
+        offset_assignment: OffsetAssignment,
         clock: impl Fn() -> i64,
     ) -> Result<Appended, AppendError> {
-        let mut run = self.begin_run(placing, &clock);
+        let mut run = self.begin_run(offset_assignment, &clock);
         let mut rest = batches;
         while !rest.is_empty() {
             let (header, size) = self.note_batch(rest, &mut run, &clock)?;
@@ -141,12 +141,12 @@ impl LogState {
         &mut self,
         mut reservation: AppendReservation,
         small: AppendBuffer,
-        placing: OffsetAssignment,
+        offset_assignment: OffsetAssignment,
         clock: impl Fn() -> i64,
     ) -> Appended {
         let segment = Rc::clone(self.active());
         let position = segment.size();
-        let mut run = self.begin_run(placing, &clock);
+        let mut run = self.begin_run(offset_assignment, &clock);
         let (_, mut rest) = reservation.parts_mut();
         while !rest.is_empty() {
             let noted = self.note_batch(rest, &mut run, &clock);
@@ -158,8 +158,8 @@ impl LogState {
         self.end_run(&run)
     }
 
-    fn begin_run(&mut self, placing: OffsetAssignment, clock: impl Fn() -> i64) -> Run {
-        let placing = match placing {
+    fn begin_run(&mut self, offset_assignment: OffsetAssignment, clock: impl Fn() -> i64) -> Run {
+        let offset_assignment = match offset_assignment {
             OffsetAssignment::Next(epoch) => {
                 OffsetAssignment::Next(self.assign_leader_epoch(epoch))
             }
@@ -168,7 +168,7 @@ impl LogState {
         let first_append = &self.active().first_append_ms;
         first_append.set(first_append.get().or_else(|| Some(clock())));
         Run {
-            placing,
+            offset_assignment,
             max_timestamp: Timestamp::new(-1),
             new_producers: 0,
             new_transactions: 0,
@@ -189,7 +189,7 @@ impl LogState {
         let mut header = [0; BATCH_HEADER_BYTES];
         header.copy_from_slice(&batch.bytes()[..BATCH_HEADER_BYTES]);
         let log_end = self.log_end();
-        let base_offset = match run.placing {
+        let base_offset = match run.offset_assignment {
             OffsetAssignment::Next(epoch) => {
                 patch_base_offset(&mut header, log_end, epoch);
                 log_end
@@ -204,7 +204,7 @@ impl LogState {
                 self.active().path(),
                 &batch,
                 base_offset,
-                match run.placing {
+                match run.offset_assignment {
                     OffsetAssignment::Next(epoch) => Some(epoch),
                     OffsetAssignment::AsIs => None,
                 },
@@ -228,7 +228,7 @@ impl LogState {
         self.active()
             .note_batch(&header, size, last_offset, batch.max_timestamp().get());
         let is_overlooked =
-            run.placing == OffsetAssignment::AsIs && is_planted(Canary::CopiedProducersNotNoted);
+            run.offset_assignment == OffsetAssignment::AsIs && is_planted(Canary::CopiedProducersNotNoted);
         if batch.producer_id().is_some() && !is_overlooked {
             let now_ms = *run.now_ms.get_or_insert_with(clock);
             if !batch.is_transactional() {
@@ -239,7 +239,7 @@ impl LogState {
                 self.transactions.reach(next_offset);
             }
         }
-        self.marks.append_to(next_offset);
+        self.positions.append_to(next_offset);
         self.unflushed_bytes += size as u64;
         run.max_timestamp = run.max_timestamp.max(batch.max_timestamp());
         Ok((header, size))

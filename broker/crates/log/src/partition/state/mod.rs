@@ -38,7 +38,7 @@ pub(crate) use writes::{LogSnapshot, NextWrite, WHOLE_CHUNK_BYTES, Write, WriteO
 /// The state of one log.
 pub struct LogState {
     config: LogConfig,
-    marks: LogPositions,
+    positions: LogPositions,
     /// By base offset; the last one is active.
     segments: BTreeMap<Offset, Rc<Segment>>,
     /// Closed segments that are not yet trimmed.
@@ -66,7 +66,7 @@ pub struct LogState {
     truncations: u64,
     /// The journal holds every byte from this cursor on. A block that begins before it may not be
     /// rewritten until its bytes are in the journal again.
-    covered_from: u64,
+    backed_up_from: u64,
     /// A backup of the partial block below this cursor is being journaled.
     covering: Option<u64>,
     /// A write-out is in progress that pads the partial last block with zeros.
@@ -98,7 +98,7 @@ impl LogState {
         let active = active.expect("a log has a segment").1;
         LogState {
             config: opened.config,
-            marks: LogPositions::new(JournalPosition {
+            positions: LogPositions::new(JournalPosition {
                 group: start.applied_sequence,
                 cursor,
                 end_offset: start.next_offset,
@@ -125,7 +125,7 @@ impl LogState {
             checkpointed_revision: 0,
             checkpointed: start,
             truncations: 0,
-            covered_from: cursor,
+            backed_up_from: cursor,
             covering: None,
             padding: false,
             unflushed_bytes: 0,
@@ -145,16 +145,16 @@ impl LogState {
     }
 
     pub(crate) fn log_start(&self) -> Offset {
-        self.marks.log_start()
+        self.positions.log_start()
     }
 
     pub(crate) fn log_end(&self) -> Offset {
-        self.marks.log_end()
+        self.positions.log_end()
     }
 
     /// All offsets below have reached `level`.
     pub(crate) fn end_at(&self, level: Durability) -> Offset {
-        self.marks.end_at(level)
+        self.positions.end_at(level)
     }
 
     pub(crate) fn tail(&self) -> &Tail {
@@ -243,15 +243,15 @@ impl LogState {
 
     /// The position up to which the log is in journal groups.
     pub(crate) fn grouped(&self) -> &JournalPosition {
-        self.marks.grouped()
+        self.positions.grouped()
     }
 
     pub(super) fn request_log_start(&mut self, log_start: Offset) {
-        self.marks.request_log_start(log_start);
+        self.positions.request_log_start(log_start);
     }
 
     pub(crate) fn requested_log_start(&self) -> Offset {
-        self.marks.requested_log_start()
+        self.positions.requested_log_start()
     }
 
     /// Records that a group took the data up to `to`. `bypassing` yields the start cursors of the
@@ -264,7 +264,7 @@ impl LogState {
         for start in bypassing {
             self.tail.set_write_in_flight(start);
         }
-        self.marks.take_into_group(to);
+        self.positions.take_into_group(to);
     }
 
     /// The log stays queued if the group could not take all of its data.
@@ -279,7 +279,7 @@ impl LogState {
 
     /// Records that the journal is written up to `to`.
     pub(super) fn group_written(&mut self, to: &JournalPosition) {
-        self.marks.write_group(to);
+        self.positions.write_group(to);
         self.producers.written(to.end_offset);
         self.revision += 1;
     }
@@ -291,13 +291,13 @@ impl LogState {
             self.unflushed_bytes = 0;
         }
         self.transactions.flushed(to.end_offset);
-        self.marks.flush_group(to)
+        self.positions.flush_group(to)
     }
 
     /// Whether the tail is large enough for a write-out. Measuring visits every chunk and this runs
     /// for every group, so it is skipped until enough was written to change the result.
     pub(super) fn needs_write_out(&mut self, options: &LogOptions) -> bool {
-        let written = self.marks.written().cursor;
+        let written = self.positions.written().cursor;
         if written < self.counted_next {
             return false;
         }
@@ -329,7 +329,7 @@ impl LogState {
     /// last block remains.
     pub(super) fn release_memory(&mut self, keep: usize) {
         self.tail.trim(keep, self.needed_from());
-        let written = self.marks.written().cursor;
+        let written = self.positions.written().cursor;
         if keep == 0 && (!self.appending || self.waits_for_memory) && written == self.tail.end() {
             self.tail.shrink();
         }
@@ -339,9 +339,9 @@ impl LogState {
     /// everything not yet written to the journal, plus the last block of a segment whose roll is
     /// not yet journaled: a checkpoint would need that block's CRC.
     fn needed_from(&self) -> u64 {
-        let written = self.marks.written();
-        let is_closed_unsaid =
+        let written = self.positions.written();
+        let is_roll_unjournaled =
             written.segment.is_sealed() && written.segment.base_offset() != written.end_offset;
-        written.cursor.saturating_sub(u64::from(is_closed_unsaid))
+        written.cursor.saturating_sub(u64::from(is_roll_unjournaled))
     }
 }

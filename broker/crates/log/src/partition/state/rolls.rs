@@ -20,13 +20,13 @@ impl LogState {
     }
 
     /// The segment that would follow the active one now; it does not exist yet.
-    pub(crate) fn successor(&self) -> Rc<Segment> {
+    pub(crate) fn next_segment(&self) -> Rc<Segment> {
         self.successor_at(self.log_end())
     }
 
     pub(crate) fn successor_at(&self, base: Offset) -> Rc<Segment> {
         let interval = self.config.index_interval_bytes;
-        Rc::new(self.active().successor(base, interval))
+        Rc::new(self.active().next_segment(base, interval))
     }
 
     /// Closes the active segment and makes `next` the active one.
@@ -53,7 +53,7 @@ impl LogState {
         self.segments.pop_last();
         self.gaps.allow_anywhere(base);
         self.segments.insert(base, Rc::clone(next));
-        self.marks.reset_end(self.tail.end(), base, next);
+        self.positions.reset_end(self.tail.end(), base, next);
         self.include_in_checkpoint();
     }
 

@@ -30,8 +30,8 @@ impl LogState {
 
     /// The base offset of the segment after the one at `base`.
     pub(crate) fn next_segment_base(&self, base: Offset) -> Option<Offset> {
-        let behind = (Excluded(base), Unbounded);
-        self.segments.range(behind).next().map(|(next, _)| *next)
+        let after = (Excluded(base), Unbounded);
+        self.segments.range(after).next().map(|(next, _)| *next)
     }
 
     /// Whether a closed segment is entirely below the log start offset.

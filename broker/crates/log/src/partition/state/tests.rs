@@ -33,8 +33,8 @@ impl Rig {
             ..LogConfig::default()
         };
         let open_files = OpenFiles::new(16);
-        let folder = Path::new("data/orders-0");
-        let first = Segment::create(&open_files, folder, Offset::ZERO, 4096);
+        let dir = Path::new("data/orders-0");
+        let first = Segment::create(&open_files, dir, Offset::ZERO, 4096);
         Rig {
             state: LogState::new(LoadedLog {
                 config,
@@ -123,12 +123,12 @@ fn a_truncation_takes_all_marks_back_and_the_log_grows_again() {
     let mark = rig.group(1);
     rig.state.group_written(&mark);
     rig.state.group_flushed(&mark);
-    let cut = rig.state.find_truncation_point(Offset::new(1)).unwrap();
+    let point = rig.state.find_truncation_point(Offset::new(1)).unwrap();
     let buffer = rig.pool.append_buffer(corelog_runtime::BLOCK).unwrap();
-    let cut_off = rig
+    let truncated_segments = rig
         .state
-        .truncate_to(&cut, buffer, RebuiltProducers::default(), &[]);
-    assert!(cut_off.is_empty());
+        .truncate_to(&point, buffer, RebuiltProducers::default(), &[]);
+    assert!(truncated_segments.is_empty());
     assert_eq!(rig.ends(), [1, 1, 1]);
     assert!(rig.state.needs_checkpoint());
     rig.append();
@@ -143,7 +143,7 @@ fn a_segment_is_too_old_by_the_time_that_it_is_told() {
     rig.append();
     assert!(!rig.state.active_is_too_old(BEGUN_MS + 999));
     assert!(rig.state.active_is_too_old(BEGUN_MS + 1000));
-    let next = rig.state.successor();
+    let next = rig.state.next_segment();
     rig.state.roll(&next);
     assert_eq!(next.base_offset(), Offset::new(1));
     assert!(!rig.state.active_is_too_old(BEGUN_MS + 1000));

@@ -56,53 +56,53 @@ impl LogState {
     /// index entries of the new active segment.
     pub(crate) fn truncate_to(
         &mut self,
-        cut: &TruncationPoint,
+        point: &TruncationPoint,
         buffer: AppendBuffer,
         producers: RebuiltProducers,
         aborted: &[Aborted],
     ) -> Vec<Rc<Segment>> {
         observer::emit(|| ObservedEvent::Truncated);
         if !is_planted(Canary::ProducersNotTruncated) {
-            self.producers.truncate_to(cut.next_offset, producers);
+            self.producers.truncate_to(point.next_offset, producers);
         }
-        let base = cut.segment.base_offset();
+        let base = point.segment.base_offset();
         self.transactions
-            .truncate_to(cut.next_offset, base, cut.segment.path(), aborted);
-        match &cut.place {
+            .truncate_to(point.next_offset, base, point.segment.path(), aborted);
+        match &point.place {
             TruncationLocation::InMemory { cursor } => {
                 self.tail.truncate_to(*cursor, buffer);
-                self.covered_from = self.covered_from.min(*cursor);
+                self.backed_up_from = self.backed_up_from.min(*cursor);
             }
             TruncationLocation::InFile { begun } => {
-                let block = cut.position - begun.len() as u64;
-                let chunk = Chunk::new(buffer, cut.segment.clone(), block, self.tail.end());
+                let block = point.position - begun.len() as u64;
+                let chunk = Chunk::new(buffer, point.segment.clone(), block, self.tail.end());
                 self.tail.reset(chunk, begun);
-                self.covered_from = self.tail.end();
+                self.backed_up_from = self.tail.end();
             }
         }
-        if cut.next_offset <= self.gaps.end {
+        if point.next_offset <= self.gaps.end {
             // The log may now end in a gap, and the next segment may start after it.
-            self.gaps.allow_anywhere(cut.next_offset);
+            self.gaps.allow_anywhere(point.next_offset);
         }
         self.truncations += 1;
         self.covering = None;
         self.revision += 1;
         self.counted_next = 0;
-        self.marks
-            .reset_end(self.tail.end(), cut.next_offset, &cut.segment);
-        if cut.next_offset < self.log_start() {
+        self.positions
+            .reset_end(self.tail.end(), point.next_offset, &point.segment);
+        if point.next_offset < self.log_start() {
             // The log start offset was inside a batch that was removed.
-            self.marks.reset_start(cut.next_offset);
+            self.positions.reset_start(point.next_offset);
         }
         if !is_planted(Canary::HighWatermarkNotTruncated) {
-            self.high_watermark = self.high_watermark.min(cut.next_offset);
+            self.high_watermark = self.high_watermark.min(point.next_offset);
         }
-        self.truncate_epochs_from(cut.next_offset);
-        cut.segment.reopen_at(cut.position);
+        self.truncate_epochs_from(point.next_offset);
+        point.segment.reopen_at(point.position);
         self.unfinished
             .retain(|segment| segment.base_offset() < base);
-        let behind = self.segments.split_off(&Offset::new(base.get() + 1));
-        behind.into_values().collect()
+        let after = self.segments.split_off(&Offset::new(base.get() + 1));
+        after.into_values().collect()
     }
 
     /// Drops all state beyond the log end offset, after an empty log has moved it.
@@ -119,7 +119,7 @@ impl LogState {
     /// Resets the log to an empty one that starts at its end offset. No write may be in flight.
     pub(crate) fn forget_all(&mut self) {
         self.clear_after_end();
-        self.marks.reset_start(self.log_end());
+        self.positions.reset_start(self.log_end());
         self.dropped_tombstones_end = Offset::ZERO;
         self.gaps = Gaps::default();
         self.epochs.clear();

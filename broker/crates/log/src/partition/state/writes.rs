@@ -45,7 +45,7 @@ pub(crate) struct Write {
     pub(crate) bytes: Vec<BufferSlice>,
     pub(crate) length: usize,
     /// Bytes at the front that must be in the journal before they are written again.
-    pub(crate) uncovered: usize,
+    pub(crate) without_backup: usize,
 }
 
 pub(crate) enum NextWrite {
@@ -64,26 +64,26 @@ pub(crate) struct LogSnapshot {
 impl LogState {
     /// Starts a write-out. Returns the state to checkpoint once it completes, and its end cursor.
     /// The cursor is fixed now, so that a busy producer cannot prolong the write-out forever.
-    pub(crate) fn begin_write_out(&mut self, reach: WriteOutMode) -> (LogSnapshot, u64) {
-        self.padding = reach == WriteOutMode::Everything;
+    pub(crate) fn begin_write_out(&mut self, mode: WriteOutMode) -> (LogSnapshot, u64) {
+        self.padding = mode == WriteOutMode::Everything;
         let log_snapshot = LogSnapshot {
-            start: self.describe(reach),
+            start: self.describe(mode),
             revision: self.revision,
         };
-        (log_snapshot, self.marks.written().cursor)
+        (log_snapshot, self.positions.written().cursor)
     }
 
     /// Ends the write-out up to cursor `until`.
-    pub(crate) fn end_write_out(&mut self, reach: WriteOutMode, until: u64, is_complete: bool) {
+    pub(crate) fn end_write_out(&mut self, mode: WriteOutMode, until: u64, is_complete: bool) {
         self.padding = false;
-        if is_complete && reach == WriteOutMode::Everything {
+        if is_complete && mode == WriteOutMode::Everything {
             // The journal may now drop everything below.
-            self.covered_from = until;
+            self.backed_up_from = until;
         }
     }
 
     pub(crate) fn has_unwritten_blocks(&self) -> bool {
-        let next = self.next_write(WriteOutMode::WholeBlocks, self.marks.written().cursor);
+        let next = self.next_write(WriteOutMode::WholeBlocks, self.positions.written().cursor);
         matches!(next, NextWrite::Write(_))
     }
 
@@ -93,13 +93,13 @@ impl LogState {
     }
 
     /// The next bytes below the cursor `until` that the segments do not hold.
-    pub(crate) fn next_write(&self, reach: WriteOutMode, until: u64) -> NextWrite {
+    pub(crate) fn next_write(&self, mode: WriteOutMode, until: u64) -> NextWrite {
         let mut next: Option<Write> = None;
         for chunk in &self.tail.chunks {
             let written = usize::try_from(until.saturating_sub(chunk.start)).unwrap_or(usize::MAX);
             let mut end = chunk.len().min(written);
             let is_final = chunk.segment.is_sealed() && end == chunk.len();
-            if reach == WriteOutMode::WholeBlocks && !is_final {
+            if mode == WriteOutMode::WholeBlocks && !is_final {
                 end -= end % BLOCK;
             }
             if chunk.written_out >= end {
@@ -118,14 +118,14 @@ impl LogState {
             let write = match &mut next {
                 None => {
                     let start = chunk.start + from as u64;
-                    let uncovered = self.covered_from.saturating_sub(start);
+                    let without_backup = self.backed_up_from.saturating_sub(start);
                     next.insert(Write {
                         segment: chunk.segment.clone(),
                         position: chunk.position + from as u64,
                         start,
                         bytes: Vec::new(),
                         length: 0,
-                        uncovered: usize::try_from(uncovered)
+                        without_backup: usize::try_from(without_backup)
                             .unwrap_or(0)
                             .min(chunk.written_out - from),
                     })
@@ -163,7 +163,7 @@ impl LogState {
     /// The partial block that a checkpoint must back up before rewriting it, because the segment
     /// has the only durable copy.
     pub(crate) fn partial_block_to_save(&self) -> Option<BufferSlice> {
-        let end = self.covered_from;
+        let end = self.backed_up_from;
         let mut chunks = self.tail.chunks.iter();
         let chunk = chunks.find(|chunk| chunk.start < end && end <= chunk.end())?;
         let length = usize::try_from(end - chunk.start).expect("inside a chunk");
@@ -174,31 +174,31 @@ impl LogState {
     /// The block that [`LogState::partial_block_to_save`] gives was saved.
     pub(crate) fn partial_block_saved(&mut self) {
         let saved = self.partial_block_to_save().map_or(0, |block| block.len());
-        self.covered_from -= saved as u64;
+        self.backed_up_from -= saved as u64;
     }
 
     /// The old bytes at the start of `write`, which must be journaled first. Returns `None` if an
     /// earlier write-out has already submitted them.
     pub(crate) fn begin_covering(&mut self, write: &Write) -> Option<BufferSlice> {
-        let end = write.start + write.uncovered as u64;
+        let end = write.start + write.without_backup as u64;
         let bytes = self.tail.slices(write.start, end).next()?;
         (self.covering.replace(end) != Some(end)).then_some(bytes)
     }
 
     /// Records that the backup of `old` is durable. Returns whether the write may proceed, which it
     /// may not if a checkpoint or a truncation intervened.
-    pub(crate) fn covered(&mut self, old: &Range<u64>, truncations: u64) -> bool {
+    pub(crate) fn mark_backed_up(&mut self, old: &Range<u64>, truncations: u64) -> bool {
         self.covering = None;
-        let is_covered = self.covered_from == old.end && self.truncations == truncations;
+        let is_covered = self.backed_up_from == old.end && self.truncations == truncations;
         if is_covered {
-            self.covered_from = old.start;
+            self.backed_up_from = old.start;
         }
         is_covered
     }
 
-    fn describe(&self, reach: WriteOutMode) -> PartitionStart {
+    fn describe(&self, mode: WriteOutMode) -> PartitionStart {
         let (segment, position, block_crc) = self.written_place();
-        let written = self.marks.written();
+        let written = self.positions.written();
         PartitionStart {
             applied_sequence: written.group,
             segment_base: segment.base_offset(),
@@ -210,15 +210,15 @@ impl LogState {
             block_crc,
             epochs: self.epochs_at(written.end_offset),
             // Only checkpoints need these.
-            producers: match reach {
+            producers: match mode {
                 WriteOutMode::Everything => self.producers.encode_at(written.end_offset),
                 WriteOutMode::WholeBlocks => Bytes::new(),
             },
-            transactions: match reach {
+            transactions: match mode {
                 WriteOutMode::Everything => self.transactions.checkpointed_at(written.end_offset),
                 WriteOutMode::WholeBlocks => Checkpointed::default(),
             },
-            manifest: (reach == WriteOutMode::Everything).then(|| {
+            manifest: (mode == WriteOutMode::Everything).then(|| {
                 Manifest::of(&self.segments, (segment.base_offset(), position), self.gaps)
             }),
         }
@@ -227,7 +227,7 @@ impl LogState {
     /// The segment and file position of the written cursor, and the CRC of the partial block before
     /// it.
     fn written_place(&self) -> (&Segment, u64, u32) {
-        let written = self.marks.written();
+        let written = self.positions.written();
         let (next, cursor) = (&written.segment, written.cursor);
         if next.base_offset() == written.end_offset {
             return (next, 0, crc32c(&[])); // closed, and nothing in the new one yet

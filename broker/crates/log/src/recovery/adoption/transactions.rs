@@ -20,7 +20,7 @@ impl Adoption<'_> {
     /// Rejects another cluster's `__transaction_state`, whose producer ids and open transactions
     /// the coordinator would treat as its own.
     pub(super) fn reject_transaction_state_log(&self, found: &ScannedLog) -> Result<(), LogError> {
-        let name = self.folder.file_name().and_then(|name| name.to_str());
+        let name = self.dir.file_name().and_then(|name| name.to_str());
         let topic = name.and_then(|name| Some(name.rsplit_once('-')?.0));
         if topic != Some(TRANSACTIONS_TOPIC) || found.next_offset == Offset::ZERO {
             return Ok(());
@@ -28,7 +28,7 @@ impl Adoption<'_> {
         Err(self.suspect(format!(
             "{} holds the transactions of another broker, whose producer ids mean nothing here: move the \
              folder away and restart the broker",
-            self.folder.display()
+            self.dir.display()
         )))
     }
 
@@ -40,7 +40,7 @@ impl Adoption<'_> {
     ) -> Result<(), LogError> {
         let last_epoch = found.epochs.last();
         let epoch = last_epoch.map_or(LeaderEpoch::ZERO, |(epoch, _)| *epoch);
-        let markers = markers_for_open(&found.transactions, self.folder, found.next_offset, epoch);
+        let markers = markers_for_open(&found.transactions, self.dir, found.next_offset, epoch);
         if markers.is_empty() {
             return Ok(());
         }
@@ -74,7 +74,7 @@ impl Adoption<'_> {
 /// An abort marker for each transaction that another broker left open in a log that ends at `end`.
 pub(crate) fn markers_for_open(
     scan: &Scan,
-    folder: &Path,
+    dir: &Path,
     end: Offset,
     leader_epoch: LeaderEpoch,
 ) -> Vec<u8> {
@@ -83,7 +83,7 @@ pub(crate) fn markers_for_open(
     for (offset, open) in (end.get()..).zip(scan.open()) {
         let (producer_id, producer_epoch, first_offset) = open;
         tracing::warn!(
-            folder = %folder.display(),
+            folder = %dir.display(),
             producer_id = producer_id.get(),
             first_offset = first_offset.get(),
             "a transaction was open when the other broker stopped: it is aborted, even if that broker \

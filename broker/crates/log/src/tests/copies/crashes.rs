@@ -62,8 +62,8 @@ fn random_step(random: &mut StdRng, state: &State, leaders_epoch: &mut i32) -> S
         40..48 => Step::Append(random_batch(random, state.end, *leaders_epoch).0),
         48..54 => Step::NoteEpoch(*leaders_epoch),
         54..64 => Step::Commit(offset),
-        64..74 => Step::Cut(offset),
-        74..78 => Step::StartAnew((offset + random.random_range(-40..40)).max(0)),
+        64..74 => Step::Truncate(offset),
+        74..78 => Step::TruncateFully((offset + random.random_range(-40..40)).max(0)),
         78..83 => Step::MoveStart(offset.min(state.committed)),
         83..87 => Step::Roll,
         87..95 => Step::Flush,
@@ -136,9 +136,9 @@ fn a_high_watermark_that_outlives_a_truncation_is_caught() {
     assert_is_caught(Canary::HighWatermarkNotTruncated, "the high watermark");
 }
 
-fn assert_is_caught(canary: Canary, said: &str) {
+fn assert_is_caught(canary: Canary, message: &str) {
     plant(Some(canary));
-    let shows = |seed: &u64| run_seed(*seed).is_err_and(|fault| fault.starts_with(said));
+    let shows = |seed: &u64| run_seed(*seed).is_err_and(|fault| fault.starts_with(message));
     let caught = (0..SEEDS).find(shows);
     plant(None);
     let seed = caught.unwrap_or_else(|| panic!("no seed shows {canary:?}"));
@@ -187,17 +187,17 @@ fn cut_power_at_every_step(last: &[Step]) {
 
 #[test]
 fn the_power_may_go_at_every_step_of_a_full_truncation_further_on() {
-    cut_power_at_every_step(&[Step::StartAnew(100), Step::Copy(three(104, 1))]);
+    cut_power_at_every_step(&[Step::TruncateFully(100), Step::Copy(three(104, 1))]);
 }
 
 #[test]
 fn the_power_may_go_at_every_step_of_a_full_truncation_before_the_start() {
-    cut_power_at_every_step(&[Step::StartAnew(0), Step::Copy(three(1, 0))]);
+    cut_power_at_every_step(&[Step::TruncateFully(0), Step::Copy(three(1, 0))]);
 }
 
 #[test]
 fn the_power_may_go_at_every_step_of_a_truncation_into_a_gap() {
-    cut_power_at_every_step(&[Step::Cut(15), Step::Copy(three(17, 1))]);
+    cut_power_at_every_step(&[Step::Truncate(15), Step::Copy(three(17, 1))]);
 }
 
 #[test]

@@ -171,7 +171,7 @@ fn nothing_is_appended_if_one_batch_is_damaged_or_out_of_order() {
     damaged[100] ^= 1;
     Restarts::new(1, config()).next(async |_, log| {
         log.append_as_is(&three(10, 2)).await.unwrap();
-        for (batches, said) in [
+        for (batches, message) in [
             ([three(13, 3), damaged].concat(), "after offset 16"),
             (three(12, 2), "offset 12 where the log ends at 13"),
             ([three(13, 2), three(15, 2)].concat(), "the log ends at 16"),
@@ -180,9 +180,9 @@ fn nothing_is_appended_if_one_batch_is_damaged_or_out_of_order() {
             (three(13, 2)[..80].to_vec(), "after offset 13"),
             (Vec::new(), "no batch"),
         ] {
-            let refused = log.append_as_is(&batches).await;
-            let is_said = matches!(&refused, Err(AppendError::Malformed(it)) if it.contains(said));
-            assert!(is_said, "{said}: {refused:?}");
+            let rejected = log.append_as_is(&batches).await;
+            let has_message = matches!(&rejected, Err(AppendError::Malformed(it)) if it.contains(message));
+            assert!(has_message, "{message}: {rejected:?}");
             assert_eq!(contents(log).await, three(10, 2));
             assert_eq!(epochs(log), [(2, 10)]);
         }

@@ -20,8 +20,8 @@ pub(super) enum Step {
     Append(Vec<u8>),
     NoteEpoch(i32),
     Commit(i64),
-    Cut(i64),
-    StartAnew(i64),
+    Truncate(i64),
+    TruncateFully(i64),
     MoveStart(i64),
     Roll,
     Flush,
@@ -109,7 +109,7 @@ impl Model {
         self.0.push(next);
     }
 
-    fn is_durable(&mut self) {
+    fn mark_durable(&mut self) {
         self.0.drain(..self.0.len() - 1);
     }
 
@@ -158,15 +158,15 @@ impl Model {
                 }
                 log.set_high_watermark(at(to));
             }
-            Step::Cut(to) => {
+            Step::Truncate(to) => {
                 let is_cut = to < self.now().end;
                 self.cut(to, log);
                 log.truncate(at(to)).await.unwrap();
                 if is_cut {
-                    self.is_durable();
+                    self.mark_durable();
                 }
             }
-            Step::StartAnew(offset) => {
+            Step::TruncateFully(offset) => {
                 self.cut(offset.max(self.now().start), log);
                 self.then(|state| state.move_start(state.end));
                 self.then(|state| {
@@ -174,20 +174,20 @@ impl Model {
                     (state.start, state.end, state.committed) = (offset, offset, offset);
                 });
                 log.start_anew_at(at(offset)).await.unwrap();
-                self.is_durable();
+                self.mark_durable();
             }
             Step::MoveStart(to) => {
                 let is_moved = to > self.now().start;
                 self.then(|state| state.move_start(to));
                 log.advance_log_start(Offset::new(to)).await.unwrap();
                 if is_moved {
-                    self.is_durable();
+                    self.mark_durable();
                 }
             }
             Step::Roll => drop(log.roll_idle()),
             Step::Flush => {
                 synced(log).await;
-                self.is_durable();
+                self.mark_durable();
             }
             Step::Checkpoint => rig.shard.checkpoint_now().await.unwrap(),
         }

@@ -34,7 +34,7 @@ fn segment(history: &mut History, batches: &[(i64, Kind)]) -> Vec<u8> {
 
 /// A broker ran here, and two segments were laid beside in which producers 1 and 4 have
 /// transactions open. Returns what the log holds once they are aborted.
-fn foreign_folder(simulator: &mut Simulator) -> History {
+fn foreign_dir(simulator: &mut Simulator) -> History {
     let disk = storage(simulator);
     simulator.run(async { drop(start(disk, small_options(), &[]).await) });
     simulator.kill();
@@ -74,7 +74,7 @@ fn open_transactions_are_aborted_and_the_txn_indexes_are_what_the_batches_say() 
     let right = bytes_of(&[[2, 0, 2, 1]]);
     for theirs in [None, Some(right.clone()), Some(bytes_of(&[[3, 0, 2, 1]]))] {
         let mut simulator = Simulator::new(1);
-        let history = foreign_folder(&mut simulator);
+        let history = foreign_dir(&mut simulator);
         let (disk, sim_disk) = (storage(&simulator), simulator.disk());
         if let Some(theirs) = theirs {
             sim_disk.put(&list(0), &theirs).unwrap();
@@ -94,7 +94,7 @@ fn open_transactions_are_aborted_and_the_txn_indexes_are_what_the_batches_say() 
 #[test]
 fn the_power_may_go_between_any_two_steps_of_taking_over() {
     let mut simulator = Simulator::new(2);
-    let history = foreign_folder(&mut simulator);
+    let history = foreign_dir(&mut simulator);
     let (disk, restore) = (storage(&simulator), simulator.disk().snapshot());
     for steps in 1.. {
         restore();
@@ -114,7 +114,7 @@ fn the_power_may_go_between_any_two_steps_of_taking_over() {
 #[test]
 fn txn_indexes_that_no_checkpoint_names_are_rebuilt_and_named() {
     let mut simulator = Simulator::new(3);
-    let history = foreign_folder(&mut simulator);
+    let history = foreign_dir(&mut simulator);
     let (disk, sim_disk) = (storage(&simulator), simulator.disk());
     let serve_and_close = async || {
         let rig = assert_is_served(&disk, &history).await;

@@ -48,7 +48,7 @@ struct Partition {
     /// A reader was shown transactions as decided whose markers lie below this.
     decided: Cell<i64>,
     /// Counts the beginnings and the ends of truncations.
-    cuts: Cell<u64>,
+    truncations: Cell<u64>,
 }
 
 impl Partition {
@@ -80,7 +80,7 @@ impl Partition {
             maintenance,
             history: RefCell::default(),
             decided: Cell::new(0),
-            cuts: Cell::new(0),
+            truncations: Cell::new(0),
         }
     }
 
@@ -163,12 +163,12 @@ impl Partition {
     async fn cut(&self, log: &PartitionLog, random: &mut StdRng) -> Result<(), String> {
         let end = log.log_end_offset().get();
         let to = random.random_range((end - 40).max(0)..=end);
-        self.cuts.set(self.cuts.get() + 1);
+        self.truncations.set(self.truncations.get() + 1);
         self.decided.set(self.decided.get().min(to));
         log.flush().await.unwrap();
         log.truncate(Offset::new(to)).await.unwrap();
         self.check(log).await?;
-        self.cuts.set(self.cuts.get() + 1);
+        self.truncations.set(self.truncations.get() + 1);
         Ok(())
     }
 
@@ -176,15 +176,15 @@ impl Partition {
         loop {
             sleep(Duration::from_micros(random.random_range(1..1000))).await;
             let (start, stable) = (log.log_start_offset().get(), self.stable(log).get());
-            let cuts = self.cuts.get();
-            if start >= stable || !cuts.is_multiple_of(2) {
+            let truncations = self.truncations.get();
+            if start >= stable || !truncations.is_multiple_of(2) {
                 continue;
             }
             let decided = self.history.borrow().decided_with(stable);
             self.decided.set(self.decided.get().max(decided));
             let from = random.random_range(start..stable);
             let seen = read_committed(log, from, stable, random.random_range(1..8000)).await;
-            if self.cuts.get() != cuts || log.log_start_offset().get() > from {
+            if self.truncations.get() != truncations || log.log_start_offset().get() > from {
                 continue; // it read what is no longer there
             }
             let checked = seen.map_err(|error| error.to_string()).and_then(|seen| {
@@ -205,7 +205,7 @@ async fn start_checked(disk: &Storage, partitions: &[Partition]) -> Result<Rig, 
     let configs: Vec<_> = partitions.iter().map(|it| it.config.clone()).collect();
     let rig = start(disk.clone(), small_options(), &configs).await;
     for (partition, log) in partitions.iter().zip(rig.logs.values()) {
-        partition.cuts.set(0); // the machine may have stopped during one
+        partition.truncations.set(0); // the machine may have stopped during one
         partition.check(log).await?;
     }
     Ok(rig)
@@ -260,7 +260,7 @@ fn run_seed(seed: u64) -> Result<(), String> {
     let disk = storage(&simulator);
     let count = random.random_range(1..3);
     let partitions: Vec<_> = (0..count).map(|_| Partition::new(&mut random)).collect();
-    let spoils_lists = random.random_bool(0.3);
+    let corrupts_indexes = random.random_bool(0.3);
     for number in 0..random.random_range(2..5) {
         let duration = Duration::from_millis(random.random_range(1..300));
         let round = round(&disk, &partitions, StdRng::seed_from_u64(random.random()));
@@ -271,7 +271,7 @@ fn run_seed(seed: u64) -> Result<(), String> {
             true => simulator.crash(),
             false => simulator.kill(),
         }
-        if spoils_lists {
+        if corrupts_indexes {
             corrupt_txn_indexes(&simulator.disk(), &mut random);
         }
     }

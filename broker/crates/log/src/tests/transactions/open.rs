@@ -122,7 +122,7 @@ fn a_marker_leaves_its_epoch_and_the_last_one_leaves_nothing() {
             let (marker, end) = (history.send(marker, 0), log.log_end_offset());
             log.append(&marker, end, EPOCH, None).await.unwrap();
         }
-        let told = |id| {
+        let reported = |id| {
             log.with_producers(|producers| {
                 let producer = producers.get(ProducerId::new(id))?;
                 let last = producer.last_sequence().map(|it| it.get());
@@ -130,7 +130,7 @@ fn a_marker_leaves_its_epoch_and_the_last_one_leaves_nothing() {
             })
         };
         assert_eq!(
-            [1, 2, 3].map(told),
+            [1, 2, 3].map(reported),
             [Some((0, Some(0))), Some((1, None)), None]
         );
     });

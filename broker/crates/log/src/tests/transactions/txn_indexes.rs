@@ -151,8 +151,8 @@ fn a_txn_index_that_cannot_be_rebuilt_is_not_taken_for_empty() {
     sim_disk.flip_bit(&segment, outcome_at, 0).unwrap();
     simulator.run(async {
         let rig = started(&disk).await;
-        let refused = read_committed(&rig.logs[&0], 4, 6, 1 << 20).await;
-        assert!(matches!(refused, Err(ReadError::Corrupt { .. })));
+        let rejected = read_committed(&rig.logs[&0], 4, 6, 1 << 20).await;
+        assert!(matches!(rejected, Err(ReadError::Corrupt { .. })));
         let behind = read_committed(&rig.logs[&0], 8, 12, 1 << 20).await;
         assert_eq!(behind.unwrap().offsets, [8].into());
     });
@@ -244,12 +244,12 @@ fn a_txn_index_goes_with_its_segment_and_with_its_partition() {
 fn a_checkpoint_goes_on_where_a_txn_index_finds_no_space() {
     let mut simulator = Simulator::new(7);
     let (disk, sim_disk) = (storage(&simulator), simulator.disk());
-    let (history, refused) = (&mut History::default(), Rc::new(Cell::new(0)));
-    let counted = Rc::clone(&refused);
+    let (history, rejected) = (&mut History::default(), Rc::new(Cell::new(0)));
+    let counted = Rc::clone(&rejected);
     sim_disk.set_fault_hook(move |operation, path| {
-        let is_refused = operation == Operation::Write && path == list(0);
-        counted.set(counted.get() + u32::from(is_refused));
-        is_refused.then_some(Fault::NoSpace)
+        let is_rejected = operation == Operation::Write && path == list(0);
+        counted.set(counted.get() + u32::from(is_rejected));
+        is_rejected.then_some(Fault::NoSpace)
     });
     simulator.run(async {
         let rig = started(&disk).await;
@@ -257,7 +257,7 @@ fn a_checkpoint_goes_on_where_a_txn_index_finds_no_space() {
         append_all(log, history, &[(1, Transactional), (1, ABORT)]).await;
         synced(log).await;
         rig.shard.checkpoint_now().await.unwrap();
-        assert_eq!(refused.get(), 1);
+        assert_eq!(rejected.get(), 1);
         check_reads(log, history, 1).await.unwrap();
     });
     sim_disk.clear_faults();
@@ -278,11 +278,11 @@ fn no_segment_goes_while_the_txn_indexes_are_being_written() {
         let rig = started(&disk).await;
         let log = &rig.logs[&0];
         let before = log.segments();
-        let filing = log.lock_txn_indexes().await;
+        let index_guard = log.lock_txn_indexes().await;
         let last = before.last().unwrap().base_offset;
         log.advance_log_start(last).await.unwrap();
         assert_eq!(log.segments()[0], before[0]);
-        drop(filing);
+        drop(index_guard);
         rig.shard.checkpoint_now().await.unwrap();
         assert_eq!(log.segments()[0].base_offset, last);
     });

@@ -198,9 +198,9 @@ fn records_that_do_not_fill_their_batch_are_rejected_under_a_right_crc() {
             .check(AppendOrigin::Client, &wrong, NOW)
             .unwrap_err();
         assert_eq!(rejection.code, ErrorCode::InvalidRecord);
-        let blamed = rejection.records.unwrap();
-        assert!(blamed[0].index <= 2, "{blamed:?}");
-        assert!(blamed[0].reason.starts_with("it cannot be read: "));
+        let record_errors = rejection.records.unwrap();
+        assert!(record_errors[0].index <= 2, "{record_errors:?}");
+        assert!(record_errors[0].reason.starts_with("it cannot be read: "));
     }
 }
 
@@ -241,9 +241,9 @@ fn a_batch_without_its_largest_timestamp_gets_it() {
         assert_eq!(rewriting(&right), Rewriting::None);
         let is_open = compression == Compression::None;
         let expected = if is_open {
-            Rewriting::Quick
+            Rewriting::SetMaxTimestamp
         } else {
-            Rewriting::Slow
+            Rewriting::Recompress
         };
         assert_eq!(rewriting(&both), expected);
         // The computed timestamp is validated like one that the producer sent.

@@ -54,7 +54,7 @@ impl Log {
         }
     }
 
-    fn verdict_on(&self, follower: &Log) -> DivergenceCheck {
+    fn check_divergence_of(&self, follower: &Log) -> DivergenceCheck {
         let dropped = Offset::new(self.dropped_tombstones_end);
         DivergenceCheck {
             leader_epoch: EPOCH,
@@ -69,9 +69,9 @@ impl Log {
         let (mut follower, mut done) = (follower(is_recovering), Vec::new());
         while done.len() < 10 {
             let high_watermark = Offset::new(self.high_watermark.min(self.end));
-            let verdict = leader.verdict_on(&self);
+            let divergence_check = leader.check_divergence_of(&self);
             let action = follower
-                .apply_divergence_check(&verdict, self.epochs(), high_watermark)
+                .apply_divergence_check(&divergence_check, self.epochs(), high_watermark)
                 .unwrap();
             match action {
                 RepairAction::Nothing => break,
@@ -104,7 +104,7 @@ fn truncate_to(end: i64) -> RepairAction {
     RepairAction::TruncateTo(Offset::new(end))
 }
 
-fn anew_at(start: i64) -> RepairAction {
+fn reset_to(start: i64) -> RepairAction {
     RepairAction::ResetTo(Offset::new(start))
 }
 
@@ -164,7 +164,7 @@ fn committed_records_are_given_up_only_in_a_recovery() {
         log().repair(&wiped, false),
         [RepairAction::Quarantine(Offset::ZERO)]
     );
-    assert_eq!(log().repair(&wiped, true), [anew_at(0)]);
+    assert_eq!(log().repair(&wiped, true), [reset_to(0)]);
 }
 
 #[test]
@@ -178,7 +178,7 @@ fn a_log_that_ends_before_the_leaders_start_is_recopied() {
         Log::new(&[(1, 0)], 40),
         Log::new(&[(1, 0)], 70),
     ] {
-        assert_eq!(log.repair(&leader, false), [anew_at(60)]);
+        assert_eq!(log.repair(&leader, false), [reset_to(60)]);
     }
 }
 
@@ -193,7 +193,7 @@ fn a_log_that_has_missed_tombstones_is_recopied_but_once() {
         dropped_tombstones_end,
         ..Log::new(&[(1, 0)], end)
     };
-    assert_eq!(log(69, 0).repair(&leader, false), [anew_at(0)]);
+    assert_eq!(log(69, 0).repair(&leader, false), [reset_to(0)]);
     assert_eq!(log(70, 0).repair(&leader, false), []);
     assert_eq!(
         log(30, 70).repair(&leader, false),
@@ -204,7 +204,7 @@ fn a_log_that_has_missed_tombstones_is_recopied_but_once() {
 
 #[test]
 fn a_replica_batch_is_taken_only_behind_an_agreement_and_in_its_place() {
-    let share = |from, base_offset: i64, epoch: i32| {
+    let replica_batch = |from, base_offset: i64, epoch: i32| {
         let mut bytes = batch();
         bytes[..8].copy_from_slice(&base_offset.to_be_bytes());
         bytes[12..16].copy_from_slice(&epoch.to_be_bytes());
@@ -230,29 +230,29 @@ fn a_replica_batch_is_taken_only_behind_an_agreement_and_in_its_place() {
         ..Log::new(&[], 61)
     };
     let check =
-        |follower: &Follower, share| follower.check(&share, log.epochs()).map_err(|it| it.code);
+        |follower: &Follower, replica_batch| follower.check(&replica_batch, log.epochs()).map_err(|it| it.code);
     let mut follower = follower(false);
     assert_eq!(
-        check(&follower, share(61, 61, 4)),
+        check(&follower, replica_batch(61, 61, 4)),
         Err(ErrorCode::OffsetOutOfRange)
     );
     let leader = Log {
         start: 61,
         ..Log::new(&[(4, 50)], 80)
     };
-    let verdict = leader.verdict_on(&log);
+    let divergence_check = leader.check_divergence_of(&log);
     assert_eq!(
-        follower.apply_divergence_check(&verdict, log.epochs(), Offset::new(61)),
+        follower.apply_divergence_check(&divergence_check, log.epochs(), Offset::new(61)),
         Ok(RepairAction::Nothing)
     );
-    assert_eq!(check(&follower, share(61, 61, 4)), Ok(None));
-    assert_eq!(check(&follower, share(61, 65, 4)), Ok(None), "a gap");
+    assert_eq!(check(&follower, replica_batch(61, 61, 4)), Ok(None));
+    assert_eq!(check(&follower, replica_batch(61, 65, 4)), Ok(None), "a gap");
     let gapless = |bases: &[i64]| {
-        let batches = bases.iter().flat_map(|base| share(61, *base, 4).batches);
+        let batches = bases.iter().flat_map(|base| replica_batch(61, *base, 4).batches);
         ReplicaBatch {
             batches: batches.collect::<bytes::Bytes>(),
             is_gapless: true,
-            ..share(61, 61, 4)
+            ..replica_batch(61, 61, 4)
         }
     };
     let next = BatchView::parse(&gapless(&[61]).batches)
@@ -268,18 +268,18 @@ fn a_replica_batch_is_taken_only_behind_an_agreement_and_in_its_place() {
         );
     }
     assert_eq!(
-        check(&follower, share(61, 60, 4)),
+        check(&follower, replica_batch(61, 60, 4)),
         Ok(Some(Offset::new(60)))
     );
     assert_eq!(
-        check(&follower, share(65, 65, 4)),
+        check(&follower, replica_batch(65, 65, 4)),
         Err(ErrorCode::OffsetOutOfRange),
         "one was lost"
     );
     assert_eq!(
-        check(&follower, share(61, 61, 10)),
+        check(&follower, replica_batch(61, 61, 10)),
         Err(ErrorCode::CorruptMessage)
     );
-    let torn = share(61, 61, 4).map(|bytes: bytes::Bytes| bytes.slice(..70));
+    let torn = replica_batch(61, 61, 4).map(|bytes: bytes::Bytes| bytes.slice(..70));
     assert_eq!(check(&follower, torn), Err(ErrorCode::CorruptMessage));
 }

@@ -24,7 +24,7 @@ struct Fixture {
 
 impl Fixture {
     fn new(members: usize, minimum: usize) -> Self {
-        let mut bench = Self {
+        let mut fixture = Self {
             in_sync: IsrTracker {
                 durability: Durability::Written,
                 ..IsrTracker::default()
@@ -41,8 +41,8 @@ impl Fixture {
             clock: now(),
             is_live: true,
         };
-        bench.commit(members);
-        bench
+        fixture.commit(members);
+        fixture
     }
 
     /// Commits an ISR of the first `members` replicas.
@@ -110,119 +110,119 @@ fn durable_to(end: i64) -> FollowerOffsets {
 
 #[test]
 fn the_slowest_member_sets_the_mark_with_what_is_durable() {
-    let mut bench = Fixture::new(3, 2);
-    bench.agree(SECOND, 100);
-    assert_eq!(bench.limit(), 0, "the third has not said a word");
-    bench.agree(THIRD, 95);
-    assert_eq!(bench.limit(), 95);
+    let mut fixture = Fixture::new(3, 2);
+    fixture.agree(SECOND, 100);
+    assert_eq!(fixture.limit(), 0, "the third has not said a word");
+    fixture.agree(THIRD, 95);
+    assert_eq!(fixture.limit(), 95);
     let fsync_waiters = FollowerOffsets {
         log_end_offset: Offset::new(100),
         ..durable_to(97)
     };
-    assert!(bench.reach(THIRD, fsync_waiters));
-    assert_eq!(bench.limit(), 97);
+    assert!(fixture.reach(THIRD, fsync_waiters));
+    assert_eq!(fixture.limit(), 97);
 }
 
 #[test]
 fn a_diverged_follower_acknowledges_nothing() {
-    let mut bench = Fixture::new(2, 1);
-    assert!(!bench.reach(SECOND, durable_to(100)));
-    bench.agree(SECOND, 95);
-    bench.in_sync.compared(SECOND, None);
-    assert!(!bench.reach(SECOND, durable_to(100)));
-    assert_eq!(bench.limit(), 0);
+    let mut fixture = Fixture::new(2, 1);
+    assert!(!fixture.reach(SECOND, durable_to(100)));
+    fixture.agree(SECOND, 95);
+    fixture.in_sync.compared(SECOND, None);
+    assert!(!fixture.reach(SECOND, durable_to(100)));
+    assert_eq!(fixture.limit(), 0);
     assert!(
-        !bench.in_sync.compared(BrokerId::new(9), None),
+        !fixture.in_sync.compared(BrokerId::new(9), None),
         "it has no replica"
     );
 }
 
 #[test]
 fn the_mark_stands_still_below_the_minimum() {
-    let mut bench = Fixture::new(1, 2);
+    let mut fixture = Fixture::new(1, 2);
     assert_eq!(
-        (bench.limit(), bench.in_sync.under_min_isr()),
+        (fixture.limit(), fixture.in_sync.under_min_isr()),
         (0, Some((1, 2)))
     );
-    bench.agree(SECOND, 100);
-    bench.commit(2);
-    assert_eq!((bench.limit(), bench.in_sync.under_min_isr()), (100, None));
+    fixture.agree(SECOND, 100);
+    fixture.commit(2);
+    assert_eq!((fixture.limit(), fixture.in_sync.under_min_isr()), (100, None));
 }
 
 #[test]
 fn a_shrink_is_awaited() {
-    let mut bench = Fixture::new(2, 1);
-    bench.agree(SECOND, 100);
+    let mut fixture = Fixture::new(2, 1);
+    fixture.agree(SECOND, 100);
     assert_eq!(
-        bench.review(60_000, 100),
+        fixture.review(60_000, 100),
         (vec![], vec![]),
         "an idle follower is not late"
     );
     assert_eq!(
-        bench.review(60_000, 110),
+        fixture.review(60_000, 110),
         (vec![], vec![]),
         "its time begins now"
     );
-    assert_eq!(bench.review(1000, 120), (vec![], vec![]));
-    assert_eq!(bench.review(1, 120), (vec![], vec![SECOND]));
+    assert_eq!(fixture.review(1000, 120), (vec![], vec![]));
+    assert_eq!(fixture.review(1, 120), (vec![], vec![SECOND]));
     assert_eq!(
-        bench.limit(),
+        fixture.limit(),
         100,
         "it counts until the controller has removed it"
     );
     assert_eq!(
-        bench.review(1, 120),
+        fixture.review(1, 120),
         (vec![], vec![SECOND]),
         "asked for until answered"
     );
-    bench.commit(1);
-    assert_eq!(bench.limit(), i64::MAX);
-    assert_eq!(bench.review(1, 120), (vec![], vec![]));
+    fixture.commit(1);
+    assert_eq!(fixture.limit(), i64::MAX);
+    assert_eq!(fixture.review(1, 120), (vec![], vec![]));
 }
 
 #[test]
 fn a_follower_that_is_always_one_round_behind_stays() {
-    let mut bench = Fixture::new(2, 1);
-    bench.agree(SECOND, 100);
+    let mut fixture = Fixture::new(2, 1);
+    fixture.agree(SECOND, 100);
     for end in (110..200).step_by(10) {
-        assert_eq!(bench.review(900, end), (vec![], vec![]));
-        bench.reach(SECOND, durable_to(end - 10));
+        assert_eq!(fixture.review(900, end), (vec![], vec![]));
+        fixture.reach(SECOND, durable_to(end - 10));
     }
 }
 
 #[test]
 fn a_follower_joins_under_load_because_it_holds_the_mark_back() {
-    let mut bench = Fixture::new(1, 1);
-    bench.agree(SECOND, 20);
-    bench.review(10, 200);
-    assert_eq!(bench.limit(), i64::MAX, "far behind, it holds nobody up");
-    bench.leader.high_watermark = Offset::new(300);
-    bench.review(10, 300);
-    bench.reach(SECOND, durable_to(200));
+    let mut fixture = Fixture::new(1, 1);
+    fixture.agree(SECOND, 20);
+    fixture.review(10, 200);
+    assert_eq!(fixture.limit(), i64::MAX, "far behind, it holds nobody up");
+    fixture.leader.high_watermark = Offset::new(300);
+    fixture.review(10, 300);
+    fixture.reach(SECOND, durable_to(200));
     assert_eq!(
-        bench.review(10, 400),
+        fixture.review(10, 400),
         (vec![], vec![]),
         "it lacks what is committed"
     );
-    assert_eq!(bench.limit(), 200);
-    bench.reach(SECOND, durable_to(300));
-    assert_eq!(bench.review(10, 500), (vec![SECOND], vec![]));
-    assert_eq!(bench.review(5000, 600), (vec![SECOND], vec![]));
-    assert_eq!(bench.limit(), 300, "the controller may have taken it in");
+    assert_eq!(fixture.limit(), 200);
+    fixture.reach(SECOND, durable_to(300));
+    assert_eq!(fixture.review(10, 500), (vec![SECOND], vec![]));
+    assert_eq!(fixture.review(5000, 600), (vec![SECOND], vec![]));
+    assert_eq!(fixture.limit(), 300, "the controller may have taken it in");
 }
 
 #[test]
 fn a_joiner_that_stalls_or_is_rejected_lets_the_mark_go() {
-    let mut bench = Fixture::new(1, 1);
-    bench.agree(SECOND, 100);
-    assert_eq!(bench.review(1, 100).0, [SECOND]);
-    let change = bench.in_sync.proposed.clone().unwrap();
+    let mut fixture = Fixture::new(1, 1);
+    fixture.agree(SECOND, 100);
+    assert_eq!(fixture.review(1, 100).0, [SECOND]);
+    let change = fixture.in_sync.proposed.clone().unwrap();
     assert_eq!(change.joining, [(SECOND, BROKER_EPOCH)]);
-    bench.in_sync.rejected(&change);
-    bench.leader.high_watermark = Offset::new(110);
-    assert_eq!((bench.review(1, 110).0, bench.limit()), (vec![], 100));
+    fixture.in_sync.rejected(&change);
+    fixture.leader.high_watermark = Offset::new(110);
+    assert_eq!((fixture.review(1, 110).0, fixture.limit()), (vec![], 100));
     assert_eq!(
-        (bench.review(1001, 110).0, bench.limit()),
+        (fixture.review(1001, 110).0, fixture.limit()),
         (vec![], i64::MAX)
     );
 }
@@ -231,13 +231,13 @@ fn a_joiner_that_stalls_or_is_rejected_lets_the_mark_go() {
 /// (KAFKA-19996).
 #[test]
 fn joining_below_the_minimum() {
-    let mut bench = Fixture::new(1, 2);
-    bench.agree(SECOND, 95);
-    assert_eq!(bench.review(1, 500).0, []);
-    bench.reach(SECOND, durable_to(100));
-    assert_eq!(bench.review(1, 500).0, []);
-    bench.reach(SECOND, durable_to(500));
-    assert_eq!(bench.review(1, 500).0, [SECOND]);
+    let mut fixture = Fixture::new(1, 2);
+    fixture.agree(SECOND, 95);
+    assert_eq!(fixture.review(1, 500).0, []);
+    fixture.reach(SECOND, durable_to(100));
+    assert_eq!(fixture.review(1, 500).0, []);
+    fixture.reach(SECOND, durable_to(500));
+    assert_eq!(fixture.review(1, 500).0, [SECOND]);
 }
 
 /// Otherwise a power failure on the next leader could lose transactional data that was acknowledged
@@ -249,68 +249,68 @@ fn a_follower_joins_only_when_it_has_flushed_what_transactions_rely_on() {
             flushed_end_offset: Offset::new(end),
             ..durable_to(200)
         };
-        let mut bench = Fixture::new(1, 1);
-        bench.leader.transactions_end = Offset::new(transactions_end);
-        bench.agree(SECOND, 20);
-        bench.review(1, 200);
-        bench.reach(SECOND, flushed_to(needed - 1));
-        assert_eq!(bench.review(1, 200).0, []);
-        bench.reach(SECOND, flushed_to(needed));
-        assert_eq!(bench.review(1, 200).0, [SECOND]);
+        let mut fixture = Fixture::new(1, 1);
+        fixture.leader.transactions_end = Offset::new(transactions_end);
+        fixture.agree(SECOND, 20);
+        fixture.review(1, 200);
+        fixture.reach(SECOND, flushed_to(needed - 1));
+        assert_eq!(fixture.review(1, 200).0, []);
+        fixture.reach(SECOND, flushed_to(needed));
+        assert_eq!(fixture.review(1, 200).0, [SECOND]);
     }
 }
 
 #[test]
 fn a_fenced_broker_does_not_join() {
-    let mut bench = Fixture::new(1, 1);
-    bench.agree(SECOND, 100);
-    bench.is_live = false;
-    assert_eq!((bench.review(1, 100).0, bench.limit()), (vec![], i64::MAX));
+    let mut fixture = Fixture::new(1, 1);
+    fixture.agree(SECOND, 100);
+    fixture.is_live = false;
+    assert_eq!((fixture.review(1, 100).0, fixture.limit()), (vec![], i64::MAX));
 }
 
 #[test]
 fn the_log_start_moves_on_the_followers_first() {
-    let mut bench = Fixture::new(2, 1);
-    bench.agree(SECOND, 100);
-    bench.agree(THIRD, 100);
-    assert!(bench.in_sync.ask_for_log_start(Offset::new(50)));
+    let mut fixture = Fixture::new(2, 1);
+    fixture.agree(SECOND, 100);
+    fixture.agree(THIRD, 100);
+    assert!(fixture.in_sync.ask_for_log_start(Offset::new(50)));
     assert_eq!(
-        bench.in_sync.log_start_for_followers(Offset::ZERO).get(),
+        fixture.in_sync.log_start_for_followers(Offset::ZERO).get(),
         50
     );
-    assert_eq!(bench.in_sync.confirmed_log_start().get(), 0);
+    assert_eq!(fixture.in_sync.confirmed_log_start().get(), 0);
     let deleted = FollowerOffsets {
         log_start_offset: Offset::new(50),
         ..durable_to(100)
     };
-    bench.reach(SECOND, deleted);
-    assert_eq!(bench.in_sync.confirmed_log_start().get(), 50);
+    fixture.reach(SECOND, deleted);
+    assert_eq!(fixture.in_sync.confirmed_log_start().get(), 50);
     assert_eq!(
-        bench.review(1, 100).0,
+        fixture.review(1, 100).0,
         [],
         "as a leader it would bring records back"
     );
-    bench.reach(THIRD, deleted);
-    assert_eq!(bench.review(1, 100).0, [THIRD]);
+    fixture.reach(THIRD, deleted);
+    assert_eq!(fixture.review(1, 100).0, [THIRD]);
 }
 
 /// `transactions_end` survives compaction: the follower must fsync past a transaction that it never
 /// receives.
 #[test]
 fn a_follower_joins_after_compaction_has_removed_the_last_transaction() {
-    let mut bench = Fixture::new(1, 1);
-    bench.leader.transactions_end = Offset::new(150);
-    bench.leader.high_watermark = Offset::new(200);
-    bench.agree(SECOND, 120);
-    assert_eq!(bench.review(1, 200).0, []);
+    let mut fixture = Fixture::new(1, 1);
+    fixture.leader.transactions_end = Offset::new(150);
+    fixture.leader.high_watermark = Offset::new(200);
+    fixture.agree(SECOND, 120);
+    assert_eq!(fixture.review(1, 200).0, []);
     let behind_the_gap = FollowerOffsets {
         flushed_end_offset: Offset::new(120),
         ..durable_to(200)
     };
-    assert!(bench.reach(SECOND, behind_the_gap));
-    assert_eq!(bench.review(60_000, 200).0, []);
-    assert!(bench.reach(SECOND, durable_to(200)));
-    assert_eq!(bench.review(1, 200).0, [SECOND]);
+    assert!(fixture.reach(SECOND, behind_the_gap));
+    assert_eq!(fixture.review(60_000, 200).0, []);
+    assert!(fixture.reach(SECOND, durable_to(200)));
+    assert_eq!(fixture.review(1, 200).0, [SECOND]);
 }
 
 /// The produce failed, but a retry of its first batches is acknowledged as fsynced on the ISR.
@@ -342,7 +342,7 @@ fn a_follower_joins_only_when_it_has_flushed_what_was_appended_in_part() {
         last_offset: Offset::new(149),
         log_append_time: None,
     };
-    replica.appended_in_part(Appended {
+    replica.appended_without_reply(Appended {
         produced: part,
         bytes: 5000,
         is_transactional: true,
@@ -353,18 +353,18 @@ fn a_follower_joins_only_when_it_has_flushed_what_was_appended_in_part() {
     assert_eq!(completions.produces.len(), 1);
     assert!(completions.produces[0].1.result.is_ok());
 
-    let mut bench = Fixture::new(1, 1);
-    bench.leader.transactions_end = replica.flushed_transactions_end();
-    bench.agree(SECOND, 20);
-    bench.review(1, 150);
+    let mut fixture = Fixture::new(1, 1);
+    fixture.leader.transactions_end = replica.flushed_transactions_end();
+    fixture.agree(SECOND, 20);
+    fixture.review(1, 150);
     let fsync_waiters = FollowerOffsets {
         flushed_end_offset: Offset::new(149),
         ..durable_to(150)
     };
-    assert!(bench.reach(SECOND, fsync_waiters));
-    assert_eq!(bench.review(1, 150).0, []);
-    assert!(bench.reach(SECOND, durable_to(150)));
-    assert_eq!(bench.review(1, 150).0, [SECOND]);
+    assert!(fixture.reach(SECOND, fsync_waiters));
+    assert_eq!(fixture.review(1, 150).0, []);
+    assert!(fixture.reach(SECOND, durable_to(150)));
+    assert_eq!(fixture.review(1, 150).0, [SECOND]);
 }
 
 #[test]
@@ -373,20 +373,20 @@ fn at_sync_a_follower_joins_and_stays_only_with_what_it_has_flushed() {
         flushed_end_offset: Offset::new(100),
         ..durable_to(end)
     };
-    let mut bench = Fixture::new(1, 1);
-    bench.in_sync.durability = Durability::Sync;
-    bench.leader.high_watermark = Offset::new(200);
-    bench.agree(SECOND, 100);
-    bench.review(1, 200);
-    assert!(bench.reach(SECOND, fsync_waiters(200)));
-    assert_eq!(bench.review(1, 200).0, []);
-    assert!(bench.reach(SECOND, durable_to(200)));
-    assert_eq!(bench.review(1, 200).0, [SECOND]);
+    let mut fixture = Fixture::new(1, 1);
+    fixture.in_sync.durability = Durability::Sync;
+    fixture.leader.high_watermark = Offset::new(200);
+    fixture.agree(SECOND, 100);
+    fixture.review(1, 200);
+    assert!(fixture.reach(SECOND, fsync_waiters(200)));
+    assert_eq!(fixture.review(1, 200).0, []);
+    assert!(fixture.reach(SECOND, durable_to(200)));
+    assert_eq!(fixture.review(1, 200).0, [SECOND]);
 
-    let mut bench = Fixture::new(2, 1);
-    bench.in_sync.durability = Durability::Sync;
-    bench.agree(ALL[1], 100);
-    bench.review(1, 200);
-    assert!(bench.reach(ALL[1], fsync_waiters(200)));
-    assert_eq!(bench.review(60_000, 200).1, [ALL[1]]);
+    let mut fixture = Fixture::new(2, 1);
+    fixture.in_sync.durability = Durability::Sync;
+    fixture.agree(ALL[1], 100);
+    fixture.review(1, 200);
+    assert!(fixture.reach(ALL[1], fsync_waiters(200)));
+    assert_eq!(fixture.review(60_000, 200).1, [ALL[1]]);
 }

@@ -15,7 +15,7 @@ use corelog_runtime::testing::seeds_for_steps;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use super::{Duplicates, judge};
+use super::{Duplicates, check_sequences};
 use crate::partition::canary::{Canary, plant};
 
 /// Total random steps, unless overridden by `CORELOG_TEST_STEPS`.
@@ -82,10 +82,10 @@ impl Log {
     /// disk. Returns the base offset or the error.
     fn produce(&mut self, batches: &[Sent], only: usize) -> Result<i64, ErrorCode> {
         let bytes = encode(batches);
-        let held = judge(&mut self.producers, &bytes).map_err(|rejection| rejection.code)?;
-        let (first, from) = match held {
-            Duplicates::All(held) => return Ok(held.base_offset.get()),
-            Duplicates::First { held, rest_from } => (Some(held.base_offset.get()), rest_from),
+        let original = check_sequences(&mut self.producers, &bytes).map_err(|rejection| rejection.code)?;
+        let (first, from) = match original {
+            Duplicates::All(original) => return Ok(original.base_offset.get()),
+            Duplicates::Prefix { original, rest_from } => (Some(original.base_offset.get()), rest_from),
             Duplicates::Nothing => (None, 0),
         };
         let base = first.unwrap_or(self.end);
@@ -104,11 +104,11 @@ impl Log {
     }
 
     fn holds(&self, batch: Sent) -> bool {
-        self.batches.iter().any(|(held, _)| *held == batch)
+        self.batches.iter().any(|(original, _)| *original == batch)
     }
 
     fn offset_of(&self, batch: Sent) -> Option<i64> {
-        let found = self.batches.iter().find(|(held, _)| *held == batch);
+        let found = self.batches.iter().find(|(original, _)| *original == batch);
         found.map(|(_, offset)| *offset)
     }
 
@@ -124,8 +124,8 @@ impl Log {
                     true => before.next_sequence(),
                     false => 0,
                 };
-                let held = self.batches.iter().filter(|(held, _)| *held == batch);
-                if held.count() > 1 {
+                let original = self.batches.iter().filter(|(original, _)| *original == batch);
+                if original.count() > 1 {
                     return Err(Fault::Twice(batch));
                 }
                 if batch.sequence != expected {
@@ -143,7 +143,7 @@ enum Fault {
     Twice(Sent),
     Gap(Sent),
     NotFenced(Sent),
-    WrongAnswer(Vec<Sent>, Result<i64, ErrorCode>),
+    WrongResponse(Vec<Sent>, Result<i64, ErrorCode>),
 }
 
 /// A producer that tracks its own sequence.
@@ -200,7 +200,7 @@ fn run_seed(seed: u64) -> Result<(), Fault> {
 }
 
 fn step(log: &mut Log, client: &mut Client, random: &mut StdRng) -> Result<(), Fault> {
-    let convict = |batches: &[Sent], response| Err(Fault::WrongAnswer(batches.to_vec(), response));
+    let wrong_response = |batches: &[Sent], response| Err(Fault::WrongResponse(batches.to_vec(), response));
     match random.random_range(0..100) {
         // One or more new batches. A full disk may take only some, and then the whole produce is
         // retried.
@@ -223,7 +223,7 @@ fn step(log: &mut Log, client: &mut Client, random: &mut StdRng) -> Result<(), F
                 response = log.produce(&batches, count);
             }
             if response != Ok(end) {
-                return convict(&batches, response);
+                return wrong_response(&batches, response);
             }
             *client = ahead;
         }
@@ -239,7 +239,7 @@ fn step(log: &mut Log, client: &mut Client, random: &mut StdRng) -> Result<(), F
             // If it was treated as new, `check` finds the duplicate in the log.
             if response != log.offset_of(batch).ok_or(ErrorCode::None) {
                 log.check()?;
-                return convict(&[batch], response);
+                return wrong_response(&[batch], response);
             }
         }
         // A sequence gap.
@@ -255,7 +255,7 @@ fn step(log: &mut Log, client: &mut Client, random: &mut StdRng) -> Result<(), F
             }
             log.check()?;
             if response != Err(ErrorCode::OutOfOrderSequenceNumber) {
-                return convict(&[batch], response);
+                return wrong_response(&[batch], response);
             }
         }
         // An overlapping batch with a different record count is not a duplicate.
@@ -264,7 +264,7 @@ fn step(log: &mut Log, client: &mut Client, random: &mut StdRng) -> Result<(), F
                 let longer = sent(batch.id, batch.epoch, batch.sequence, batch.records + 1);
                 let response = log.produce(&[longer], 1);
                 if response != Err(ErrorCode::OutOfOrderSequenceNumber) {
-                    return convict(&[longer], response);
+                    return wrong_response(&[longer], response);
                 }
             }
         }
@@ -280,7 +280,7 @@ fn step(log: &mut Log, client: &mut Client, random: &mut StdRng) -> Result<(), F
                 let response = log.produce(&[batch], 1);
                 log.check()?;
                 if response != Err(ErrorCode::InvalidProducerEpoch) {
-                    return convict(&[batch], response);
+                    return wrong_response(&[batch], response);
                 }
             }
         }
@@ -377,13 +377,13 @@ fn what_was_sent_in_one_produce_is_recognised_in_others() {
 fn a_rejection_names_the_producer_and_what_was_to_come() {
     let mut log = Log::default();
     log.produce(&[sent(9, 2, 0, 3)], 1).unwrap();
-    let rejected = judge(&mut log.producers, &encode(&[sent(9, 2, 5, 1)])).unwrap_err();
+    let rejected = check_sequences(&mut log.producers, &encode(&[sent(9, 2, 5, 1)])).unwrap_err();
     assert_eq!(
         rejected.message,
         "the batch of producer 9 (epoch 2) begins at sequence 5 and 3 is to come next in this \
          partition: records before it are missing, or it is older than what is remembered"
     );
-    let rejected = judge(&mut log.producers, &encode(&[sent(9, 1, 3, 1)])).unwrap_err();
+    let rejected = check_sequences(&mut log.producers, &encode(&[sent(9, 1, 3, 1)])).unwrap_err();
     assert_eq!(
         rejected.message,
         "epoch 1 of producer 9 is over: epoch 2 has taken its place in this partition"

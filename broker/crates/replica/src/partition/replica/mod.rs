@@ -39,7 +39,7 @@ use corelog_protocol::{Durability, ErrorCode, LeaderEpoch, Offset};
 use corelog_runtime::Instant;
 use corelog_types::ApiError;
 
-pub(crate) use produces::{Appended, Retry};
+pub(crate) use produces::{Appended, DuplicateProduce};
 pub(crate) use reads::{DelayedFetchId, FetchCondition, ReadDecision, ReadRequest};
 pub(crate) use role::{RoleChange, RoleGeneration};
 
@@ -59,7 +59,7 @@ pub(crate) struct Replica<P, F> {
     role: Role,
     role_generation: RoleGeneration,
     /// The partition has a single replica, so locally durable means committed.
-    is_alone: bool,
+    is_single_replica: bool,
     /// The partition is a group or transaction coordinator's log.
     is_coordinator_log: bool,
     config: ReplicaConfig,
@@ -77,7 +77,7 @@ pub(crate) struct Replica<P, F> {
     /// append waits for before it gets here, and by [`Replica::waits_for_followers`].
     pending_appends: VecDeque<PendingAppend<P>>,
     /// Number of leading `pending_appends` that are locally durable.
-    durable_here: usize,
+    locally_durable_count: usize,
     /// Retries of appends above the high watermark.
     retries: Vec<DelayedRetry<P>>,
     fsync_waiters: FsyncWaiters<P>,
@@ -147,7 +147,7 @@ impl<P, F> Replica<P, F> {
             leader_epoch: assignment.leader_epoch,
             role: Role::new(assignment),
             role_generation: RoleGeneration::default(),
-            is_alone: assignment.is_alone(),
+            is_single_replica: assignment.is_single_replica(),
             is_coordinator_log: false,
             config,
             log_start_offset: log.log_start_offset,
@@ -159,7 +159,7 @@ impl<P, F> Replica<P, F> {
             appended_bytes: 0,
             readable_bytes: 0,
             pending_appends: VecDeque::new(),
-            durable_here: 0,
+            locally_durable_count: 0,
             retries: Vec::new(),
             fsync_waiters: FsyncWaiters::default(),
             last_transactional: None,
@@ -208,7 +208,7 @@ impl<P, F> Replica<P, F> {
     /// followers.
     pub(crate) fn advance(&mut self, log: LogOffsets, completions: &mut Completions<P, F>) {
         assert!(log.durable_end_offset <= log.log_end_offset);
-        let began_at = self.epoch_start();
+        let epoch_start_offset = self.epoch_start();
         match self.knows_its_log_end() {
             true => self.log_start_offset = self.log_start_offset.max(log.log_start_offset),
             false => self.reset_offsets(log),
@@ -243,7 +243,7 @@ impl<P, F> Replica<P, F> {
         // `readable_bytes` excludes records from earlier epochs, so exposing those wakes every
         // fetch.
         let (has_risen, leads) = (shown < self.high_watermark, self.leads());
-        let shows_inherited = has_risen && Some(shown) < began_at;
+        let shows_inherited = has_risen && Some(shown) < epoch_start_offset;
         let (bytes, stable) = (self.readable_bytes, self.last_stable_offset);
         self.wake_fetches(completions, |fetch| match leads {
             true => shows_inherited || fetch.more.is_satisfied(bytes, stable),
@@ -260,7 +260,7 @@ impl<P, F> Replica<P, F> {
     }
 
     fn raise_last_stable_offset(&mut self, log: LogOffsets) {
-        let unstable = match self.is_alone {
+        let unstable = match self.is_single_replica {
             true => log.first_unstable_offset,
             false => self.ended.first_unstable(log, self.high_watermark),
         };
@@ -303,11 +303,11 @@ impl<P, F> Replica<P, F> {
         match &self.role {
             Role::Leader(_) => Outcome::rejected(rejection, Some(self.marks())),
             Role::Follower(follower) if rejection.code == ErrorCode::OffsetOutOfRange => {
-                let marks = PartitionOffsets {
+                let offsets = PartitionOffsets {
                     log_start_offset: follower.leader_log_start(),
                     ..self.marks()
                 };
-                Outcome::rejected(rejection, Some(marks))
+                Outcome::rejected(rejection, Some(offsets))
             }
             Role::Follower(follower) => Outcome {
                 hint: follower.leader(),

@@ -33,9 +33,9 @@ pub(crate) struct Appended {
 
 /// A duplicate produce: all its batches are already in the log.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Retry {
+pub(crate) struct DuplicateProduce {
     /// The offsets of the original append.
-    pub(crate) held: Produced,
+    pub(crate) original: Produced,
     /// Everything below has reached the topic's durability here.
     pub(crate) durable_end: Offset,
     pub(crate) acks: Acks,
@@ -54,7 +54,7 @@ pub(super) struct PendingAppend<P> {
 
 #[derive(Debug)]
 pub(super) struct DelayedRetry<P> {
-    held: Produced,
+    original: Produced,
     acks: Acks,
     reply: P,
     deadline: Instant,
@@ -65,7 +65,7 @@ impl<P, F> Replica<P, F> {
     pub(crate) fn check_append(
         &self,
         leader_epoch: Option<LeaderEpoch>,
-        writer: AppendOrigin,
+        origin: AppendOrigin,
         acks: Acks,
         batches: &[u8],
         now: Timestamp,
@@ -75,7 +75,7 @@ impl<P, F> Replica<P, F> {
         if acks == Acks::All {
             self.check_min_isr()?;
         }
-        self.config.rules.check(writer, batches, now)
+        self.config.rules.check(origin, batches, now)
     }
 
     /// Checks that a marker may be appended now. The topic's validation rules do not apply.
@@ -132,7 +132,7 @@ impl<P, F> Replica<P, F> {
 
     /// Records batches that reached the log although their produce failed or timed out. They become
     /// readable, but need no response.
-    pub(crate) fn appended_in_part(&mut self, append: Appended) {
+    pub(crate) fn appended_without_reply(&mut self, append: Appended) {
         self.log_end_offset = next_offset(append.produced.last_offset);
         self.appended_bytes += append.bytes;
         if append.is_transactional {
@@ -147,31 +147,31 @@ impl<P, F> Replica<P, F> {
     }
 
     /// Acknowledges a duplicate produce once the original has reached the topic's durability.
-    pub(crate) fn retried(&mut self, retry: Retry, reply: P, completions: &mut Completions<P, F>) {
-        let Retry {
-            held,
+    pub(crate) fn retried(&mut self, retry: DuplicateProduce, reply: P, completions: &mut Completions<P, F>) {
+        let DuplicateProduce {
+            original,
             durable_end,
             acks,
             deadline,
         } = retry;
-        let marks = self.marks();
+        let offsets = self.marks();
         let durable_end = durable_end.min(self.log_end_offset);
         let is_durable = match acks {
             _ if is_planted(Canary::RetryNotAwaited) => true,
             // A single replica skips this, as its high watermark may lag the latest fsync.
-            Acks::All if !self.is_alone => held.last_offset < durable_end.min(self.high_watermark),
-            _ => held.last_offset < durable_end,
+            Acks::All if !self.is_single_replica => original.last_offset < durable_end.min(self.high_watermark),
+            _ => original.last_offset < durable_end,
         };
         let outcome = if let Some(closed) = &self.closed {
-            Outcome::rejected(closed.clone(), Some(marks))
+            Outcome::rejected(closed.clone(), Some(offsets))
         } else if acks == Acks::None || is_durable {
-            Outcome::ok(held, marks)
+            Outcome::ok(original, offsets)
         } else if self.retries.len() >= MAX_WAITING_RETRIES {
-            Outcome::rejected(too_many_retries(held), Some(marks))
+            Outcome::rejected(too_many_retries(original), Some(offsets))
         } else {
             self.note_deadline(deadline);
             self.retries.push(DelayedRetry {
-                held,
+                original,
                 acks,
                 reply,
                 deadline,
@@ -184,21 +184,21 @@ impl<P, F> Replica<P, F> {
     /// Acknowledges a duplicate transactional produce once the original is fsynced on the ISR.
     pub(crate) fn retried_in_transaction(
         &mut self,
-        held: Produced,
+        original: Produced,
         deadline: Instant,
         reply: P,
         completions: &mut Completions<P, F>,
     ) {
-        let marks = self.marks();
+        let offsets = self.marks();
         let outcome = if let Some(closed) = &self.closed {
-            Outcome::rejected(closed.clone(), Some(marks))
-        } else if held.last_offset < self.flushed_end_offset {
-            Outcome::ok(held, marks)
+            Outcome::rejected(closed.clone(), Some(offsets))
+        } else if original.last_offset < self.flushed_end_offset {
+            Outcome::ok(original, offsets)
         } else if self.fsync_waiters.len() >= MAX_WAITING_RETRIES {
-            Outcome::rejected(too_many_retries(held), Some(marks))
+            Outcome::rejected(too_many_retries(original), Some(offsets))
         } else {
             self.note_deadline(deadline);
-            return self.fsync_waiters.push(held, reply, deadline);
+            return self.fsync_waiters.push(original, reply, deadline);
         };
         completions.produces.push((reply, outcome));
     }
@@ -233,7 +233,7 @@ impl<P, F> Replica<P, F> {
 
     /// Whether followers lag so far that the task must stop taking produces from the mailbox.
     pub(crate) fn waits_for_followers(&self) -> bool {
-        !self.is_alone
+        !self.is_single_replica
             && (self.pending_appends.len() >= MAX_UNREPLICATED_APPENDS
                 || self.appended_bytes - self.readable_bytes >= MAX_UNREPLICATED_BYTES)
     }
@@ -246,33 +246,33 @@ impl<P, F> Replica<P, F> {
         completions: &mut Completions<P, F>,
     ) {
         debug_assert!(
-            self.durable_here <= self.pending_appends.len(),
+            self.locally_durable_count <= self.pending_appends.len(),
             "locally durable appends are a prefix of the pending ones"
         );
         debug_assert!(
             self.readable_bytes <= self.appended_bytes,
             "only appended bytes are readable"
         );
-        let marks = self.marks();
+        let offsets = self.marks();
         let committed_end = durable_end.min(self.high_watermark);
         let is_committed = |it: &PendingAppend<P>| it.produced.last_offset < committed_end;
         while self.pending_appends.front().is_some_and(is_committed)
             && let Some(append) = self.pending_appends.pop_front()
         {
             self.readable_bytes = append.appended_bytes;
-            self.durable_here = self.durable_here.saturating_sub(1);
+            self.locally_durable_count = self.locally_durable_count.saturating_sub(1);
             if let Some((reply, _)) = append.waiting {
-                let outcome = Outcome::ok(append.produced, marks);
+                let outcome = Outcome::ok(append.produced, offsets);
                 completions.produces.push((reply, outcome));
             }
         }
-        while let Some(append) = self.pending_appends.get_mut(self.durable_here)
+        while let Some(append) = self.pending_appends.get_mut(self.locally_durable_count)
             && append.produced.last_offset < durable_end
         {
-            self.durable_here += 1;
+            self.locally_durable_count += 1;
             let is_enough = append.acks == Acks::Leader || is_planted(Canary::AcknowledgedAtOnce);
             if let Some((reply, _)) = append.waiting.take_if(|_| is_enough) {
-                let outcome = Outcome::ok(append.produced, marks);
+                let outcome = Outcome::ok(append.produced, offsets);
                 completions.produces.push((reply, outcome));
             }
         }
@@ -281,13 +281,13 @@ impl<P, F> Replica<P, F> {
                 Acks::All => committed_end,
                 Acks::None | Acks::Leader => durable_end,
             };
-            (retry.held.last_offset < end).then(|| Outcome::ok(retry.held, marks))
+            (retry.original.last_offset < end).then(|| Outcome::ok(retry.original, offsets))
         });
         while let Some((produced, reply)) = self.fsync_waiters.pop_flushed(self.flushed_end_offset)
         {
             completions
                 .produces
-                .push((reply, Outcome::ok(produced, marks)));
+                .push((reply, Outcome::ok(produced, offsets)));
         }
     }
 
@@ -297,11 +297,11 @@ impl<P, F> Replica<P, F> {
         now: Instant,
         completions: &mut Completions<P, F>,
     ) -> Option<Instant> {
-        let (marks, is_alone) = (self.marks(), self.is_alone);
+        let (offsets, is_single_replica) = (self.marks(), self.is_single_replica);
         let late = |produced, durability, acks| {
-            let everywhere = !is_alone && acks == Acks::All;
-            let rejection = not_durable_in_time(produced, durability, everywhere);
-            Outcome::rejected(rejection, Some(marks))
+            let on_whole_isr = !is_single_replica && acks == Acks::All;
+            let rejection = not_durable_in_time(produced, durability, on_whole_isr);
+            Outcome::rejected(rejection, Some(offsets))
         };
         for (produced, reply) in self.fsync_waiters.take(|deadline| deadline <= now) {
             let outcome = late(produced, Durability::Sync, Acks::All);
@@ -309,12 +309,12 @@ impl<P, F> Replica<P, F> {
         }
         for append in &mut self.pending_appends {
             if let Some((reply, _)) = append.waiting.take_if(|(_, deadline)| *deadline <= now) {
-                let outcome = late(append.produced, marks.durability, append.acks);
+                let outcome = late(append.produced, offsets.durability, append.acks);
                 completions.produces.push((reply, outcome));
             }
         }
         self.complete_retries(completions, |retry| {
-            (retry.deadline <= now).then(|| late(retry.held, marks.durability, retry.acks))
+            (retry.deadline <= now).then(|| late(retry.original, offsets.durability, retry.acks))
         });
         let appends = self
             .pending_appends
@@ -385,7 +385,7 @@ impl<P, F> Replica<P, F> {
         );
         self.pending_appends.clear();
         self.pending_appends.shrink_to(KEPT_APPENDS);
-        self.durable_here = 0;
+        self.locally_durable_count = 0;
         self.readable_bytes = self.appended_bytes;
         self.last_transactional = None;
         self.flushed_end_offset = Offset::ZERO;
@@ -434,19 +434,19 @@ impl<P, F> Replica<P, F> {
     }
 }
 
-fn too_many_retries(held: Produced) -> ApiError {
+fn too_many_retries(original: Produced) -> ApiError {
     ApiError::new(
         ErrorCode::RequestTimedOut,
         format!(
             "the records are in the log at offset {} and {MAX_WAITING_RETRIES} retries wait \
              already: try again",
-            held.base_offset
+            original.base_offset
         ),
     )
 }
 
-fn not_durable_in_time(produced: Produced, durability: Durability, everywhere: bool) -> ApiError {
-    let place = match everywhere {
+fn not_durable_in_time(produced: Produced, durability: Durability, on_whole_isr: bool) -> ApiError {
+    let place = match on_whole_isr {
         true => " on every replica in sync",
         false => "",
     };

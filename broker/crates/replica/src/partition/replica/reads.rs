@@ -172,7 +172,7 @@ impl<P, F> Replica<P, F> {
     /// start offset. Before that, the latest offset could appear to move backwards (KIP-207).
     pub(crate) fn check_end_is_known(&self) -> Result<(), ApiError> {
         let is_known = |start| start <= self.high_watermark || is_planted(Canary::EndListedEarly);
-        match self.is_alone || self.epoch_start().is_some_and(is_known) {
+        match self.is_single_replica || self.epoch_start().is_some_and(is_known) {
             true => Ok(()),
             false => Err(ApiError::new(
                 ErrorCode::OffsetNotAvailable,

@@ -28,7 +28,7 @@ pub(super) enum Role {
 #[derive(Debug)]
 pub(super) struct LeaderState {
     /// The epoch's start offset. `None` while a write of the previous role or epoch is in progress.
-    began_at: Option<Offset>,
+    epoch_start_offset: Option<Offset>,
     /// The replica also led the previous epoch, so any append in progress is its own.
     continues_leading: bool,
     /// `None` for a single-replica partition.
@@ -55,7 +55,7 @@ impl Role {
             return Self::Follower(Follower::new(assignment));
         }
         let mut leadership = LeaderState {
-            began_at: None,
+            epoch_start_offset: None,
             continues_leading: false,
             in_sync: None,
         };
@@ -66,7 +66,7 @@ impl Role {
 
 impl LeaderState {
     fn update(&mut self, assignment: &Assignment<'_>) {
-        if assignment.is_alone() {
+        if assignment.is_single_replica() {
             self.in_sync = None;
         } else {
             let in_sync = self.in_sync.get_or_insert_default();
@@ -86,9 +86,9 @@ impl<P, F> Replica<P, F> {
         let is_same_epoch = assignment.leader_epoch == self.leader_epoch;
         let is_next_epoch =
             self.leader_epoch.get().checked_add(1) == Some(assignment.leader_epoch.get());
-        let stays_alone = self.is_alone && assignment.is_alone();
+        let stays_alone = self.is_single_replica && assignment.is_single_replica();
         let is_to_lead = assignment.leader == Leader::This;
-        (self.leader_epoch, self.is_alone) = (assignment.leader_epoch, assignment.is_alone());
+        (self.leader_epoch, self.is_single_replica) = (assignment.leader_epoch, assignment.is_single_replica());
         match &mut self.role {
             Role::Leader(leadership) if is_to_lead && is_same_epoch => {
                 leadership.update(assignment);
@@ -98,7 +98,7 @@ impl<P, F> Replica<P, F> {
             Role::Leader(_) if is_to_lead && stays_alone => RoleChange::Epoch,
             // Followers repeat the divergence check, as in any new epoch.
             Role::Leader(leadership) if is_to_lead && is_next_epoch && !self.is_coordinator_log => {
-                leadership.continues_leading |= leadership.began_at.take().is_some();
+                leadership.continues_leading |= leadership.epoch_start_offset.take().is_some();
                 leadership.in_sync = None;
                 leadership.update(assignment);
                 self.reject_if_under_min_isr(completions);
@@ -131,7 +131,7 @@ impl<P, F> Replica<P, F> {
     /// Whether every append is reported through `appended`, which can hold before the epoch has
     /// begun.
     pub(super) fn knows_its_log_end(&self) -> bool {
-        matches!(&self.role, Role::Leader(it) if it.began_at.is_some() || it.continues_leading)
+        matches!(&self.role, Role::Leader(it) if it.epoch_start_offset.is_some() || it.continues_leading)
     }
 
     /// Becomes a follower because the replica was reassigned. Later errors carry `leader` as their
@@ -148,17 +148,17 @@ impl<P, F> Replica<P, F> {
     /// progress.
     pub(crate) fn begin_epoch(&mut self, log: LogOffsets) {
         let Role::Leader(LeaderState {
-            began_at: began_at @ None,
+            epoch_start_offset: epoch_start_offset @ None,
             ..
         }) = &mut self.role
         else {
             return;
         };
-        *began_at = Some(log.log_end_offset);
+        *epoch_start_offset = Some(log.log_end_offset);
         self.reset_offsets(log);
         // The log may end in a marker that is not yet replicated or fsynced. A duplicate of it must
         // wait.
-        if !self.is_alone || log.flushed_end_offset < log.log_end_offset {
+        if !self.is_single_replica || log.flushed_end_offset < log.log_end_offset {
             let last = log.log_end_offset.get() - 1;
             self.last_transactional = (last >= 0).then(|| Produced {
                 base_offset: Offset::new(last),
@@ -172,14 +172,14 @@ impl<P, F> Replica<P, F> {
         matches!(self.role, Role::Leader(_))
     }
 
-    pub(crate) fn is_alone(&self) -> bool {
-        self.is_alone
+    pub(crate) fn is_single_replica(&self) -> bool {
+        self.is_single_replica
     }
 
     /// A single replica enforces retention even while not the leader: on a full disk it may need
     /// the space to become one.
     pub(crate) fn decides_log_start(&self) -> bool {
-        self.leads() || self.is_alone
+        self.leads() || self.is_single_replica
     }
 
     pub(crate) fn role_generation(&self) -> RoleGeneration {
@@ -189,7 +189,7 @@ impl<P, F> Replica<P, F> {
     /// The start offset of the leader's epoch, once it has begun.
     pub(crate) fn epoch_start(&self) -> Option<Offset> {
         match &self.role {
-            Role::Leader(leadership) => leadership.began_at,
+            Role::Leader(leadership) => leadership.epoch_start_offset,
             Role::Follower(_) => None,
         }
     }
@@ -252,8 +252,8 @@ impl<P, F> Replica<P, F> {
     pub(super) fn replicated_offsets(&self) -> ReplicatedOffsets {
         match &self.role {
             // A truncation may still be in progress.
-            Role::Leader(LeaderState { began_at: None, .. }) => ReplicatedOffsets::NONE,
-            _ if self.is_alone => ReplicatedOffsets::ALL,
+            Role::Leader(LeaderState { epoch_start_offset: None, .. }) => ReplicatedOffsets::NONE,
+            _ if self.is_single_replica => ReplicatedOffsets::ALL,
             Role::Leader(leadership) => leadership
                 .in_sync
                 .as_ref()

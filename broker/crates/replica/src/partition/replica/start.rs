@@ -23,7 +23,7 @@ impl<P, F> Replica<P, F> {
 
     pub(super) fn settle_start_by_followers(&mut self) {
         let lowest = match self.in_sync() {
-            _ if self.is_alone => self.log_start_offset,
+            _ if self.is_single_replica => self.log_start_offset,
             Some(in_sync) => in_sync.lowest_log_start().min(self.log_start_offset),
             None => return,
         };
@@ -33,7 +33,7 @@ impl<P, F> Replica<P, F> {
     /// Fails with `code`, which the client must treat as retriable, until the log start offset is
     /// settled.
     pub(crate) fn check_start_is_settled(&self, code: ErrorCode) -> Result<(), ApiError> {
-        match self.is_alone || self.settled_start >= self.log_start_offset {
+        match self.is_single_replica || self.settled_start >= self.log_start_offset {
             true => Ok(()),
             false => Err(ApiError::new(
                 code,

@@ -130,8 +130,8 @@ fn a_repeated_marker_is_answered_behind_a_change_of_role_on_a_topic_that_does_no
             coordinator_epoch: None,
             leader_epoch: None,
         });
-        let answered = timeout(Duration::from_secs(1), marker).await;
-        assert_eq!(answered.unwrap().error_code(), ErrorCode::None);
+        let completed = timeout(Duration::from_secs(1), marker).await;
+        assert_eq!(completed.unwrap().error_code(), ErrorCode::None);
     });
 }
 

@@ -44,7 +44,7 @@ impl TransactionFixture {
     }
 
     fn submit_by(&self, protocol: Protocol, command: ProduceCommand) -> SubmittedProduce {
-        let claim = TransactionContext {
+        let context = TransactionContext {
             sender: Sender {
                 transactional_id: TransactionalId::try_from("id").unwrap(),
                 protocol,
@@ -52,7 +52,7 @@ impl TransactionFixture {
             },
             verification_queue: Rc::clone(&self.verification_queue),
         };
-        let origin = Origin::Transaction(Box::new(claim));
+        let origin = Origin::Transaction(Box::new(context));
         (self.rig.partition).produce_batches(command.map(Batches::from), origin)
     }
 
@@ -138,7 +138,7 @@ fn batches_that_wait_count_for_the_mailbox_and_keep_their_deadlines() {
         let waiting: Vec<_> = (0..MAILBOX as i32)
             .map(|n| it.send(producer(1, 0), n))
             .collect();
-        let _unanswered = it.request().await;
+        let _pending = it.request().await;
         sleep(LONG).await;
         let backpressure = waiting[0].backpressure().unwrap();
         for sent in waiting {
@@ -152,7 +152,7 @@ fn batches_that_wait_count_for_the_mailbox_and_keep_their_deadlines() {
 #[test]
 fn a_coordinator_s_rejection_reaches_all_that_waited_as_clients_expect_it() {
     simulate_asking(|it| async move {
-        for (said, told) in [
+        for (coordinator_error, expected) in [
             (ErrorCode::ProducerFenced, ErrorCode::InvalidProducerEpoch),
             (
                 ErrorCode::CoordinatorNotAvailable,
@@ -161,9 +161,9 @@ fn a_coordinator_s_rejection_reaches_all_that_waited_as_clients_expect_it() {
             (ErrorCode::InvalidTxnState, ErrorCode::InvalidTxnState),
         ] {
             let waiting = [0, 1].map(|sequence| it.send(producer(1, 0), sequence));
-            it.request().await.answer(&Err(ApiError::new(said, "no")));
+            it.request().await.answer(&Err(ApiError::new(coordinator_error, "no")));
             for sent in waiting {
-                assert_eq!(sent.await.error_code(), told);
+                assert_eq!(sent.await.error_code(), expected);
             }
         }
         assert_eq!(it.rig.high_watermark(), 0);

@@ -62,13 +62,13 @@ impl Frame {
     pub(super) fn push_batch(
         &mut self,
         session: u64,
-        marks: ReplicaBatch<()>,
+        batch_metadata: ReplicaBatch<()>,
         batches: ReadBatches,
     ) {
         let length = u32::try_from(batches.bytes).expect("a batch is smaller than a segment");
         self.push(
             session,
-            &LeaderMessage::ReplicaBatch(marks.map(|()| length)),
+            &LeaderMessage::ReplicaBatch(batch_metadata.map(|()| length)),
         );
         if !batches.is_empty() {
             self.bytes += batches.bytes;

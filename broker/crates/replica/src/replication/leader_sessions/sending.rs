@@ -30,7 +30,7 @@ pub(super) struct Sending {
     gap_end: Offset,
     /// Queued for a frame or a read, or being read.
     is_queued: bool,
-    has_marks_waiting: bool,
+    has_pending_high_watermark: bool,
     read: Option<Task<()>>,
 }
 
@@ -43,7 +43,7 @@ impl Sending {
             last_sent: None,
             gap_end: next,
             is_queued: false,
-            has_marks_waiting: false,
+            has_pending_high_watermark: false,
             read: None,
         }
     }
@@ -60,7 +60,7 @@ impl Sending {
 impl LeaderSessions {
     /// When pending high watermarks must be sent even without batches.
     pub(in crate::replication) fn high_watermarks_due_at(&self) -> Option<Instant> {
-        self.marks_since.map(|since| since + HIGH_WATERMARK_LINGER)
+        self.high_watermarks_since.map(|since| since + HIGH_WATERMARK_LINGER)
     }
 
     /// Adds pending messages to `frame`, up to its size limit and the available credit.
@@ -80,13 +80,13 @@ impl LeaderSessions {
             HIGH_WATERMARK_LINGER / 2
         };
         if self
-            .marks_since
+            .high_watermarks_since
             .take_if(|since| now >= *since + wait)
             .is_some()
         {
-            while let Some(number) = self.marks.pop() {
+            while let Some(number) = self.pending_high_watermarks.pop() {
                 if let Some((_, sending)) = self.sending(number) {
-                    sending.has_marks_waiting = false;
+                    sending.has_pending_high_watermark = false;
                     self.queue(number);
                 }
             }
@@ -119,18 +119,18 @@ impl LeaderSessions {
         if sending.lacks_batches(led) {
             return self.queue(number);
         }
-        let Ok(marks) = led
+        let Ok(batch_metadata) = led
             .partition
             .batch_metadata(follower, led.epoch, sending.next)
         else {
             return self.end_with(number, LeaderMessage::Retry);
         };
         match sending.last_sent {
-            Some((high_watermark, urgent)) if urgent == marks.urgent_fields() => {
-                if high_watermark != marks.high_watermark && !sending.has_marks_waiting {
-                    sending.has_marks_waiting = true;
-                    self.marks.push(number);
-                    self.marks_since.get_or_insert(now);
+            Some((high_watermark, urgent)) if urgent == batch_metadata.urgent_fields() => {
+                if high_watermark != batch_metadata.high_watermark && !sending.has_pending_high_watermark {
+                    sending.has_pending_high_watermark = true;
+                    self.pending_high_watermarks.push(number);
+                    self.high_watermarks_since.get_or_insert(now);
                 }
             }
             _ => self.queue(number),
@@ -169,9 +169,9 @@ impl LeaderSessions {
             return;
         };
         let (follower, priority, from) = (self.follower, self.opening.priority, sending.next);
-        let marks = led.partition.batch_metadata(follower, led.epoch, from);
+        let batch_metadata = led.partition.batch_metadata(follower, led.epoch, from);
         let is_latest = led.latest(follower) == Some(feed.session);
-        let Some(marks) = marks.ok().filter(|_| is_latest) else {
+        let Some(batch_metadata) = batch_metadata.ok().filter(|_| is_latest) else {
             return self.end_with(number, LeaderMessage::Retry);
         };
         let wanted_priority =
@@ -188,31 +188,31 @@ impl LeaderSessions {
         match batches {
             Some(batches) => {
                 let end = (!batches.is_empty()).then_some(batches.next_offset);
-                self.send(number, marks, batches, end, frame);
+                self.send(number, batch_metadata, batches, end, frame);
             }
             None if led.partition.waits_for(follower) => self.unread.push_front(number),
             None => self.unread.push_back(number),
         }
     }
 
-    fn send_read(&mut self, (number, log_end, share): Read, frame: &mut Frame) {
+    fn send_read(&mut self, (number, log_end, replica_batch): Read, frame: &mut Frame) {
         let Some((_, sending)) = self.sending(number) else {
             return;
         };
         sending.read = None;
-        let Ok(share) = share else {
+        let Ok(replica_batch) = replica_batch else {
             self.reads -= 1;
             return self.end_with(number, LeaderMessage::Retry);
         };
-        if share.batches.is_empty() {
+        if replica_batch.batches.is_empty() {
             sending.gap_end = log_end;
         }
         self.reads -= 1;
         // The read's next offset skips a trailing gap, but the follower's log ends at its last
         // batch.
-        let end = batch_end_of(share.batches.slices.iter().map(|slice| &**slice));
+        let end = batch_end_of(replica_batch.batches.slices.iter().map(|slice| &**slice));
         let end = end.map(|end| end.next_offset);
-        self.send(number, share.marks(), share.batches, end, frame);
+        self.send(number, replica_batch.marks(), replica_batch.batches, end, frame);
         // The leader's offsets may have moved during the read.
         self.queue(number);
     }
@@ -221,7 +221,7 @@ impl LeaderSessions {
     fn send(
         &mut self,
         number: u64,
-        marks: ReplicaBatch<()>,
+        batch_metadata: ReplicaBatch<()>,
         batches: ReadBatches,
         end: Option<Offset>,
         frame: &mut Frame,
@@ -229,7 +229,7 @@ impl LeaderSessions {
         let Some((led, sending)) = self.sending(number) else {
             return;
         };
-        let last_sent = Some((marks.high_watermark, marks.urgent_fields()));
+        let last_sent = Some((batch_metadata.high_watermark, batch_metadata.urgent_fields()));
         let is_new = std::mem::replace(&mut sending.last_sent, last_sent) != last_sent
             || !batches.is_empty();
         sending.next = end.unwrap_or(sending.next);
@@ -242,7 +242,7 @@ impl LeaderSessions {
             self.credit -= cost(batches.bytes) as i64;
             let metrics = self.leading.context.metrics();
             metrics.replication_sent_bytes.add(batches.bytes as u64);
-            frame.push_batch(number, marks, batches);
+            frame.push_batch(number, batch_metadata, batches);
         }
     }
 
@@ -262,8 +262,8 @@ impl LeaderSessions {
             let (led, from) = (Rc::clone(led), sending.next);
             sending.read = Some(spawn(async move {
                 let log_end = led.partition.log_end_offset();
-                let share = leading.read(&led, follower, priority, from).await;
-                done.borrow_mut().push_back((number, log_end, share));
+                let replica_batch = leading.read(&led, follower, priority, from).await;
+                done.borrow_mut().push_back((number, log_end, replica_batch));
                 changed.notify();
             }));
             self.reads += 1;

@@ -46,7 +46,7 @@ fn reports() -> Vec<(u64, FollowerMessage)> {
 }
 
 fn pushes() -> Vec<(u64, LeaderMessage)> {
-    let verdict = |finding| {
+    let divergence_check = |finding| {
         LeaderMessage::DivergenceCheck(DivergenceCheck {
             leader_epoch: EPOCH,
             asked_end_offset: Offset::new(40),
@@ -54,10 +54,10 @@ fn pushes() -> Vec<(u64, LeaderMessage)> {
             finding,
         })
     };
-    let outdated = |lacks_tombstones| verdict(Divergence::Outdated { lacks_tombstones });
+    let outdated = |lacks_tombstones| divergence_check(Divergence::Outdated { lacks_tombstones });
     let pushes = [
-        verdict(Divergence::Agreed),
-        verdict(Divergence::Diverged {
+        divergence_check(Divergence::Agreed),
+        divergence_check(Divergence::Diverged {
             epoch: None,
             end: Offset::new(35),
         }),
@@ -130,17 +130,17 @@ fn pushes_are_their_fixture() {
 
 #[test]
 fn a_replica_batch_at_sync_or_without_gaps_differs_in_its_kind_alone() {
-    let (session, LeaderMessage::ReplicaBatch(share)) = pushes().remove(4) else {
+    let (session, LeaderMessage::ReplicaBatch(replica_batch)) = pushes().remove(4) else {
         unreachable!()
     };
     for (is_sync, is_gapless, kind) in [(true, false, 5), (false, true, 6), (true, true, 7)] {
         let marked = LeaderMessage::ReplicaBatch(ReplicaBatch {
             is_sync,
             is_gapless,
-            ..share
+            ..replica_batch
         });
         let (mut plain, mut bytes) = (Vec::new(), Vec::new());
-        LeaderMessage::ReplicaBatch(share).put(session, &mut plain);
+        LeaderMessage::ReplicaBatch(replica_batch).put(session, &mut plain);
         marked.put(session, &mut bytes);
         assert_eq!(bytes, [&[kind], &plain[1..]].concat());
         assert_eq!(

@@ -226,8 +226,8 @@ impl Shard {
         let topic = image.topic_by_id(TOPIC).unwrap();
         let (mut logs, mut partitions) = (Vec::new(), Vec::new());
         for index in 0..topic.partitions.len() {
-            let (folder, config) = (format!("topic-{index}"), LogConfig::from(&*topic.config));
-            let opened = log.open_partition(id(index), &folder, config, None);
+            let (dir, config) = (format!("topic-{index}"), LogConfig::from(&*topic.config));
+            let opened = log.open_partition(id(index), &dir, config, None);
             logs.push(opened.await.unwrap());
             partitions.push(Rc::new(Partition::open(
                 &assignment(broker, Leader::Nobody, Roles::FIRST),
@@ -277,7 +277,7 @@ impl Shard {
             peer_acceptor,
         ))
         .detach();
-        let welcome = async move {
+        let accept_task = async move {
             while let Some(incoming) = endpoints.shards[0].next().await {
                 let shard = Rc::clone(&self);
                 let feed = async move |stream| {
@@ -294,7 +294,7 @@ impl Shard {
                 .detach();
             }
         };
-        spawn(welcome).detach();
+        spawn(accept_task).detach();
     }
 
     fn assign(&self, roles: Roles) {

@@ -20,7 +20,7 @@ fn a_stable_group_takes_members_up_to_its_size() {
     let mut fixture = at_most(2);
     let memberships = fixture.stable(&["a", "b"]);
     let third = fixture.send_join(join("c"));
-    assert_eq!(fixture.refused(third), ErrorCode::GroupMaxSizeReached);
+    assert_eq!(fixture.rejected(third), ErrorCode::GroupMaxSizeReached);
     assert_eq!(fixture.group.state(), GroupState::Stable);
     let known = fixture.send_join(rejoin("b", &memberships[1].0));
     assert_eq!(fixture.joined(known).generation, 1);
@@ -46,7 +46,7 @@ fn those_who_join_first_have_the_places() {
         });
     }
     let late = fixture.send_join(rejoin("a", ids[0].as_ref().unwrap()));
-    assert_eq!(fixture.refused(late), ErrorCode::GroupMaxSizeReached);
+    assert_eq!(fixture.rejected(late), ErrorCode::GroupMaxSizeReached);
 }
 
 #[test]
@@ -58,7 +58,7 @@ fn a_member_without_a_place_is_not_waited_for() {
     let joins = [0, 1].map(|index| fixture.send_join(rejoin("x", &memberships[index].0)));
     assert!(fixture.waits(joins[0]));
     let third = fixture.send_join(rejoin("c", &memberships[2].0));
-    assert_eq!(fixture.refused(third), ErrorCode::GroupMaxSizeReached);
+    assert_eq!(fixture.rejected(third), ErrorCode::GroupMaxSizeReached);
     fixture.settle(&joins, &["a", "b"]);
 }
 
@@ -75,7 +75,7 @@ fn session_timeouts_lie_between_their_bounds() {
             session_timeout: timeout,
             ..join("a")
         });
-        assert_eq!(fixture.refused(join), expected, "{timeout:?}");
+        assert_eq!(fixture.rejected(join), expected, "{timeout:?}");
     }
 }
 
@@ -99,7 +99,7 @@ fn the_bounds_of_session_timeouts_can_be_set() {
             session_timeout: timeout,
             ..join("a")
         });
-        assert_eq!(fixture.refused(join), expected, "{timeout:?}");
+        assert_eq!(fixture.rejected(join), expected, "{timeout:?}");
     }
 }
 
@@ -109,10 +109,10 @@ fn the_initial_delay_can_be_set() {
         initial_rebalance_delay: seconds(10),
         ..ClassicConfig::default()
     });
-    let first = fixture.join_anew("a");
+    let first = fixture.join_as_new("a");
     fixture.pass(Duration::from_millis(9_999));
     assert!(fixture.waits(first));
-    let second = fixture.join_anew("b");
+    let second = fixture.join_as_new("b");
     fixture.pass(Duration::from_millis(10_000));
     assert!(fixture.waits(second), "the second member puts the end off");
     fixture.pass(Duration::from_millis(1));
@@ -127,7 +127,7 @@ fn without_an_initial_delay_a_group_begins_at_once() {
         initial_rebalance_delay: Duration::ZERO,
         ..ClassicConfig::default()
     });
-    let joins = [fixture.join_anew("a"), fixture.join_anew("b")];
+    let joins = [fixture.join_as_new("a"), fixture.join_as_new("b")];
     fixture.pass(Duration::ZERO);
     for join in joins {
         assert_eq!(fixture.joined(join).generation, 1);
@@ -141,8 +141,8 @@ fn an_initial_delay_is_over_with_the_rebalance_timeout() {
         initial_rebalance_delay: seconds(60) - Duration::from_nanos(1),
         ..ClassicConfig::default()
     });
-    let first = fixture.join_anew("a");
-    let second = fixture.join_anew("b");
+    let first = fixture.join_as_new("a");
+    let second = fixture.join_as_new("b");
     fixture.pass(REBALANCE - Duration::from_nanos(1));
     assert!(fixture.waits(first) && fixture.waits(second));
     fixture.pass(Duration::from_nanos(1));
@@ -183,12 +183,12 @@ fn subscriptions_share_a_budget() {
     // Empty protocols are not free.
     for (length, names) in [(1_000, 1), (0, 20)] {
         let join = fixture.send_join(with(length, names));
-        assert_eq!(fixture.refused(join), ErrorCode::GroupMaxSizeReached);
+        assert_eq!(fixture.rejected(join), ErrorCode::GroupMaxSizeReached);
     }
     let first = fixture.send_join(with(400, 1));
     assert!(fixture.waits(first));
     let second = fixture.send_join(with(400, 1));
-    assert_eq!(fixture.refused(second), ErrorCode::GroupMaxSizeReached);
+    assert_eq!(fixture.rejected(second), ErrorCode::GroupMaxSizeReached);
     fixture.pass(seconds(3));
     // A member's own old subscription does not count against its new one.
     let membership = fixture.membership(first);
@@ -205,7 +205,7 @@ fn ids_that_nobody_joins_with_count_too() {
     let long = "x".repeat(500);
     fixture.given_id(&long);
     let second = fixture.send_join(join(&long));
-    assert_eq!(fixture.refused(second), ErrorCode::GroupMaxSizeReached);
+    assert_eq!(fixture.rejected(second), ErrorCode::GroupMaxSizeReached);
     fixture.pass(SESSION);
     fixture.given_id(&long);
 }
@@ -213,14 +213,14 @@ fn ids_that_nobody_joins_with_count_too() {
 #[test]
 fn assignments_beyond_the_budget_are_rejected_and_the_group_goes_on() {
     let mut fixture = small();
-    let joins = [fixture.join_anew("a"), fixture.join_anew("b")];
+    let joins = [fixture.join_as_new("a"), fixture.join_as_new("b")];
     fixture.pass(seconds(6));
     let memberships = joins.map(|join| fixture.membership(join));
     let follower = fixture.send_sync(&memberships[1], &[]);
     let huge = "x".repeat(1_001);
     let leader = fixture.send_sync(&memberships[0], &[(&memberships[1].0, &huge)]);
-    assert_eq!(fixture.refused(leader), ErrorCode::UnknownServerError);
-    assert_eq!(fixture.refused(follower), ErrorCode::RebalanceInProgress);
+    assert_eq!(fixture.rejected(leader), ErrorCode::UnknownServerError);
+    assert_eq!(fixture.rejected(follower), ErrorCode::RebalanceInProgress);
     assert!(fixture.records.is_empty());
     let joins = [0, 1].map(|index| fixture.send_join(rejoin("x", &memberships[index].0)));
     fixture.settle(&joins, &["a", "b"]);

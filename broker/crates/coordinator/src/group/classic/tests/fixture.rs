@@ -118,7 +118,7 @@ impl Fixture {
         let outcome = self.group.heartbeat(self.at, token, &request);
         self.take(outcome);
         match self.reply(token) {
-            Some(Reply::Heartbeat(answer)) => code(answer.as_ref().err()),
+            Some(Reply::Heartbeat(response)) => code(response.as_ref().err()),
             other => panic!("{other:?}"),
         }
     }
@@ -156,7 +156,7 @@ impl Fixture {
         (joined.member_id, joined.generation)
     }
 
-    pub(super) fn refused(&self, token: Token) -> ErrorCode {
+    pub(super) fn rejected(&self, token: Token) -> ErrorCode {
         match self.reply(token) {
             Some(Reply::Join(Err(error)) | Reply::Sync(Err(error))) => error.code(),
             other => panic!("{other:?}"),
@@ -182,7 +182,7 @@ impl Fixture {
     }
 
     /// Joins as a new member does: once for an id, and again with it.
-    pub(super) fn join_anew(&mut self, client: &str) -> Token {
+    pub(super) fn join_as_new(&mut self, client: &str) -> Token {
         let member_id = self.given_id(client);
         self.send_join(rejoin(client, &member_id))
     }
@@ -201,15 +201,15 @@ impl Fixture {
             at_once = if wait.is_zero() { at_once + 1 } else { 0 };
             assert!(at_once <= TICKS_AT_ONCE, "time stands still at a deadline");
             ticks += 1;
-            self.turn_clock(wait);
+            self.advance_clock(wait);
             let outcome = self.group.tick(self.at);
             self.take(outcome);
         }
-        self.turn_clock(end.duration_since(self.at.now));
+        self.advance_clock(end.duration_since(self.at.now));
         ticks
     }
 
-    fn turn_clock(&mut self, time: Duration) {
+    fn advance_clock(&mut self, time: Duration) {
         self.at.now += time;
         self.at.unix_millis += time.as_millis() as i64;
     }
@@ -218,7 +218,7 @@ impl Fixture {
     pub(super) fn stable(&mut self, clients: &[&str]) -> Vec<Membership> {
         let joins: Vec<Token> = clients
             .iter()
-            .map(|client| self.join_anew(client))
+            .map(|client| self.join_as_new(client))
             .collect();
         self.settle(&joins, clients)
     }

@@ -42,15 +42,15 @@ fn an_id_that_nobody_joins_with_is_void_after_the_session_timeout() {
     fixture.pass(SESSION);
     assert!(fixture.group.is_forgettable());
     let late = fixture.send_join(rejoin("app", &id));
-    assert_eq!(fixture.refused(late), ErrorCode::UnknownMemberId);
+    assert_eq!(fixture.rejected(late), ErrorCode::UnknownMemberId);
 }
 
 #[test]
 fn the_first_rebalance_waits_for_members_that_start_a_little_later() {
     let mut fixture = Fixture::new();
-    let first = fixture.join_anew("a");
+    let first = fixture.join_as_new("a");
     fixture.pass(seconds(2));
-    let second = fixture.join_anew("b");
+    let second = fixture.join_as_new("b");
     // The delay expires and is extended, because another member joined.
     fixture.pass(seconds(2));
     assert!(fixture.waits(first) && fixture.waits(second));
@@ -67,10 +67,10 @@ fn the_first_rebalance_waits_for_members_that_start_a_little_later() {
 #[test]
 fn the_first_rebalance_does_not_wait_beyond_the_rebalance_timeout() {
     let mut fixture = Fixture::new();
-    let first = fixture.join_anew("a");
+    let first = fixture.join_as_new("a");
     for second in 0..58 {
         fixture.pass(seconds(1));
-        fixture.join_anew(&format!("b{second}"));
+        fixture.join_as_new(&format!("b{second}"));
     }
     assert!(fixture.waits(first));
     fixture.pass(seconds(2));
@@ -81,7 +81,7 @@ fn the_first_rebalance_does_not_wait_beyond_the_rebalance_timeout() {
 fn a_member_that_comes_later_makes_the_others_join_again() {
     let mut fixture = Fixture::new();
     let memberships = fixture.stable(&["a"]);
-    let second = fixture.join_anew("b");
+    let second = fixture.join_as_new("b");
     assert!(fixture.waits(second));
     assert_eq!(
         fixture.heartbeat(&memberships[0]),
@@ -98,7 +98,7 @@ fn a_member_that_comes_later_makes_the_others_join_again() {
 fn a_rebalance_waits_for_the_one_that_was_given_an_id() {
     let mut fixture = Fixture::new();
     let memberships = fixture.stable(&["a"]);
-    let second = fixture.join_anew("b");
+    let second = fixture.join_as_new("b");
     let third_id = fixture.given_id("c");
     let first = fixture.send_join(rejoin("a", &memberships[0].0));
     assert!(fixture.waits(first) && fixture.waits(second));
@@ -110,7 +110,7 @@ fn a_rebalance_waits_for_the_one_that_was_given_an_id() {
 fn a_member_that_does_not_join_again_in_time_is_dropped() {
     let mut fixture = Fixture::new();
     let memberships = fixture.stable(&["a", "b"]);
-    let third = fixture.join_anew("c");
+    let third = fixture.join_as_new("c");
     let second = fixture.send_join(rejoin("b", &memberships[1].0));
     // The first member's process is alive, but does not poll.
     for _ in 0..11 {
@@ -150,7 +150,7 @@ fn a_new_member_that_waits_too_long_is_taken_for_gone() {
     fixture.pass(seconds(3));
     let membership = fixture.membership(join);
     fixture.send_sync(&membership, &[(&membership.0, "a")]);
-    let new = fixture.join_anew("b");
+    let new = fixture.join_as_new("b");
     for _ in 0..60 {
         fixture.pass(seconds(5));
         assert_eq!(
@@ -158,7 +158,7 @@ fn a_new_member_that_waits_too_long_is_taken_for_gone() {
             ErrorCode::RebalanceInProgress
         );
     }
-    assert_eq!(fixture.refused(new), ErrorCode::UnknownMemberId);
+    assert_eq!(fixture.rejected(new), ErrorCode::UnknownMemberId);
     let again = fixture.send_join(JoinRequest {
         member_id: Some(id),
         ..slow
@@ -170,7 +170,7 @@ fn a_new_member_that_waits_too_long_is_taken_for_gone() {
 fn waiting_to_join_again_is_a_sign_of_life() {
     let mut fixture = Fixture::new();
     let memberships = fixture.stable(&["a", "b"]);
-    fixture.join_anew("c");
+    fixture.join_as_new("c");
     let first = fixture.send_join(rejoin("a", &memberships[0].0));
     for _ in 0..11 {
         fixture.pass(seconds(5));
@@ -191,7 +191,7 @@ fn a_second_join_supersedes_the_one_that_waits() {
     let id = fixture.given_id("a");
     let lost = fixture.send_join(rejoin("a", &id));
     let join = fixture.send_join(rejoin("a", &id));
-    assert_eq!(fixture.refused(lost), ErrorCode::RebalanceInProgress);
+    assert_eq!(fixture.rejected(lost), ErrorCode::RebalanceInProgress);
     fixture.pass(seconds(3));
     assert_eq!(fixture.joined(join).generation, 1);
 }
@@ -237,7 +237,7 @@ fn the_leader_or_a_changed_subscription_sets_off_a_rebalance() {
 #[test]
 fn joining_again_before_the_leader_synced_repeats_the_reply() {
     let mut fixture = Fixture::new();
-    let joins = [fixture.join_anew("a"), fixture.join_anew("b")];
+    let joins = [fixture.join_as_new("a"), fixture.join_as_new("b")];
     fixture.pass(seconds(6));
     let leader = fixture.membership(joins[0]);
     let again = fixture.send_join(rejoin("a", &leader.0));
@@ -249,7 +249,7 @@ fn joining_again_before_the_leader_synced_repeats_the_reply() {
         protocols: vec![protocol("range", "other topics")],
         ..rejoin("a", &leader.0)
     });
-    assert_eq!(fixture.refused(sync), ErrorCode::RebalanceInProgress);
+    assert_eq!(fixture.rejected(sync), ErrorCode::RebalanceInProgress);
     assert!(fixture.waits(changed));
 }
 
@@ -276,12 +276,12 @@ fn members_choose_a_protocol_that_all_support() {
 fn a_member_with_which_nobody_can_agree_is_rejected() {
     let mut fixture = Fixture::new();
     fixture.stable(&["a"]);
-    let stranger = fixture.send_join(JoinRequest {
+    let unknown_member = fixture.send_join(JoinRequest {
         protocols: vec![protocol("x", "")],
         ..join("b")
     });
     assert_eq!(
-        fixture.refused(stranger),
+        fixture.rejected(unknown_member),
         ErrorCode::InconsistentGroupProtocol
     );
     let connect = fixture.send_join(JoinRequest {
@@ -289,7 +289,7 @@ fn a_member_with_which_nobody_can_agree_is_rejected() {
         ..join("b")
     });
     assert_eq!(
-        fixture.refused(connect),
+        fixture.rejected(connect),
         ErrorCode::InconsistentGroupProtocol
     );
     assert_eq!(fixture.group.state(), GroupState::Stable);
@@ -301,7 +301,7 @@ fn a_member_with_which_nobody_can_agree_is_rejected() {
             protocols,
             ..join("a")
         });
-        assert_eq!(empty.refused(join), ErrorCode::InconsistentGroupProtocol);
+        assert_eq!(empty.rejected(join), ErrorCode::InconsistentGroupProtocol);
     }
 }
 

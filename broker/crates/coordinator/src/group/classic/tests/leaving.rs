@@ -48,10 +48,10 @@ fn each_member_that_leaves_has_its_own_result() {
         instance_id: Some("nobody".to_owned()),
         reason: None,
     };
-    let stranger = leaving(&MemberId::new("stranger"));
+    let unknown_member = leaving(&MemberId::new("stranger"));
     let left = fixture.leave(vec![
         nobody,
-        stranger,
+        unknown_member,
         leaving(&unused),
         leaving(&memberships[0].0),
     ]);
@@ -79,7 +79,7 @@ fn a_refused_departure_changes_nothing() {
 fn whoever_leaves_is_not_waited_for() {
     let mut fixture = Fixture::new();
     let memberships = fixture.stable(&["a", "b"]);
-    let third = fixture.join_anew("c");
+    let third = fixture.join_as_new("c");
     let unused = fixture.given_id("d");
     let first = fixture.send_join(rejoin("a", &memberships[0].0));
     assert!(fixture.waits(first));
@@ -95,13 +95,13 @@ fn requests_of_one_who_leaves_are_answered() {
     let memberships = fixture.stable(&["a", "b"]);
     let join = fixture.send_join(rejoin("a", &memberships[0].0));
     fixture.leave(vec![leaving(&memberships[0].0)]);
-    assert_eq!(fixture.refused(join), ErrorCode::UnknownMemberId);
+    assert_eq!(fixture.rejected(join), ErrorCode::UnknownMemberId);
 
     let mut fixture = Fixture::new();
-    let joins = [fixture.join_anew("a"), fixture.join_anew("b")];
+    let joins = [fixture.join_as_new("a"), fixture.join_as_new("b")];
     fixture.pass(seconds(6));
     let follower = fixture.membership(joins[1]);
     let sync = fixture.send_sync(&follower, &[]);
     fixture.leave(vec![leaving(&follower.0)]);
-    assert_eq!(fixture.refused(sync), ErrorCode::UnknownMemberId);
+    assert_eq!(fixture.rejected(sync), ErrorCode::UnknownMemberId);
 }

@@ -48,7 +48,7 @@ fn a_generation_without_assignments_is_lost_with_its_coordinator() {
     assert_eq!(membership.1, 2);
     fixture.reload();
     let sync = fixture.send_sync(&membership, &[(&membership.0, "p0")]);
-    assert_eq!(fixture.refused(sync), ErrorCode::IllegalGeneration);
+    assert_eq!(fixture.rejected(sync), ErrorCode::IllegalGeneration);
     let join = fixture.send_join(rejoin("a", &membership.0));
     fixture.settle(&[join], &["a"]);
 }
@@ -67,8 +67,8 @@ fn a_loaded_member_that_offers_more_than_was_recorded_joins_anew() {
 fn the_tombstone_of_a_removed_group_ends_it() {
     let mut fixture = Fixture::new();
     let memberships = fixture.stable(&["a"]);
-    let refused = fixture.group.remove().unwrap_err();
-    assert_eq!(refused.code(), ErrorCode::NonEmptyGroup);
+    let rejected = fixture.group.remove().unwrap_err();
+    assert_eq!(rejected.code(), ErrorCode::NonEmptyGroup);
     fixture.leave(vec![leaving(&memberships[0].0)]);
     let outcome = fixture.group.remove().unwrap();
     assert_eq!(outcome.records.len(), 1);
@@ -76,7 +76,7 @@ fn the_tombstone_of_a_removed_group_ends_it() {
     fixture.records.extend(outcome.records);
     assert_eq!(fixture.group.state(), GroupState::Dead);
     let join = fixture.send_join(join("a"));
-    assert_eq!(fixture.refused(join), ErrorCode::CoordinatorNotAvailable);
+    assert_eq!(fixture.rejected(join), ErrorCode::CoordinatorNotAvailable);
     let again = fixture.group.remove().unwrap_err();
     assert_eq!(again.code(), ErrorCode::CoordinatorNotAvailable);
     fixture.reload();
@@ -95,7 +95,7 @@ fn a_group_shows_its_members_and_their_assignments() {
     assert_eq!(described.members[0].client_id, "a");
     assert_eq!(described.members[0].metadata, bytes("topics"));
     assert_eq!(described.members[0].assignment, bytes("a"));
-    fixture.join_anew("b");
+    fixture.join_as_new("b");
     let described = fixture.group.describe();
     assert_eq!(described.state.to_string(), "PreparingRebalance");
     assert_eq!(described.protocol, None);

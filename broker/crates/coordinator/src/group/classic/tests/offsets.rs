@@ -27,13 +27,13 @@ fn members_of_the_generation_commit() {
     let mut fixture = Fixture::new();
     let memberships = fixture.stable(&["a"]);
     let member = Some(&memberships[0].0);
-    let stranger = MemberId::new("stranger");
+    let unknown_member = MemberId::new("stranger");
     for (claim, expected) in [
         (claim(member, Some(1)), ErrorCode::None),
         (claim(member, Some(0)), ErrorCode::IllegalGeneration),
         (claim(member, Some(2)), ErrorCode::IllegalGeneration),
         (claim(member, None), ErrorCode::IllegalGeneration),
-        (claim(Some(&stranger), Some(1)), ErrorCode::UnknownMemberId),
+        (claim(Some(&unknown_member), Some(1)), ErrorCode::UnknownMemberId),
         (claim(None, Some(1)), ErrorCode::UnknownMemberId),
         (claim(None, None), ErrorCode::UnknownMemberId),
     ] {
@@ -45,8 +45,8 @@ fn members_of_the_generation_commit() {
 fn whoever_is_no_member_commits_only_to_an_empty_group() {
     let mut fixture = Fixture::new();
     assert_eq!(check(&mut fixture, &claim(None, None)), ErrorCode::None);
-    let stranger = MemberId::new("stranger");
-    let late = claim(Some(&stranger), Some(1));
+    let unknown_member = MemberId::new("stranger");
+    let late = claim(Some(&unknown_member), Some(1));
     assert_eq!(check(&mut fixture, &late), ErrorCode::UnknownMemberId);
 }
 
@@ -54,7 +54,7 @@ fn whoever_is_no_member_commits_only_to_an_empty_group() {
 fn commits_wait_while_the_assignments_are_on_their_way() {
     let mut fixture = Fixture::new();
     let memberships = fixture.stable(&["a"]);
-    fixture.join_anew("b");
+    fixture.join_as_new("b");
     // The member may commit what it is about to give up.
     let commit = claim(Some(&memberships[0].0), Some(1));
     assert_eq!(check(&mut fixture, &commit), ErrorCode::None);
@@ -89,8 +89,8 @@ fn a_commit_is_a_sign_of_life() {
 fn nobody_commits_to_a_removed_group() {
     let mut fixture = Fixture::new();
     fixture.group.remove().unwrap();
-    let refused = check(&mut fixture, &claim(None, None));
-    assert_eq!(refused, ErrorCode::CoordinatorNotAvailable);
+    let rejected = check(&mut fixture, &claim(None, None));
+    assert_eq!(rejected, ErrorCode::CoordinatorNotAvailable);
 }
 
 /// Topics, separated by commas.

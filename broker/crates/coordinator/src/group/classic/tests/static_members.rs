@@ -60,12 +60,12 @@ fn the_process_that_was_replaced_is_fenced_everywhere() {
         ErrorCode::FencedInstanceId
     );
     let sync = sync_as(&mut fixture, old, "i1");
-    assert_eq!(fixture.refused(sync), ErrorCode::FencedInstanceId);
+    assert_eq!(fixture.rejected(sync), ErrorCode::FencedInstanceId);
     let join = fixture.send_join(JoinRequest {
         member_id: Some(old.0.clone()),
         ..join_static("b", "i1")
     });
-    assert_eq!(fixture.refused(join), ErrorCode::FencedInstanceId);
+    assert_eq!(fixture.rejected(join), ErrorCode::FencedInstanceId);
     let leave = LeavingMember {
         instance_id: Some("i1".to_owned()),
         ..leaving(&old.0)
@@ -77,8 +77,8 @@ fn the_process_that_was_replaced_is_fenced_everywhere() {
         generation: Some(1),
         is_transactional: false,
     };
-    let refused = fixture.group.check_commit(fixture.at.now, &claim);
-    assert_eq!(code(refused.as_ref().err()), ErrorCode::FencedInstanceId);
+    let rejected = fixture.group.check_commit(fixture.at.now, &claim);
+    assert_eq!(code(rejected.as_ref().err()), ErrorCode::FencedInstanceId);
     // Without its instance id it is simply unknown.
     assert_eq!(fixture.heartbeat(old), ErrorCode::UnknownMemberId);
 }
@@ -88,7 +88,7 @@ fn a_request_that_waits_is_fenced_when_the_process_is_replaced() {
     let mut fixture = Fixture::new();
     let first = fixture.send_join(join_static("a", "i0"));
     let second = fixture.send_join(join_static("a", "i0"));
-    assert_eq!(fixture.refused(first), ErrorCode::FencedInstanceId);
+    assert_eq!(fixture.rejected(first), ErrorCode::FencedInstanceId);
     let other = fixture.send_join(join_static("b", "i1"));
     fixture.pass(seconds(6));
     let memberships = [second, other].map(|join| fixture.membership(join));
@@ -100,7 +100,7 @@ fn a_request_that_waits_is_fenced_when_the_process_is_replaced() {
     );
     assert!(fixture.waits(sync));
     let replaced = fixture.send_join(join_static("x", &format!("i{follower}")));
-    assert_eq!(fixture.refused(sync), ErrorCode::FencedInstanceId);
+    assert_eq!(fixture.rejected(sync), ErrorCode::FencedInstanceId);
     // The leader's member list has the old id, so all members must rejoin.
     assert_eq!(fixture.group.state(), GroupState::PreparingRebalance);
     assert!(fixture.waits(replaced));
@@ -202,12 +202,12 @@ fn when_only_static_members_are_left_the_rebalance_waits_for_them() {
         ..leaving(&memberships[0].0)
     };
     fixture.leave(vec![leave]);
-    assert_eq!(fixture.refused(join), ErrorCode::UnknownMemberId);
+    assert_eq!(fixture.rejected(join), ErrorCode::UnknownMemberId);
     for _ in 0..14 {
         fixture.pass(seconds(5));
-        let beat = fixture.heartbeat_as(&memberships[1], Some("i1"));
+        let heartbeat_result = fixture.heartbeat_as(&memberships[1], Some("i1"));
         assert_eq!(
-            beat,
+            heartbeat_result,
             ErrorCode::RebalanceInProgress,
             "nobody took its place"
         );
@@ -297,8 +297,8 @@ fn an_administrator_removes_a_static_member_by_its_instance_id() {
         reason: None,
     };
     assert_eq!(fixture.leave(vec![by_instance.clone()]), [ErrorCode::None]);
-    let beat = fixture.heartbeat_as(&memberships[1], Some("i1"));
-    assert_eq!(beat, ErrorCode::UnknownMemberId);
+    let heartbeat_result = fixture.heartbeat_as(&memberships[1], Some("i1"));
+    assert_eq!(heartbeat_result, ErrorCode::UnknownMemberId);
     assert_eq!(
         fixture.heartbeat(&memberships[0]),
         ErrorCode::RebalanceInProgress

@@ -7,9 +7,9 @@ use crate::group::classic::*;
 fn members_wait_for_the_leader_and_get_what_it_assigned() {
     let mut fixture = Fixture::new();
     let joins = [
-        fixture.join_anew("a"),
-        fixture.join_anew("b"),
-        fixture.join_anew("c"),
+        fixture.join_as_new("a"),
+        fixture.join_as_new("b"),
+        fixture.join_as_new("c"),
     ];
     fixture.pass(seconds(6));
     let memberships = joins.map(|join| fixture.membership(join));
@@ -43,18 +43,18 @@ fn members_wait_for_the_leader_and_get_what_it_assigned() {
 #[test]
 fn only_the_leader_assigns() {
     let mut fixture = Fixture::new();
-    let joins = [fixture.join_anew("a"), fixture.join_anew("b")];
+    let joins = [fixture.join_as_new("a"), fixture.join_as_new("b")];
     fixture.pass(seconds(6));
     let memberships = joins.map(|join| fixture.membership(join));
-    let usurper = fixture.send_sync(&memberships[1], &[(&memberships[1].0, "everything")]);
-    assert!(fixture.waits(usurper));
+    let follower_sync = fixture.send_sync(&memberships[1], &[(&memberships[1].0, "everything")]);
+    assert!(fixture.waits(follower_sync));
     fixture.send_sync(
         &memberships[0],
         &[(&memberships[0].0, "p0"), (&memberships[1].0, "p1")],
     );
-    assert_eq!(fixture.assigned(usurper), bytes("p1"));
-    let usurper = fixture.send_sync(&memberships[1], &[(&memberships[1].0, "everything")]);
-    assert_eq!(fixture.assigned(usurper), bytes("p1"));
+    assert_eq!(fixture.assigned(follower_sync), bytes("p1"));
+    let follower_sync = fixture.send_sync(&memberships[1], &[(&memberships[1].0, "everything")]);
+    assert_eq!(fixture.assigned(follower_sync), bytes("p1"));
 }
 
 #[test]
@@ -63,7 +63,7 @@ fn a_sync_of_another_generation_or_protocol_is_rejected() {
     let memberships = fixture.stable(&["a", "b"]);
     for generation in [0, 2, -1] {
         let sync = fixture.send_sync(&(memberships[0].0.clone(), generation), &[]);
-        assert_eq!(fixture.refused(sync), ErrorCode::IllegalGeneration);
+        assert_eq!(fixture.rejected(sync), ErrorCode::IllegalGeneration);
     }
     let request = |protocol_type: &str, protocol: &str| SyncRequest {
         member_id: memberships[0].0.clone(),
@@ -75,7 +75,7 @@ fn a_sync_of_another_generation_or_protocol_is_rejected() {
     };
     for (protocol_type, protocol) in [("connect", "range"), ("consumer", "sticky")] {
         let sync = fixture.send_sync_as(request(protocol_type, protocol));
-        assert_eq!(fixture.refused(sync), ErrorCode::InconsistentGroupProtocol);
+        assert_eq!(fixture.rejected(sync), ErrorCode::InconsistentGroupProtocol);
     }
     let sync = fixture.send_sync_as(request("consumer", "range"));
     assert_eq!(fixture.assigned(sync), bytes("a"));
@@ -85,15 +85,15 @@ fn a_sync_of_another_generation_or_protocol_is_rejected() {
 fn a_sync_during_the_join_phase_is_sent_back() {
     let mut fixture = Fixture::new();
     let memberships = fixture.stable(&["a"]);
-    fixture.join_anew("b");
+    fixture.join_as_new("b");
     let sync = fixture.send_sync(&memberships[0], &[]);
-    assert_eq!(fixture.refused(sync), ErrorCode::RebalanceInProgress);
+    assert_eq!(fixture.rejected(sync), ErrorCode::RebalanceInProgress);
 }
 
 #[test]
 fn members_that_do_not_sync_in_time_are_dropped() {
     let mut fixture = Fixture::new();
-    let joins = [fixture.join_anew("a"), fixture.join_anew("b")];
+    let joins = [fixture.join_as_new("a"), fixture.join_as_new("b")];
     fixture.pass(seconds(6));
     let memberships = joins.map(|join| fixture.membership(join));
     fixture.send_sync(
@@ -121,7 +121,7 @@ fn members_that_do_not_sync_in_time_are_dropped() {
 #[test]
 fn a_leader_that_does_not_sync_is_dropped_and_another_leads() {
     let mut fixture = Fixture::new();
-    let joins = [fixture.join_anew("a"), fixture.join_anew("b")];
+    let joins = [fixture.join_as_new("a"), fixture.join_as_new("b")];
     fixture.pass(seconds(6));
     let memberships = joins.map(|join| fixture.membership(join));
     let follower = fixture.send_sync(&memberships[1], &[]);
@@ -129,7 +129,7 @@ fn a_leader_that_does_not_sync_is_dropped_and_another_leads() {
         fixture.heartbeat(&memberships[0]);
         fixture.pass(seconds(5));
     }
-    assert_eq!(fixture.refused(follower), ErrorCode::RebalanceInProgress);
+    assert_eq!(fixture.rejected(follower), ErrorCode::RebalanceInProgress);
     assert_eq!(
         fixture.heartbeat(&memberships[0]),
         ErrorCode::UnknownMemberId
@@ -141,25 +141,25 @@ fn a_leader_that_does_not_sync_is_dropped_and_another_leads() {
 #[test]
 fn a_leader_that_dies_with_the_assignments_ends_the_wait() {
     let mut fixture = Fixture::new();
-    let joins = [fixture.join_anew("a"), fixture.join_anew("b")];
+    let joins = [fixture.join_as_new("a"), fixture.join_as_new("b")];
     fixture.pass(seconds(6));
     let follower = fixture.send_sync(&fixture.membership(joins[1]), &[]);
     // The session of the leader, not the longer rebalance time-out.
     fixture.pass(seconds(9));
     assert!(fixture.waits(follower));
     fixture.pass(seconds(1));
-    assert_eq!(fixture.refused(follower), ErrorCode::RebalanceInProgress);
+    assert_eq!(fixture.rejected(follower), ErrorCode::RebalanceInProgress);
 }
 
 #[test]
 fn a_second_sync_supersedes_the_one_that_waits() {
     let mut fixture = Fixture::new();
-    let joins = [fixture.join_anew("a"), fixture.join_anew("b")];
+    let joins = [fixture.join_as_new("a"), fixture.join_as_new("b")];
     fixture.pass(seconds(6));
     let memberships = joins.map(|join| fixture.membership(join));
     let lost = fixture.send_sync(&memberships[1], &[]);
     let sync = fixture.send_sync(&memberships[1], &[]);
-    assert_eq!(fixture.refused(lost), ErrorCode::RebalanceInProgress);
+    assert_eq!(fixture.rejected(lost), ErrorCode::RebalanceInProgress);
     fixture.send_sync(&memberships[0], &[(&memberships[1].0, "p1")]);
     assert_eq!(fixture.assigned(sync), bytes("p1"));
 }
@@ -192,9 +192,9 @@ fn heartbeats_of_unknown_members_and_of_other_generations_are_rejected() {
         fixture.heartbeat(&(member.clone(), 0)),
         ErrorCode::IllegalGeneration
     );
-    let stranger = fixture.given_id("b");
+    let unknown_member = fixture.given_id("b");
     assert_eq!(
-        fixture.heartbeat(&(stranger, 1)),
+        fixture.heartbeat(&(unknown_member, 1)),
         ErrorCode::UnknownMemberId
     );
     fixture.leave(vec![leaving(&member)]);
@@ -204,7 +204,7 @@ fn heartbeats_of_unknown_members_and_of_other_generations_are_rejected() {
 #[test]
 fn a_member_that_syncs_late_but_in_time_stays() {
     let mut fixture = Fixture::new();
-    let joins = [fixture.join_anew("a"), fixture.join_anew("b")];
+    let joins = [fixture.join_as_new("a"), fixture.join_as_new("b")];
     fixture.pass(seconds(6));
     let memberships = joins.map(|join| fixture.membership(join));
     fixture.send_sync(
@@ -226,7 +226,7 @@ fn a_member_that_syncs_late_but_in_time_stays() {
 #[test]
 fn a_member_sent_back_from_its_sync_has_a_session_again() {
     let mut fixture = Fixture::new();
-    let joins = [fixture.join_anew("a"), fixture.join_anew("b")];
+    let joins = [fixture.join_as_new("a"), fixture.join_as_new("b")];
     fixture.pass(seconds(6));
     let memberships = joins.map(|join| fixture.membership(join));
     let follower = fixture.send_sync(&memberships[1], &[]);
@@ -237,7 +237,7 @@ fn a_member_sent_back_from_its_sync_has_a_session_again() {
     }
     assert!(fixture.waits(follower));
     fixture.leave(vec![leaving(&memberships[0].0)]);
-    assert_eq!(fixture.refused(follower), ErrorCode::RebalanceInProgress);
+    assert_eq!(fixture.rejected(follower), ErrorCode::RebalanceInProgress);
     fixture.pass(seconds(9));
     assert_eq!(fixture.group.state(), GroupState::PreparingRebalance);
     fixture.pass(seconds(1));
@@ -250,7 +250,7 @@ fn an_abandoned_generation_leaves_no_assignments() {
     let memberships = fixture.stable(&["a"]);
     fixture.send_join(rejoin("a", &memberships[0].0));
     assert_eq!(fixture.group.state(), GroupState::CompletingRebalance);
-    fixture.join_anew("b");
+    fixture.join_as_new("b");
     let described = fixture.group.describe();
     assert_eq!(described.state, GroupState::PreparingRebalance);
     assert_eq!(described.members[0].assignment, bytes(""));

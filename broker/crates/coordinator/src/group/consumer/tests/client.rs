@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use corelog_runtime::Instant;
 use corelog_types::MemberId;
 
-use super::fixture::saying;
+use super::fixture::heartbeat_with;
 use crate::group::consumer::{Heartbeat, HeartbeatEpoch, HeartbeatReply, Partitions};
 
 #[derive(Clone, Debug, PartialEq)]
@@ -28,9 +28,9 @@ pub(super) struct Client {
     /// Partitions that it must revoke but still consumes.
     pub(super) revoking: Partitions,
     /// Partitions assigned and not reported as revoked. Must be disjoint across members.
-    pub(super) told: Partitions,
+    pub(super) granted: Partitions,
     /// Keeps sending heartbeats, but never revokes a partition.
-    pub(super) is_stubborn: bool,
+    pub(super) never_revokes: bool,
     /// It sends nothing; the coordinator has yet to find out.
     pub(super) is_silent: bool,
     /// The coordinator has let it in and not thrown it out.
@@ -40,7 +40,7 @@ pub(super) struct Client {
     /// The owned partitions that it last reported.
     reported: Partitions,
     /// When the coordinator last received its heartbeat.
-    pub(super) last_heard: Instant,
+    pub(super) last_heartbeat: Instant,
 }
 
 impl Client {
@@ -58,13 +58,13 @@ impl Client {
             past_epochs: Vec::new(),
             owned: Partitions::new(),
             revoking: Partitions::new(),
-            told: Partitions::new(),
-            is_stubborn: false,
+            granted: Partitions::new(),
+            never_revokes: false,
             is_silent: false,
             is_member: false,
             says_all: true,
             reported: Partitions::new(),
-            last_heard: now,
+            last_heartbeat: now,
         }
     }
 
@@ -73,7 +73,7 @@ impl Client {
             0 => HeartbeatEpoch::Join,
             epoch => HeartbeatEpoch::At(epoch),
         };
-        let mut heartbeat = self.saying(epoch);
+        let mut heartbeat = self.heartbeat_with(epoch);
         if self.says_all {
             heartbeat.rebalance_timeout_ms = Some(rebalance_timeout_ms);
             heartbeat.subscribed_topic_names = Some(self.subscription.names.clone());
@@ -86,19 +86,19 @@ impl Client {
         heartbeat
     }
 
-    pub(super) fn saying(&self, epoch: HeartbeatEpoch) -> Heartbeat {
+    pub(super) fn heartbeat_with(&self, epoch: HeartbeatEpoch) -> Heartbeat {
         Heartbeat {
             instance_id: self.instance_id.clone(),
-            ..saying(self.member_id.as_str(), epoch)
+            ..heartbeat_with(self.member_id.as_str(), epoch)
         }
     }
 
     /// Notes that the coordinator handled the heartbeat. The response may still be lost.
-    pub(super) fn heard(&mut self, heartbeat: &Heartbeat, now: Instant) {
+    pub(super) fn record_heartbeat(&mut self, heartbeat: &Heartbeat, now: Instant) {
         self.is_member = true;
-        self.last_heard = now;
+        self.last_heartbeat = now;
         if let Some(owned) = &heartbeat.owned {
-            self.told.clone_from(owned);
+            self.granted.clone_from(owned);
         }
     }
 
@@ -114,12 +114,12 @@ impl Client {
         if let Some(assignment) = &reply.assignment {
             self.revoking = &self.owned - assignment;
             self.owned.extend(assignment);
-            self.told.extend(assignment);
+            self.granted.extend(assignment);
         }
     }
 
     pub(super) fn revoke(&mut self) {
-        if !self.is_stubborn {
+        if !self.never_revokes {
             self.owned = &self.owned - &self.revoking;
             self.revoking.clear();
         }
@@ -128,12 +128,12 @@ impl Client {
     /// It learned that it is no member any more: it stops reading and starts again.
     pub(super) fn lose_all(&mut self) {
         self.is_member = false;
-        self.is_stubborn = false;
+        self.never_revokes = false;
         self.epoch = 0;
         self.past_epochs.clear();
         self.owned.clear();
         self.revoking.clear();
-        self.told.clear();
+        self.granted.clear();
         self.reported.clear();
         self.says_all = true;
     }

@@ -3,7 +3,7 @@
 use corelog_protocol::ErrorCode;
 use corelog_types::MemberId;
 
-use super::fixture::{Fixture, as_instance, join, saying};
+use super::fixture::{Fixture, as_instance, join, heartbeat_with};
 use crate::group::consumer::{GroupError, HeartbeatEpoch};
 
 fn code(checked: Result<(), GroupError>) -> Option<ErrorCode> {
@@ -34,12 +34,12 @@ fn consumers_without_a_group_commit_while_it_has_no_members() {
     let nobody = MemberId::new("");
     assert_eq!(fixture.group.check_commit(&nobody, -1), Ok(()));
     fixture.join("a", &["orders"]);
-    let refused = code(fixture.group.check_commit(&nobody, -1));
-    assert_eq!(refused, Some(ErrorCode::UnknownMemberId));
-    fixture.send(&saying("a", HeartbeatEpoch::Leave)).unwrap();
+    let rejected = code(fixture.group.check_commit(&nobody, -1));
+    assert_eq!(rejected, Some(ErrorCode::UnknownMemberId));
+    fixture.send(&heartbeat_with("a", HeartbeatEpoch::Leave)).unwrap();
     assert_eq!(fixture.group.check_commit(&nobody, -1), Ok(()));
-    let refused = code(fixture.group.check_commit(&nobody, 0));
-    assert_eq!(refused, Some(ErrorCode::UnknownMemberId));
+    let rejected = code(fixture.group.check_commit(&nobody, 0));
+    assert_eq!(rejected, Some(ErrorCode::UnknownMemberId));
 }
 
 #[test]
@@ -47,8 +47,8 @@ fn an_administrator_fetches_without_being_a_member() {
     let mut fixture = Fixture::new(&[("orders", 1)]);
     fixture.join("a", &["orders"]);
     assert_eq!(fixture.group.check_fetch(None, -1), Ok(()));
-    let refused = code(fixture.group.check_fetch(None, 1));
-    assert_eq!(refused, Some(ErrorCode::InvalidRequest));
+    let rejected = code(fixture.group.check_fetch(None, 1));
+    assert_eq!(rejected, Some(ErrorCode::InvalidRequest));
 }
 
 #[test]
@@ -57,10 +57,10 @@ fn a_static_member_that_is_away_commits_nothing() {
     fixture
         .send(&as_instance("one", join("a", &["orders"])))
         .unwrap();
-    let leaving = as_instance("one", saying("a", HeartbeatEpoch::LeaveTemporarily));
+    let leaving = as_instance("one", heartbeat_with("a", HeartbeatEpoch::LeaveTemporarily));
     fixture.send(&leaving).unwrap();
     for epoch in [1, -2] {
-        let refused = code(fixture.group.check_commit(&MemberId::new("a"), epoch));
-        assert_eq!(refused, Some(ErrorCode::StaleMemberEpoch));
+        let rejected = code(fixture.group.check_commit(&MemberId::new("a"), epoch));
+        assert_eq!(rejected, Some(ErrorCode::StaleMemberEpoch));
     }
 }

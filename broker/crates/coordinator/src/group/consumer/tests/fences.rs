@@ -2,7 +2,7 @@
 
 use corelog_protocol::ErrorCode;
 
-use super::fixture::{Fixture, going_on, join, saying};
+use super::fixture::{Fixture, going_on, join, heartbeat_with};
 use crate::group::consumer::{HeartbeatEpoch, Partitions};
 
 #[test]
@@ -12,7 +12,7 @@ fn unknown_members_must_join() {
         fixture.rejection(&going_on("a", 1)),
         ErrorCode::UnknownMemberId
     );
-    let leaving = saying("a", HeartbeatEpoch::Leave);
+    let leaving = heartbeat_with("a", HeartbeatEpoch::Leave);
     assert_eq!(fixture.rejection(&leaving), ErrorCode::UnknownMemberId);
 }
 
@@ -39,7 +39,7 @@ fn a_member_that_missed_the_reply_goes_on_from_its_previous_epoch() {
     let all = fixture.current("a").assigned;
     fixture.report("a", &all);
     fixture.join("b", &["orders"]);
-    fixture.beat("a");
+    fixture.send_heartbeat("a");
     let kept = fixture.current("a").assigned;
     fixture.report("a", &kept);
     assert_eq!(fixture.current("a").member_epoch, 2);
@@ -77,8 +77,8 @@ fn a_full_group_rejects_one_more_and_goes_on() {
     };
     let mut fixture = Fixture::with_config(&[("orders", 2)], config);
     fixture.join("a", &["orders"]);
-    let refused = fixture.rejection(&join("b", &["orders"]));
-    assert_eq!(refused, ErrorCode::GroupMaxSizeReached);
+    let rejected = fixture.rejection(&join("b", &["orders"]));
+    assert_eq!(rejected, ErrorCode::GroupMaxSizeReached);
     fixture.join("a", &["orders"]);
 }
 
@@ -88,9 +88,9 @@ fn a_group_is_deleted_only_when_its_members_are_gone() {
     let mut joining = join("a", &["orders"]);
     joining.subscribed_topic_regex = Some("o.*".to_owned());
     fixture.send(&joining).unwrap();
-    let refused = fixture.group.delete().expect_err("it has a member");
-    assert_eq!(refused.code(), ErrorCode::NonEmptyGroup);
-    fixture.send(&saying("a", HeartbeatEpoch::Leave)).unwrap();
+    let rejected = fixture.group.delete().expect_err("it has a member");
+    assert_eq!(rejected.code(), ErrorCode::NonEmptyGroup);
+    fixture.send(&heartbeat_with("a", HeartbeatEpoch::Leave)).unwrap();
     assert!(!fixture.group.is_gone());
     assert_eq!(fixture.group.delete().unwrap().len(), 2);
     assert!(fixture.group.is_gone());

@@ -70,7 +70,7 @@ impl Fixture {
 
     /// A heartbeat with no changed fields.
     #[track_caller]
-    pub(super) fn beat(&mut self, member: &str) -> HeartbeatReply {
+    pub(super) fn send_heartbeat(&mut self, member: &str) -> HeartbeatReply {
         let epoch = self.current(member).member_epoch;
         self.send(&going_on(member, epoch)).unwrap()
     }
@@ -78,9 +78,9 @@ impl Fixture {
     #[track_caller]
     pub(super) fn rejection(&mut self, heartbeat: &Heartbeat) -> ErrorCode {
         let before = self.group.describe();
-        let refused = self.send(heartbeat).expect_err("refused");
+        let rejected = self.send(heartbeat).expect_err("refused");
         assert_eq!(self.group.describe(), before, "a refusal changes nothing");
-        refused.code()
+        rejected.code()
     }
 
     #[track_caller]
@@ -119,15 +119,15 @@ pub(super) fn join(member: &str, topics: &[&str]) -> Heartbeat {
         rebalance_timeout_ms: Some(REBALANCE_TIMEOUT.as_millis() as i32),
         subscribed_topic_names: Some(names(topics)),
         owned: Some(Partitions::new()),
-        ..saying(member, HeartbeatEpoch::Join)
+        ..heartbeat_with(member, HeartbeatEpoch::Join)
     }
 }
 
 pub(super) fn going_on(member: &str, epoch: i32) -> Heartbeat {
-    saying(member, HeartbeatEpoch::At(epoch))
+    heartbeat_with(member, HeartbeatEpoch::At(epoch))
 }
 
-pub(super) fn saying(member: &str, epoch: HeartbeatEpoch) -> Heartbeat {
+pub(super) fn heartbeat_with(member: &str, epoch: HeartbeatEpoch) -> Heartbeat {
     Heartbeat {
         member_id: MemberId::new(member),
         epoch,

@@ -55,11 +55,11 @@ fn when_one_leaves_the_idle_consumer_takes_over_at_once() {
     settle(&mut fixture, &members);
     let freed = fixture.current("b").assigned;
 
-    let leaving = super::fixture::saying("b", crate::group::consumer::HeartbeatEpoch::Leave);
+    let leaving = super::fixture::heartbeat_with("b", crate::group::consumer::HeartbeatEpoch::Leave);
     assert_eq!(fixture.send(&leaving).unwrap().member_epoch, -1);
     assert!(!fixture.is_member("b"));
     assert_eq!(fixture.group.group_state(), GroupState::Assigning);
-    assert_eq!(fixture.beat("d").assignment, Some(freed));
+    assert_eq!(fixture.send_heartbeat("d").assignment, Some(freed));
     settle(&mut fixture, &["a", "c", "d"]);
     assert_eq!(sizes(&fixture), [1, 1, 1]);
 }
@@ -80,17 +80,17 @@ fn a_partition_goes_to_another_member_only_when_it_was_reported_as_revoked() {
     );
     assert_eq!(fixture.group.group_state(), GroupState::Reconciling);
 
-    let told = fixture.beat("a");
-    let kept = told.assignment.unwrap();
-    assert_eq!((told.member_epoch, kept.len()), (1, 1), "its epoch waits");
+    let response = fixture.send_heartbeat("a");
+    let kept = response.assignment.unwrap();
+    assert_eq!((response.member_epoch, kept.len()), (1, 1), "its epoch waits");
     assert_eq!(fixture.current("a").state, MemberState::UnrevokedPartitions);
     fixture.report("a", &all);
-    assert_eq!(fixture.beat("b").assignment, None, "a still owns both");
+    assert_eq!(fixture.send_heartbeat("b").assignment, None, "a still owns both");
 
     assert_eq!(fixture.report("a", &kept).member_epoch, 2);
-    assert_eq!(fixture.beat("b").assignment, Some(&all - &kept));
+    assert_eq!(fixture.send_heartbeat("b").assignment, Some(&all - &kept));
     assert_eq!(fixture.group.group_state(), GroupState::Stable);
-    assert_eq!(fixture.beat("a").assignment, None, "all is said");
+    assert_eq!(fixture.send_heartbeat("a").assignment, None, "all is said");
 }
 
 #[test]
@@ -101,16 +101,16 @@ fn a_member_that_keeps_what_it_must_revoke_is_fenced_at_its_rebalance_timeout() 
     fixture.report("a", &all);
     fixture.join("b", &["orders"]);
     fixture.report("a", &all);
-    let told_at = fixture.now;
+    let notified_at = fixture.now;
 
     fixture.pass(REBALANCE_TIMEOUT - Duration::from_millis(1));
     assert!(fixture.is_member("a"));
     fixture.report("a", &all);
-    fixture.beat("b");
+    fixture.send_heartbeat("b");
     fixture.miss_deadline();
-    assert_eq!(fixture.now, told_at + REBALANCE_TIMEOUT);
+    assert_eq!(fixture.now, notified_at + REBALANCE_TIMEOUT);
     assert!(!fixture.is_member("a"));
-    assert_eq!(fixture.beat("b").assignment, Some(all));
+    assert_eq!(fixture.send_heartbeat("b").assignment, Some(all));
 }
 
 #[test]
@@ -124,7 +124,7 @@ fn a_member_that_revokes_in_time_is_not_fenced() {
     let kept = fixture.current("a").assigned;
     fixture.pass(REBALANCE_TIMEOUT - Duration::from_millis(1));
     fixture.report("a", &kept);
-    fixture.beat("b");
+    fixture.send_heartbeat("b");
     fixture.pass(Duration::from_secs(10));
     assert!(fixture.is_member("a"));
 }
@@ -140,14 +140,14 @@ fn a_crashed_member_is_missed_at_its_session_timeout() {
     let crashed_at = fixture.now;
     for _ in 0..8 {
         fixture.pass(Duration::from_secs(5));
-        fixture.beat("b");
+        fixture.send_heartbeat("b");
         assert!(fixture.is_member("a"));
     }
     fixture.miss_deadline();
     assert_eq!(fixture.now, crashed_at + session);
     assert!(!fixture.is_member("a"));
     assert_eq!(
-        fixture.beat("b").assignment,
+        fixture.send_heartbeat("b").assignment,
         Some(fixture.cluster.partitions("orders"))
     );
 }
@@ -195,7 +195,7 @@ fn a_topic_nobody_reads_disturbs_nobody() {
     settle(&mut fixture, &["a"]);
     let written = fixture.log.len();
     fixture.cluster.create("bills", 9);
-    fixture.beat("a");
+    fixture.send_heartbeat("a");
     assert_eq!(
         fixture.log.len(),
         written,

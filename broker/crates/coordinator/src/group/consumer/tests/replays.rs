@@ -34,7 +34,7 @@ fn a_rebalance_goes_on_after_a_move_and_every_wait_starts_anew() {
     );
     let kept = fixture.current("a").assigned;
     fixture.report("a", &kept);
-    assert_eq!(fixture.beat("b").assignment, Some(&all - &kept));
+    assert_eq!(fixture.send_heartbeat("b").assignment, Some(&all - &kept));
 }
 
 #[test]
@@ -43,7 +43,7 @@ fn a_move_alone_writes_nothing() {
     fixture.join("a", &["orders"]);
     fixture.group = moved(&fixture);
     let written = fixture.log.len();
-    fixture.beat("a");
+    fixture.send_heartbeat("a");
     assert_eq!(fixture.log.len(), written);
 }
 
@@ -55,10 +55,10 @@ fn records_that_seem_to_give_a_partition_two_owners_are_taken_in_their_order() {
     let all = fixture.current("a").assigned;
     fixture.report("a", &all);
     fixture.join("b", &["orders"]);
-    fixture.beat("a");
+    fixture.send_heartbeat("a");
     let kept = fixture.current("a").assigned;
     fixture.report("a", &kept);
-    fixture.beat("b");
+    fixture.send_heartbeat("b");
     // Move the last record of `a` after that of `b`, as if it had been rewritten.
     let is_of_a = |record: &Record| {
         matches!(&record.change, Change::CurrentOfMember { member_id, .. }
@@ -66,8 +66,8 @@ fn records_that_seem_to_give_a_partition_two_owners_are_taken_in_their_order() {
     };
     let last = fixture.log.iter().rposition(is_of_a).unwrap();
     let record = fixture.log.remove(last);
-    let told = fixture.log.iter().rposition(is_of_a).unwrap();
-    fixture.log.remove(told);
+    let position = fixture.log.iter().rposition(is_of_a).unwrap();
+    fixture.log.remove(position);
     fixture.log.push(record);
     let moved = moved(&fixture);
     assert_eq!(moved.state, fixture.group.state);

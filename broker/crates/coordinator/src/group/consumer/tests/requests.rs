@@ -2,7 +2,7 @@
 
 use corelog_protocol::ErrorCode;
 
-use super::fixture::{Fixture, going_on, join, names, saying};
+use super::fixture::{Fixture, going_on, join, names, heartbeat_with};
 use crate::group::consumer::{Assignor, Assignors, ConsumerGroupConfig, Heartbeat, HeartbeatEpoch};
 
 #[test]
@@ -60,7 +60,7 @@ fn a_heartbeat_that_contradicts_itself_is_rejected_by_name() {
                 ..valid.clone()
             },
         ),
-        ("instance id", saying("a", HeartbeatEpoch::LeaveTemporarily)),
+        ("instance id", heartbeat_with("a", HeartbeatEpoch::LeaveTemporarily)),
     ];
     for (word, heartbeat) in cases {
         let mut fixture = Fixture::new(&[("orders", 1)]);
@@ -78,7 +78,7 @@ fn of_a_member_that_leaves_only_the_ids_count() {
     fixture.join("a", &["orders"]);
     let leaving = Heartbeat {
         rebalance_timeout_ms: Some(0),
-        ..saying("a", HeartbeatEpoch::Leave)
+        ..heartbeat_with("a", HeartbeatEpoch::Leave)
     };
     let left = fixture.send(&leaving).expect("a departure");
     assert_eq!(left.member_epoch, -1);
@@ -98,10 +98,10 @@ fn an_assignor_that_is_not_configured_is_rejected_by_name() {
     let mut fixture = Fixture::with_config(&[("orders", 1)], only(Assignor::Range));
     let mut joining = join("a", &["orders"]);
     joining.server_assignor = Some("uniform".to_owned());
-    let refused = fixture.send(&joining).expect_err("refused");
-    assert_eq!(refused.code(), ErrorCode::UnsupportedAssignor);
+    let rejected = fixture.send(&joining).expect_err("refused");
+    assert_eq!(rejected.code(), ErrorCode::UnsupportedAssignor);
     assert_eq!(
-        refused.to_string(),
+        rejected.to_string(),
         "there is no assignor `uniform` in `group.consumer.assignors`: use one of `range`"
     );
     assert!(fixture.group.is_gone(), "nobody joined");
@@ -132,7 +132,7 @@ fn an_assignor_that_is_not_configured_any_more_is_not_used() {
     assert_eq!(fixture.group.describe().assignor, Assignor::Range);
     fixture.restart_with(only(Assignor::Uniform));
     assert_eq!(fixture.group.describe().assignor, Assignor::Uniform);
-    fixture.beat("a");
+    fixture.send_heartbeat("a");
     fixture.join("b", &["orders"]);
     assert_eq!(fixture.group.describe().assignor, Assignor::Uniform);
 }
@@ -175,6 +175,6 @@ fn the_epochs_of_the_wire_have_their_meanings() {
     assert_eq!(read(3), Ok(HeartbeatEpoch::At(3)));
     assert_eq!(read(-1), Ok(HeartbeatEpoch::Leave));
     assert_eq!(read(-2), Ok(HeartbeatEpoch::LeaveTemporarily));
-    let refused = read(-3).expect_err("no such epoch");
-    assert_eq!(refused.code(), ErrorCode::InvalidRequest);
+    let rejected = read(-3).expect_err("no such epoch");
+    assert_eq!(rejected.code(), ErrorCode::InvalidRequest);
 }

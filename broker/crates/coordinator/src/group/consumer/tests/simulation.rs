@@ -38,7 +38,7 @@ pub(super) enum Fault {
     Unbalanced(String),
     WrongOwner(String),
     NotReplayed(String),
-    Refused(String),
+    Rejected(String),
 }
 
 pub(super) struct Simulation {
@@ -95,7 +95,7 @@ impl Simulation {
             12..15 => self.leave_temporarily()?,
             15..19 => self.change_client(|client| client.is_silent = true),
             19..23 => self.change_client(|client| client.is_silent = false),
-            23..25 => self.change_client(|client| client.is_stubborn = client.is_member),
+            23..25 => self.change_client(|client| client.never_revokes = client.is_member),
             25..28 => self.resubscribe(),
             28..31 => self.change_topics(),
             31..33 => self.move_coordinator()?,
@@ -103,7 +103,7 @@ impl Simulation {
             36..40 => self.send_stale_heartbeat()?,
             40..48 => self.let_time_pass()?,
             48..62 => self.change_client(Client::revoke),
-            _ => self.beat_of_somebody()?,
+            _ => self.random_heartbeat()?,
         }
         self.check_owners()
     }
@@ -132,7 +132,7 @@ impl Simulation {
         ids.shuffle(&mut self.random);
         for id in ids {
             if self.clients.contains_key(&id) {
-                self.beat(&id, Loss::Nothing)?;
+                self.send_heartbeat(&id, Loss::Nothing)?;
                 self.check_owners()?;
             }
             if let Some(client) = self.clients.get_mut(&id) {
@@ -210,10 +210,10 @@ impl Simulation {
     /// No partition has two owners, either in the members' unrevoked assignments or in the
     /// coordinator's state.
     fn check_owners(&self) -> Result<(), Fault> {
-        let mut told = Partitions::new();
+        let mut granted = Partitions::new();
         for client in self.clients.values() {
-            for partition in &client.told {
-                if !told.insert(*partition) {
+            for partition in &client.granted {
+                if !granted.insert(*partition) {
                     let clients = &self.clients;
                     return Err(Fault::TwoOwners(format!("{partition:?}: {clients:#?}")));
                 }
@@ -363,11 +363,11 @@ impl Simulation {
         };
         let client = &self.clients[&id];
         let is_static = client.instance_id.is_some();
-        let suits = is_static || epoch == HeartbeatEpoch::Leave;
-        if client.is_silent || !client.is_member || !suits {
+        let is_applicable = is_static || epoch == HeartbeatEpoch::Leave;
+        if client.is_silent || !client.is_member || !is_applicable {
             return Ok(None);
         }
-        let heartbeat = client.saying(epoch);
+        let heartbeat = client.heartbeat_with(epoch);
         let topics = self.cluster.image();
         match self.group.heartbeat(&heartbeat, self.now, 0, &topics) {
             Ok(outcome) => {
@@ -375,23 +375,23 @@ impl Simulation {
                 self.append(outcome.records);
                 Ok(client)
             }
-            Err(error) => Err(Fault::Refused(format!("{id} may not leave: {error}"))),
+            Err(error) => Err(Fault::Rejected(format!("{id} may not leave: {error}"))),
         }
     }
 
-    fn beat_of_somebody(&mut self) -> Result<(), Fault> {
+    fn random_heartbeat(&mut self) -> Result<(), Fault> {
         let loss = match self.random.random_range(0..20) {
             0 => Loss::Request,
             1 => Loss::Reply,
             _ => Loss::Nothing,
         };
         match self.living().choose(&mut self.random).cloned() {
-            Some(id) => self.beat(&id, loss),
+            Some(id) => self.send_heartbeat(&id, loss),
             None => Ok(()),
         }
     }
 
-    fn beat(&mut self, id: &MemberId, loss: Loss) -> Result<(), Fault> {
+    fn send_heartbeat(&mut self, id: &MemberId, loss: Loss) -> Result<(), Fault> {
         let now = self.now;
         let client = self.clients.get_mut(id).unwrap();
         let heartbeat = client.heartbeat(REBALANCE_TIMEOUT.as_millis() as i32);
@@ -406,7 +406,7 @@ impl Simulation {
                 Err(Fault::NotFenced(format!("{id} is back with {heartbeat:?}")))
             }
             Ok(outcome) => {
-                client.heard(&heartbeat, now);
+                client.record_heartbeat(&heartbeat, now);
                 match loss {
                     Loss::Nothing => client.take(&heartbeat, &outcome.reply),
                     _ => client.says_all = true,
@@ -427,7 +427,7 @@ impl Simulation {
                     self.give_way(id);
                     Ok(())
                 }
-                _ => Err(Fault::Refused(format!("{id}: {error}"))),
+                _ => Err(Fault::Rejected(format!("{id}: {error}"))),
             },
         }
     }
@@ -457,13 +457,13 @@ impl Simulation {
         let stale = |epoch: &i32| *epoch > 0 && *epoch < current.previous_member_epoch;
         let past = client.past_epochs.iter().copied().filter(stale);
         for epoch in past.chain([current.member_epoch + 1]) {
-            let mut heartbeat = client.saying(HeartbeatEpoch::At(epoch));
+            let mut heartbeat = client.heartbeat_with(HeartbeatEpoch::At(epoch));
             heartbeat.owned = Some(Partitions::new());
             let topics = self.cluster.image();
-            let answer = self.group.heartbeat(&heartbeat, self.now, 0, &topics);
-            let code = answer.as_ref().err().map(|error| error.code());
+            let response = self.group.heartbeat(&heartbeat, self.now, 0, &topics);
+            let code = response.as_ref().err().map(|error| error.code());
             if code != Some(ErrorCode::FencedMemberEpoch) {
-                let found = format!("{heartbeat:?} at {current:?}: {answer:?}");
+                let found = format!("{heartbeat:?} at {current:?}: {response:?}");
                 return Err(Fault::NotFenced(found));
             }
             let commit = self.group.check_commit(&client.member_id, epoch);
@@ -501,14 +501,14 @@ impl Simulation {
             let client = self.clients.get(member_id).filter(|c| c.is_member);
             if let (Some(member), Some(client)) = (member, client) {
                 let may_wait = member.current.state != MemberState::UnrevokedPartitions;
-                if may_wait && self.now < client.last_heard + session {
+                if may_wait && self.now < client.last_heartbeat + session {
                     return Err(Fault::FencedWithoutCause(format!("{client:?}")));
                 }
             }
         }
         self.append(records);
         for client in self.clients.values().filter(|client| client.is_member) {
-            if client.last_heard.max(self.moved_at) + session <= self.now {
+            if client.last_heartbeat.max(self.moved_at) + session <= self.now {
                 return Err(Fault::NotFenced(format!("{client:?} is silent for long")));
             }
         }
@@ -524,7 +524,7 @@ impl Simulation {
                 && let Some(client) = self.clients.get_mut(member_id)
             {
                 client.is_member = false;
-                client.told.clear();
+                client.granted.clear();
             }
         }
         self.log.extend(records);

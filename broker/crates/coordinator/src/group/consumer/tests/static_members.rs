@@ -2,11 +2,11 @@
 
 use corelog_protocol::ErrorCode;
 
-use super::fixture::{Fixture, as_instance, going_on, join, saying};
+use super::fixture::{Fixture, as_instance, going_on, join, heartbeat_with};
 use crate::group::consumer::{HeartbeatEpoch, STATIC_MEMBER_AWAY};
 
 fn leave_temporarily(fixture: &mut Fixture, member: &str, instance: &str) {
-    let leaving = as_instance(instance, saying(member, HeartbeatEpoch::LeaveTemporarily));
+    let leaving = as_instance(instance, heartbeat_with(member, HeartbeatEpoch::LeaveTemporarily));
     let reply = fixture.send(&leaving).unwrap();
     assert_eq!(reply.member_epoch, STATIC_MEMBER_AWAY);
 }
@@ -18,10 +18,10 @@ fn stable_pair() -> Fixture {
         .send(&as_instance("one", join("a", &["orders"])))
         .unwrap();
     fixture.join("b", &["orders"]);
-    fixture.beat("a");
+    fixture.send_heartbeat("a");
     let kept = fixture.current("a").assigned;
     fixture.report("a", &kept);
-    fixture.beat("b");
+    fixture.send_heartbeat("b");
     fixture
 }
 
@@ -31,7 +31,7 @@ fn a_static_member_returns_under_another_id_without_a_rebalance() {
     let held = fixture.current("a").assigned;
     let epoch = fixture.group.describe().epoch;
     leave_temporarily(&mut fixture, "a", "one");
-    assert_eq!(fixture.beat("b").assignment, None, "nobody takes over");
+    assert_eq!(fixture.send_heartbeat("b").assignment, None, "nobody takes over");
 
     let returning = as_instance("one", join("a2", &["orders"]));
     let reply = fixture.send(&returning).unwrap();
@@ -55,13 +55,13 @@ fn a_static_member_returns_under_its_own_id_too() {
 fn a_static_member_that_does_not_return_is_missed_at_its_session_timeout() {
     let mut fixture = stable_pair();
     leave_temporarily(&mut fixture, "a", "one");
-    let session = fixture.beat("b").session_timeout;
+    let session = fixture.send_heartbeat("b").session_timeout;
     fixture.pass(session / 2);
-    fixture.beat("b");
+    fixture.send_heartbeat("b");
     fixture.pass(session / 2);
     assert!(!fixture.is_member("a"));
     assert_eq!(
-        fixture.beat("b").assignment,
+        fixture.send_heartbeat("b").assignment,
         Some(fixture.cluster.partitions("orders"))
     );
 }
@@ -82,7 +82,7 @@ fn a_replaced_static_member_is_fenced() {
         .unwrap();
     let old = as_instance("one", going_on("a", 2));
     assert_eq!(fixture.rejection(&old), ErrorCode::FencedInstanceId);
-    let leaving = as_instance("one", saying("a", HeartbeatEpoch::Leave));
+    let leaving = as_instance("one", heartbeat_with("a", HeartbeatEpoch::Leave));
     assert_eq!(fixture.rejection(&leaving), ErrorCode::FencedInstanceId);
     let unknown = as_instance("two", going_on("a", 2));
     assert_eq!(fixture.rejection(&unknown), ErrorCode::UnknownMemberId);

@@ -2,7 +2,7 @@
 
 use corelog_protocol::ErrorCode;
 
-use super::fixture::{Fixture, going_on, join, names, saying};
+use super::fixture::{Fixture, going_on, join, names, heartbeat_with};
 use crate::group::consumer::{HeartbeatEpoch, Partitions};
 
 fn subscribe_by(pattern: &str) -> crate::group::consumer::Heartbeat {
@@ -21,20 +21,20 @@ fn a_pattern_means_the_topics_that_exist_and_those_that_will() {
 
     fixture.cluster.create("log-2", 2);
     let both = &fixture.cluster.partitions("log-1") | &fixture.cluster.partitions("log-2");
-    assert_eq!(fixture.beat("a").assignment, Some(both));
+    assert_eq!(fixture.send_heartbeat("a").assignment, Some(both));
 }
 
 #[test]
 fn a_pattern_that_does_not_compile_is_rejected_and_the_group_goes_on() {
     let mut fixture = Fixture::new(&[("orders", 1)]);
-    let refused = fixture.rejection(&subscribe_by("["));
-    assert_eq!(refused, ErrorCode::InvalidRegularExpression);
+    let rejected = fixture.rejection(&subscribe_by("["));
+    assert_eq!(rejected, ErrorCode::InvalidRegularExpression);
     fixture.join("a", &["orders"]);
     let mut changing = going_on("a", 1);
     changing.subscribed_topic_regex = Some("(".to_owned());
-    let refused = fixture.rejection(&changing);
-    assert_eq!(refused, ErrorCode::InvalidRegularExpression);
-    fixture.beat("a");
+    let rejected = fixture.rejection(&changing);
+    assert_eq!(rejected, ErrorCode::InvalidRegularExpression);
+    fixture.send_heartbeat("a");
 }
 
 #[test]
@@ -63,7 +63,7 @@ fn a_topic_that_does_not_exist_yet_may_be_subscribed_to() {
     assert_eq!(reply.assignment, Some(Partitions::new()));
     fixture.cluster.create("orders", 3);
     let orders = fixture.cluster.partitions("orders");
-    assert_eq!(fixture.beat("a").assignment, Some(orders));
+    assert_eq!(fixture.send_heartbeat("a").assignment, Some(orders));
 }
 
 #[test]
@@ -73,9 +73,9 @@ fn a_pattern_is_forgotten_with_its_last_member() {
     let mut second = subscribe_by("l.*");
     second.member_id = corelog_types::MemberId::new("b");
     fixture.send(&second).unwrap();
-    fixture.send(&saying("a", HeartbeatEpoch::Leave)).unwrap();
+    fixture.send(&heartbeat_with("a", HeartbeatEpoch::Leave)).unwrap();
     assert!(fixture.group.state.patterns.contains_key("l.*"));
-    fixture.send(&saying("b", HeartbeatEpoch::Leave)).unwrap();
+    fixture.send(&heartbeat_with("b", HeartbeatEpoch::Leave)).unwrap();
     assert!(fixture.group.state.patterns.is_empty());
 }
 
@@ -87,9 +87,9 @@ fn a_new_subscription_is_a_new_epoch() {
     let mut changing = going_on("a", 1);
     changing.subscribed_topic_names = Some(names(&["orders"]));
     changing.owned = Some(log);
-    let told = fixture.send(&changing).unwrap();
+    let response = fixture.send(&changing).unwrap();
     assert_eq!(
-        (told.member_epoch, told.assignment),
+        (response.member_epoch, response.assignment),
         (1, Some(Partitions::new()))
     );
     assert_eq!(fixture.group.describe().epoch, 2);

@@ -135,8 +135,8 @@ impl ClassicClient {
         }
     }
 
-    pub(super) fn take(&mut self, answer: Result<Response, CoordinatorError>) {
-        self.stage = match answer {
+    pub(super) fn take(&mut self, response: Result<Response, CoordinatorError>) {
+        self.stage = match response {
             Ok(Response::MemberIdRequired(member_id)) => {
                 self.member_id = Some(member_id);
                 Stage::Joins

@@ -21,15 +21,15 @@ fn an_offset_that_nobody_reads_on_from_expires_and_its_group_with_the_last_one()
     fixture
         .commit("g", MemberIdentity::default(), &[commit("orders", 0, 5)])
         .unwrap();
-    fixture.turn_clock(30 * MINUTE);
+    fixture.advance_clock(30 * MINUTE);
     fixture
         .commit("g", MemberIdentity::default(), &[commit("orders", 1, 5)])
         .unwrap();
-    fixture.turn_clock(29 * MINUTE);
+    fixture.advance_clock(29 * MINUTE);
     assert_eq!(fixture.committed("g").len(), 2);
-    fixture.turn_clock(MINUTE);
+    fixture.advance_clock(MINUTE);
     assert_eq!(fixture.committed("g").len(), 1);
-    fixture.turn_clock(31 * MINUTE);
+    fixture.advance_clock(31 * MINUTE);
     for _ in 0..2 {
         assert!(fixture.names().is_empty());
         fixture.move_coordinator();
@@ -48,7 +48,7 @@ fn what_a_member_reads_does_not_expire() {
         .unwrap()
         .member_epoch;
     for _ in 0..120 {
-        fixture.turn_clock(SESSION - Duration::from_secs(1));
+        fixture.advance_clock(SESSION - Duration::from_secs(1));
         let at = HeartbeatEpoch::At(epoch);
         epoch = fixture
             .heartbeat("g", go_on("a", at, None))
@@ -61,7 +61,7 @@ fn what_a_member_reads_does_not_expire() {
     fixture
         .heartbeat("g", go_on("a", HeartbeatEpoch::Leave, None))
         .unwrap();
-    fixture.turn_clock(MINUTE);
+    fixture.advance_clock(MINUTE);
     assert!(fixture.names().is_empty());
 }
 
@@ -73,7 +73,7 @@ fn a_group_whose_members_left_without_a_commit_is_forgotten() {
         .heartbeat("g", go_on("a", HeartbeatEpoch::Leave, None))
         .unwrap();
     assert!(fixture.names().contains("g"));
-    fixture.turn_clock(MINUTE);
+    fixture.advance_clock(MINUTE);
     for _ in 0..2 {
         assert!(fixture.names().is_empty());
         fixture.move_coordinator();

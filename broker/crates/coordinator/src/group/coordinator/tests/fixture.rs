@@ -129,7 +129,7 @@ impl Fixture {
         group: &str,
         command: Command,
     ) -> Result<Response, CoordinatorError> {
-        let moment = RequestContext {
+        let context = RequestContext {
             now: self.now,
             unix_millis: self.unix_millis,
             topics: &self.topics,
@@ -137,7 +137,7 @@ impl Fixture {
         let producer = command.producer();
         let decision = self
             .coordinator
-            .handle(&GroupId::new(group), command, &moment);
+            .handle(&GroupId::new(group), command, &context);
         self.write(&decision.records);
         let pending = decision.in_transaction.into_iter();
         self.entries
@@ -190,15 +190,15 @@ impl Fixture {
         offsets
     }
 
-    pub(super) fn turn_clock(&mut self, by: Duration) {
+    pub(super) fn advance_clock(&mut self, by: Duration) {
         self.now += by;
         self.unix_millis += i64::try_from(by.as_millis()).unwrap();
-        let moment = RequestContext {
+        let context = RequestContext {
             now: self.now,
             unix_millis: self.unix_millis,
             topics: &self.topics,
         };
-        let records = self.coordinator.tick(&moment);
+        let records = self.coordinator.tick(&context);
         self.write(&records);
     }
 

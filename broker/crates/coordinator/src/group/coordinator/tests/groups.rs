@@ -43,13 +43,13 @@ fn a_member_that_falls_silent_is_fenced_when_its_time_is_over() {
         fixture.coordinator.next_deadline(),
         Some(fixture.now + SESSION)
     );
-    fixture.turn_clock(SESSION - Duration::from_millis(1));
+    fixture.advance_clock(SESSION - Duration::from_millis(1));
     let epoch = HeartbeatEpoch::At(joined.member_epoch);
     fixture.heartbeat("g", go_on("a", epoch, None)).unwrap();
     // The first deadline has passed; the member has a new one.
-    fixture.turn_clock(SESSION - Duration::from_millis(1));
+    fixture.advance_clock(SESSION - Duration::from_millis(1));
     fixture.heartbeat("g", go_on("a", epoch, None)).unwrap();
-    fixture.turn_clock(SESSION);
+    fixture.advance_clock(SESSION);
     let fenced = fixture.heartbeat("g", go_on("a", epoch, None)).unwrap_err();
     assert_eq!(fenced.code(), ErrorCode::UnknownMemberId);
 }
@@ -58,9 +58,9 @@ fn a_member_that_falls_silent_is_fenced_when_its_time_is_over() {
 fn members_have_their_whole_time_after_a_move() {
     let mut fixture = Fixture::new();
     let joined = fixture.heartbeat("g", join("a", &["orders"])).unwrap();
-    fixture.turn_clock(SESSION - Duration::from_millis(1));
+    fixture.advance_clock(SESSION - Duration::from_millis(1));
     fixture.move_coordinator();
-    fixture.turn_clock(SESSION - Duration::from_millis(1));
+    fixture.advance_clock(SESSION - Duration::from_millis(1));
     let epoch = HeartbeatEpoch::At(joined.member_epoch);
     fixture.heartbeat("g", go_on("a", epoch, None)).unwrap();
 }
@@ -69,8 +69,8 @@ fn members_have_their_whole_time_after_a_move() {
 fn an_unknown_group_is_not_found() {
     let mut fixture = Fixture::new();
     for command in [Command::Describe, Command::Delete] {
-        let refused = fixture.ask("g", command).unwrap_err();
-        assert_eq!(refused.code(), ErrorCode::GroupIdNotFound);
+        let rejected = fixture.ask("g", command).unwrap_err();
+        assert_eq!(rejected.code(), ErrorCode::GroupIdNotFound);
     }
     assert!(fixture.names().is_empty() && fixture.log.is_empty());
 }
@@ -86,8 +86,8 @@ fn a_group_with_members_is_not_deleted_and_one_without_is_with_its_offsets() {
             &[commit("orders", 0, 5)],
         )
         .unwrap();
-    let refused = fixture.ask("g", Command::Delete).unwrap_err();
-    assert_eq!(refused.code(), ErrorCode::NonEmptyGroup);
+    let rejected = fixture.ask("g", Command::Delete).unwrap_err();
+    assert_eq!(rejected.code(), ErrorCode::NonEmptyGroup);
     fixture
         .heartbeat("g", go_on("a", HeartbeatEpoch::Leave, None))
         .unwrap();
@@ -146,9 +146,9 @@ fn a_classic_group_with_members_takes_no_consumer() {
     let mut fixture = Fixture::new();
     fixture.write(&[classic(&["c"])]);
     fixture.move_coordinator();
-    let refused = fixture.heartbeat("g", join("a", &["orders"])).unwrap_err();
+    let rejected = fixture.heartbeat("g", join("a", &["orders"])).unwrap_err();
     assert_eq!(
-        refused,
+        rejected,
         CoordinatorError::IsClassic("g".try_into().unwrap())
     );
     let described = fixture.ask("g", Command::Describe).unwrap();
@@ -170,12 +170,12 @@ fn one_group_more_than_allowed_is_rejected_and_the_others_go_on() {
             .commit(group, MemberIdentity::default(), &offset)
             .unwrap();
     }
-    let refused = fixture
+    let rejected = fixture
         .commit("c", MemberIdentity::default(), &offset)
         .unwrap_err();
-    assert_eq!(refused.code(), ErrorCode::PolicyViolation);
-    let refused = fixture.heartbeat("c", join("m", &["orders"])).unwrap_err();
-    assert_eq!(refused.code(), ErrorCode::PolicyViolation);
+    assert_eq!(rejected.code(), ErrorCode::PolicyViolation);
+    let rejected = fixture.heartbeat("c", join("m", &["orders"])).unwrap_err();
+    assert_eq!(rejected.code(), ErrorCode::PolicyViolation);
     fixture.heartbeat("b", join("m", &["orders"])).unwrap();
     fixture.ask("a", Command::Delete).unwrap();
     fixture
@@ -186,10 +186,10 @@ fn one_group_more_than_allowed_is_rejected_and_the_others_go_on() {
 #[test]
 fn a_rejected_join_leaves_no_group_behind() {
     let mut fixture = Fixture::new();
-    let mut refused = join("a", &["orders"]);
-    refused.rebalance_timeout_ms = None;
-    let refused = fixture.heartbeat("g", refused).unwrap_err();
-    assert_eq!(refused.code(), ErrorCode::InvalidRequest);
+    let mut rejected = join("a", &["orders"]);
+    rejected.rebalance_timeout_ms = None;
+    let rejected = fixture.heartbeat("g", rejected).unwrap_err();
+    assert_eq!(rejected.code(), ErrorCode::InvalidRequest);
     assert!(fixture.names().is_empty());
     // A member may join with an empty subscription.
     assert!(fixture.heartbeat("g", join("a", &[])).is_ok());
@@ -223,7 +223,7 @@ fn a_rebalance_that_nobody_joins_does_not_keep_the_coordinator_awake() {
     {
         ticks += 1;
         assert!(ticks <= 30, "the coordinator is kept awake");
-        fixture.turn_clock(due.duration_since(fixture.now));
+        fixture.advance_clock(due.duration_since(fixture.now));
     }
     let states: Vec<GroupState> = fixture
         .coordinator

@@ -20,7 +20,7 @@ use crate::group::coordinator::*;
 /// Heartbeat rounds within which the group must converge.
 const ROUNDS_MAX: usize = 60;
 /// Between two heartbeats.
-const BEAT: Duration = Duration::from_secs(3);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(3);
 const TOPIC: &str = "orders";
 
 enum Member {
@@ -139,7 +139,7 @@ impl World {
                         Ok(Response::Deferred(token)) => {
                             self.waiting.insert(token, name.to_owned());
                         }
-                        answer => client.take(answer),
+                        response => client.take(response),
                     }
                 }
             }
@@ -171,11 +171,11 @@ impl World {
 
     /// Delivers the responses to parked requests.
     fn deliver(&mut self) {
-        for (token, answer) in self.fixture.coordinator.take_released() {
+        for (token, response) in self.fixture.coordinator.take_released() {
             let name = self.waiting.remove(&token);
             let member = name.and_then(|name| self.members.get_mut(&name));
             if let Some(Member::Classic(client)) = member {
-                client.take(answer);
+                client.take(response);
             }
         }
     }
@@ -211,7 +211,7 @@ impl World {
             for name in self.members.keys().cloned().collect::<Vec<_>>() {
                 self.step(&name);
             }
-            self.fixture.turn_clock(BEAT);
+            self.fixture.advance_clock(HEARTBEAT_INTERVAL);
             self.deliver();
             let read = self.members.values().map(|member| self.owned(member).len());
             let at_rest = read.sum::<usize>() == 3 && self.fixture.log.len() == before;
@@ -328,7 +328,7 @@ fn who_waits_for_a_classic_rebalance_is_sent_to_join_the_consumer_group() {
     let released = world.fixture.coordinator.take_released();
     let codes = released
         .iter()
-        .map(|(_, answer)| answer.as_ref().unwrap_err().code());
+        .map(|(_, response)| response.as_ref().unwrap_err().code());
     assert_eq!(codes.collect::<Vec<_>>(), [ErrorCode::RebalanceInProgress]);
 }
 
@@ -354,7 +354,7 @@ fn offsets_are_committed_while_a_group_goes_back() {
         world.fixture.commit("g", by.clone(), &read).unwrap();
         // After the next rebalance the old epoch is rejected.
         world.settle();
-        let refused = world.fixture.commit("g", by, &read).unwrap_err();
-        assert_eq!(refused.code(), ErrorCode::IllegalGeneration);
+        let rejected = world.fixture.commit("g", by, &read).unwrap_err();
+        assert_eq!(rejected.code(), ErrorCode::IllegalGeneration);
     }
 }

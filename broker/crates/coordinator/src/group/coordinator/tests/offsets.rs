@@ -46,7 +46,7 @@ fn a_partition_without_a_commit_is_answered_with_nothing() {
         vec![partition(0), partition(1)],
     )]);
     let by = MemberIdentity::default();
-    let answer = fixture
+    let response = fixture
         .ask(
             "g",
             Command::FetchOffsets {
@@ -56,7 +56,7 @@ fn a_partition_without_a_commit_is_answered_with_nothing() {
             },
         )
         .unwrap();
-    let Response::Offsets(topics) = answer else {
+    let Response::Offsets(topics) = response else {
         panic!("not offsets");
     };
     let found: Vec<Option<i64>> = topics[0]
@@ -72,16 +72,16 @@ fn while_a_group_has_members_only_they_commit_and_at_their_epoch() {
     let mut fixture = Fixture::new();
     let joined = fixture.heartbeat("g", join("a", &["orders"])).unwrap();
     let offset = [commit("orders", 0, 5)];
-    let refused = |result: Result<(), CoordinatorError>| result.unwrap_err().code();
+    let rejected = |result: Result<(), CoordinatorError>| result.unwrap_err().code();
 
-    let stranger = fixture.commit("g", MemberIdentity::default(), &offset);
-    let said = stranger.as_ref().unwrap_err().to_string();
-    assert!(said.contains("only they commit its offsets"), "{said}");
-    assert_eq!(refused(stranger), ErrorCode::UnknownMemberId);
+    let unknown_member = fixture.commit("g", MemberIdentity::default(), &offset);
+    let message = unknown_member.as_ref().unwrap_err().to_string();
+    assert!(message.contains("only they commit its offsets"), "{message}");
+    assert_eq!(rejected(unknown_member), ErrorCode::UnknownMemberId);
     let unknown = fixture.commit("g", member("b", joined.member_epoch), &offset);
-    assert_eq!(refused(unknown), ErrorCode::UnknownMemberId);
+    assert_eq!(rejected(unknown), ErrorCode::UnknownMemberId);
     let stale = fixture.commit("g", member("a", joined.member_epoch - 1), &offset);
-    assert_eq!(refused(stale), ErrorCode::StaleMemberEpoch);
+    assert_eq!(rejected(stale), ErrorCode::StaleMemberEpoch);
     assert_eq!(fixture.committed("g"), BTreeMap::new());
 
     fixture
@@ -93,8 +93,8 @@ fn while_a_group_has_members_only_they_commit_and_at_their_epoch() {
 #[test]
 fn a_commit_of_a_member_needs_its_group() {
     let mut fixture = Fixture::new();
-    let refused = fixture.commit("g", member("a", 3), &[commit("orders", 0, 5)]);
-    assert_eq!(refused.unwrap_err().code(), ErrorCode::UnknownMemberId);
+    let rejected = fixture.commit("g", member("a", 3), &[commit("orders", 0, 5)]);
+    assert_eq!(rejected.unwrap_err().code(), ErrorCode::UnknownMemberId);
     // A rejected commit does not create the group either.
     assert!(fixture.names().is_empty());
 }
@@ -111,8 +111,8 @@ fn offsets_are_deleted_unless_a_member_reads_the_topic() {
         ("orders".to_owned(), vec![partition(0)]),
         ("payments".to_owned(), vec![partition(0), partition(1)]),
     ];
-    let answer = fixture.ask("g", Command::DeleteOffsets { topics }).unwrap();
-    let Response::OffsetsDeleted(deleted) = answer else {
+    let response = fixture.ask("g", Command::DeleteOffsets { topics }).unwrap();
+    let Response::OffsetsDeleted(deleted) = response else {
         panic!("not deletions");
     };
     let codes: Vec<ErrorCode> = deleted
@@ -142,7 +142,7 @@ fn offsets_of_a_deleted_topic_are_dropped() {
     // The offsets are hidden at once, and deleted on the next tick.
     assert_eq!(fixture.committed("g"), offsets([("payments", 0, 6)]));
     assert!(fixture.names().contains("only"));
-    fixture.turn_clock(Duration::ZERO);
+    fixture.advance_clock(Duration::ZERO);
     for _ in 0..2 {
         assert_eq!(fixture.committed("g"), offsets([("payments", 0, 6)]));
         // Nothing is left of a group that had nothing else.
@@ -162,7 +162,7 @@ fn offsets_of_a_topic_are_not_those_of_the_next_one_of_its_name() {
         fixture.delete_topic("orders", true);
         assert_eq!(fixture.committed("g"), offsets([]));
         if is_dropped_first {
-            fixture.turn_clock(Duration::ZERO);
+            fixture.advance_clock(Duration::ZERO);
         }
         // A commit for the old topic id gets a retriable error.
         let late = fixture.commit("g", MemberIdentity::default(), &of_the_first);
@@ -194,7 +194,7 @@ fn offsets_of_a_topic_that_went_while_nobody_was_there_are_dropped_after_the_loa
     fixture.delete_topic("orders", false);
     fixture.move_coordinator();
     let written = fixture.log.len();
-    fixture.turn_clock(Duration::ZERO);
+    fixture.advance_clock(Duration::ZERO);
     assert_eq!(fixture.log.len(), written + 1);
 }
 
@@ -209,7 +209,7 @@ fn a_tick_makes_records_of_a_bounded_number_and_goes_on_at_once() {
             .commit(&name, MemberIdentity::default(), &all)
             .unwrap();
     }
-    fixture.turn_clock(Duration::ZERO);
+    fixture.advance_clock(Duration::ZERO);
     fixture.delete_topic("orders", false);
     fixture.delete_topic("payments", false);
     let mut ticks = 0;
@@ -219,7 +219,7 @@ fn a_tick_makes_records_of_a_bounded_number_and_goes_on_at_once() {
         .is_some_and(|at| at <= fixture.now)
     {
         let written = fixture.log.len();
-        fixture.turn_clock(Duration::ZERO);
+        fixture.advance_clock(Duration::ZERO);
         assert!(fixture.log.len() - written <= 4_096 + 2);
         ticks += 1;
         assert!(ticks < 10, "it does not end");

@@ -48,8 +48,8 @@ impl Fixture {
                 connected: self.now,
             },
         };
-        let answer = self.ask(group, command).map_err(|error| error.code())?;
-        assert_eq!(answer, Response::OffsetsCommitted);
+        let response = self.ask(group, command).map_err(|error| error.code())?;
+        assert_eq!(response, Response::OffsetsCommitted);
         Ok(())
     }
 
@@ -162,10 +162,10 @@ fn an_offset_counts_once_its_transaction_is_committed_and_never_if_it_is_aborted
 fn a_marker_of_another_epoch_or_producer_ends_nothing() {
     let mut fixture = Fixture::new();
     fixture.send(producer(1, 3), 5);
-    for stranger in [producer(1, 2), producer(1, 4), producer(2, 3)] {
+    for unknown_member in [producer(1, 2), producer(1, 4), producer(2, 3)] {
         fixture
             .coordinator
-            .end_transaction(&marker(stranger, Committed));
+            .end_transaction(&marker(unknown_member, Committed));
         fixture.expect(Seen::Nothing, Seen::Unstable);
     }
     fixture.end(producer(1, 3), Committed);
@@ -205,21 +205,21 @@ fn who_asks_for_all_stable_offsets_hears_of_those_that_are_only_pending() {
     fixture
         .commit_in(ONE, "g", MemberIdentity::default(), &pending)
         .unwrap();
-    let mut told = |require_stable| {
-        let mut told = Vec::new();
+    let mut fetched = |require_stable| {
+        let mut fetched = Vec::new();
         for topic in fixture.fetch("g", None, require_stable) {
             assert!(!topic.partitions.is_empty());
             for (index, committed) in &topic.partitions {
                 let offset = committed.as_ref().map(|it| it.offset);
                 let is_unstable = topic.unstable.contains(index);
-                told.push(format!("{}-{index} {offset:?} {is_unstable}", topic.topic));
+                fetched.push(format!("{}-{index} {offset:?} {is_unstable}", topic.topic));
             }
         }
-        told
+        fetched
     };
-    assert_eq!(told(false), ["orders-1 Some(7) false"]);
+    assert_eq!(fetched(false), ["orders-1 Some(7) false"]);
     assert_eq!(
-        told(true),
+        fetched(true),
         [
             "orders-0 None true",
             "orders-1 Some(7) false",
@@ -237,8 +237,8 @@ fn who_asks_for_all_stable_offsets_hears_of_those_that_are_only_pending() {
 fn a_member_of_a_consumer_group_commits_at_its_epoch_only() {
     let mut fixture = Fixture::new();
     let offset = [commit("orders", 0, 5)];
-    let refused = fixture.commit_in(ONE, "g", member("a", 1), &offset);
-    assert_eq!(refused, Err(ErrorCode::GroupIdNotFound));
+    let rejected = fixture.commit_in(ONE, "g", member("a", 1), &offset);
+    assert_eq!(rejected, Err(ErrorCode::GroupIdNotFound));
     let epoch = fixture
         .heartbeat("g", join("a", &["orders"]))
         .unwrap()
@@ -264,7 +264,7 @@ fn a_member_of_a_classic_group_commits_in_its_generation_also_before_the_assignm
     let mut fixture = Fixture::new();
     let mut client = ClassicClient::new("a", Some("one".to_owned()), "orders", false);
     fixture.ask("g", client.next(1).unwrap()).unwrap();
-    fixture.turn_clock(fixture.config.classic.initial_rebalance_delay);
+    fixture.advance_clock(fixture.config.classic.initial_rebalance_delay);
     let Some((_, Ok(Response::Joined(joined)))) = fixture.coordinator.take_released().pop() else {
         panic!("the only member has waited for long enough");
     };
@@ -307,13 +307,13 @@ fn a_group_stays_while_offsets_are_pending_and_goes_with_their_abort() {
     fixture
         .commit_in(ONE, "new", MemberIdentity::default(), &old)
         .unwrap();
-    fixture.turn_clock(2 * HOUR);
+    fixture.advance_clock(2 * HOUR);
     fixture.expect(Seen::At(3), Seen::Unstable);
     assert_eq!(fixture.seen("g", 1, false), Seen::Nothing);
     assert_eq!(Vec::from_iter(fixture.names()), ["g", "new"]);
     fixture.end(ONE, Abort);
     assert_eq!(Vec::from_iter(fixture.names()), ["g"]);
-    fixture.turn_clock(HOUR);
+    fixture.advance_clock(HOUR);
     assert!(fixture.names().is_empty());
 }
 
@@ -338,7 +338,7 @@ fn what_was_deleted_does_not_come_back_with_a_commit() {
         fixture.send(ONE, 5);
         delete(&mut fixture);
         assert_eq!(fixture.seen("g", 0, true), Seen::Nothing);
-        fixture.turn_clock(Duration::ZERO);
+        fixture.advance_clock(Duration::ZERO);
         fixture.end(ONE, Committed);
         fixture.expect(Seen::Nothing, Seen::Nothing);
         assert!(fixture.names().is_empty());
@@ -357,12 +357,12 @@ fn a_topic_of_the_same_name_begins_without_the_offsets_of_the_last() {
         &[commit("orders", 1, 1)],
     );
     assert_eq!(stale, Err(ErrorCode::CoordinatorLoadInProgress));
-    let anew = Commit {
+    let recommit = Commit {
         topic_id: fixture.topics.get("orders").unwrap().id,
         ..commit("orders", 1, 1)
     };
     fixture
-        .commit_in(OTHER, "g", MemberIdentity::default(), &[anew])
+        .commit_in(OTHER, "g", MemberIdentity::default(), &[recommit])
         .unwrap();
     fixture.end(ONE, Committed);
     fixture.end(OTHER, Committed);
@@ -380,10 +380,10 @@ fn pending_offsets_and_the_groups_they_make_are_bounded() {
     let two = [commit("orders", 0, 5), commit("orders", 1, 5)];
     fixture.send(ONE, 4);
     fixture.send(ONE, 5);
-    let refused = fixture.commit_in(OTHER, "g", MemberIdentity::default(), &two);
-    assert_eq!(refused, Err(ErrorCode::TransactionAbortable));
-    let refused = fixture.commit_in(OTHER, "h", MemberIdentity::default(), &two[..1]);
-    assert_eq!(refused, Err(ErrorCode::PolicyViolation));
+    let rejected = fixture.commit_in(OTHER, "g", MemberIdentity::default(), &two);
+    assert_eq!(rejected, Err(ErrorCode::TransactionAbortable));
+    let rejected = fixture.commit_in(OTHER, "h", MemberIdentity::default(), &two[..1]);
+    assert_eq!(rejected, Err(ErrorCode::PolicyViolation));
     fixture.end(ONE, Committed);
     fixture
         .commit_in(OTHER, "g", MemberIdentity::default(), &two)

@@ -111,6 +111,6 @@ fn step(fixture: &mut Fixture, random: &mut StdRng, epochs: &mut HashMap<(usize,
             };
             let _ = fixture.ask(&group, command);
         }
-        _ => fixture.turn_clock(Duration::from_secs(random.random_range(1..40))),
+        _ => fixture.advance_clock(Duration::from_secs(random.random_range(1..40))),
     }
 }

@@ -45,8 +45,8 @@ fn what_the_broker_is_told_reaches_the_groups() {
     let mut fixture = Fixture::with(config);
     let mut asking = join("a", &["orders"]);
     asking.server_assignor = Some("uniform".to_owned());
-    let refused = fixture.heartbeat("g", asking).unwrap_err();
-    assert_eq!(refused.code(), ErrorCode::UnsupportedAssignor);
+    let rejected = fixture.heartbeat("g", asking).unwrap_err();
+    assert_eq!(rejected.code(), ErrorCode::UnsupportedAssignor);
     let joined = fixture.heartbeat("g", join("a", &["orders"])).unwrap();
     assert_eq!(joined.session_timeout, Duration::from_secs(50));
     assert_eq!(joined.heartbeat_interval, Duration::from_secs(6));

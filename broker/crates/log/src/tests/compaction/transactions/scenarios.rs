@@ -74,7 +74,7 @@ fn transactions_that_an_earlier_compaction_left_out_are_compacted_with_the_rest(
         writer.close_segment(rig).await;
         let (log, storage) = (writer.0, &rig.shard.resources().storage);
         let clean = log.log_end_offset();
-        let written = first_dirty::write(storage, log.folder(), clean, false).await;
+        let written = first_dirty::write(storage, log.dir(), clean, false).await;
         written.unwrap();
         log.compaction.set_first_dirty(clean);
         for _ in 0..2 {
@@ -82,7 +82,7 @@ fn transactions_that_an_earlier_compaction_left_out_are_compacted_with_the_rest(
         }
         // The marker stays with the header that begins the epoch.
         assert_eq!(offsets(log).await, [1, 6]);
-        assert!(!first_dirty::leaves_transactions_out(storage, log.folder()).await);
+        assert!(!first_dirty::leaves_transactions_out(storage, log.dir()).await);
     });
 }
 

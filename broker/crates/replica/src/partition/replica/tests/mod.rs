@@ -36,24 +36,24 @@ impl Fixture {
     /// Opens a log of offsets 10 to 100 with the given checkpointed high watermark.
     fn open(assignment: &Assignment<'_>, durability: Durability, high_watermark: i64) -> Self {
         let config = config(durability);
-        let marks = LogOffsets {
+        let offsets = LogOffsets {
             log_start_offset: Offset::new(10),
             log_end_offset: Offset::new(100),
             durable_end_offset: Offset::new(100),
             flushed_end_offset: Offset::new(100),
             first_unstable_offset: None,
         };
-        let mut bench = Self {
-            replica: Replica::new(assignment, config, marks, Offset::new(high_watermark)),
+        let mut fixture = Self {
+            replica: Replica::new(assignment, config, offsets, Offset::new(high_watermark)),
             log_end: 100,
             written: 100,
             synced: 100,
             first_unstable: None,
             clock: now(),
         };
-        bench.replica.begin_epoch(marks);
-        bench.advance();
-        bench
+        fixture.replica.begin_epoch(offsets);
+        fixture.advance();
+        fixture
     }
 
     /// Gives the replica its role, as a partition does between two appends.
@@ -70,7 +70,7 @@ impl Fixture {
     }
 
     /// Appends `records` of 100 bytes each for `waiter`, with a timeout of one second.
-    fn append(&mut self, who: u32, records: i64, acks: Acks) -> Completions<u32, u32> {
+    fn append(&mut self, waiter: u32, records: i64, acks: Acks) -> Completions<u32, u32> {
         let base = self.log_end;
         self.log_end += records;
         let appended = Appended {
@@ -85,7 +85,7 @@ impl Fixture {
         let mut completions = Completions::default();
         let deadline = self.after(1000);
         self.replica
-            .appended(appended, acks, deadline, who, &mut completions);
+            .appended(appended, acks, deadline, waiter, &mut completions);
         completions
     }
 
@@ -155,10 +155,10 @@ fn read_at(offset: i64) -> ReadRequest {
     }
 }
 
-fn answered(completions: &Completions<u32, u32>) -> Vec<(u32, ErrorCode)> {
+fn completed(completions: &Completions<u32, u32>) -> Vec<(u32, ErrorCode)> {
     completions
         .produces
         .iter()
-        .map(|(who, outcome)| (*who, outcome.error_code()))
+        .map(|(waiter, outcome)| (*waiter, outcome.error_code()))
         .collect()
 }

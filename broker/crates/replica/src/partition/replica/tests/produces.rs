@@ -4,13 +4,13 @@ use super::*;
 
 #[test]
 fn a_produce_is_answered_when_the_topics_durability_is_reached() {
-    let mut bench = Fixture::new(Durability::Sync);
-    assert_eq!(answered(&bench.append(1, 10, Acks::All)), []);
-    bench.written = 110;
-    assert_eq!(answered(&bench.advance()), [], "written is not synced");
-    assert_eq!(answered(&bench.synced_to(109)), [], "one record is missing");
-    let completions = bench.synced_to(110);
-    assert_eq!(answered(&completions), [(1, ErrorCode::None)]);
+    let mut fixture = Fixture::new(Durability::Sync);
+    assert_eq!(completed(&fixture.append(1, 10, Acks::All)), []);
+    fixture.written = 110;
+    assert_eq!(completed(&fixture.advance()), [], "written is not synced");
+    assert_eq!(completed(&fixture.synced_to(109)), [], "one record is missing");
+    let completions = fixture.synced_to(110);
+    assert_eq!(completed(&completions), [(1, ErrorCode::None)]);
     let outcome = &completions.produces[0].1;
     let produced = outcome.result.as_ref().unwrap();
     assert_eq!(produced.base_offset.get(), 100);
@@ -21,49 +21,49 @@ fn a_produce_is_answered_when_the_topics_durability_is_reached() {
 
 #[test]
 fn one_advance_answers_all_that_it_satisfies_in_order() {
-    let mut bench = Fixture::new(Durability::Sync);
-    for who in 1..=4 {
-        assert_eq!(answered(&bench.append(who, 5, Acks::Leader)), []);
+    let mut fixture = Fixture::new(Durability::Sync);
+    for waiter in 1..=4 {
+        assert_eq!(completed(&fixture.append(waiter, 5, Acks::Leader)), []);
     }
     assert_eq!(
-        answered(&bench.synced_to(115)),
+        completed(&fixture.synced_to(115)),
         [
             (1, ErrorCode::None),
             (2, ErrorCode::None),
             (3, ErrorCode::None)
         ]
     );
-    assert_eq!(answered(&bench.synced_to(120)), [(4, ErrorCode::None)]);
+    assert_eq!(completed(&fixture.synced_to(120)), [(4, ErrorCode::None)]);
 }
 
 #[test]
 fn without_acks_the_append_is_the_response() {
-    let mut bench = Fixture::new(Durability::Sync);
+    let mut fixture = Fixture::new(Durability::Sync);
     assert_eq!(
-        answered(&bench.append(1, 5, Acks::None)),
+        completed(&fixture.append(1, 5, Acks::None)),
         [(1, ErrorCode::None)]
     );
-    assert_eq!(answered(&bench.synced_to(105)), []);
+    assert_eq!(completed(&fixture.synced_to(105)), []);
 }
 
 #[test]
 fn raising_the_durability_holds_back_answers_but_takes_nothing_from_readers() {
-    let mut bench = Fixture::new(Durability::Written);
-    bench.append(1, 10, Acks::All);
-    bench.written = 110;
-    assert_eq!(answered(&bench.advance()), [(1, ErrorCode::None)]);
-    bench.append(2, 10, Acks::All);
-    bench.replica.configure(config(Durability::Sync));
-    bench.written = 120;
-    assert_eq!(answered(&bench.advance()), [], "2 waits for the sync now");
-    assert_eq!(bench.readable_end(), 110, "what was shown stays readable");
+    let mut fixture = Fixture::new(Durability::Written);
+    fixture.append(1, 10, Acks::All);
+    fixture.written = 110;
+    assert_eq!(completed(&fixture.advance()), [(1, ErrorCode::None)]);
+    fixture.append(2, 10, Acks::All);
+    fixture.replica.configure(config(Durability::Sync));
+    fixture.written = 120;
+    assert_eq!(completed(&fixture.advance()), [], "2 waits for the sync now");
+    assert_eq!(fixture.readable_end(), 110, "what was shown stays readable");
     assert_eq!(
-        answered(&bench.synced_to(110)),
+        completed(&fixture.synced_to(110)),
         [],
         "all before 2 is synced, 2 is not"
     );
-    let completions = bench.synced_to(120);
-    assert_eq!(answered(&completions), [(2, ErrorCode::None)]);
+    let completions = fixture.synced_to(120);
+    assert_eq!(completed(&completions), [(2, ErrorCode::None)]);
     assert_eq!(
         completions.produces[0].1.marks.unwrap().durability,
         Durability::Sync
@@ -72,125 +72,125 @@ fn raising_the_durability_holds_back_answers_but_takes_nothing_from_readers() {
 
 #[test]
 fn lowering_the_durability_answers_those_who_have_that_much() {
-    let mut bench = Fixture::new(Durability::Sync);
-    bench.append(1, 10, Acks::All);
-    bench.append(2, 10, Acks::All);
-    bench.written = 110;
-    assert_eq!(answered(&bench.advance()), []);
-    bench.replica.configure(config(Durability::Written));
-    assert_eq!(answered(&bench.advance()), [(1, ErrorCode::None)]);
+    let mut fixture = Fixture::new(Durability::Sync);
+    fixture.append(1, 10, Acks::All);
+    fixture.append(2, 10, Acks::All);
+    fixture.written = 110;
+    assert_eq!(completed(&fixture.advance()), []);
+    fixture.replica.configure(config(Durability::Written));
+    assert_eq!(completed(&fixture.advance()), [(1, ErrorCode::None)]);
 }
 
 #[test]
 fn produces_and_fetches_of_another_epoch_are_fenced() {
-    let mut bench = Fixture::new(Durability::Sync);
-    let produce = |bench: &Fixture, epoch| {
+    let mut fixture = Fixture::new(Durability::Sync);
+    let produce = |fixture: &Fixture, epoch| {
         let epoch = Some(LeaderEpoch::new(epoch));
-        bench
+        fixture
             .replica
             .check_append(epoch, AppendOrigin::Client, Acks::All, &batch(), NOW)
     };
-    let fetch = |bench: &Fixture, epoch| {
+    let fetch = |fixture: &Fixture, epoch| {
         let request = ReadRequest {
             leader_epoch: Some(LeaderEpoch::new(epoch)),
             ..read_at(50)
         };
-        bench.replica.check_read(request, |_| None)
+        fixture.replica.check_read(request, |_| None)
     };
     assert_eq!(
-        produce(&bench, 4).unwrap_err().code,
+        produce(&fixture, 4).unwrap_err().code,
         ErrorCode::FencedLeaderEpoch
     );
     assert_eq!(
-        produce(&bench, 6).unwrap_err().code,
+        produce(&fixture, 6).unwrap_err().code,
         ErrorCode::UnknownLeaderEpoch
     );
     assert_eq!(
-        fetch(&bench, 4).unwrap_err().code,
+        fetch(&fixture, 4).unwrap_err().code,
         ErrorCode::FencedLeaderEpoch
     );
     assert_eq!(
-        fetch(&bench, 6).unwrap_err().code,
+        fetch(&fixture, 6).unwrap_err().code,
         ErrorCode::UnknownLeaderEpoch
     );
-    assert!(produce(&bench, 5).is_ok());
-    bench.assign(&Assignment::alone(LeaderEpoch::new(6)));
-    assert!(produce(&bench, 6).is_ok());
-    assert!(fetch(&bench, 6).is_ok());
+    assert!(produce(&fixture, 5).is_ok());
+    fixture.assign(&Assignment::alone(LeaderEpoch::new(6)));
+    assert!(produce(&fixture, 6).is_ok());
+    assert!(fetch(&fixture, 6).is_ok());
     assert_eq!(
-        produce(&bench, 5).unwrap_err().code,
+        produce(&fixture, 5).unwrap_err().code,
         ErrorCode::FencedLeaderEpoch
     );
 }
 
 #[test]
 fn waits_end_at_their_deadlines() {
-    let mut bench = Fixture::new(Durability::Sync);
-    bench.append(1, 10, Acks::All);
-    bench
+    let mut fixture = Fixture::new(Durability::Sync);
+    fixture.append(1, 10, Acks::All);
+    fixture
         .replica
-        .wait_for(bench.more().bytes(1), bench.after(500), 7)
+        .wait_for(fixture.more().bytes(1), fixture.after(500), 7)
         .unwrap();
-    assert_eq!(bench.replica.earliest_deadline(), Some(bench.after(500)));
-    let expire = |bench: &mut Fixture, milliseconds| {
+    assert_eq!(fixture.replica.earliest_deadline(), Some(fixture.after(500)));
+    let expire = |fixture: &mut Fixture, milliseconds| {
         let mut completions = Completions::default();
-        let time = bench.after(milliseconds);
-        bench.replica.expire(time, &mut completions);
+        let time = fixture.after(milliseconds);
+        fixture.replica.expire(time, &mut completions);
         completions
     };
-    let completions = expire(&mut bench, 499);
+    let completions = expire(&mut fixture, 499);
     assert!(completions.fetches.is_empty() && completions.produces.is_empty());
-    assert_eq!(expire(&mut bench, 500).fetches, [7]);
-    assert_eq!(bench.replica.earliest_deadline(), Some(bench.after(1000)));
+    assert_eq!(expire(&mut fixture, 500).fetches, [7]);
+    assert_eq!(fixture.replica.earliest_deadline(), Some(fixture.after(1000)));
     assert_eq!(
-        answered(&expire(&mut bench, 1000)),
+        completed(&expire(&mut fixture, 1000)),
         [(1, ErrorCode::RequestTimedOut)]
     );
-    assert_eq!(bench.replica.earliest_deadline(), None);
+    assert_eq!(fixture.replica.earliest_deadline(), None);
     // The records are in the log all the same.
-    assert_eq!(answered(&bench.synced_to(110)), []);
-    assert_eq!(bench.readable_end(), 110);
+    assert_eq!(completed(&fixture.synced_to(110)), []);
+    assert_eq!(fixture.readable_end(), 110);
 }
 
 #[test]
 fn a_failed_log_rejects_waiting_produces_and_leaves_readers_alone() {
-    let mut bench = Fixture::new(Durability::Sync);
-    bench.append(1, 10, Acks::All);
-    bench
+    let mut fixture = Fixture::new(Durability::Sync);
+    fixture.append(1, 10, Acks::All);
+    fixture
         .replica
-        .wait_for(bench.more().bytes(1), bench.after(500), 7)
+        .wait_for(fixture.more().bytes(1), fixture.after(500), 7)
         .unwrap();
     let mut completions = Completions::default();
     let rejection = ApiError::new(ErrorCode::KafkaStorageError, "sync failed");
-    bench
+    fixture
         .replica
         .reject_waiting_produces(&rejection, &mut completions);
-    assert_eq!(answered(&completions), [(1, ErrorCode::KafkaStorageError)]);
+    assert_eq!(completed(&completions), [(1, ErrorCode::KafkaStorageError)]);
     assert!(completions.fetches.is_empty());
-    assert_eq!(bench.readable_end(), 100);
+    assert_eq!(fixture.readable_end(), 100);
 }
 
 #[test]
 fn deletion_rejects_all_who_wait_and_all_who_come() {
-    let mut bench = Fixture::new(Durability::Sync);
-    bench.append(1, 10, Acks::All);
-    bench
+    let mut fixture = Fixture::new(Durability::Sync);
+    fixture.append(1, 10, Acks::All);
+    fixture
         .replica
-        .wait_for(bench.more().bytes(1), bench.after(500), 7)
+        .wait_for(fixture.more().bytes(1), fixture.after(500), 7)
         .unwrap();
     let mut completions = Completions::default();
     let rejection = ApiError::new(ErrorCode::UnknownTopicOrPartition, "the topic was deleted");
-    bench.replica.close(rejection, &mut completions);
+    fixture.replica.close(rejection, &mut completions);
     assert_eq!(
-        answered(&completions),
+        completed(&completions),
         [(1, ErrorCode::UnknownTopicOrPartition)]
     );
     assert_eq!(completions.fetches, [7]);
     assert_eq!(
-        bench.read(50).unwrap_err().code,
+        fixture.read(50).unwrap_err().code,
         ErrorCode::UnknownTopicOrPartition
     );
-    let produce = bench
+    let produce = fixture
         .replica
         .check_append(None, AppendOrigin::Client, Acks::All, &batch(), NOW);
     assert_eq!(
@@ -199,7 +199,7 @@ fn deletion_rejects_all_who_wait_and_all_who_come() {
     );
     // An append that was in flight when the topic was deleted.
     assert_eq!(
-        answered(&bench.append(2, 1, Acks::All)),
+        completed(&fixture.append(2, 1, Acks::All)),
         [(2, ErrorCode::UnknownTopicOrPartition)]
     );
 }
@@ -210,9 +210,9 @@ pub(super) fn retry_of(
     durable_end: i64,
     acks: Acks,
     deadline: Instant,
-) -> Retry {
-    Retry {
-        held: Produced {
+) -> DuplicateProduce {
+    DuplicateProduce {
+        original: Produced {
             base_offset: Offset::new(base),
             last_offset: Offset::new(last),
             log_append_time: None,
@@ -225,24 +225,24 @@ pub(super) fn retry_of(
 
 #[test]
 fn retries_are_answered_when_what_they_repeat_is_durable() {
-    let mut bench = Fixture::new(Durability::Sync);
-    bench.append(1, 5, Acks::All);
-    bench.append(2, 5, Acks::All);
-    let deadline = bench.after(1000);
+    let mut fixture = Fixture::new(Durability::Sync);
+    fixture.append(1, 5, Acks::All);
+    fixture.append(2, 5, Acks::All);
+    let deadline = fixture.after(1000);
     let mut completions = Completions::default();
-    for (who, base) in [(11, 100), (12, 105), (13, 100)] {
+    for (waiter, base) in [(11, 100), (12, 105), (13, 100)] {
         let retry = retry_of(base, base + 4, 100, Acks::All, deadline);
-        bench.replica.retried(retry, who, &mut completions);
+        fixture.replica.retried(retry, waiter, &mut completions);
     }
-    assert_eq!(answered(&completions), []);
-    assert!(bench.replica.has_waiting_produces());
-    let first = bench.synced_to(105);
+    assert_eq!(completed(&completions), []);
+    assert!(fixture.replica.has_waiting_produces());
+    let first = fixture.synced_to(105);
     let codes = [
         (1, ErrorCode::None),
         (11, ErrorCode::None),
         (13, ErrorCode::None),
     ];
-    assert_eq!(answered(&first), codes);
+    assert_eq!(completed(&first), codes);
     let offsets: Vec<i64> = first
         .produces
         .iter()
@@ -250,48 +250,48 @@ fn retries_are_answered_when_what_they_repeat_is_durable() {
         .collect();
     assert_eq!(offsets, [100; 3]);
     assert_eq!(
-        answered(&bench.synced_to(110)),
+        completed(&fixture.synced_to(110)),
         [(2, ErrorCode::None), (12, ErrorCode::None)]
     );
-    assert!(!bench.replica.has_waiting_produces());
+    assert!(!fixture.replica.has_waiting_produces());
 }
 
 #[test]
 fn a_retry_waits_until_its_own_deadline() {
-    let mut bench = Fixture::new(Durability::Sync);
-    bench.append(1, 5, Acks::All);
+    let mut fixture = Fixture::new(Durability::Sync);
+    fixture.append(1, 5, Acks::All);
     let mut completions = Completions::default();
-    let retry = retry_of(100, 104, 100, Acks::All, bench.after(10));
-    bench.replica.retried(retry, 11, &mut completions);
-    assert_eq!(bench.replica.earliest_deadline(), Some(bench.after(10)));
-    bench.replica.expire(bench.after(9), &mut completions);
-    assert_eq!(answered(&completions), []);
-    bench.replica.expire(bench.after(10), &mut completions);
-    assert_eq!(answered(&completions), [(11, ErrorCode::RequestTimedOut)]);
-    assert_eq!(answered(&bench.synced_to(105)), [(1, ErrorCode::None)]);
+    let retry = retry_of(100, 104, 100, Acks::All, fixture.after(10));
+    fixture.replica.retried(retry, 11, &mut completions);
+    assert_eq!(fixture.replica.earliest_deadline(), Some(fixture.after(10)));
+    fixture.replica.expire(fixture.after(9), &mut completions);
+    assert_eq!(completed(&completions), []);
+    fixture.replica.expire(fixture.after(10), &mut completions);
+    assert_eq!(completed(&completions), [(11, ErrorCode::RequestTimedOut)]);
+    assert_eq!(completed(&fixture.synced_to(105)), [(1, ErrorCode::None)]);
 }
 
 #[test]
 fn as_many_retries_wait_as_may_and_a_closing_replica_rejects_them() {
-    let mut bench = Fixture::new(Durability::Sync);
-    bench.append(1, 5, Acks::All);
-    let retry = retry_of(100, 104, 100, Acks::All, bench.after(1000));
+    let mut fixture = Fixture::new(Durability::Sync);
+    fixture.append(1, 5, Acks::All);
+    let retry = retry_of(100, 104, 100, Acks::All, fixture.after(1000));
     let mut completions = Completions::default();
-    for who in 0..MAX_WAITING_RETRIES {
-        let who = u32::try_from(who).unwrap();
-        bench.replica.retried(retry, who, &mut completions);
+    for waiter in 0..MAX_WAITING_RETRIES {
+        let waiter = u32::try_from(waiter).unwrap();
+        fixture.replica.retried(retry, waiter, &mut completions);
     }
-    assert_eq!(answered(&completions), []);
-    bench.replica.retried(retry, 77_777, &mut completions);
+    assert_eq!(completed(&completions), []);
+    fixture.replica.retried(retry, 77_777, &mut completions);
     assert_eq!(
-        answered(&completions),
+        completed(&completions),
         [(77_777, ErrorCode::RequestTimedOut)]
     );
     let gone = ApiError::new(ErrorCode::UnknownTopicOrPartition, "gone");
     let mut rejected = Completions::default();
-    bench.replica.close(gone, &mut rejected);
+    fixture.replica.close(gone, &mut rejected);
     assert_eq!(rejected.produces.len(), 1 + MAX_WAITING_RETRIES);
     let mut late = Completions::default();
-    bench.replica.retried(retry, 5, &mut late);
-    assert_eq!(answered(&late), [(5, ErrorCode::UnknownTopicOrPartition)]);
+    fixture.replica.retried(retry, 5, &mut late);
+    assert_eq!(completed(&late), [(5, ErrorCode::UnknownTopicOrPartition)]);
 }

@@ -4,20 +4,20 @@ use super::*;
 
 #[test]
 fn reads_end_at_the_high_watermark_not_at_the_log_end() {
-    let mut bench = Fixture::new(Durability::Sync);
-    bench.append(1, 20, Acks::All);
-    bench.written = 120;
-    bench.advance();
-    assert_eq!(bench.readable_end(), 100);
-    bench.synced_to(107);
-    assert_eq!(bench.readable_end(), 107);
-    let Ok(ReadDecision::Read { until, .. }) = bench.read(120) else {
+    let mut fixture = Fixture::new(Durability::Sync);
+    fixture.append(1, 20, Acks::All);
+    fixture.written = 120;
+    fixture.advance();
+    assert_eq!(fixture.readable_end(), 100);
+    fixture.synced_to(107);
+    assert_eq!(fixture.readable_end(), 107);
+    let Ok(ReadDecision::Read { until, .. }) = fixture.read(120) else {
         panic!("up to the log end a reader waits");
     };
     assert_eq!(until.get(), 120, "there is nothing for it yet");
-    let behind = bench.read(121).unwrap_err();
+    let behind = fixture.read(121).unwrap_err();
     assert_eq!(behind.code, ErrorCode::OffsetOutOfRange);
-    let below = bench.read(9).unwrap_err();
+    let below = fixture.read(9).unwrap_err();
     assert_eq!(below.code, ErrorCode::OffsetOutOfRange);
     assert_eq!(
         below.message,
@@ -27,39 +27,39 @@ fn reads_end_at_the_high_watermark_not_at_the_log_end() {
 
 #[test]
 fn records_are_deleted_up_to_the_high_watermark_at_most() {
-    let mut bench = Fixture::new(Durability::Sync);
-    let high_watermark = bench.readable_end();
-    let check = |bench: &Fixture, until| bench.replica.check_deletion(None, until);
+    let mut fixture = Fixture::new(Durability::Sync);
+    let high_watermark = fixture.readable_end();
+    let check = |fixture: &Fixture, until| fixture.replica.check_deletion(None, until);
     assert_eq!(
-        check(&bench, DeleteUntil::HighWatermark).unwrap(),
+        check(&fixture, DeleteUntil::HighWatermark).unwrap(),
         Offset::new(high_watermark)
     );
     let at = |offset| DeleteUntil::Offset(Offset::new(offset));
-    assert!(check(&bench, at(0)).is_ok(), "nothing is left to delete");
-    assert!(check(&bench, at(high_watermark)).is_ok());
-    let rejected = check(&bench, at(high_watermark + 1)).unwrap_err();
+    assert!(check(&fixture, at(0)).is_ok(), "nothing is left to delete");
+    assert!(check(&fixture, at(high_watermark)).is_ok());
+    let rejected = check(&fixture, at(high_watermark + 1)).unwrap_err();
     assert_eq!(rejected.code, ErrorCode::OffsetOutOfRange);
     let range = format!("from 10 up to the high watermark {high_watermark}");
     assert!(rejected.message.contains(&range), "{}", rejected.message);
 
-    bench.replica.configure(ReplicaConfig {
+    fixture.replica.configure(ReplicaConfig {
         deletes: false,
         ..config(Durability::Sync)
     });
-    let rejected = check(&bench, DeleteUntil::HighWatermark).unwrap_err();
+    let rejected = check(&fixture, DeleteUntil::HighWatermark).unwrap_err();
     assert_eq!(rejected.code, ErrorCode::PolicyViolation);
 }
 
 #[test]
 fn a_reader_whose_log_parted_learns_where() {
-    let bench = Fixture::new(Durability::Sync);
+    let fixture = Fixture::new(Durability::Sync);
     let read = |last_fetched: i32, offset: i64, leader_has: (i32, i64)| {
         let request = ReadRequest {
             last_fetched_epoch: Some(LeaderEpoch::new(last_fetched)),
             ..read_at(offset)
         };
         let has = (LeaderEpoch::new(leader_has.0), Offset::new(leader_has.1));
-        bench.replica.check_read(request, |_| Some(has)).unwrap()
+        fixture.replica.check_read(request, |_| Some(has)).unwrap()
     };
     let diverged = |epoch, end| ReadDecision::Diverged {
         epoch: LeaderEpoch::new(epoch),
@@ -82,7 +82,7 @@ fn a_reader_whose_log_parted_learns_where() {
             last_fetched_epoch: Some(LeaderEpoch::new(9)),
             ..read_at(offset)
         };
-        let rejected = bench.replica.check_read(request, |_| found);
+        let rejected = fixture.replica.check_read(request, |_| found);
         rejected.unwrap_err().code
     };
     assert_eq!(read(50, None), ErrorCode::OffsetOutOfRange);
@@ -92,40 +92,40 @@ fn a_reader_whose_log_parted_learns_where() {
 
 #[test]
 fn a_fetch_waits_for_its_bytes_to_become_readable() {
-    let mut bench = Fixture::new(Durability::Sync);
-    let more = bench.more();
-    let deadline = bench.after(500);
-    let mut wait = |bytes, who| {
-        bench
+    let mut fixture = Fixture::new(Durability::Sync);
+    let more = fixture.more();
+    let deadline = fixture.after(500);
+    let mut wait = |bytes, waiter| {
+        fixture
             .replica
-            .wait_for(more.bytes(bytes), deadline, who)
+            .wait_for(more.bytes(bytes), deadline, waiter)
             .unwrap()
     };
     wait(1, 1);
     wait(300, 2);
     let third = wait(300, 3);
-    bench.append(9, 2, Acks::All);
-    assert_eq!(bench.advance().fetches, [0u32; 0], "appended, not readable");
-    assert_eq!(bench.synced_to(102).fetches, [1], "200 bytes are readable");
-    bench.append(9, 1, Acks::All);
-    bench.replica.forget_fetch(third);
-    assert_eq!(bench.synced_to(103).fetches, [2], "3 has gone away");
+    fixture.append(9, 2, Acks::All);
+    assert_eq!(fixture.advance().fetches, [0u32; 0], "appended, not readable");
+    assert_eq!(fixture.synced_to(102).fetches, [1], "200 bytes are readable");
+    fixture.append(9, 1, Acks::All);
+    fixture.replica.forget_fetch(third);
+    assert_eq!(fixture.synced_to(103).fetches, [2], "3 has gone away");
 }
 
 #[test]
 fn a_fetch_too_many_does_not_wait() {
-    let mut bench = Fixture::new(Durability::Sync);
-    let deadline = bench.after(500);
-    for who in 0..MAX_WAITING_FETCHES {
-        let waits = bench
+    let mut fixture = Fixture::new(Durability::Sync);
+    let deadline = fixture.after(500);
+    for waiter in 0..MAX_WAITING_FETCHES {
+        let waits = fixture
             .replica
-            .wait_for(bench.more().bytes(1), deadline, who as u32);
+            .wait_for(fixture.more().bytes(1), deadline, waiter as u32);
         assert!(waits.is_some());
     }
     assert!(
-        bench
+        fixture
             .replica
-            .wait_for(bench.more().bytes(1), deadline, 0)
+            .wait_for(fixture.more().bytes(1), deadline, 0)
             .is_none()
     );
 }

@@ -28,9 +28,9 @@ fn of_two(leader: Leader, epoch: i32) -> Assignment<'static> {
 impl Fixture {
     /// A leader whose follower has all 100 records.
     fn replicated() -> Self {
-        let mut bench = Self::open(&of_two(Leader::This, 5), Durability::Sync, 90);
-        bench.follower_has(100);
-        bench
+        let mut fixture = Self::open(&of_two(Leader::This, 5), Durability::Sync, 90);
+        fixture.follower_has(100);
+        fixture
     }
 
     fn follower_has(&mut self, end: i64) -> Completions<u32, u32> {
@@ -58,12 +58,12 @@ impl Fixture {
         self.replica.marks().high_watermark.get()
     }
 
-    fn wait_at(&mut self, offset: i64, who: u32) {
+    fn wait_at(&mut self, offset: i64, waiter: u32) {
         let Ok(ReadDecision::Read { more, .. }) = self.read(offset) else {
             panic!("offset {offset} can be waited at");
         };
         self.replica
-            .wait_for(more.bytes(1), self.after(500), who)
+            .wait_for(more.bytes(1), self.after(500), waiter)
             .unwrap();
     }
 }
@@ -87,46 +87,46 @@ fn only_the_only_replica_has_all_committed_that_it_opens() {
 
 #[test]
 fn acks_1_waits_for_this_disk_and_acks_all_for_both() {
-    let mut bench = Fixture::replicated();
-    bench.append(1, 5, Acks::All);
-    bench.append(2, 5, Acks::Leader);
-    assert_eq!(answered(&bench.synced_to(110)), [(2, DONE)]);
-    let (mut completions, deadline) = (Completions::default(), bench.after(1000));
-    bench.replica.retried(
+    let mut fixture = Fixture::replicated();
+    fixture.append(1, 5, Acks::All);
+    fixture.append(2, 5, Acks::Leader);
+    assert_eq!(completed(&fixture.synced_to(110)), [(2, DONE)]);
+    let (mut completions, deadline) = (Completions::default(), fixture.after(1000));
+    fixture.replica.retried(
         retry_of(100, 104, 110, Acks::All, deadline),
         11,
         &mut completions,
     );
-    bench.replica.retried(
+    fixture.replica.retried(
         retry_of(105, 109, 110, Acks::Leader, deadline),
         12,
         &mut completions,
     );
     assert_eq!(
-        (answered(&completions), bench.readable_end()),
+        (completed(&completions), fixture.readable_end()),
         (vec![(12, DONE)], 100)
     );
-    assert_eq!(answered(&bench.follower_has(105)), [(1, DONE), (11, DONE)]);
-    bench.append(3, 5, Acks::All);
+    assert_eq!(completed(&fixture.follower_has(105)), [(1, DONE), (11, DONE)]);
+    fixture.append(3, 5, Acks::All);
     assert_eq!(
-        answered(&bench.follower_has(115)),
+        completed(&fixture.follower_has(115)),
         [],
         "the follower was faster"
     );
-    assert_eq!(answered(&bench.synced_to(115)), [(3, DONE)]);
+    assert_eq!(completed(&fixture.synced_to(115)), [(3, DONE)]);
 }
 
 #[test]
 fn below_the_minimum_only_acks_all_is_rejected() {
-    let mut bench = Fixture::replicated();
-    bench.assign(&Assignment {
+    let mut fixture = Fixture::replicated();
+    fixture.assign(&Assignment {
         min_in_sync: 2,
         in_sync_replicas: &BOTH[..1],
         partition_epoch: 1,
         ..of_two(Leader::This, 5)
     });
     let check = |acks| {
-        bench
+        fixture
             .replica
             .check_append(None, AppendOrigin::Client, acks, &batch(), NOW)
     };
@@ -135,9 +135,9 @@ fn below_the_minimum_only_acks_all_is_rejected() {
         ErrorCode::NotEnoughReplicas
     );
     assert!(check(Acks::Leader).is_ok());
-    bench.append(1, 5, Acks::Leader);
+    fixture.append(1, 5, Acks::Leader);
     assert_eq!(
-        (answered(&bench.synced_to(105)), bench.high_watermark()),
+        (completed(&fixture.synced_to(105)), fixture.high_watermark()),
         (vec![(1, DONE)], 100)
     );
 }
@@ -150,136 +150,136 @@ fn a_change_of_role_first_rejects_all_who_wait() {
         (Leader::Nobody, None),
         (Leader::This, None),
     ] {
-        let mut bench = Fixture::replicated();
-        bench.append(1, 5, Acks::All);
-        let retry = retry_of(100, 104, 100, Acks::All, bench.after(1000));
-        bench.replica.retried(retry, 2, &mut Completions::default());
-        bench.wait_at(100, 7);
-        let role_generation = bench.replica.role_generation();
-        let completions = bench.assign(&of_two(leader, 8));
+        let mut fixture = Fixture::replicated();
+        fixture.append(1, 5, Acks::All);
+        let retry = retry_of(100, 104, 100, Acks::All, fixture.after(1000));
+        fixture.replica.retried(retry, 2, &mut Completions::default());
+        fixture.wait_at(100, 7);
+        let role_generation = fixture.replica.role_generation();
+        let completions = fixture.assign(&of_two(leader, 8));
         assert_eq!(
-            answered(&completions),
-            [1, 2].map(|who| (who, ErrorCode::NotLeaderOrFollower))
+            completed(&completions),
+            [1, 2].map(|waiter| (waiter, ErrorCode::NotLeaderOrFollower))
         );
         assert_eq!(
             (completions.produces[0].1.hint, completions.fetches),
             (hint, vec![7])
         );
         assert!(
-            bench
+            fixture
                 .replica
                 .check_role_generation(role_generation)
                 .is_err()
         );
-        assert_eq!(bench.read(50).is_ok(), leader == Leader::This);
+        assert_eq!(fixture.read(50).is_ok(), leader == Leader::This);
     }
 }
 
 #[test]
 fn a_leader_keeps_who_waits_through_the_very_next_epoch() {
-    let mut bench = Fixture::replicated();
-    bench.append(1, 5, Acks::Leader);
-    bench.append(2, 5, Acks::All);
-    bench.follower_has(110);
-    assert_eq!(answered(&bench.assign(&of_two(Leader::This, 6))), []);
+    let mut fixture = Fixture::replicated();
+    fixture.append(1, 5, Acks::Leader);
+    fixture.append(2, 5, Acks::All);
+    fixture.follower_has(110);
+    assert_eq!(completed(&fixture.assign(&of_two(Leader::This, 6))), []);
     assert_eq!(
-        answered(&bench.synced_to(110)),
+        completed(&fixture.synced_to(110)),
         [(1, DONE)],
         "the follower has said nothing in this epoch"
     );
-    assert_eq!(answered(&bench.follower_has(110)), [(2, DONE)]);
+    assert_eq!(completed(&fixture.follower_has(110)), [(2, DONE)]);
 
-    bench.replica.become_coordinator_log();
-    bench.append(3, 5, Acks::All);
+    fixture.replica.become_coordinator_log();
+    fixture.append(3, 5, Acks::All);
     assert_eq!(
-        answered(&bench.assign(&of_two(Leader::This, 7))),
+        completed(&fixture.assign(&of_two(Leader::This, 7))),
         [(3, ErrorCode::NotLeaderOrFollower)]
     );
 }
 
 #[test]
 fn an_append_that_is_in_flight_outlasts_the_very_next_epoch() {
-    let mut bench = Fixture::replicated();
+    let mut fixture = Fixture::replicated();
     let next = of_two(Leader::This, 6);
-    bench.replica.assign(&next, &mut Completions::default());
+    fixture.replica.assign(&next, &mut Completions::default());
     // The append reaches the log before it is reported to the replica.
-    bench.log_end += 5;
-    bench.advance();
-    bench.log_end -= 5;
-    bench.append(1, 5, Acks::Leader);
-    bench.replica.begin_epoch(bench.log());
-    assert_eq!(bench.replica.epoch_start(), Some(Offset::new(105)));
-    assert_eq!(answered(&bench.synced_to(105)), [(1, DONE)]);
+    fixture.log_end += 5;
+    fixture.advance();
+    fixture.log_end -= 5;
+    fixture.append(1, 5, Acks::Leader);
+    fixture.replica.begin_epoch(fixture.log());
+    assert_eq!(fixture.replica.epoch_start(), Some(Offset::new(105)));
+    assert_eq!(completed(&fixture.synced_to(105)), [(1, DONE)]);
 }
 
 #[test]
 fn the_only_replica_keeps_who_waits_through_a_new_epoch() {
-    let mut bench = Fixture::new(Durability::Sync);
-    bench.append(1, 5, Acks::All);
+    let mut fixture = Fixture::new(Durability::Sync);
+    fixture.append(1, 5, Acks::All);
     assert_eq!(
-        answered(&bench.assign(&Assignment::alone(LeaderEpoch::new(6)))),
+        completed(&fixture.assign(&Assignment::alone(LeaderEpoch::new(6)))),
         []
     );
-    assert_eq!(answered(&bench.synced_to(105)), [(1, DONE)]);
+    assert_eq!(completed(&fixture.synced_to(105)), [(1, DONE)]);
 }
 
 #[test]
 fn a_new_leader_tells_no_end_before_it_knows_what_is_committed() {
-    let mut bench = Fixture::open(&of_two(Leader::This, 5), Durability::Sync, 90);
-    let unknown = bench.replica.check_end_is_known().unwrap_err();
+    let mut fixture = Fixture::open(&of_two(Leader::This, 5), Durability::Sync, 90);
+    let unknown = fixture.replica.check_end_is_known().unwrap_err();
     assert_eq!(unknown.code, ErrorCode::OffsetNotAvailable);
     assert_eq!(
-        bench
+        fixture
             .replica
             .check_deletion(None, DeleteUntil::HighWatermark),
         Err(unknown)
     );
-    bench.wait_at(90, 7);
+    fixture.wait_at(90, 7);
     let mut completions = Completions::default();
-    bench
+    fixture
         .replica
-        .marker_not_needed(bench.after(1000), 1, &mut completions);
+        .marker_not_needed(fixture.after(1000), 1, &mut completions);
     assert_eq!(
-        answered(&completions),
+        completed(&completions),
         [],
         "the marker that it repeats may be here alone"
     );
-    let completions = bench.follower_has(100);
+    let completions = fixture.follower_has(100);
     assert_eq!(
-        (answered(&completions), completions.fetches),
+        (completed(&completions), completions.fetches),
         (vec![(1, DONE)], vec![7])
     );
-    assert_eq!(bench.replica.check_end_is_known(), Ok(()));
+    assert_eq!(fixture.replica.check_end_is_known(), Ok(()));
 }
 
 #[test]
 fn a_transaction_is_stable_when_its_marker_is_committed() {
-    let mut bench = Fixture::replicated();
-    let stable = |bench: &Fixture| bench.replica.marks().last_stable_offset.get();
-    bench.append(1, 5, Acks::All);
-    bench.first_unstable = Some(100);
-    bench.synced_to(105);
-    bench.follower_has(105);
-    bench.append(2, 1, Acks::All);
-    bench.first_unstable = None;
-    bench.synced_to(106);
-    assert_eq!((stable(&bench), bench.high_watermark()), (100, 105));
-    bench.follower_has(106);
-    assert_eq!(stable(&bench), 106);
+    let mut fixture = Fixture::replicated();
+    let stable = |fixture: &Fixture| fixture.replica.marks().last_stable_offset.get();
+    fixture.append(1, 5, Acks::All);
+    fixture.first_unstable = Some(100);
+    fixture.synced_to(105);
+    fixture.follower_has(105);
+    fixture.append(2, 1, Acks::All);
+    fixture.first_unstable = None;
+    fixture.synced_to(106);
+    assert_eq!((stable(&fixture), fixture.high_watermark()), (100, 105));
+    fixture.follower_has(106);
+    assert_eq!(stable(&fixture), 106);
 }
 
 #[test]
 fn only_so_much_waits_for_followers() {
     let one_large = (1, MAX_UNREPLICATED_BYTES.div_ceil(100) as i64);
     for (appends, records) in [(MAX_UNREPLICATED_APPENDS, 1), one_large] {
-        let mut bench = Fixture::replicated();
+        let mut fixture = Fixture::replicated();
         for _ in 0..appends {
-            assert!(!bench.replica.waits_for_followers());
-            bench.append(1, records, Acks::None);
+            assert!(!fixture.replica.waits_for_followers());
+            fixture.append(1, records, Acks::None);
         }
-        bench.synced_to(bench.log_end);
-        assert!(bench.replica.waits_for_followers());
-        bench.follower_has(100 + records);
-        assert!(!bench.replica.waits_for_followers());
+        fixture.synced_to(fixture.log_end);
+        assert!(fixture.replica.waits_for_followers());
+        fixture.follower_has(100 + records);
+        assert!(!fixture.replica.waits_for_followers());
     }
 }

@@ -8,9 +8,9 @@ use super::*;
 fn a_follower_that_has_caught_up_flushes_though_it_got_no_transaction() {
     simulate("written", |rig| async move {
         follow_at(&rig, "written").await;
-        for share in [batch_of_three(0, 0), batch_of_three(3, 10)] {
+        for replica_batch in [batch_of_three(0, 0), batch_of_three(3, 10)] {
             rig.partition
-                .follow(FollowerCommand::Take(share))
+                .follow(FollowerCommand::Take(replica_batch))
                 .await
                 .unwrap();
             sleep(10 * MOMENT).await;
@@ -21,19 +21,19 @@ fn a_follower_that_has_caught_up_flushes_though_it_got_no_transaction() {
 
 #[test]
 fn a_leader_at_sync_waits_for_the_flush_of_a_follower_with_a_weaker_setting() {
-    lead(LeadershipOrigin::Continued, |led| async move {
-        let sent = led.send(Acks::All);
+    lead(LeadershipOrigin::Continued, |fixture| async move {
+        let sent = fixture.send(Acks::All);
         sleep(MOMENT).await;
-        let fsync_waiters = FollowerOffsets {
+        let unflushed = FollowerOffsets {
             flushed_end_offset: Offset::ZERO,
-            ..reached(led.log_end())
+            ..reached(fixture.log_end())
         };
-        led.has(FIRST, led.log_end());
-        led.partition()
-            .follower_reached(SECOND, fsync_waiters)
+        fixture.has(FIRST, fixture.log_end());
+        fixture.partition()
+            .follower_reached(SECOND, unflushed)
             .unwrap();
-        assert_eq!(led.rig.high_watermark(), 0);
-        led.has(SECOND, led.log_end());
+        assert_eq!(fixture.rig.high_watermark(), 0);
+        fixture.has(SECOND, fixture.log_end());
         sent.await.result.unwrap();
     });
 }
@@ -43,12 +43,12 @@ fn a_follower_with_a_weaker_setting_flushes_for_a_leader_at_sync() {
     for (is_sync, flushed) in [(false, 0), (true, 3)] {
         simulate("written", |rig| async move {
             follow_at(&rig, "written").await;
-            let share = ReplicaBatch {
+            let replica_batch = ReplicaBatch {
                 is_sync,
                 ..batch_of_three(0, 0)
             };
             rig.partition
-                .follow(FollowerCommand::Take(share))
+                .follow(FollowerCommand::Take(replica_batch))
                 .await
                 .unwrap();
             sleep(10 * MOMENT).await;
@@ -62,29 +62,29 @@ fn a_follower_with_a_weaker_setting_flushes_for_a_leader_at_sync() {
 fn a_follower_that_is_lowered_still_flushes_what_it_took_at_sync() {
     simulate("sync", |rig| async move {
         follow_at(&rig, "sync").await;
-        let share = ReplicaBatch {
+        let replica_batch = ReplicaBatch {
             is_sync: true,
             ..batch_of_three(0, 0)
         };
         rig.partition
-            .follow(FollowerCommand::Take(share))
+            .follow(FollowerCommand::Take(replica_batch))
             .await
             .unwrap();
         let flushed = || rig.partition.reached().unwrap().flushed_end_offset.get();
         assert_eq!(flushed(), 0);
         assign_to_follow(&rig, "written");
-        let told = async {
+        let notified = async {
             while flushed() < 3 {
                 rig.partition.news().await;
             }
         };
-        timeout(10 * MOMENT, told).await.unwrap();
+        timeout(10 * MOMENT, notified).await.unwrap();
     });
 }
 
 #[test]
 fn a_leader_at_written_has_a_follower_at_memory_flush_and_counts_only_that() {
-    lead(LeadershipOrigin::Continued, |led| async move {
+    lead(LeadershipOrigin::Continued, |fixture| async move {
         let assignment = Assignment {
             partition_epoch: 1,
             replicas: &ALL,
@@ -92,8 +92,8 @@ fn a_leader_at_written_has_a_follower_at_memory_flush_and_counts_only_that() {
             min_in_sync: 2,
             ..Assignment::alone(EPOCH)
         };
-        led.partition().assign(&assignment, &config("written"));
-        let sent = led.send(Acks::All);
+        fixture.partition().assign(&assignment, &config("written"));
+        let sent = fixture.send(Acks::All);
         sleep(MOMENT).await;
         let report = |follower, is_at_memory, flushed| {
             let report = FollowerOffsets {
@@ -101,15 +101,15 @@ fn a_leader_at_written_has_a_follower_at_memory_flush_and_counts_only_that() {
                 is_at_memory,
                 ..reached(1)
             };
-            led.partition().follower_reached(follower, report).unwrap();
-            let marks = led
+            fixture.partition().follower_reached(follower, report).unwrap();
+            let batch_metadata = fixture
                 .partition()
                 .batch_metadata(follower, EPOCH, Offset::new(1));
-            marks.unwrap().is_sync
+            batch_metadata.unwrap().is_sync
         };
         assert!(!report(FIRST, false, 0));
         assert!(report(SECOND, true, 0));
-        assert_eq!(led.rig.high_watermark(), 0);
+        assert_eq!(fixture.rig.high_watermark(), 0);
         report(SECOND, true, 1);
         sent.await.result.unwrap();
     });

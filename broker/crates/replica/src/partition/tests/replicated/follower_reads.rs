@@ -4,20 +4,20 @@ use super::*;
 
 #[test]
 fn a_follower_shows_what_it_knows_to_be_committed_and_judges_no_position_beyond_it() {
-    lead(LeadershipOrigin::Uncontested, |led| async move {
+    lead(LeadershipOrigin::Uncontested, |fixture| async move {
         let leader = RouteHint {
             broker: FIRST,
             shard: ShardId::new(0),
         };
-        led.assign(
+        fixture.assign(
             Leader::Other(leader),
             &ALL,
             2,
             LeadershipOrigin::Uncontested,
         );
-        led.voters_confirm();
+        fixture.voters_confirm();
         let read = |offset, wait| {
-            let partition = Rc::clone(led.partition());
+            let partition = Rc::clone(fixture.partition());
             spawn(async move {
                 partition
                     .fetch_from(ReadFrom::AnyReplica, fetch(offset, wait))
@@ -32,7 +32,7 @@ fn a_follower_shows_what_it_knows_to_be_committed_and_judges_no_position_beyond_
             log_start_offset: Offset::ZERO,
             finding: Divergence::Agreed,
         });
-        let share = |from, batches, high_watermark| {
+        let replica_batch = |from, batches, high_watermark| {
             FollowerCommand::Take(ReplicaBatch {
                 leader_epoch: EPOCH,
                 from: Offset::new(from),
@@ -46,13 +46,13 @@ fn a_follower_shows_what_it_knows_to_be_committed_and_judges_no_position_beyond_
                 dropped_tombstones_end: Offset::ZERO,
             })
         };
-        for step in [agreed, share(0, batch(3, 10), 0)] {
-            led.partition().follow(step).await.unwrap();
+        for step in [agreed, replica_batch(0, batch(3, 10), 0)] {
+            fixture.partition().follow(step).await.unwrap();
         }
         let mut waiting = read(0, Duration::from_secs(60));
         assert!(timeout(MOMENT, &mut waiting).await.is_err());
-        led.partition()
-            .follow(share(3, Bytes::new(), 3))
+        fixture.partition()
+            .follow(replica_batch(3, Bytes::new(), 3))
             .await
             .unwrap();
         let fetched = timeout(MOMENT, waiting).await.unwrap();
@@ -63,7 +63,7 @@ fn a_follower_shows_what_it_knows_to_be_committed_and_judges_no_position_beyond_
             (beyond.error_code(), beyond.hint),
             (NOT_LEADER, Some(leader))
         );
-        assert_eq!(led.read(0).await, NOT_LEADER, "it has named no rack");
+        assert_eq!(fixture.read(0).await, NOT_LEADER, "it has named no rack");
     });
 }
 
@@ -74,28 +74,28 @@ fn a_follower_says_out_of_range_only_below_the_log_start_of_its_leader() {
     simulate("sync", |rig| async move {
         follow_at(&rig, "sync").await;
         for from in [0, 3, 6] {
-            let share = batch_of_three(from, from);
+            let replica_batch = batch_of_three(from, from);
             rig.partition
-                .follow(FollowerCommand::Take(share))
+                .follow(FollowerCommand::Take(replica_batch))
                 .await
                 .unwrap();
         }
         let out_of_range = ErrorCode::OffsetOutOfRange;
-        for (leader_start, offset, code, told_start) in [
+        for (leader_start, offset, code, reported_start) in [
             (0, 0, NOT_LEADER, None),
             (3, 2, out_of_range, Some(3)),
             (3, 3, NOT_LEADER, None),
             (6, 5, out_of_range, Some(6)),
             (6, 6, ErrorCode::None, Some(6)),
         ] {
-            let share = ReplicaBatch {
+            let replica_batch = ReplicaBatch {
                 batches: Bytes::new(),
                 log_start_offset: Offset::new(6),
                 settled_start_offset: Offset::new(leader_start),
                 ..batch_of_three(9, 9)
             };
             rig.partition
-                .follow(FollowerCommand::Take(share))
+                .follow(FollowerCommand::Take(replica_batch))
                 .await
                 .unwrap();
             let command = fetch(offset, Duration::ZERO);
@@ -106,7 +106,7 @@ fn a_follower_says_out_of_range_only_below_the_log_start_of_its_leader() {
             let start = read.marks.map(|it| it.log_start_offset.get());
             assert_eq!(
                 (read.error_code(), start),
-                (code, told_start),
+                (code, reported_start),
                 "offset {offset}, the leader starts at {leader_start}"
             );
         }

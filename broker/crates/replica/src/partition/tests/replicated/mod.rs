@@ -40,23 +40,23 @@ struct LeaderFixture {
 impl LeaderFixture {
     /// Both followers have passed the divergence check on the empty log, and have echoed nothing.
     fn new(rig: Rig, beginning: LeadershipOrigin) -> Self {
-        let led = Self {
+        let fixture = Self {
             rig,
             read_index: Rc::default(),
             echoes: Default::default(),
         };
-        led.read_index.borrow_mut().reach(0);
-        led.assign(Leader::This, &ALL, 1, beginning);
-        for (follower, echo) in [FIRST, SECOND].into_iter().zip(&led.echoes) {
+        fixture.read_index.borrow_mut().reach(0);
+        fixture.assign(Leader::This, &ALL, 1, beginning);
+        for (follower, echo) in [FIRST, SECOND].into_iter().zip(&fixture.echoes) {
             let position = FollowerPosition {
                 reached: reached(0),
                 last_epoch: None,
                 dropped_tombstones_end: Offset::ZERO,
             };
-            led.partition().judge(follower, 0, &position).unwrap();
-            led.partition().follower_connected(follower, EPOCH, echo);
+            fixture.partition().judge(follower, 0, &position).unwrap();
+            fixture.partition().follower_connected(follower, EPOCH, echo);
         }
-        led
+        fixture
     }
 
     fn partition(&self) -> &Rc<Partition> {

@@ -6,17 +6,17 @@ use super::*;
 async fn truncate_for_next_leader(rig: &Rig, unproven_before: Option<LeaderEpoch>) -> ErrorCode {
     follow_at(rig, "sync").await;
     for from in [0, 3] {
-        let share = ReplicaBatch {
+        let replica_batch = ReplicaBatch {
             high_watermark: Offset::ZERO,
             ..batch_of_three(from, from)
         };
         rig.partition
-            .follow(FollowerCommand::Take(share))
+            .follow(FollowerCommand::Take(replica_batch))
             .await
             .unwrap();
     }
     rig.partition.set_unproven_before(unproven_before);
-    let verdict = FollowerCommand::Obey(DivergenceCheck {
+    let divergence_check = FollowerCommand::Obey(DivergenceCheck {
         leader_epoch: EPOCH,
         asked_end_offset: Offset::new(6),
         log_start_offset: Offset::ZERO,
@@ -25,8 +25,8 @@ async fn truncate_for_next_leader(rig: &Rig, unproven_before: Option<LeaderEpoch
             end: Offset::new(3),
         },
     });
-    let obeyed = rig.partition.follow(verdict).await;
-    obeyed.map_or_else(|rejection| rejection.code, |_| ErrorCode::None)
+    let applied = rig.partition.follow(divergence_check).await;
+    applied.map_or_else(|rejection| rejection.code, |_| ErrorCode::None)
 }
 
 const NEXT_EPOCH: Option<LeaderEpoch> = Some(LeaderEpoch::new(5));
@@ -40,11 +40,11 @@ fn records_that_are_cut_without_proof_are_kept_in_the_quarantine() {
             ErrorCode::None
         );
         assert_eq!(rig.partition.log_end_offset().get(), 3);
-        let [folder] = &rig.log.quarantined().await.unwrap()[..] else {
+        let [dir] = &rig.log.quarantined().await.unwrap()[..] else {
             panic!("not one folder");
         };
-        assert!(folder.starts_with("topic-0.") && folder.ends_with(".cut"));
-        let segment = format!("quarantine/{folder}/00000000000000000003.log");
+        assert!(dir.starts_with("topic-0.") && dir.ends_with(".cut"));
+        let segment = format!("quarantine/{dir}/00000000000000000003.log");
         let storage = Storage::simulated(rig.disk.clone());
         let kept = storage.read_file(segment.as_ref(), 1 << 20).await.unwrap();
         let (batch, rest) = corelog_protocol::record::BatchView::parse(&kept).unwrap();

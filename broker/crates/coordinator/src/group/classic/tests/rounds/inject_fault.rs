@@ -67,7 +67,7 @@ impl World {
         self.processes.push(process);
         self.wakes.push(0);
         self.wake(index, Duration::ZERO);
-        self.schedule(interval, Event::Beat { process: index });
+        self.schedule(interval, Event::HeartbeatDue { process: index });
     }
 
     fn some_topics(&mut self) -> Vec<String> {

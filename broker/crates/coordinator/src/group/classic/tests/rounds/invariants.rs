@@ -21,8 +21,8 @@ pub(super) enum Fault {
     /// A rebalance outlasts its timeouts.
     StuckRebalance(String),
     /// A request stays parked beyond its timeouts.
-    Unanswered(String),
-    AnsweredTwice(String),
+    NoResponse(String),
+    RespondedTwice(String),
 }
 
 /// The longest that JoinGroup or SyncGroup may wait: the largest rebalance timeout.
@@ -85,7 +85,7 @@ impl World {
             if waited > MAX_REQUEST_WAIT {
                 let process = self.processes[waiting.process].summary();
                 let fault = format!("{token:?} waits for {waited:?}: {process}");
-                return Err(Fault::Unanswered(fault));
+                return Err(Fault::NoResponse(fault));
             }
         }
         match self.completing_since {
@@ -98,7 +98,7 @@ impl World {
 
     /// Stops injecting faults and checks that the group converges.
     pub(super) fn settle(mut self) -> Result<(), Fault> {
-        self.calm = true;
+        self.is_fault_free = true;
         for process in &mut self.processes {
             process.is_slow = false;
         }
@@ -114,7 +114,7 @@ impl World {
         let live = self.live();
         let state = self.group.state();
         if live.is_empty() {
-            return self.judge_deserted();
+            return self.check_abandoned();
         }
         let is_settled = |index: &usize| {
             let process = &self.processes[*index];
@@ -151,7 +151,7 @@ impl World {
     }
 
     /// With no clients left, all sessions must have expired.
-    fn judge_deserted(&self) -> Result<(), Fault> {
+    fn check_abandoned(&self) -> Result<(), Fault> {
         const { assert!(SETTLE_TIME.as_secs() > 2 * MAX_SESSION_TIMEOUT.as_secs()) }
         match self.group.state() {
             GroupState::Empty => Ok(()),

@@ -61,7 +61,7 @@ fn an_overlooked_departure_is_caught() {
 #[test]
 fn a_rebalance_without_end_is_caught() {
     assert_is_caught(Canary::JoinDeadlineForgotten, |fault| {
-        matches!(fault, Fault::StuckRebalance(_) | Fault::Unanswered(_))
+        matches!(fault, Fault::StuckRebalance(_) | Fault::NoResponse(_))
     });
 }
 
@@ -74,8 +74,8 @@ fn a_forgotten_fence_is_caught() {
 
 #[test]
 fn a_reply_sent_twice_is_caught() {
-    assert_is_caught(Canary::AnsweredTwice, |fault| {
-        matches!(fault, Fault::AnsweredTwice(_))
+    assert_is_caught(Canary::RespondedTwice, |fault| {
+        matches!(fault, Fault::RespondedTwice(_))
     });
 }
 

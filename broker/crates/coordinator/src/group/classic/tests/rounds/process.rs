@@ -139,7 +139,7 @@ impl Process {
     }
 
     /// A member whose heartbeat thread runs.
-    pub(super) fn beats(&self) -> bool {
+    pub(super) fn sends_heartbeats(&self) -> bool {
         let in_group = !matches!(
             self.doing,
             ClientState::Idle | ClientState::Joining | ClientState::Stopped
@@ -245,12 +245,12 @@ impl Process {
     /// Handles a JoinGroup or SyncGroup response.
     pub(super) fn take(
         &mut self,
-        answer: Response,
+        response: Response,
         topics: &PartitionCounts,
         random: &mut StdRng,
     ) -> NextAction {
         self.pending = None;
-        match answer {
+        match response {
             Response::Reply(Reply::Join(Ok(joined))) => self.take_joined(joined, topics, random),
             Response::Reply(Reply::Sync(Ok(synced))) => self.take_assignment(&synced),
             Response::Reply(Reply::Join(Err(error)) | Reply::Sync(Err(error))) => {
@@ -350,9 +350,9 @@ impl Process {
     }
 
     /// Handles a Heartbeat response.
-    pub(super) fn take_heartbeat(&mut self, answer: &Response, random: &mut StdRng) -> NextAction {
+    pub(super) fn take_heartbeat(&mut self, response: &Response, random: &mut StdRng) -> NextAction {
         self.pending_heartbeat = None;
-        let Response::Reply(Reply::Heartbeat(Err(error))) = answer else {
+        let Response::Reply(Reply::Heartbeat(Err(error))) = response else {
             return NextAction::Nothing;
         };
         let is_running = self.doing == ClientState::Running;

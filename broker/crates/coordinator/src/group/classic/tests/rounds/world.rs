@@ -28,7 +28,7 @@ pub(super) enum Event {
         wake: u64,
     },
     /// The process' heartbeat thread runs.
-    Beat {
+    HeartbeatDue {
         process: usize,
     },
     /// A request reaches the coordinator of the epoch in which it was sent.
@@ -42,7 +42,7 @@ pub(super) enum Event {
     Deliver {
         process: usize,
         token: Token,
-        answer: Response,
+        response: Response,
         epoch: usize,
         released: Instant,
     },
@@ -82,7 +82,7 @@ pub(super) struct World {
     /// Which process was given a partition in a generation, and when that was durable.
     pub(super) given: BTreeMap<(i32, TopicPartition), (usize, Instant)>,
     pub(super) completing_since: Option<(i32, Instant)>,
-    pub(super) calm: bool,
+    pub(super) is_fault_free: bool,
 }
 
 impl World {
@@ -120,7 +120,7 @@ impl World {
                 .collect(),
             given: BTreeMap::new(),
             completing_since: None,
-            calm: false,
+            is_fault_free: false,
         };
         world.schedule(Duration::ZERO, Event::InjectFault);
         world
@@ -162,15 +162,15 @@ impl World {
             if at_once > TICKS_AT_ONCE {
                 return Err(Fault::StuckRebalance(format!("always due at {due:?}")));
             }
-            self.turn_clock(due.max(self.at.now));
+            self.advance_clock(due.max(self.at.now));
             let outcome = self.group.tick(self.at);
             self.carry_out(outcome)?;
         }
-        self.turn_clock(time);
+        self.advance_clock(time);
         Ok(())
     }
 
-    fn turn_clock(&mut self, to: Instant) {
+    fn advance_clock(&mut self, to: Instant) {
         self.at.unix_millis += to.duration_since(self.at.now).as_millis() as i64;
         self.at.now = to;
     }
@@ -184,7 +184,7 @@ impl World {
                     self.send(process, request);
                 }
             }
-            Event::Beat { process } => self.beat(process),
+            Event::HeartbeatDue { process } => self.send_heartbeat(process),
             Event::Arrive {
                 epoch,
                 token,
@@ -201,19 +201,19 @@ impl World {
             Event::Deliver {
                 process,
                 token,
-                answer,
+                response,
                 epoch,
                 released,
             } => {
                 let crash = self.crashes.get(&epoch);
-                let answer = match crash.is_some_and(|crash| *crash < released) {
+                let response = match crash.is_some_and(|crash| *crash < released) {
                     true => Response::Disconnected,
-                    false => answer,
+                    false => response,
                 };
-                self.receive(process, token, answer);
+                self.receive(process, token, response);
             }
             Event::InjectFault => {
-                if !self.calm {
+                if !self.is_fault_free {
                     self.inject_fault()?;
                     let pause = Duration::from_millis(self.random.random_range(0..4_000));
                     self.schedule(pause, Event::InjectFault);
@@ -286,7 +286,7 @@ impl World {
         let released = self.durable.max(self.at.now);
         for (token, reply) in outcome.replies {
             let Some(waiting) = self.waiting.remove(&token) else {
-                return Err(Fault::AnsweredTwice(format!("{token:?}: {reply:?}")));
+                return Err(Fault::RespondedTwice(format!("{token:?}: {reply:?}")));
             };
             self.check_reply(&waiting, &reply, released)?;
             let epoch = self.epoch;
@@ -312,7 +312,7 @@ impl World {
         &mut self,
         process: usize,
         token: Token,
-        answer: Response,
+        response: Response,
         epoch: usize,
         released: Instant,
     ) {
@@ -320,24 +320,24 @@ impl World {
         let deliver = Event::Deliver {
             process,
             token,
-            answer,
+            response,
             epoch,
             released,
         };
         self.schedule(released.duration_since(self.at.now) + latency, deliver);
     }
 
-    pub(super) fn receive(&mut self, index: usize, token: Token, answer: Response) {
+    pub(super) fn receive(&mut self, index: usize, token: Token, response: Response) {
         let process = &mut self.processes[index];
         let next_action = if process.doing == ClientState::Stopped {
             NextAction::Nothing
         } else if process.pending_heartbeat == Some(token) {
-            process.take_heartbeat(&answer, &mut self.random)
+            process.take_heartbeat(&response, &mut self.random)
         } else if process.pending == Some(token) {
-            if matches!(answer, Response::Reply(Reply::Join(Ok(_)))) {
+            if matches!(response, Response::Reply(Reply::Join(Ok(_)))) {
                 self.computed_with.insert(index, self.topics.clone());
             }
-            process.take(answer, &self.topics, &mut self.random)
+            process.take(response, &self.topics, &mut self.random)
         } else {
             // It has given up waiting for this.
             NextAction::Nothing
@@ -353,12 +353,12 @@ impl World {
         self.schedule(after, Event::Wake { process, wake });
     }
 
-    fn beat(&mut self, index: usize) {
+    fn send_heartbeat(&mut self, index: usize) {
         let process = &self.processes[index];
         if process.doing == ClientState::Stopped {
             return;
         }
-        if process.beats()
+        if process.sends_heartbeats()
             && let Some(request) = process.heartbeat()
         {
             self.send(index, request);
@@ -371,7 +371,7 @@ impl World {
             self.wake(index, Duration::ZERO);
         }
         let interval = self.processes[index].heartbeat_interval();
-        self.schedule(interval, Event::Beat { process: index });
+        self.schedule(interval, Event::HeartbeatDue { process: index });
     }
 
     pub(super) fn live(&self) -> Vec<usize> {
