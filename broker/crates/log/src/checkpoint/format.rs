@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_reason_is_cut_between_two_characters() {
+    fn a_long_reason_is_truncated_between_two_characters() {
         let mut long = checkpoint();
         let id = *long.suspects.keys().next().unwrap();
         long.suspects

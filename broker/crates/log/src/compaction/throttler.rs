@@ -119,7 +119,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bytes_take_the_time_that_the_bound_says() {
+    fn bytes_are_throttled_to_the_limit() {
         let mut simulator = Simulator::new(1);
         simulator.run(async {
             let throttler = Throttler::new(Some(1 << 20));

@@ -214,7 +214,7 @@ fn encoded_producers_come_back_and_damage_is_noticed() {
 }
 
 #[test]
-fn who_is_idle_is_forgotten_and_the_others_are_still_found() {
+fn an_idle_producer_expires_and_the_others_are_still_found() {
     let mut producers = Producers::default();
     for id in 0..6 {
         note(&mut producers, (id, 0, 0, 1), id, 100 + id % 3);
@@ -236,7 +236,7 @@ fn who_is_idle_is_forgotten_and_the_others_are_still_found() {
 
 /// Its marker may be lost, which would leave a hanging transaction.
 #[test]
-fn who_was_forgotten_behind_an_unwritten_marker_is_told_with_its_transaction_open() {
+fn a_producer_expired_behind_an_unwritten_marker_is_reported_with_its_transaction_open() {
     let mut producers = Producers::default();
     open(&mut producers, 1, 0);
     open(&mut producers, 2, 1);
@@ -273,7 +273,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 proptest! {
     /// Encoding at an earlier offset yields the state as of that offset.
     #[test]
-    fn what_was_known_earlier_is_told_exactly(steps in steps(), written in 0..60_usize) {
+    fn earlier_state_is_reconstructed_exactly(steps in steps(), written in 0..60_usize) {
         let mut producers = Producers::default();
         let mut next = [(0_i16, 0_i32); 4];
         let mut end = 0;

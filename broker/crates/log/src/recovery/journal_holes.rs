@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn whom_another_shard_names_is_in_no_doubt() {
+    fn a_partition_that_another_shard_names_is_verified() {
         let known = [id(0), id(1), id(2)];
         let owned = [BTreeSet::from([id(0)]), BTreeSet::from([id(1)])];
         let of = |index| -> Vec<_> { possible_partitions(known.iter(), &owned, index).collect() };
@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hole_that_names_nobody_leaves_everybody_in_doubt_whom_no_checkpoint_covers() {
+    fn a_hole_that_names_no_partition_leaves_all_unverified_that_no_checkpoint_covers() {
         let hole = &holes(&[], 4, 6)[0];
         let mut unverified =
             UnverifiedPartitions::new([(id(0), 4), (id(1), 6), (id(2), 0), (id(3), 5)].into());
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn a_chain_of_entries_that_breaks_harms_whom_it_names_and_leaves_others_in_doubt() {
+    fn a_chain_of_entries_that_breaks_affects_its_partition_and_leaves_others_unverified() {
         let hole = &holes(&[group(1, damaged(&[0], false))], 0, 1)[0];
         let mut unverified = UnverifiedPartitions::new([(id(0), 0), (id(1), 0)].into());
         let suspects: Vec<_> = unverified

@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn who_waits_for_a_flush_now_and_then_waits_for_little() {
+    fn an_occasional_fsync_has_little_to_flush() {
         let mut rig = Rig::new();
         rig.pace.wrote(100 * MIB, rig.now);
         rig.flush(true);
@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flush_behind_or_beside_another_does_not_tell_how_fast_the_disk_is() {
+    fn a_flush_behind_or_beside_another_does_not_measure_how_fast_the_disk_is() {
         let mut rig = Rig::new();
         rig.pace.wrote(100 * MIB, rig.now);
         let first = rig.pace.begin_flush(MOST, false, rig.now);

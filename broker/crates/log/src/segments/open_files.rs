@@ -365,7 +365,7 @@ mod tests {
     }
 
     #[test]
-    fn files_that_nobody_uses_are_given_up_when_asked_for() {
+    fn unused_files_are_closed_on_demand() {
         let mut simulator = Simulator::new(4);
         let storage = Storage::simulated(simulator.disk());
         simulator.run(async {

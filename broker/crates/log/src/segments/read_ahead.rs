@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_are_found_wherever_the_pieces_are_cut() {
+    fn bytes_are_found_wherever_the_pieces_are_split() {
         let whole: Vec<u8> = (0..40).collect();
         for cut in 0..40 {
             for second in cut..40 {

@@ -213,7 +213,7 @@ fn a_foreign_log_without_records_has_the_epoch_of_its_last_leader() {
 }
 
 #[test]
-fn the_torn_end_of_a_foreign_log_is_cut() {
+fn the_torn_end_of_a_foreign_log_is_truncated() {
     let mut simulator = Simulator::new(3);
     let disk = two_foreign_segments(&mut simulator);
     let whole = disk.contents(&segment(2000)).unwrap();
@@ -309,7 +309,7 @@ fn a_directory_of_another_topic_is_rejected_until_its_metadata_is_removed() {
 /// A crash before the first fsync may keep the second segment and lose the first. That must not
 /// advance the log start offset.
 #[test]
-fn what_was_never_acknowledged_is_set_aside_when_its_beginning_is_missing() {
+fn what_was_never_acknowledged_is_quarantined_when_its_beginning_is_missing() {
     let mut simulator = Simulator::new(6);
     let disk = two_foreign_segments(&mut simulator);
     let ours = format!("version: 0\ntopic_id: {}", partition(0).topic_id);

@@ -451,7 +451,7 @@ fn sources_removed_before_the_new_segment_is_durable_are_caught() {
 }
 
 #[test]
-fn a_log_said_to_be_compacted_before_it_is_is_caught() {
+fn a_log_marked_as_compacted_before_it_is_is_caught() {
     let back = |fault: &Fault| matches!(fault, Fault::Back(_) | Fault::NotCompacted(_));
     assert_is_caught(Canary::FirstDirtyBeforeSwap, back);
 }

@@ -172,7 +172,7 @@ fn records_of_a_partition_that_old_metadata_does_not_know_are_kept() {
 }
 
 #[test]
-fn files_of_a_partition_that_old_metadata_places_elsewhere_are_set_aside() {
+fn files_of_a_partition_that_old_metadata_places_elsewhere_are_quarantined() {
     let (mut simulator, disk, rig) = running(2);
     drop(rig);
     simulator.crash();
@@ -201,7 +201,7 @@ fn a_suspect_partition_that_leaves_and_comes_back_is_suspect_no_more() {
 
 /// A replica that has diverged may be the last copy of committed records.
 #[test]
-fn no_power_cut_loses_a_replica_that_is_being_set_aside() {
+fn no_power_cut_loses_a_replica_that_is_being_quarantined() {
     for steps in 1.. {
         let (mut simulator, disk, rig) = running(steps);
         let quarantining = async move {
@@ -240,7 +240,7 @@ fn no_power_cut_loses_a_replica_that_is_being_set_aside() {
 }
 
 #[test]
-fn a_replica_that_is_set_aside_keeps_its_records_and_begins_anew() {
+fn a_replica_that_is_quarantined_keeps_its_records_and_restarts_empty() {
     for why in [QuarantineReason::Damaged, QuarantineReason::Diverged] {
         let (mut simulator, disk, rig) = running(1);
         let files = simulator.disk();

@@ -122,7 +122,7 @@ fn a_segment_that_was_never_begun_does_not_come_between_the_others() {
 /// Scenario: another process fills the disk. The operator deletes records or a topic and expects
 /// produces to succeed again, with or without a restart.
 #[test]
-fn whoever_deletes_on_a_full_disk_gets_space() {
+fn deleting_on_a_full_disk_frees_space() {
     for seed in seeds(SEEDS) {
         delete_on_a_full_disk(seed).unwrap_or_else(|problem| panic!("seed {seed}: {problem}"));
     }

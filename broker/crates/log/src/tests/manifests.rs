@@ -321,7 +321,7 @@ fn a_directory_that_has_lost_its_journal_and_its_data_does_not_pass_for_a_new_on
 }
 
 #[test]
-fn a_damaged_checkpoint_of_an_earlier_run_harms_nobody() {
+fn a_damaged_checkpoint_of_an_earlier_run_is_harmless() {
     let mut simulator = stopped();
     assert_eq!(recover_in_cluster(&mut simulator).suspects, []);
     let disk = simulator.disk();

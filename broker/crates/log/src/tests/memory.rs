@@ -124,7 +124,7 @@ fn a_read_from_a_segment_gets_memory_from_the_caches() {
 }
 
 #[test]
-fn who_waits_for_memory_is_told_when_the_log_stops() {
+fn a_wait_for_memory_fails_when_the_log_stops() {
     let mut simulator = Simulator::new(3);
     let storage_ = storage(&simulator);
     let disk = simulator.disk();
@@ -192,7 +192,7 @@ fn a_direct_read_is_charged_for_as_long_as_its_bytes_live() {
 }
 
 #[test]
-fn every_byte_of_the_budget_is_counted_for_who_holds_it() {
+fn every_byte_of_the_budget_is_charged_to_its_holder() {
     let mut simulator = Simulator::new(8);
     let disk = storage(&simulator);
     simulator.run(async {

@@ -21,7 +21,7 @@ const SEEDS: u64 = 20;
 const CHECKPOINT: &str = "journal/shard-0.checkpoint";
 
 #[test]
-fn whoever_a_checkpoint_leaves_out_is_suspect_or_has_everything() {
+fn a_partition_that_a_checkpoint_omits_is_suspect_or_has_everything() {
     let mut suspects = 0;
     for seed in seeds(SEEDS) {
         suspects += run_seed(seed).unwrap_or_else(|fault| panic!("{fault}"));

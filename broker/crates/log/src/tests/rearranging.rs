@@ -195,7 +195,7 @@ fn a_checkpoint_between_the_closing_of_a_segment_and_its_record_knows_the_last_b
 /// The log is truncated while a reader loads the segment's index. Stale positions must not enter
 /// the new index, or later reads start inside a batch.
 #[test]
-fn an_index_that_was_read_across_a_truncation_says_nothing_of_what_was_cut_off() {
+fn an_index_that_was_read_across_a_truncation_omits_the_truncated_batches() {
     for seed in 0..30 {
         let mut simulator = Simulator::new(seed);
         let disk = storage(&simulator);
@@ -333,7 +333,7 @@ fn files_below_the_log_start_go_after_their_delay_and_no_sooner_than_a_checkpoin
 }
 
 #[test]
-fn who_reads_a_removed_segment_has_all_its_bytes_and_nobody_else_any() {
+fn a_removed_segment_stays_readable_only_for_its_current_readers() {
     let mut simulator = Simulator::new(4);
     let disk = storage(&simulator);
     simulator.run(async {

@@ -91,7 +91,7 @@ fn files_below(disk: &SimulatedDisk, dir: &str) -> BTreeMap<PathBuf, Vec<u8>> {
 }
 
 #[test]
-fn a_group_without_a_header_harms_only_those_who_do_not_go_on_behind_it() {
+fn a_group_without_a_header_affects_only_partitions_without_later_entries() {
     let mut simulator = Simulator::new(1);
     // Groups 1 to 6: partition 1 has its last record in the lost group, partition 2 before it.
     written(&mut simulator, 4, &[0, 2, 1, 0, 0, 0]);
@@ -109,7 +109,7 @@ fn a_group_without_a_header_harms_only_those_who_do_not_go_on_behind_it() {
 }
 
 #[test]
-fn a_partition_that_is_in_doubt_and_ends_in_a_gap_is_suspect() {
+fn a_partition_that_is_unverified_and_ends_in_a_gap_is_suspect() {
     let mut simulator = Simulator::new(2);
     written(&mut simulator, 2, &[0, 1, 0, 1, 1]);
     damage_header(&simulator.disk(), 3);
@@ -156,7 +156,7 @@ fn damaged_bytes_harm_only_the_partition_whose_entry_holds_them() {
 }
 
 #[test]
-fn a_damaged_group_that_nothing_says_was_flushed_is_the_torn_end() {
+fn a_damaged_group_that_is_not_known_to_be_fsynced_is_the_torn_end() {
     let mut simulator = Simulator::new(5);
     written(&mut simulator, 2, &[0, 1, 0]);
     damage_header(&simulator.disk(), 3);
@@ -166,7 +166,7 @@ fn a_damaged_group_that_nothing_says_was_flushed_is_the_torn_end() {
 }
 
 #[test]
-fn a_start_without_new_suspects_sets_nothing_aside_and_a_deleted_topic_is_no_longer_suspect() {
+fn a_start_without_new_suspects_quarantines_nothing_and_a_deleted_topic_is_no_longer_suspect() {
     let mut simulator = Simulator::new(6);
     written(&mut simulator, 2, &[0, 1, 0]);
     damage_data(&simulator.disk(), 1);
@@ -207,7 +207,7 @@ fn a_start_without_new_suspects_sets_nothing_aside_and_a_deleted_topic_is_no_lon
 
 /// A crash at any step of quarantining journals does not change the next recovery's result.
 #[test]
-fn a_cut_at_any_step_of_setting_aside_changes_nothing() {
+fn a_power_cut_at_any_step_of_quarantining_changes_nothing() {
     let expected = {
         let mut simulator = Simulator::new(7);
         written(&mut simulator, 3, &[0, 1, 2, 0, 2]);
@@ -242,7 +242,7 @@ fn a_cut_at_any_step_of_setting_aside_changes_nothing() {
 }
 
 #[test]
-fn a_journal_of_a_topic_that_nobody_knows_is_kept() {
+fn a_journal_of_an_unknown_topic_is_kept() {
     let mut simulator = Simulator::new(8);
     written(&mut simulator, 1, &[0, 0]);
     let found = recovered(&mut simulator, &KnownTopics::default());
@@ -301,7 +301,7 @@ fn written_batches_are_read_after_a_failed_flush() {
 /// A segment whose batches are not what was journaled is found when it is read back: nothing of it
 /// is padded, cut or removed before.
 #[test]
-fn nothing_of_a_segment_is_cut_before_it_was_read_back() {
+fn nothing_of_a_segment_is_truncated_before_it_was_read_back() {
     let mut simulator = Simulator::new(9);
     let (disk, simulated) = (storage(&simulator), simulator.disk());
     let mut options = small_options();

@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn the_end_is_found_wherever_the_pieces_are_cut() {
+    fn the_end_is_found_wherever_the_pieces_are_split() {
         let whole = [batch(7, 2, 3, 40), batch(10, 2, 1, 0), batch(11, 4, 5, 100)].concat();
         let expected = BatchEnd {
             next_offset: Offset::new(16),

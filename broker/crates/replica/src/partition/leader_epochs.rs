@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_has_the_epoch_of_who_wrote_it() {
+    fn a_record_has_the_epoch_of_the_leader_that_wrote_it() {
         let log: Log = (&[(1, 10), (4, 50)], 6, 0, 80);
         for (offset, expected) in [
             (0, None),

@@ -199,7 +199,7 @@ fn a_waiting_fetch_gets_what_is_produced_and_not_before_it_is_durable() {
 }
 
 #[test]
-fn a_fetch_without_news_ends_at_its_deadline() {
+fn a_fetch_without_new_records_ends_at_its_deadline() {
     simulate("sync", |rig| async move {
         let before = now();
         let outcome = rig
@@ -297,7 +297,7 @@ fn a_fetch_does_not_wait_for_what_would_not_fit() {
 }
 
 #[test]
-fn a_full_mailbox_says_so_and_has_room_again() {
+fn a_full_mailbox_applies_backpressure_until_it_drains() {
     simulate("sync", |rig| async move {
         let produces: Vec<_> = (0..MAILBOX)
             .map(|_| rig.partition.produce(produce(1)))
@@ -332,7 +332,7 @@ fn few_large_requests_fill_a_mailbox_too() {
 }
 
 #[test]
-fn deletion_answers_all_who_wait() {
+fn deletion_completes_all_waiters() {
     simulate("sync", |rig| async move {
         let reader = rig.delayed_fetch(0, Duration::from_secs(60)).await;
         let produces = [
@@ -360,7 +360,7 @@ fn deletion_answers_all_who_wait() {
 
 /// Raising the durability also applies to a produce that is already pending.
 #[test]
-fn a_produce_that_waits_is_answered_at_the_new_durability() {
+fn a_produce_that_waits_gets_a_response_at_the_new_durability() {
     simulate("memory", |rig| async move {
         rig.partition.produce(produce(5)).await.result.unwrap();
         let pending = rig.partition.produce(produce(1));
@@ -397,7 +397,7 @@ fn after_a_failed_flush_produces_are_rejected_and_reads_go_on() {
 }
 
 #[test]
-fn closing_answers_what_was_taken_and_rejects_what_comes() {
+fn closing_completes_what_was_taken_and_rejects_what_comes() {
     simulate("sync", |rig| async move {
         let reader = rig.delayed_fetch(0, Duration::from_secs(60)).await;
         let produces: Vec<_> = (0..3).map(|_| rig.partition.produce(produce(1))).collect();
@@ -427,7 +427,7 @@ fn a_produce_past_its_deadline_is_not_appended() {
 }
 
 #[test]
-fn a_produce_that_waits_to_be_compressed_anew_until_its_deadline_is_not_appended() {
+fn a_produce_that_waits_to_be_recompressed_until_its_deadline_is_not_appended() {
     simulate("sync", |rig| async move {
         let explicit = BTreeMap::from([("compression.type".to_owned(), "zstd".to_owned())]);
         let config = TopicConfig::default().with_explicit(&explicit).unwrap();

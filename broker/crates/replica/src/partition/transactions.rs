@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_producers_that_never_came_back_make_room_for_those_that_do() {
+    fn unknown_producers_that_never_came_back_are_evicted_for_those_that_do() {
         let (mut verifications, fifth) = (VerificationStates::<()>::default(), Sequence::new(5));
         for id in 0..MAX_UNKNOWN_PRODUCERS as i64 {
             verifications.record_sequence(producer(100 + id, 0), fifth);
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn one_verification_serves_all_who_wait() {
+    fn one_verification_serves_all_waiters() {
         let mut verifications = VerificationStates::default();
         let request = verifications.request_verification(producer(1, 0), Some('a')).unwrap();
         assert_eq!(verifications.request_verification(producer(1, 0), Some('b')), None);

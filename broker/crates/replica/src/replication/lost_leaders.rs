@@ -37,7 +37,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_leader_is_lost_for_a_moment_from_its_first_broken_stream_or_until_it_answers() {
+    fn a_leader_is_lost_for_a_moment_from_its_first_broken_stream_or_until_it_responds() {
         Simulator::new(0).run(async {
             let ([first, second], began) = ([1, 2].map(BrokerId::new), now());
             let (mut lost, later) = (LostLeaders::default(), began + FAILOVER_WAIT / 2);

@@ -104,7 +104,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bytes_take_the_time_that_the_rate_says() {
+    fn bytes_are_throttled_to_the_rate() {
         Simulator::new(1).run(async {
             let (throttle, rate, start) = (Throttle::default(), Some(1 << 20), now());
             for _ in 0..64 {

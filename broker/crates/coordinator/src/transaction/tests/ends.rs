@@ -11,7 +11,7 @@ use crate::transaction::pending_records::COMPLETE_LINGER;
 use crate::transaction::{Command, DecidedTransaction, Response};
 
 #[test]
-fn partitions_are_recorded_once_and_those_of_one_turn_together() {
+fn partitions_are_recorded_once_and_those_of_one_iteration_together() {
     let (mut fixture, producer) = Fixture::ongoing(V2);
     let before = fixture.records;
     fixture.add_partitions(producer, &[A0], V2).unwrap();
@@ -52,7 +52,7 @@ fn a_partition_is_verified_only_while_it_is_part_of_an_open_transaction() {
 }
 
 #[test]
-fn an_end_is_answered_before_its_markers_and_again_whenever_it_is_repeated() {
+fn an_end_gets_a_response_before_its_markers_and_again_whenever_it_is_repeated() {
     for (protocol, epoch_after) in [(V1, 0), (V2, 1)] {
         for (outcome, other) in [(Commit, Abort), (Abort, Commit)] {
             let (mut fixture, producer) = Fixture::ongoing(protocol);
@@ -116,7 +116,7 @@ fn the_next_transaction_waits_for_the_markers_and_for_no_record_of_complete() {
 }
 
 #[test]
-fn complete_rides_with_the_next_batch_or_gets_its_own_soon() {
+fn the_complete_record_joins_the_next_batch_or_gets_its_own_soon() {
     for has_other_records in [true, false] {
         let (mut fixture, producer) = Fixture::ongoing(V2);
         fixture.end(producer, Commit, V2).unwrap();

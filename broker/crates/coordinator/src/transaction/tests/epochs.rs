@@ -60,7 +60,7 @@ fn an_init_at_the_last_epoch_gives_a_new_id_also_when_repeated_after_a_restart()
 }
 
 #[test]
-fn a_fence_at_the_last_epoch_gives_the_heir_a_new_id() {
+fn a_fence_at_the_last_epoch_gives_the_next_producer_a_new_id() {
     let (mut fixture, producer) = at_the_last_epoch();
     fixture.add_partitions(producer, &[A0], V1).unwrap();
     let new_owner = fixture.waits(fixture.init_of(None));

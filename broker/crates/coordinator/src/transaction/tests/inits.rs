@@ -63,7 +63,7 @@ fn only_an_init_makes_an_id_known() {
 }
 
 #[test]
-fn a_new_producer_aborts_what_is_open_and_is_answered_when_the_markers_are_written() {
+fn a_new_producer_aborts_what_is_open_and_gets_a_response_when_the_markers_are_written() {
     for protocol in [V1, V2] {
         let (mut fixture, zombie) = Fixture::ongoing(protocol);
         let new_owner = fixture.waits(fixture.init_of(None));

@@ -96,7 +96,7 @@ fn topics_that_are_gone_need_no_markers() {
 }
 
 #[test]
-fn after_a_reload_an_expiry_waits_for_the_respite() {
+fn after_a_reload_an_expiry_waits_for_the_grace_period() {
     let mut fixture = Fixture::new();
     fixture.init(None).unwrap();
     fixture.now += fixture.config.id_expiration;
@@ -110,7 +110,7 @@ fn after_a_reload_an_expiry_waits_for_the_respite() {
 }
 
 #[test]
-fn after_a_reload_the_record_of_complete_waits_for_the_respite() {
+fn after_a_reload_the_record_of_complete_waits_for_the_grace_period() {
     let (mut fixture, producer) = Fixture::ongoing(V2);
     fixture.end(producer, Commit, V2).unwrap();
     fixture.replace(true);

@@ -101,7 +101,7 @@ fn an_id_expires_between_two_transactions_and_its_producer_is_rejected() {
 }
 
 #[test]
-fn a_command_that_has_waited_in_vain_is_told_to_try_again_and_has_no_effect() {
+fn a_command_that_times_out_gets_a_retriable_error_and_has_no_effect() {
     let (mut fixture, producer) = Fixture::ongoing(V1);
     fixture.end(producer, Commit, V1).unwrap();
     let next = fixture.waits(fixture.add_partitions_of(producer, &[B0], V1));

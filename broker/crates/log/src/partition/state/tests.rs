@@ -116,7 +116,7 @@ fn the_log_starts_later_once_a_group_that_says_so_is_flushed() {
 }
 
 #[test]
-fn a_truncation_takes_all_marks_back_and_the_log_grows_again() {
+fn a_truncation_rewinds_all_positions_and_the_log_grows_again() {
     let mut rig = Rig::new();
     rig.append();
     rig.append();
@@ -138,7 +138,7 @@ fn a_truncation_takes_all_marks_back_and_the_log_grows_again() {
 }
 
 #[test]
-fn a_segment_is_too_old_by_the_time_that_it_is_told() {
+fn a_segments_age_follows_the_time_passed_in() {
     let mut rig = Rig::new();
     rig.append();
     assert!(!rig.state.active_is_too_old(BEGUN_MS + 999));

@@ -91,7 +91,7 @@ fn leftovers(simulator: &Simulator) -> Vec<PathBuf> {
 }
 
 #[test]
-fn a_compacted_log_is_smaller_and_merged_and_says_the_same() {
+fn a_compacted_log_is_smaller_and_merged_and_has_the_same_values() {
     let mut simulator = Simulator::new(1);
     let disk = storage(&simulator);
     simulator.run(async {
@@ -494,7 +494,7 @@ fn what_a_batch_decompresses_to_is_charged_and_bounded() {
 }
 
 #[test]
-fn a_stop_does_not_wait_for_the_share_of_the_disk() {
+fn a_stop_does_not_wait_for_the_throttle() {
     let mut simulator = Simulator::new(14);
     let disk = storage(&simulator);
     simulator.run(async {

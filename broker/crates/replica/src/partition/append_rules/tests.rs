@@ -80,7 +80,7 @@ fn bad_batches_are_rejected_for_what_they_are() {
 }
 
 #[test]
-fn transactions_and_sequences_are_told_of() {
+fn transactions_and_sequences_are_reported() {
     let stamped = |transactional| {
         let mut builder = BatchBuilder::new(Compression::None, 256);
         builder.append(NOW, None, Some(b"value"), &[]).unwrap();

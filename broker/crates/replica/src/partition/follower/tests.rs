@@ -109,7 +109,7 @@ fn reset_to(start: i64) -> RepairAction {
 }
 
 #[test]
-fn a_beginning_of_the_leaders_log_stays_whatever_its_high_watermark() {
+fn a_prefix_of_the_leaders_log_stays_whatever_its_high_watermark() {
     let leader = Log::new(&[(1, 0), (4, 50), (9, 80)], 80);
     for log in [
         Log::new(&[], 0),

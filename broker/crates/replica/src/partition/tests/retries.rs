@@ -71,7 +71,7 @@ fn a_retry_of_a_batch_that_is_not_durable_yet_waits_for_it() {
 
 /// Deduplication must work although the stored bytes differ from those sent.
 #[test]
-fn a_retry_of_batches_that_were_compressed_anew_is_answered_and_not_appended() {
+fn a_retry_of_batches_that_were_recompressed_gets_a_response_and_not_appended() {
     simulate("sync", |rig| async move {
         let explicit = [("compression.type", "zstd"), ("durability", "sync")];
         let explicit = explicit.map(|(name, value)| (name.to_owned(), value.to_owned()));
@@ -100,7 +100,7 @@ fn a_retry_of_batches_that_were_compressed_anew_is_answered_and_not_appended() {
 }
 
 #[test]
-fn a_retry_of_a_durable_batch_is_answered_at_once() {
+fn a_retry_of_a_durable_batch_gets_a_response_at_once() {
     simulate("sync", |rig| async move {
         let command = retriable(0, 2);
         rig.partition.produce(command.clone()).await.result.unwrap();
@@ -151,7 +151,7 @@ fn a_retry_waits_for_the_durability_of_the_topic_as_it_is_then() {
 }
 
 #[test]
-fn without_acks_a_retry_is_answered_before_it_is_durable() {
+fn without_acks_a_retry_gets_a_response_before_it_is_durable() {
     simulate("sync", |rig| async move {
         let command = ProduceCommand {
             acks: Acks::None,
@@ -181,7 +181,7 @@ fn gaps_and_epochs_that_are_over_are_rejected_and_the_next_batch_is_taken() {
 
 /// The response to a retry carries the original log append time.
 #[test]
-fn a_retry_is_answered_with_the_time_of_the_first_append() {
+fn a_retry_gets_a_response_with_the_time_of_the_first_append() {
     simulate("sync", |rig| async move {
         let config = TopicConfig {
             message_timestamp_type: corelog_protocol::TimestampType::LogAppendTime,

@@ -110,7 +110,7 @@ fn a_demoted_leader_sends_everybody_to_the_next() {
 /// The original marker may be in data that the previous epoch did not fsync, and nothing else would
 /// trigger that fsync.
 #[test]
-fn a_repeated_marker_is_answered_behind_a_change_of_role_on_a_topic_that_does_not_flush() {
+fn a_repeated_marker_gets_a_response_behind_a_change_of_role_on_a_topic_that_does_not_flush() {
     simulate("written", |rig| async move {
         rig.partition.produce(produce(5)).await.result.unwrap();
         for (leader, epoch) in [(Leader::Nobody, 4), (Leader::This, 5)] {

@@ -262,7 +262,7 @@ fn what_belongs_to_a_transaction_is_acknowledged_when_it_is_flushed() {
 }
 
 #[test]
-fn committed_readers_wait_for_the_end_and_are_told_what_was_aborted() {
+fn committed_readers_wait_for_the_end_and_learn_what_was_aborted() {
     simulate_asking(|it| async move {
         let (aborted, committed) = (producer(1, 0), producer(2, 0));
         it.open(aborted).await;
@@ -328,7 +328,7 @@ fn batches_that_cannot_be_a_part_of_a_transaction_are_rejected() {
 }
 
 #[test]
-fn only_a_coordinator_writes_without_sequences_and_only_for_who_is_verified() {
+fn only_a_coordinator_writes_without_sequences_and_only_for_verified_producers() {
     simulate_asking(|it| async move {
         let (one, partition) = (producer(1, 0), &it.rig.partition);
         let offsets = || produce_bytes(coordinator_batch(&batch(1, 1), one.id, one.epoch));

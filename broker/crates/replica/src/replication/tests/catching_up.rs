@@ -49,7 +49,7 @@ fn a_follower_catches_up_on_a_connection_of_its_own_and_then_joins() {
 }
 
 #[test]
-fn either_throttle_sets_the_pace_and_holds_no_producer_up() {
+fn either_throttle_limits_the_rate_and_holds_no_producer_up() {
     for throttle in [LEADER_THROTTLE, FOLLOWER_THROTTLE] {
         World::run(1, async |world| {
             let (leader, follower) = far_behind(&world, &[(throttle, "1000000")]).await;

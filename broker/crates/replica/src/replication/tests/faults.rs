@@ -61,7 +61,7 @@ fn a_follower_whose_disk_stalls_gets_no_more_than_its_credit_and_leaves_the_set(
 }
 
 #[test]
-fn a_follower_without_room_leaves_at_once_and_comes_back_by_itself() {
+fn a_follower_with_a_full_disk_leaves_at_once_and_comes_back_by_itself() {
     World::run(1, async |world| {
         let (leader, follower) = in_sync(&world).await;
         follower.machine.disk().leave_room(Some(0));
@@ -78,7 +78,7 @@ fn a_follower_without_room_leaves_at_once_and_comes_back_by_itself() {
 }
 
 #[test]
-fn a_follower_without_room_deletes_what_its_leader_has_deleted() {
+fn a_follower_with_a_full_disk_deletes_what_its_leader_has_deleted() {
     World::run(1, async |world| {
         let (leader, follower) = in_sync(&world).await;
         leader.produce(0, Acks::All, 3, 10).await;
@@ -96,7 +96,7 @@ fn a_follower_without_room_deletes_what_its_leader_has_deleted() {
 }
 
 #[test]
-fn a_silent_stream_is_dialled_anew() {
+fn a_silent_stream_is_reconnected() {
     World::run(1, async |world| {
         let (leader, follower) = in_sync(&world).await;
         world.cut(&leader.machine, &follower.machine);

@@ -95,7 +95,7 @@ fn idle_partitions_cost_nothing() {
 }
 
 #[test]
-fn a_follower_that_hears_of_an_epoch_first_is_answered_when_its_leader_does() {
+fn a_follower_that_learns_of_an_epoch_first_gets_a_response_when_its_leader_does() {
     World::run(1, async |world| {
         let (first, second) = in_sync(&world, 1).await;
         first.assign(Roles::SECOND_LEADS).await;
@@ -124,7 +124,7 @@ fn a_follower_confirms_the_epoch_until_it_goes_on_to_the_next() {
 }
 
 #[test]
-fn all_who_ask_for_the_end_share_one_round_trip() {
+fn concurrent_end_offset_requests_share_one_round_trip() {
     World::run(1, async |world| {
         let (leader, follower) = in_sync(&world, 16).await;
         sleep(SECOND + Duration::from_millis(30)).await;
@@ -159,7 +159,7 @@ fn all_who_ask_for_the_end_share_one_round_trip() {
 }
 
 #[test]
-fn records_that_the_next_leader_lacks_are_cut() {
+fn records_that_the_next_leader_lacks_are_truncated() {
     World::run(1, async |world| {
         let (first, second) = in_sync(&world, 1).await;
         world.cut(&first.machine, &second.machine);

@@ -27,7 +27,7 @@ fn a_stable_group_takes_members_up_to_its_size() {
 }
 
 #[test]
-fn those_who_join_first_have_the_places() {
+fn the_first_members_to_join_fill_the_group() {
     let mut fixture = at_most(2);
     let ids = ["a", "b", "c"].map(|client| {
         let token = fixture.send_join(join(client));
@@ -200,7 +200,7 @@ fn subscriptions_share_a_budget() {
 }
 
 #[test]
-fn ids_that_nobody_joins_with_count_too() {
+fn pending_member_ids_count_too() {
     let mut fixture = small();
     let long = "x".repeat(500);
     fixture.given_id(&long);

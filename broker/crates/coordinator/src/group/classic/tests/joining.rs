@@ -35,7 +35,7 @@ fn an_old_client_joins_without_an_id() {
 }
 
 #[test]
-fn an_id_that_nobody_joins_with_is_void_after_the_session_timeout() {
+fn a_pending_member_id_expires_after_the_session_timeout() {
     let mut fixture = Fixture::new();
     let id = fixture.given_id("app");
     assert!(!fixture.group.is_forgettable());
@@ -167,7 +167,7 @@ fn a_new_member_that_waits_too_long_is_taken_for_gone() {
 }
 
 #[test]
-fn waiting_to_join_again_is_a_sign_of_life() {
+fn waiting_to_join_again_keeps_the_session_alive() {
     let mut fixture = Fixture::new();
     let memberships = fixture.stable(&["a", "b"]);
     fixture.join_as_new("c");
@@ -197,7 +197,7 @@ fn a_second_join_supersedes_the_one_that_waits() {
 }
 
 #[test]
-fn a_follower_with_nothing_new_is_told_where_the_group_stands() {
+fn a_follower_that_rejoins_unchanged_gets_the_current_generation() {
     let mut fixture = Fixture::new();
     let memberships = fixture.stable(&["a", "b"]);
     let again = fixture.send_join(rejoin("b", &memberships[1].0));
@@ -273,7 +273,7 @@ fn members_choose_a_protocol_that_all_support() {
 }
 
 #[test]
-fn a_member_with_which_nobody_can_agree_is_rejected() {
+fn a_member_without_a_common_protocol_is_rejected() {
     let mut fixture = Fixture::new();
     fixture.stable(&["a"]);
     let unknown_member = fixture.send_join(JoinRequest {
@@ -325,7 +325,7 @@ fn an_empty_group_may_change_its_type() {
 }
 
 #[test]
-fn joining_again_is_a_sign_of_life() {
+fn joining_again_keeps_the_session_alive() {
     let mut fixture = Fixture::new();
     let memberships = fixture.stable(&["a", "b"]);
     fixture.pass(seconds(9));

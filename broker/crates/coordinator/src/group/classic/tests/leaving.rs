@@ -68,7 +68,7 @@ fn each_member_that_leaves_has_its_own_result() {
 }
 
 #[test]
-fn a_refused_departure_changes_nothing() {
+fn a_rejected_leave_changes_nothing() {
     let mut fixture = Fixture::new();
     let memberships = fixture.stable(&["a"]);
     fixture.leave(vec![leaving(&MemberId::new("stranger"))]);
@@ -76,7 +76,7 @@ fn a_refused_departure_changes_nothing() {
 }
 
 #[test]
-fn whoever_leaves_is_not_waited_for() {
+fn a_leaving_member_is_not_waited_for() {
     let mut fixture = Fixture::new();
     let memberships = fixture.stable(&["a", "b"]);
     let third = fixture.join_as_new("c");
@@ -90,7 +90,7 @@ fn whoever_leaves_is_not_waited_for() {
 }
 
 #[test]
-fn requests_of_one_who_leaves_are_answered() {
+fn requests_of_a_leaving_member_get_a_response() {
     let mut fixture = Fixture::new();
     let memberships = fixture.stable(&["a", "b"]);
     let join = fixture.send_join(rejoin("a", &memberships[0].0));

@@ -54,7 +54,7 @@ fn a_generation_without_assignments_is_lost_with_its_coordinator() {
 }
 
 #[test]
-fn a_loaded_member_that_offers_more_than_was_recorded_joins_anew() {
+fn a_loaded_member_that_offers_more_than_was_recorded_rejoins() {
     let mut fixture = Fixture::new();
     let memberships = fixture.stable(&["a", "b"]);
     fixture.reload();

@@ -42,7 +42,7 @@ fn members_of_the_generation_commit() {
 }
 
 #[test]
-fn whoever_is_no_member_commits_only_to_an_empty_group() {
+fn a_non_member_commits_only_to_an_empty_group() {
     let mut fixture = Fixture::new();
     assert_eq!(check(&mut fixture, &claim(None, None)), ErrorCode::None);
     let unknown_member = MemberId::new("stranger");
@@ -75,7 +75,7 @@ fn commits_wait_while_the_assignments_are_on_their_way() {
 }
 
 #[test]
-fn a_commit_is_a_sign_of_life() {
+fn a_commit_keeps_the_session_alive() {
     let mut fixture = Fixture::new();
     let memberships = fixture.stable(&["a"]);
     fixture.pass(seconds(9));

@@ -107,7 +107,7 @@ fn a_request_that_waits_is_fenced_when_the_process_is_replaced() {
 }
 
 #[test]
-fn a_leader_that_restarts_is_told_that_there_is_nothing_to_assign() {
+fn a_leader_that_restarts_skips_the_assignment() {
     let mut fixture = Fixture::new();
     stable_static(&mut fixture, &["a", "b"]);
     let again = fixture.send_join(join_static("a", "i0"));
@@ -260,7 +260,7 @@ fn a_rebalance_that_only_static_members_could_join_sleeps_between_its_looks() {
 
 /// A member that joins meanwhile gets its response at the next deadline, without the others.
 #[test]
-fn a_static_member_that_joins_a_sleeping_rebalance_is_answered() {
+fn a_static_member_that_joins_a_sleeping_rebalance_gets_a_response() {
     let mut fixture = Fixture::new();
     let memberships = stable_static(&mut fixture, &["a", "b", "c"]);
     let metadata = fixture

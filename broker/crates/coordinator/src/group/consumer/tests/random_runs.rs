@@ -33,7 +33,7 @@ fn a_coordinator_that_forgets_what_fenced_members_held_is_caught() {
 }
 
 #[test]
-fn a_coordinator_that_waits_for_a_stubborn_member_without_end_is_caught() {
+fn a_coordinator_that_waits_for_a_revocation_forever_is_caught() {
     assert_is_caught(Canary::StuckRebalance, |f| matches!(f, Fault::Unsettled(_)));
 }
 

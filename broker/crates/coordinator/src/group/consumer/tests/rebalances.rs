@@ -189,7 +189,7 @@ fn a_topic_created_again_is_another_topic() {
 }
 
 #[test]
-fn a_topic_nobody_reads_disturbs_nobody() {
+fn an_unsubscribed_topic_causes_no_rebalance() {
     let mut fixture = Fixture::new(&[("orders", 2)]);
     fixture.join("a", &["orders"]);
     settle(&mut fixture, &["a"]);
@@ -229,7 +229,7 @@ fn the_assignor_that_most_members_ask_for_is_used() {
 }
 
 #[test]
-fn a_member_that_asks_for_another_assignor_later_is_heard() {
+fn a_member_can_change_its_assignor() {
     let mut fixture = Fixture::new(&[("orders", 1), ("bills", 1)]);
     for member in ["a", "b"] {
         let mut joining = super::fixture::join(member, &["orders", "bills"]);

@@ -15,7 +15,7 @@ fn moved(fixture: &Fixture) -> ConsumerGroup {
 }
 
 #[test]
-fn a_rebalance_goes_on_after_a_move_and_every_wait_starts_anew() {
+fn a_rebalance_continues_after_a_failover_and_its_timeouts_restart() {
     let mut fixture = Fixture::new(&[("orders", 2)]);
     fixture.join("a", &["orders"]);
     let all = fixture.current("a").assigned;

@@ -145,7 +145,7 @@ fn only(assignor: Assignor) -> ConsumerGroupConfig {
 }
 
 #[test]
-fn a_member_that_says_too_much_about_itself_is_rejected() {
+fn a_member_with_oversized_metadata_is_rejected() {
     let config = ConsumerGroupConfig {
         member_metadata_bytes_max: 100,
         ..Default::default()

@@ -89,7 +89,7 @@ fn a_replaced_static_member_is_fenced() {
 }
 
 #[test]
-fn a_member_that_is_away_says_nothing() {
+fn a_heartbeat_after_a_temporary_leave_is_fenced() {
     let mut fixture = stable_pair();
     leave_temporarily(&mut fixture, "a", "one");
     let mut late = as_instance("one", going_on("a", 2));

@@ -16,7 +16,7 @@ fn fixture() -> Fixture {
 }
 
 #[test]
-fn an_offset_that_nobody_reads_on_from_expires_and_its_group_with_the_last_one() {
+fn an_unused_offset_expires_and_its_group_with_the_last_one() {
     let mut fixture = fixture();
     fixture
         .commit("g", MemberIdentity::default(), &[commit("orders", 0, 5)])

@@ -312,7 +312,7 @@ fn members_of_both_protocols_share_a_group_whatever_happens() {
 
 /// A member of the consumer protocol comes while classic ones wait for each other.
 #[test]
-fn who_waits_for_a_classic_rebalance_is_sent_to_join_the_consumer_group() {
+fn a_member_in_a_classic_rebalance_is_sent_to_join_the_consumer_group() {
     let mut world = World::new(0);
     world.start(true);
     world.settle();

@@ -36,7 +36,7 @@ fn what_was_committed_is_fetched_and_the_last_commit_counts() {
 }
 
 #[test]
-fn a_partition_without_a_commit_is_answered_with_nothing() {
+fn a_partition_without_a_commit_returns_no_offset() {
     let mut fixture = Fixture::new();
     fixture
         .commit("g", MemberIdentity::default(), &[commit("orders", 1, 5)])
@@ -185,7 +185,7 @@ fn offsets_of_a_topic_are_not_those_of_the_next_one_of_its_name() {
 }
 
 #[test]
-fn offsets_of_a_topic_that_went_while_nobody_was_there_are_dropped_after_the_load() {
+fn offsets_of_a_topic_deleted_while_unloaded_are_dropped_after_the_load() {
     let mut fixture = Fixture::new();
     let all = [commit("orders", 0, 5), commit("payments", 0, 6)];
     fixture

@@ -196,7 +196,7 @@ fn the_later_record_wins_whenever_its_transaction_ends() {
 }
 
 #[test]
-fn who_asks_for_all_stable_offsets_hears_of_those_that_are_only_pending() {
+fn fetching_all_stable_offsets_reports_those_that_are_only_pending() {
     let mut fixture = Fixture::new();
     fixture
         .commit("g", MemberIdentity::default(), &[commit("orders", 1, 7)])

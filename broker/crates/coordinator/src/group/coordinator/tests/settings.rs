@@ -25,7 +25,7 @@ fn a_coordinator_has_the_brokers_defaults() {
 }
 
 #[test]
-fn what_the_broker_is_told_reaches_the_groups() {
+fn broker_settings_reach_the_groups() {
     let config = configured(&[
         ("group.consumer.assignors", "range"),
         ("group.consumer.session.timeout.ms", "50000"),

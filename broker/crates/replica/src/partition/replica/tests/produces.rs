@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn a_produce_is_answered_when_the_topics_durability_is_reached() {
+fn a_produce_gets_a_response_when_the_topics_durability_is_reached() {
     let mut fixture = Fixture::new(Durability::Sync);
     assert_eq!(completed(&fixture.append(1, 10, Acks::All)), []);
     fixture.written = 110;
@@ -20,7 +20,7 @@ fn a_produce_is_answered_when_the_topics_durability_is_reached() {
 }
 
 #[test]
-fn one_advance_answers_all_that_it_satisfies_in_order() {
+fn one_advance_completes_all_that_it_satisfies_in_order() {
     let mut fixture = Fixture::new(Durability::Sync);
     for waiter in 1..=4 {
         assert_eq!(completed(&fixture.append(waiter, 5, Acks::Leader)), []);
@@ -47,7 +47,7 @@ fn without_acks_the_append_is_the_response() {
 }
 
 #[test]
-fn raising_the_durability_holds_back_answers_but_takes_nothing_from_readers() {
+fn raising_the_durability_holds_back_responses_but_takes_nothing_from_readers() {
     let mut fixture = Fixture::new(Durability::Written);
     fixture.append(1, 10, Acks::All);
     fixture.written = 110;
@@ -71,7 +71,7 @@ fn raising_the_durability_holds_back_answers_but_takes_nothing_from_readers() {
 }
 
 #[test]
-fn lowering_the_durability_answers_those_who_have_that_much() {
+fn lowering_the_durability_completes_the_produces_that_have_reached_it() {
     let mut fixture = Fixture::new(Durability::Sync);
     fixture.append(1, 10, Acks::All);
     fixture.append(2, 10, Acks::All);
@@ -171,7 +171,7 @@ fn a_failed_log_rejects_waiting_produces_and_leaves_readers_alone() {
 }
 
 #[test]
-fn deletion_rejects_all_who_wait_and_all_who_come() {
+fn deletion_rejects_pending_and_new_requests() {
     let mut fixture = Fixture::new(Durability::Sync);
     fixture.append(1, 10, Acks::All);
     fixture
@@ -224,7 +224,7 @@ pub(super) fn retry_of(
 }
 
 #[test]
-fn retries_are_answered_when_what_they_repeat_is_durable() {
+fn retries_get_a_response_when_what_they_repeat_is_durable() {
     let mut fixture = Fixture::new(Durability::Sync);
     fixture.append(1, 5, Acks::All);
     fixture.append(2, 5, Acks::All);

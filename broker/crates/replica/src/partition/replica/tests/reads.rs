@@ -51,7 +51,7 @@ fn records_are_deleted_up_to_the_high_watermark_at_most() {
 }
 
 #[test]
-fn a_reader_whose_log_parted_learns_where() {
+fn a_reader_whose_log_diverged_learns_where() {
     let fixture = Fixture::new(Durability::Sync);
     let read = |last_fetched: i32, offset: i64, leader_has: (i32, i64)| {
         let request = ReadRequest {

@@ -143,7 +143,7 @@ fn below_the_minimum_only_acks_all_is_rejected() {
 }
 
 #[test]
-fn a_change_of_role_first_rejects_all_who_wait() {
+fn a_change_of_role_first_rejects_all_waiters() {
     // Leader to leader counts too: another broker may have led in between.
     for (leader, hint) in [
         (Leader::Other(OTHER), Some(OTHER)),
@@ -176,7 +176,7 @@ fn a_change_of_role_first_rejects_all_who_wait() {
 }
 
 #[test]
-fn a_leader_keeps_who_waits_through_the_very_next_epoch() {
+fn a_leader_keeps_its_waiters_through_the_very_next_epoch() {
     let mut fixture = Fixture::replicated();
     fixture.append(1, 5, Acks::Leader);
     fixture.append(2, 5, Acks::All);
@@ -213,7 +213,7 @@ fn an_append_that_is_in_flight_outlasts_the_very_next_epoch() {
 }
 
 #[test]
-fn the_only_replica_keeps_who_waits_through_a_new_epoch() {
+fn the_only_replica_keeps_its_waiters_through_a_new_epoch() {
     let mut fixture = Fixture::new(Durability::Sync);
     fixture.append(1, 5, Acks::All);
     assert_eq!(
@@ -224,7 +224,7 @@ fn the_only_replica_keeps_who_waits_through_a_new_epoch() {
 }
 
 #[test]
-fn a_new_leader_tells_no_end_before_it_knows_what_is_committed() {
+fn a_new_leader_reports_no_end_before_it_knows_what_is_committed() {
     let mut fixture = Fixture::open(&of_two(Leader::This, 5), Durability::Sync, 90);
     let unknown = fixture.replica.check_end_is_known().unwrap_err();
     assert_eq!(unknown.code, ErrorCode::OffsetNotAvailable);

@@ -36,7 +36,7 @@ fn a_marker_with_nothing_to_end_is_confirmed_by_the_followers_and_only_in_its_ep
 }
 
 #[test]
-fn below_the_minimum_nobody_goes_on_waiting_for_followers() {
+fn below_min_isr_pending_appends_fail() {
     lead(LeadershipOrigin::Uncontested, |fixture| async move {
         let waiting = [fixture.send(Acks::All), fixture.mark(EPOCH)];
         sleep(MOMENT).await;

@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn a_follower_shows_what_it_knows_to_be_committed_and_judges_no_position_beyond_it() {
+fn a_follower_shows_what_it_knows_to_be_committed_and_redirects_fetches_beyond_it() {
     lead(LeadershipOrigin::Uncontested, |fixture| async move {
         let leader = RouteHint {
             broker: FIRST,
@@ -70,7 +70,7 @@ fn a_follower_shows_what_it_knows_to_be_committed_and_judges_no_position_beyond_
 /// Followers delete first. A consumer that reset to their log start offset would skip records that
 /// the leader still has.
 #[test]
-fn a_follower_says_out_of_range_only_below_the_log_start_of_its_leader() {
+fn a_follower_returns_out_of_range_only_below_the_log_start_of_its_leader() {
     simulate("sync", |rig| async move {
         follow_at(&rig, "sync").await;
         for from in [0, 3, 6] {

@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn the_voters_or_all_electable_replicas_make_a_leader_certain_for_a_lease() {
+fn the_voters_or_all_electable_replicas_renew_the_lease() {
     lead(LeadershipOrigin::Uncontested, |fixture| async move {
         let has_lease = || fixture.partition().check_lease().is_ok();
         fixture.echoes[0].set(Some(now()));
@@ -23,7 +23,7 @@ fn the_voters_or_all_electable_replicas_make_a_leader_certain_for_a_lease() {
 }
 
 #[test]
-fn a_broker_that_reports_trouble_is_without_a_lease_until_it_is_confirmed_afterwards() {
+fn a_broker_that_reports_a_fault_is_without_a_lease_until_it_is_confirmed_afterwards() {
     lead(LeadershipOrigin::Uncontested, |fixture| async move {
         let has_lease = || fixture.partition().check_lease().is_ok();
         fixture.voters_confirm();
@@ -38,7 +38,7 @@ fn a_broker_that_reports_trouble_is_without_a_lease_until_it_is_confirmed_afterw
 }
 
 #[test]
-fn a_leader_without_a_lease_says_nothing_on_its_own_word() {
+fn a_leader_without_a_lease_rejects_what_depends_on_its_state_alone() {
     lead(LeadershipOrigin::Uncontested, |fixture| async move {
         fixture.commit(numbered(0)).await;
         let out_of_order = || async { fixture.partition().produce(numbered(7)).await.error_code() };
@@ -59,7 +59,7 @@ fn a_leader_without_a_lease_says_nothing_on_its_own_word() {
 
 /// During this lease, a new leader may have accepted the batches that appear to be missing.
 #[test]
-fn a_gap_in_a_sequence_is_told_only_by_a_leader_that_is_confirmed_afterwards() {
+fn a_gap_in_a_sequence_is_reported_only_by_a_leader_that_is_confirmed_afterwards() {
     lead(LeadershipOrigin::Uncontested, |fixture| async move {
         fixture.voters_confirm();
         fixture.commit(numbered(0)).await;
@@ -86,7 +86,7 @@ fn a_produce_waits_for_a_late_heartbeat() {
 }
 
 #[test]
-fn an_elected_leader_takes_records_at_once_and_neither_tells_its_end_nor_hands_over() {
+fn an_elected_leader_takes_records_at_once_and_neither_reports_its_end_nor_transfers_leadership() {
     lead(LeadershipOrigin::Elected, |fixture| async move {
         fixture.followers_confirm();
         fixture.commit(produce(1)).await;
@@ -106,7 +106,7 @@ fn an_elected_leader_takes_records_at_once_and_neither_tells_its_end_nor_hands_o
 }
 
 #[test]
-fn the_end_is_told_only_by_a_leader_that_is_confirmed_after_the_request() {
+fn the_end_is_reported_only_by_a_leader_that_is_confirmed_after_the_request() {
     lead(LeadershipOrigin::Uncontested, |fixture| async move {
         let list = |query, asked| {
             let command = ListOffsetsCommand {

@@ -4,7 +4,7 @@ use super::*;
 
 /// Simulates a deletion that the previous leader requested and only this replica executed.
 #[test]
-fn a_start_is_told_only_when_all_who_may_lead_have_it() {
+fn a_log_start_is_reported_only_when_all_electable_replicas_have_it() {
     lead(LeadershipOrigin::Uncontested, |fixture| async move {
         fixture.commit(produce(1)).await;
         let start = Offset::new(1);

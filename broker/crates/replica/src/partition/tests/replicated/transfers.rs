@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn the_lead_is_offered_only_to_a_successor_that_has_all() {
+fn leadership_is_offered_only_to_a_successor_that_has_all() {
     lead(LeadershipOrigin::Uncontested, |fixture| async move {
         fixture.followers_confirm();
         fixture.send(Acks::Leader).await.result.unwrap();
@@ -32,7 +32,7 @@ fn the_lead_is_offered_only_to_a_successor_that_has_all() {
 
 /// The first offer gets no response and the second is rejected. The first may still be accepted.
 #[test]
-fn an_unanswered_offer_suspends_the_lease_until_the_partition_has_changed() {
+fn a_transfer_without_a_response_suspends_the_lease_until_the_partition_has_changed() {
     lead(LeadershipOrigin::Uncontested, |fixture| async move {
         let has_lease = || {
             fixture.followers_confirm();
@@ -55,7 +55,7 @@ fn an_unanswered_offer_suspends_the_lease_until_the_partition_has_changed() {
 }
 
 #[test]
-fn a_leader_at_sync_offers_the_lead_only_to_a_successor_that_has_flushed() {
+fn a_leader_at_sync_offers_leadership_only_to_a_successor_that_has_flushed() {
     lead(LeadershipOrigin::Uncontested, |fixture| async move {
         fixture.followers_confirm();
         fixture.send(Acks::Leader).await.result.unwrap();

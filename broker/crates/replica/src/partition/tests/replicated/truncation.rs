@@ -33,7 +33,7 @@ const NEXT_EPOCH: Option<LeaderEpoch> = Some(LeaderEpoch::new(5));
 
 /// All brokers have crashed, and the elected leader's disk has lost records that this follower has.
 #[test]
-fn records_that_are_cut_without_proof_are_kept_in_the_quarantine() {
+fn records_that_are_truncated_without_proof_are_kept_in_the_quarantine() {
     simulate("sync", |rig| async move {
         assert_eq!(
             truncate_for_next_leader(&rig, NEXT_EPOCH).await,
@@ -58,7 +58,7 @@ fn records_that_are_cut_without_proof_are_kept_in_the_quarantine() {
 }
 
 #[test]
-fn a_cut_with_proof_leaves_nothing_in_the_quarantine() {
+fn a_truncation_with_proof_leaves_nothing_in_the_quarantine() {
     for unproven_before in [None, Some(EPOCH)] {
         simulate("sync", |rig| async move {
             truncate_for_next_leader(&rig, unproven_before).await;
