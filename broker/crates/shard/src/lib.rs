@@ -12,6 +12,7 @@
 //! partitions (`ownership`), and only then acknowledges the image. A client that has created a
 //! topic therefore finds it on every shard.
 
+mod apply;
 pub mod canary;
 mod cluster;
 mod compaction;
@@ -84,7 +85,8 @@ use corelog_runtime::latest::Subscriber;
 use corelog_runtime::{Progress, queue, spawn};
 use futures_util::future::LocalBoxFuture;
 
-use state::{ShardState, StartupContext};
+use apply::StartupContext;
+use state::ShardState;
 
 /// The handle through which the broker starts and stops a shard.
 pub struct Shard(Rc<ShardState>);

@@ -1,7 +1,6 @@
-//! The state of one shard, and the application of metadata images to it.
+//! The state of one shard.
 
 use std::cell::RefCell;
-use std::collections::HashMap;
 use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -9,19 +8,13 @@ use std::time::Duration;
 
 use corelog_coordinator::group::coordinator::CoordinatorConfig;
 use corelog_coordinator::transaction::TransactionConfig;
-use corelog_log::{
-    CreatedLogs, LogConfig, LogError, NewPartition, PartitionStart, Recovered, ShardLog,
-};
+use corelog_log::{LogError, ShardLog};
 use corelog_metadata::{BrokerDefaults, Incarnation, MetadataImage};
-use corelog_protocol::{BrokerId, ErrorCode, ShardId, TopicId};
+use corelog_protocol::{BrokerId, ShardId};
 use corelog_replica::partition::VerificationQueue;
-use corelog_replica::replication::{Damaged, ReplicaFault, Replication};
-use corelog_runtime::latest::Subscriber;
-use corelog_runtime::{
-    BufferPool, MeshPort, Notify, Progress, Semaphore, ShutdownSignal, Task, spawn,
-};
+use corelog_replica::replication::{Damaged, Replication};
+use corelog_runtime::{BufferPool, MeshPort, Notify, Semaphore, ShutdownSignal, Task, spawn};
 use corelog_telemetry::metrics::ShardMetrics;
-use corelog_types::{ApiError, TopicPartition};
 use futures_util::{StreamExt, stream};
 
 use super::connection_migration::MigrationQueues;
@@ -31,27 +24,13 @@ use super::forwarders::Forwarders;
 use super::groups::{GroupCoordinators, OffsetsTopicOptions};
 use super::housekeeping::run_housekeeping;
 use super::message::ShardMessage;
-use super::ownership::{OwnedPartition, ShardOwnership};
+use super::ownership::ShardOwnership;
 use super::peers::PeerBrokers;
 use super::producer_ids::ProducerIds;
 use super::quarantine::QuarantineListing;
-use super::replicas::{PartitionSlot, Replicas};
+use super::replicas::Replicas;
 use super::sent::ForwardedFetches;
 use super::transactions::TransactionCoordinators;
-use crate::observer::{self, ObservedEvent};
-
-/// Partitions opened or deleted concurrently. Concurrent deletions share one fsync.
-const MAX_CONCURRENT_CHANGES: usize = 16;
-/// Minimum number of new partitions for bulk creation.
-const MIN_BULK_CREATE: usize = 4;
-/// Partition directories scanned in one step before they are opened.
-const OPEN_CHUNK_SIZE: usize = 1000;
-
-/// The result of startup recovery, and the counter for reporting startup progress.
-pub(super) struct StartupContext<'a> {
-    pub(super) recovered: &'a Recovered,
-    pub(super) progress: &'a Progress,
-}
 
 pub(crate) struct ShardState {
     pub(super) id: ShardId,
@@ -67,7 +46,7 @@ pub(crate) struct ShardState {
     pub(super) changing: Semaphore,
     pub(super) groups: GroupCoordinators,
     pub(super) transactions: TransactionCoordinators,
-    image: RefCell<Arc<MetadataImage>>,
+    pub(super) image: RefCell<Arc<MetadataImage>>,
     pub(super) image_changed: Notify,
     pub(super) log: ShardLog,
     pub(super) pool: BufferPool,
@@ -162,275 +141,12 @@ impl ShardState {
         }
     }
 
-    /// Applies metadata images until their publisher stops.
-    pub(super) async fn follow(self: &Rc<Self>, mut images: Subscriber<MetadataImage>) {
-        while let Ok(image) = images.changed().await {
-            let offset = image.offset;
-            // The first image may be the one that the partitions were opened with.
-            if !Arc::ptr_eq(&image, &self.image()) {
-                self.apply(image, None).await;
-            }
-            self.report_applied(offset).await;
-            self.raise_leader_epochs();
-            self.prefetch_producer_ids();
-        }
-    }
-
-    /// Applies the metadata image `new`: changes roles, deletes and opens partitions.
-    /// Requests see `new` when this returns.
-    pub(super) async fn apply(
-        self: &Rc<Self>,
-        new: Arc<MetadataImage>,
-        start: Option<StartupContext<'_>>,
-    ) {
-        let _turn = self.changing.acquire(1).await;
-        observer::emit(|| ObservedEvent::Applied(Arc::clone(&new)));
-        if new.compares_logs() {
-            self.log.keep_manifests();
-        }
-        let mut changes = self.owner().changes(&self.image(), &new);
-        self.update_replication(&new, &changes.deleted);
-        self.replicas.set_roles_image(&new);
-        self.reject_removed(&new, &changes.deleted);
-        self.change_roles(&new, changes.updated).await;
-        stream::iter(changes.deleted)
-            .for_each_concurrent(MAX_CONCURRENT_CHANGES, |id| self.delete(&new, id))
-            .await;
-        // A replica that is assigned back finds its old log still open if quarantining it ran out
-        // of space. A directory can have only one open log.
-        for owned in changes.opened.extract_if(.., |it| self.log.is_open(it.id)) {
-            self.damaged.note(owned.id, ReplicaFault::Diverged);
-            let slot = self.unusable(&owned, "its earlier replica has to go to quarantine first");
-            self.replicas.insert(owned.id, slot);
-        }
-        let suspects: HashMap<TopicPartition, &str> = start
-            .iter()
-            .flat_map(|start| &start.recovered.suspects)
-            .map(|suspect| (suspect.topic_partition, suspect.reason.as_str()))
-            .collect();
-        let found = |id: TopicPartition| start.as_ref()?.recovered.partitions.get(&id);
-        let is_new = |id| found(id).is_none() && !suspects.contains_key(&id);
-        let unknown = changes.opened.iter().filter(|owned| is_new(owned.id));
-        let created = self.create(unknown).await;
-        let tell = |partitions| {
-            if let Some(start) = &start {
-                start.progress.advance(partitions);
-            }
-        };
-        let mut to_open = Vec::new();
-        for owned in changes.opened {
-            let slot = match (suspects.get(&owned.id), created.get(&owned.id)) {
-                (Some(reason), _) => {
-                    let reason = format!("it does not hold what was acknowledged: {reason}");
-                    self.unusable(&owned, &format!("{reason}; {}", self.remedy(&owned)))
-                }
-                (None, Some(Ok(log))) => self.take_first_role(&new, &owned, Rc::clone(log)),
-                (None, Some(Err(error))) => self.not_opened(&new, &owned, None, error),
-                (None, None) => {
-                    to_open.push(owned);
-                    continue;
-                }
-            };
-            self.replicas.insert(owned.id, slot);
-            tell(1);
-        }
-        let mut to_open = to_open.into_iter();
-        while to_open.len() > 0 {
-            let some = to_open.by_ref().take(OPEN_CHUNK_SIZE);
-            let some = some.map(|owned| (found(owned.id).cloned(), owned));
-            let some: Vec<_> = some.collect();
-            let count = some.len();
-            self.open(&new, some).await;
-            tell(count);
-        }
-        self.metrics.partitions.set(self.replicas.len() as u64);
-        self.image.replace(Arc::clone(&new));
-        self.image_changed.notify_waiters();
-        self.start_all_coordinators();
-        self.schedule_deferred_opens();
-    }
-
     pub(super) fn owner(&self) -> ShardOwnership {
         ShardOwnership {
             broker: self.broker_id,
             incarnation: self.incarnation,
             shard: self.id,
             shards: self.shards,
-        }
-    }
-
-    /// Creates the logs of new partitions in bulk, if there are enough of them.
-    async fn create(&self, new: impl Iterator<Item = &OwnedPartition>) -> CreatedLogs {
-        let new: Vec<NewPartition> = new
-            .map(|owned| NewPartition {
-                id: owned.id,
-                folder: owned.folder(),
-                config: LogConfig::from(&*owned.topic.config),
-            })
-            .collect();
-        match new.len() < MIN_BULK_CREATE {
-            true => CreatedLogs::new(),
-            false => self.log.create_partitions(new).await,
-        }
-    }
-
-    /// Schedules the repair of a suspect partition if it has other replicas. Returns the advice for
-    /// the operator.
-    fn remedy(&self, owned: &OwnedPartition) -> String {
-        let by_itself = match self.note_suspect(owned) {
-            true => {
-                "it is copied anew as soon as another replica holds all that is committed; if none does, "
-            }
-            false => "",
-        };
-        format!(
-            "{by_itself}restore it from a backup, or delete its topic, or stop the broker and have it serve \
-             what the segments hold: corelog log repair {} --partition {} --accept --apply",
-            self.data_dir.display(),
-            owned.folder()
-        )
-    }
-
-    /// Opens partitions of `image`, each from its recovered state, if any.
-    pub(super) async fn open(
-        &self,
-        image: &MetadataImage,
-        partitions: Vec<(Option<PartitionStart>, OwnedPartition)>,
-    ) {
-        let folders = partitions.iter();
-        let folders = folders.map(|(found, owned)| (owned.folder(), found.as_ref()));
-        let views = self.log.look_into(folders.collect()).await;
-        stream::iter(partitions.into_iter().zip(views))
-            .for_each_concurrent(
-                MAX_CONCURRENT_CHANGES,
-                |((found, owned), view)| async move {
-                    let config = LogConfig::from(&*owned.topic.config);
-                    let folder = owned.folder();
-                    let start = found.clone();
-                    let opened = self.log.open_viewed(owned.id, &folder, config, start, view);
-                    let slot = match opened.await {
-                        Ok(log) => self.take_first_role(image, &owned, log),
-                        Err(error) => self.not_opened(image, &owned, found, &error),
-                    };
-                    self.replicas.insert(owned.id, slot);
-                },
-            )
-            .await;
-    }
-
-    /// Handles a failure to open a log, scheduling a retry or a repair where possible.
-    fn not_opened(
-        &self,
-        image: &MetadataImage,
-        owned: &OwnedPartition,
-        found: Option<PartitionStart>,
-        error: &LogError,
-    ) -> PartitionSlot {
-        match error {
-            LogError::Suspect { .. } => {
-                self.unusable(owned, &format!("{error}; {}", self.remedy(owned)))
-            }
-            _ if error.is_unreadable() && owned.state().replicas.len() > 1 => {
-                self.unusable(owned, &format!("{error}; {}", self.remedy(owned)))
-            }
-            // Another shard has not yet removed the directory of a deleted topic with the same
-            // name.
-            LogError::ForeignFolder { found: owner, .. }
-                if owner
-                    .parse::<TopicId>()
-                    .is_ok_and(|id| image.is_deleted(id) || self.is_dropped(id, image)) =>
-            {
-                self.deferred_opens.note(owned.id, found);
-                self.unusable(
-                    owned,
-                    "a deleted topic of this name still has its folder; it is opened once that is removed",
-                )
-            }
-            // For a new partition, that shard may be removing the old directory right now.
-            _ if error.is_retriable() || (found.is_none() && error.is_removal()) => {
-                self.deferred_opens.note(owned.id, found);
-                self.unusable(
-                    owned,
-                    &format!("{error}; it is opened once that has passed"),
-                )
-            }
-            // A lost write or a flipped bit in `partition.metadata` looks like another topic's
-            // directory.
-            LogError::ForeignFolder { found: owner, .. } if owned.state().replicas.len() > 1 => {
-                let fault = match owner.parse::<TopicId>() {
-                    Ok(_) => ReplicaFault::Diverged,
-                    Err(_) => ReplicaFault::Damaged,
-                };
-                self.damaged.note(owned.id, fault);
-                self.unusable(
-                    owned,
-                    &format!("{error}; it is copied anew from another replica"),
-                )
-            }
-            _ => self.unusable(owned, &error.to_string()),
-        }
-    }
-
-    /// A recovery of the cluster drops topics without a record of their deletion.
-    fn is_dropped(&self, topic: TopicId, new: &MetadataImage) -> bool {
-        self.image().topic_by_id(topic).is_some() && new.topic_by_id(topic).is_none()
-    }
-
-    fn unusable(&self, owned: &OwnedPartition, reason: &str) -> PartitionSlot {
-        let known = self.replicas.get(owned.id);
-        if !matches!(known, Some(PartitionSlot::Unusable(_))) {
-            tracing::error!(
-                partition = owned.folder(),
-                reason,
-                "partition is not served"
-            );
-        }
-        PartitionSlot::Unusable(ApiError::new(
-            ErrorCode::KafkaStorageError,
-            format!("the partition is not served: {reason}"),
-        ))
-    }
-
-    /// Removes a partition from routing immediately, then deletes or quarantines its files. Its
-    /// pending requests have already been failed.
-    async fn delete(&self, new: &MetadataImage, id: TopicPartition) {
-        let Some(slot) = self.replicas.remove(id) else {
-            return;
-        };
-        self.end_coordinator(id).await;
-        let deleted = match (new.topic_by_id(id.topic_id), slot) {
-            (Some(topic), slot) => {
-                let folder = topic.partition_folder(id.partition);
-                let is_empty =
-                    matches!(&slot, PartitionSlot::Open(it) if it.log_end_offset().get() == 0);
-                let has_failed_before =
-                    matches!(slot, PartitionSlot::Unusable(_)) && self.log.is_open(id);
-                if !is_empty
-                    && self
-                        .quarantine_if_last_copy(new, id, &folder, has_failed_before)
-                        .await
-                {
-                    return;
-                }
-                self.log.remove_replica(id, &folder).await
-            }
-            (None, PartitionSlot::Open(_)) => self.log.delete_partition(id).await,
-            (None, PartitionSlot::Unusable(_)) if self.log.is_open(id) => {
-                self.log.delete_partition(id).await
-            }
-            // The shard's image is still the old one, which has the topic.
-            (None, PartitionSlot::Unusable(_)) => match self.image().topic_by_id(id.topic_id) {
-                Some(topic) => {
-                    let folder = topic.partition_folder(id.partition);
-                    self.log.delete_unopened(id, &folder).await
-                }
-                None => Ok(()),
-            },
-        };
-        if let Err(error) = deleted {
-            // The metadata is authoritative, so the partition is gone anyway. The next startup
-            // skips the leftovers.
-            tracing::error!(partition = %id, %error, "cannot remove a deleted partition's files");
         }
     }
 
