@@ -40,7 +40,7 @@ impl ShardState {
             if !Arc::ptr_eq(&image, &self.image()) {
                 self.apply(image, None).await;
             }
-            self.report_applied(offset).await;
+            self.mesh.report_applied(offset).await;
             self.raise_leader_epochs();
             self.prefetch_producer_ids();
         }
@@ -53,10 +53,10 @@ impl ShardState {
         new: Arc<MetadataImage>,
         start: Option<StartupContext<'_>>,
     ) {
-        let _turn = self.changing.acquire(1).await;
+        let _guard = self.replicas.lock().await;
         observer::emit(|| ObservedEvent::Applied(Arc::clone(&new)));
         if new.compares_logs() {
-            self.log.keep_manifests();
+            self.storage.log().keep_manifests();
         }
         let mut changes = self.owner().changes(&self.image(), &new);
         self.update_replication(&new, &changes.deleted);
@@ -68,8 +68,8 @@ impl ShardState {
             .await;
         // A replica that is assigned back finds its old log still open if quarantining it ran out
         // of space. A directory can have only one open log.
-        for owned in changes.opened.extract_if(.., |it| self.log.is_open(it.id)) {
-            self.damaged.note(owned.id, ReplicaFault::Diverged);
+        for owned in changes.opened.extract_if(.., |it| self.storage.log().is_open(it.id)) {
+            self.replicas.damaged().note(owned.id, ReplicaFault::Diverged);
             let slot = self.unusable(&owned, "its earlier replica has to go to quarantine first");
             self.replicas.insert(owned.id, slot);
         }
@@ -114,8 +114,7 @@ impl ShardState {
             tell(count);
         }
         self.metrics.partitions.set(self.replicas.len() as u64);
-        self.image.replace(Arc::clone(&new));
-        self.image_changed.notify_waiters();
+        self.metadata.publish(Arc::clone(&new));
         self.start_all_coordinators();
         self.schedule_deferred_opens();
     }
@@ -131,7 +130,7 @@ impl ShardState {
             .collect();
         match new.len() < MIN_BULK_CREATE {
             true => CreatedLogs::new(),
-            false => self.log.create_partitions(new).await,
+            false => self.storage.log().create_partitions(new).await,
         }
     }
 
@@ -147,7 +146,7 @@ impl ShardState {
         format!(
             "{by_itself}restore it from a backup, or delete its topic, or stop the broker and have it serve \
              what the segments hold: corelog log repair {} --partition {} --accept --apply",
-            self.data_dir.display(),
+            self.storage.data_dir().display(),
             owned.folder()
         )
     }
@@ -160,7 +159,7 @@ impl ShardState {
     ) {
         let folders = partitions.iter();
         let folders = folders.map(|(found, owned)| (owned.folder(), found.as_ref()));
-        let views = self.log.look_into(folders.collect()).await;
+        let views = self.storage.log().look_into(folders.collect()).await;
         stream::iter(partitions.into_iter().zip(views))
             .for_each_concurrent(
                 MAX_CONCURRENT_CHANGES,
@@ -168,7 +167,7 @@ impl ShardState {
                     let config = LogConfig::from(&*owned.topic.config);
                     let folder = owned.folder();
                     let start = found.clone();
-                    let opened = self.log.open_viewed(owned.id, &folder, config, start, view);
+                    let opened = self.storage.log().open_viewed(owned.id, &folder, config, start, view);
                     let slot = match opened.await {
                         Ok(log) => self.take_first_role(image, &owned, log),
                         Err(error) => self.not_opened(image, &owned, found, &error),
@@ -201,7 +200,7 @@ impl ShardState {
                     .parse::<TopicId>()
                     .is_ok_and(|id| image.is_deleted(id) || self.is_dropped(id, image)) =>
             {
-                self.deferred_opens.note(owned.id, found);
+                self.replicas.deferred_opens().note(owned.id, found);
                 self.unusable(
                     owned,
                     "a deleted topic of this name still has its folder; it is opened once that is removed",
@@ -209,7 +208,7 @@ impl ShardState {
             }
             // For a new partition, that shard may be removing the old directory right now.
             _ if error.is_retriable() || (found.is_none() && error.is_removal()) => {
-                self.deferred_opens.note(owned.id, found);
+                self.replicas.deferred_opens().note(owned.id, found);
                 self.unusable(
                     owned,
                     &format!("{error}; it is opened once that has passed"),
@@ -222,7 +221,7 @@ impl ShardState {
                     Ok(_) => ReplicaFault::Diverged,
                     Err(_) => ReplicaFault::Damaged,
                 };
-                self.damaged.note(owned.id, fault);
+                self.replicas.damaged().note(owned.id, fault);
                 self.unusable(
                     owned,
                     &format!("{error}; it is copied anew from another replica"),
@@ -258,14 +257,14 @@ impl ShardState {
         let Some(slot) = self.replicas.remove(id) else {
             return;
         };
-        self.end_coordinator(id).await;
+        self.coordinators.end(id).await;
         let deleted = match (new.topic_by_id(id.topic_id), slot) {
             (Some(topic), slot) => {
                 let folder = topic.partition_folder(id.partition);
                 let is_empty =
                     matches!(&slot, PartitionSlot::Open(it) if it.log_end_offset().get() == 0);
                 let has_failed_before =
-                    matches!(slot, PartitionSlot::Unusable(_)) && self.log.is_open(id);
+                    matches!(slot, PartitionSlot::Unusable(_)) && self.storage.log().is_open(id);
                 if !is_empty
                     && self
                         .quarantine_if_last_copy(new, id, &folder, has_failed_before)
@@ -273,17 +272,17 @@ impl ShardState {
                 {
                     return;
                 }
-                self.log.remove_replica(id, &folder).await
+                self.storage.log().remove_replica(id, &folder).await
             }
-            (None, PartitionSlot::Open(_)) => self.log.delete_partition(id).await,
-            (None, PartitionSlot::Unusable(_)) if self.log.is_open(id) => {
-                self.log.delete_partition(id).await
+            (None, PartitionSlot::Open(_)) => self.storage.log().delete_partition(id).await,
+            (None, PartitionSlot::Unusable(_)) if self.storage.log().is_open(id) => {
+                self.storage.log().delete_partition(id).await
             }
             // The shard's image is still the old one, which has the topic.
             (None, PartitionSlot::Unusable(_)) => match self.image().topic_by_id(id.topic_id) {
                 Some(topic) => {
                     let folder = topic.partition_folder(id.partition);
-                    self.log.delete_unopened(id, &folder).await
+                    self.storage.log().delete_unopened(id, &folder).await
                 }
                 None => Ok(()),
             },

@@ -22,7 +22,7 @@ pub(super) async fn compact_logs(shard: Rc<ShardState>, backoff: Duration) {
             Some(PartitionSlot::Open(partition)) => Some(partition.marks().last_stable_offset),
             Some(PartitionSlot::Unusable(_)) | None => None,
         };
-        match shard.log.compact_next(readable).await {
+        match shard.storage.log().compact_next(readable).await {
             Ok(true) => yield_now().await,
             Ok(false) => pause(&shard, backoff).await,
             Err(_) => return,

@@ -1,13 +1,85 @@
-//! The coordinators that a shard runs for one internal topic: one for each partition that it leads.
+//! A shard's coordinators: one for each partition of an internal topic that it leads.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use corelog_protocol::TopicId;
-use corelog_types::TopicPartition;
+use corelog_replica::partition::{Origin, TransactionContext, VerificationQueue};
+use corelog_types::{Sender, TopicPartition};
 
-/// `M` is the handle to one coordinator's task.
+use super::groups::GroupCoordinators;
+use super::producer_ids::ProducerIds;
+use super::transactions::TransactionCoordinators;
+
+pub(super) struct ShardCoordinators {
+    groups: GroupCoordinators,
+    transactions: TransactionCoordinators,
+    producer_ids: ProducerIds,
+    verification_queue: Rc<VerificationQueue>,
+}
+
+impl ShardCoordinators {
+    pub(super) fn new(groups: GroupCoordinators, transactions: TransactionCoordinators) -> Self {
+        Self {
+            groups,
+            transactions,
+            producer_ids: ProducerIds::default(),
+            verification_queue: Rc::default(),
+        }
+    }
+
+    pub(super) fn groups(&self) -> &GroupCoordinators {
+        &self.groups
+    }
+
+    pub(super) fn transactions(&self) -> &TransactionCoordinators {
+        &self.transactions
+    }
+
+    pub(super) fn producer_ids(&self) -> &ProducerIds {
+        &self.producer_ids
+    }
+
+    /// Transaction verifications requested by this shard's partitions.
+    pub(super) fn verification_queue(&self) -> &Rc<VerificationQueue> {
+        &self.verification_queue
+    }
+
+    /// Whether this is an internal topic that only coordinators may write to.
+    #[inline]
+    pub(super) fn owns_topic(&self, topic: TopicId) -> bool {
+        self.groups.is_offsets_topic(topic) || self.transactions.is_transaction_state_topic(topic)
+    }
+
+    /// The origin of a produce, which is transactional if it has a `sender`.
+    pub(super) fn origin(&self, sender: Option<Sender>) -> Origin {
+        sender.map_or(Origin::Client, |sender| {
+            Origin::Transaction(Box::new(self.transaction_context(sender)))
+        })
+    }
+
+    pub(super) fn transaction_context(&self, sender: Sender) -> TransactionContext {
+        TransactionContext {
+            sender,
+            verification_queue: Rc::clone(&self.verification_queue),
+        }
+    }
+
+    /// Stops the partition's coordinator, if any. Queued requests fail with NOT_COORDINATOR.
+    pub(super) async fn end(&self, id: TopicPartition) {
+        self.transactions.end(id).await;
+        self.groups.end(id).await;
+    }
+
+    /// Stops all coordinators, before their partitions close.
+    pub(super) async fn close(&self) {
+        self.transactions.close().await;
+        self.groups.close().await;
+    }
+}
+
+/// The running coordinators of one internal topic. `M` is the handle to one coordinator's task.
 pub(super) struct Coordinators<M> {
     topic_id: Cell<Option<TopicId>>,
     running: RefCell<BTreeMap<TopicPartition, Rc<M>>>,

@@ -14,12 +14,12 @@ use super::state::ShardState;
 /// Runs until the shard closes. While such directories exist it checks every image, because an
 /// unclean election is flagged only until all replicas are in the ISR.
 pub(super) async fn watch(shard: Rc<ShardState>, has_copies: Rc<Event>) {
-    while !shard.log.is_closing() {
+    while !shard.storage.log().is_closing() {
         has_copies.wait().await;
         has_copies.clear();
-        let (before, changed) = (shard.image(), shard.image_changed.notified());
+        let (before, changed) = (shard.image(), shard.metadata.changed());
         let mut waits = false;
-        let disposed = shard.log.dispose_of_corrupt(|folder| {
+        let disposed = shard.storage.log().dispose_of_corrupt(|folder| {
             // The directory may be newer than the image taken before the listing.
             let decision = match decide(&shard, &before, folder) {
                 Some(CorruptCopyAction::Keep) => Some(CorruptCopyAction::Keep),
@@ -47,9 +47,9 @@ fn decide(shard: &ShardState, image: &MetadataImage, folder: &str) -> Option<Cor
     let index = PartitionIndex::from_sentinel(index.parse().ok()?)?;
     let topic = image.topic(name);
     let Some((topic, state)) = topic.and_then(|it| Some((it, it.partition(index)?))) else {
-        return (shard.id.get() == 0).then_some(CorruptCopyAction::Remove);
+        return (shard.id().get() == 0).then_some(CorruptCopyAction::Remove);
     };
-    (shard_of(topic.id, index, shard.shards) == shard.id).then(|| by_state(state, shard.broker_id))
+    (shard_of(topic.id, index, shard.shards()) == shard.id()).then(|| by_state(state, shard.broker_id()))
 }
 
 fn by_state(state: &PartitionImage, broker: BrokerId) -> CorruptCopyAction {

@@ -43,14 +43,15 @@ impl DeferredOpens {
 impl ShardState {
     /// Starts the retry task if needed. Call it after anything that may have deferred an open.
     pub(super) fn schedule_deferred_opens(self: &Rc<Self>) {
-        if !self.deferred_opens.is_empty() && !self.deferred_opens.is_tried.replace(true) {
+        let deferred = self.replicas.deferred_opens();
+        if !deferred.is_empty() && !deferred.is_tried.replace(true) {
             spawn(retry_deferred_opens(Rc::downgrade(self))).detach();
         }
     }
 
     async fn try_deferred_opens(self: &Rc<Self>) {
         let image = self.image();
-        let deferred_opens = self.deferred_opens.partitions.take();
+        let deferred_opens = self.replicas.deferred_opens().partitions.take();
         // Topics may have been deleted meanwhile, and may have other settings.
         let to_open: Vec<_> = deferred_opens
             .into_iter()
@@ -64,7 +65,7 @@ impl ShardState {
         self.open(&image, to_open).await;
         self.start_all_coordinators();
         self.raise_leader_epochs();
-        let opened = tried.saturating_sub(self.deferred_opens.partitions.borrow().len());
+        let opened = tried.saturating_sub(self.replicas.deferred_opens().partitions.borrow().len());
         if opened > 0 {
             tracing::info!("{opened} partitions are served that could not be opened before");
         }
@@ -78,17 +79,17 @@ async fn retry_deferred_opens(shard: Weak<ShardState>) {
         let Some(shard) = shard.upgrade() else {
             return;
         };
-        if !shard.log.has_room().await {
+        if !shard.storage.log().has_room().await {
             continue;
         }
         pause = MAX_BACKOFF.min(pause * 2);
-        let _turn = shard.changing.acquire(1).await;
-        if shard.log.is_closing() {
+        let _guard = shard.replicas.lock().await;
+        if shard.storage.log().is_closing() {
             return;
         }
         shard.try_deferred_opens().await;
-        if shard.deferred_opens.is_empty() {
-            shard.deferred_opens.is_tried.set(false);
+        if shard.replicas.deferred_opens().is_empty() {
+            shard.replicas.deferred_opens().is_tried.set(false);
             return;
         }
     }

@@ -60,7 +60,7 @@ impl ForeignEpochs {
 impl ShardState {
     /// Asks the controller to raise the epochs of the recorded partitions.
     pub(super) fn raise_leader_epochs(self: &Rc<Self>) {
-        let topics = self.foreign_epochs.0.take();
+        let topics = self.replicas.foreign_epochs().0.take();
         if !topics.is_empty() {
             spawn(raise(Rc::downgrade(self), topics)).detach();
         }

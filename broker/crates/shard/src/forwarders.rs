@@ -7,8 +7,8 @@ use corelog_protocol::ShardId;
 use corelog_runtime::MeshPort;
 use corelog_telemetry::metrics::ShardMetrics;
 
-use super::cluster::metadata_mesh_index;
 use super::forwarder::Forwarder;
+use super::mesh::metadata_mesh_index;
 use super::message::ShardMessage;
 
 /// Capacity of a fetch forwarder relative to a request forwarder. It is larger because most fetches

@@ -50,7 +50,7 @@ impl OffsetsTopicOptions {
 pub(super) struct GroupCoordinators {
     config: CoordinatorConfig,
     topic: OffsetsTopicOptions,
-    coordinators: Coordinators<GroupCoordinator>,
+    registry: Coordinators<GroupCoordinator>,
     /// Cached topic metadata, rebuilt on demand when the image has changed.
     topics: RefCell<Rc<Topics>>,
 }
@@ -68,28 +68,28 @@ impl GroupCoordinators {
         Self {
             config,
             topic,
-            coordinators: Coordinators::new(),
+            registry: Coordinators::new(),
             topics: RefCell::default(),
         }
     }
 
     /// Whether this is `__consumer_offsets`, which only coordinators may write to.
     pub(super) fn is_offsets_topic(&self, topic: TopicId) -> bool {
-        self.coordinators.topic_id() == Some(topic)
+        self.registry.topic_id() == Some(topic)
     }
 
     pub(super) fn get(&self, id: TopicPartition) -> Option<Rc<GroupCoordinator>> {
-        self.coordinators.get(id)
+        self.registry.get(id)
     }
 
     /// In the order of their partitions, so that a seed replays exactly.
     pub(super) fn all(&self) -> Vec<Rc<GroupCoordinator>> {
-        self.coordinators.all()
+        self.registry.all()
     }
 
     /// The number of groups and of parked heartbeats.
     pub(super) fn present(&self) -> (u64, u64) {
-        self.coordinators
+        self.registry
             .fold((0, 0), |(groups, heartbeats), coordinator| {
                 let present = coordinator.present();
                 (
@@ -102,7 +102,7 @@ impl GroupCoordinators {
     /// Stops a partition's coordinator after its leader epoch has ended or the partition has left
     /// this shard.
     pub(super) async fn end(&self, id: TopicPartition) {
-        let coordinator = self.coordinators.remove(id);
+        let coordinator = self.registry.remove(id);
         if let Some(coordinator) = coordinator {
             coordinator.close().await;
         }
@@ -121,8 +121,8 @@ impl ShardState {
     pub(super) fn start_coordinators(self: &Rc<Self>) {
         let image = self.image();
         let topic = image.topic(OFFSETS_TOPIC);
-        self.groups
-            .coordinators
+        self.coordinators.groups()
+            .registry
             .set_topic_id(topic.map(|topic| topic.id));
         let Some(topic) = topic else {
             return;
@@ -135,8 +135,8 @@ impl ShardState {
             let Some((led, epoch)) = self.replicas.led(id) else {
                 continue;
             };
-            self.groups.coordinators.start_if_absent(id, || {
-                let config = self.groups.config.clone();
+            self.coordinators.groups().registry.start_if_absent(id, || {
+                let config = self.coordinators.groups().config.clone();
                 GroupCoordinator::start(self, id, epoch, led, config)
             });
         }
@@ -145,7 +145,7 @@ impl ShardState {
     /// The current topic metadata, in the form that groups use.
     pub(super) fn topics(&self) -> Rc<Topics> {
         let image = self.image();
-        let mut topics = self.groups.topics.borrow_mut();
+        let mut topics = self.coordinators.groups().topics.borrow_mut();
         if topics.version() != image.offset {
             *topics = Rc::new(Topics::from(&*image));
         }
@@ -160,7 +160,7 @@ impl ShardState {
         command: Command,
         max_wait: Duration,
     ) -> Result<Response, ApiError> {
-        let Some(coordinator) = self.groups.get(partition) else {
+        let Some(coordinator) = self.coordinators.groups().get(partition) else {
             return Err(self.no_coordinator(partition));
         };
         if let Command::CommitInTransaction {
@@ -178,7 +178,7 @@ impl ShardState {
     /// Every group that is coordinated on this shard.
     pub(super) async fn list_groups(&self) -> Result<Vec<ListedGroup>, ApiError> {
         let mut groups = Vec::new();
-        for coordinator in self.groups.all() {
+        for coordinator in self.coordinators.groups().all() {
             groups.extend(coordinator.list().await?);
         }
         Ok(groups)
@@ -227,8 +227,8 @@ impl Router {
             return GroupOutcome { result, hint: None };
         }
         let forwarder = match command.waits_for_others() {
-            true => self.shard.forwarders.unbounded(location.shard),
-            false => self.shard.forwarders.request(location.shard),
+            true => self.shard.mesh.forwarders().unbounded(location.shard),
+            false => self.shard.mesh.forwarders().request(location.shard),
         };
         forwarder.room().await;
         let response = self.forward(forwarder, |reply| ShardMessage::Group {
@@ -249,7 +249,7 @@ impl Router {
         group_id: &'a GroupId,
     ) -> LocalBoxFuture<'a, Result<CoordinatorLocation, ApiError>> {
         Box::pin(async move {
-            let topic = || self.shard.groups.topic.new_topic();
+            let topic = || self.shard.coordinators.groups().topic.new_topic();
             self.ensure_internal_topic(OFFSETS_TOPIC, topic).await?;
             let spread = match self.image().kafka_group_partitioning {
                 true => KeyPartitioning::Absolute,
@@ -269,7 +269,7 @@ impl Router {
                     groups.extend(self.shard.list_groups().await?);
                     continue;
                 }
-                let forwarder = self.shard.forwarders.request(shard);
+                let forwarder = self.shard.mesh.forwarders().request(shard);
                 forwarder.room().await;
                 let response = forwarder.send(|reply| ShardMessage::ListGroups { reply });
                 groups.extend(response.await.unwrap_or_else(|| Err(stopping()))?);

@@ -21,19 +21,19 @@ pub struct ShardHealth {
 impl ShardState {
     /// A write or fsync that takes longer than `max_wait` counts as a fault.
     pub(super) fn health(&self, max_wait: Duration) -> ShardHealth {
-        let (stalled, image) = (self.log.stalled_for(), self.image());
+        let (stalled, image) = (self.storage.log().stalled_for(), self.image());
         ShardHealth {
-            fault: match self.log.failure() {
+            fault: match self.storage.log().failure() {
                 Some(failure) => Some(format!("the log directory refuses writes: {failure}")),
                 None => (stalled > max_wait)
                     .then(|| format!("its disk has not answered for {} ms", stalled.as_millis())),
             },
-            is_disk_full: self.log.short_of_room_for().is_some(),
-            has_followers: (self.replication.last_echo()).is_some_and(|at| at.elapsed() < max_wait),
-            append_progress: self.log.append_progress(),
+            is_disk_full: self.storage.log().short_of_room_for().is_some(),
+            has_followers: (self.peers.replication().last_echo()).is_some_and(|at| at.elapsed() < max_wait),
+            append_progress: self.storage.log().append_progress(),
             unserved: self.replicas.find_unusable(|id| {
                 let (topic, state) = image.partition(id.topic_id, id.partition)?;
-                (state.leader == Some(self.broker_id) && state.in_sync_replicas.len() > 1)
+                (state.leader == Some(self.broker_id()) && state.in_sync_replicas.len() > 1)
                     .then(|| topic.partition_folder(id.partition))
             }),
         }

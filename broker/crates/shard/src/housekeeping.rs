@@ -5,28 +5,50 @@
 //! over the interval, so ten thousand partitions cause no burst and appends never queue behind
 //! other partitions' deletions. Each shard starts at a random phase.
 
+use std::cell::RefCell;
 use std::pin::pin;
-use std::rc::Rc;
 use std::time::Duration;
 
-use corelog_runtime::{ShutdownSignal, random_u64, sleep};
+use corelog_runtime::{ShutdownSignal, Task, random_u64, sleep, spawn};
 use futures_util::future::{Either, select};
 
 use super::replicas::PartitionSlot;
 use super::router::Router;
-use super::state::ShardState;
 
-/// Runs until `stop`, finishing the current partition first.
-pub(super) async fn run_housekeeping(
-    shard: Rc<ShardState>,
-    interval: Duration,
-    stop: ShutdownSignal,
-) {
+/// The handle to the housekeeping task.
+pub(super) struct Housekeeping {
+    task: RefCell<Option<Task<()>>>,
+    shutdown: ShutdownSignal,
+}
+
+impl Housekeeping {
+    pub(super) fn new() -> Self {
+        Self {
+            task: RefCell::default(),
+            shutdown: ShutdownSignal::new(),
+        }
+    }
+
+    pub(super) fn start(&self, router: Router, interval: Duration) {
+        assert!(self.task.borrow().is_none(), "housekeeping is started once");
+        let task = spawn(run(router, interval, self.shutdown.clone()));
+        *self.task.borrow_mut() = Some(task);
+    }
+
+    /// Waits for the task to finish its current partition.
+    pub(super) async fn stop(&self) {
+        self.shutdown.trigger();
+        if let Some(task) = self.task.take() {
+            task.await;
+        }
+    }
+}
+
+async fn run(router: Router, interval: Duration, stop: ShutdownSignal) {
     let phase = random_u64() as f64 / u64::MAX as f64;
     if !pause(interval.mul_f64(phase), &stop).await {
         return;
     }
-    let router = Router { shard };
     while round(&router, interval, &stop).await {}
 }
 
@@ -38,13 +60,13 @@ async fn round(router: &Router, interval: Duration, stop: &ShutdownSignal) -> bo
     let between = interval / u32::try_from(ids.len().max(1)).unwrap_or(u32::MAX);
     let mut files_wait = false;
     for id in &ids {
-        if shard.log.failure().is_none()
+        if shard.storage.log().failure().is_none()
             && let Some(PartitionSlot::Open(partition)) = shard.replicas.get(*id)
         {
             // Wait for current metadata, since retention may have been raised while the broker was
             // down. The exception is a full disk, where fetching the metadata may itself need
             // space.
-            if shard.is_registered() || shard.log.is_disk_full().await {
+            if shard.is_registered() || shard.storage.log().is_disk_full().await {
                 match partition.enforce_retention().await {
                     Ok(wait) => files_wait |= wait,
                     Err(rejection) => {
@@ -64,7 +86,7 @@ async fn round(router: &Router, interval: Duration, stop: &ShutdownSignal) -> bo
             return false;
         }
     }
-    if files_wait && let Err(error) = shard.log.checkpoint_now().await {
+    if files_wait && let Err(error) = shard.storage.log().checkpoint_now().await {
         tracing::warn!("cannot remove the files of deleted segments yet: {error}");
     }
     !ids.is_empty() || pause(between, stop).await

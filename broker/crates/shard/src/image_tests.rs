@@ -271,9 +271,9 @@ fn compaction_waits_for_the_registration_and_no_longer() {
         let shard = unregistered(&disk, &topic).await;
         shard.compact_logs(3600 * SECOND);
         sleep(30 * SECOND).await;
-        assert_eq!(shard.0.log.stats().compactions, 0);
+        assert_eq!(shard.0.storage.log().stats().compactions, 0);
         apply(&shard, register(&shard.0.image())).await;
         sleep(30 * SECOND).await;
-        assert!(shard.0.log.stats().compactions > 0);
+        assert!(shard.0.storage.log().stats().compactions > 0);
     });
 }

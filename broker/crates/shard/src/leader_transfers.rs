@@ -168,7 +168,7 @@ async fn offer(shard: Rc<ShardState>, attempts: Vec<Rc<Attempt>>) {
 
 impl ShardState {
     fn requested_transfer(&self, id: TopicPartition) -> Option<(Rc<Partition>, BrokerId)> {
-        let (partition, _) = self.replicas.led(id).filter(|_| !self.log.is_closing())?;
+        let (partition, _) = self.replicas.led(id).filter(|_| !self.storage.log().is_closing())?;
         let image = self.roles_image();
         let (_, state) = image.partition(id.topic_id, id.partition)?;
         Some((partition, state.successor?))

@@ -32,7 +32,7 @@ impl ShardState {
                 || state.eligible.contains(broker)
                 || owned.topic.config.unclean_leader_election_enable
         };
-        let others = state.replicas.iter().filter(|it| **it != self.broker_id);
+        let others = state.replicas.iter().filter(|it| **it != self.broker_id());
         partition.update_lease(Some(LeaseInputs {
             read_index: self.replicas.read_index(),
             partition_epoch: state.partition_epoch,
@@ -77,7 +77,7 @@ impl Router {
     /// Whether the image names this broker as leader although it has most likely been replaced.
     /// Metadata responses then report no leader, or clients would keep coming back.
     pub fn is_replaced_as_leader(&self, partition: &PartitionImage) -> bool {
-        partition.leader == Some(self.shard.broker_id)
+        partition.leader == Some(self.shard.broker_id())
             && partition.complete_replicas().nth(1).is_some()
             && self.shard.replicas.read_index().borrow().is_outdated(now)
     }

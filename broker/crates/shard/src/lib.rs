@@ -9,7 +9,7 @@
 //! ([`corelog_metadata::shard_of`]), and is never stored.
 //!
 //! For each metadata image the shard updates its partitions' roles (`roles`), deletes and opens
-//! partitions (`ownership`), and only then acknowledges the image. A client that has created a
+//! partitions (`apply`), and only then acknowledges the image. A client that has created a
 //! topic therefore finds it on every shard.
 
 mod apply;
@@ -38,7 +38,9 @@ mod isr_changes;
 mod leader_transfers;
 mod leadership;
 mod log_reports;
+mod mesh;
 mod message;
+mod metadata_cache;
 pub mod observer;
 mod ownership;
 #[cfg(test)]
@@ -59,15 +61,16 @@ mod serve;
 mod snapshot;
 mod state;
 mod stats;
+mod storage;
 #[doc(hidden)]
 pub mod testing;
 mod transactions;
 
-pub use cluster::metadata_mesh_index;
 pub use connection_limit::{ConnectionLimit, ConnectionPermit};
 pub use follower_fetch::Reader;
 pub use groups::OffsetsTopicOptions;
 pub use health::ShardHealth;
+pub use mesh::metadata_mesh_index;
 pub use message::{ListenerKind, MigratedConnection, ShardMessage, StopPhase, StopReply};
 pub use pending_produce::{Backpressure, PendingProduce};
 pub use replica_logs::ReplicaLogs;
@@ -140,7 +143,7 @@ impl Shard {
     /// Starts the housekeeping task, which visits each partition once per `interval` until the logs
     /// close.
     pub fn run_housekeeping(&self, interval: Duration) {
-        self.0.run_housekeeping(interval);
+        self.0.housekeeping.start(self.router(), interval);
     }
 
     /// Starts serving mesh messages. Returns the queue of shutdown requests.
@@ -160,7 +163,7 @@ impl Shard {
     /// Also true after a shutdown on a full disk, which returns no error but may lose data that was
     /// only in memory.
     pub fn has_log_failed(&self) -> bool {
-        self.0.log.failure().is_some()
+        self.0.storage.log().failure().is_some()
     }
 
     /// Resolves when the log has stopped. Yields the error if files have disappeared and there are
@@ -169,7 +172,7 @@ impl Shard {
     pub fn lost_files(&self) -> impl Future<Output = Option<String>> + use<> {
         let shard = Rc::clone(&self.0);
         async move {
-            let failure = shard.log.failed().await;
+            let failure = shard.storage.log().failed().await;
             let can_rejoin = shard.image().brokers.len() > 1;
             (failure.is_missing_file() && can_rejoin).then(|| failure.to_string())
         }
@@ -177,7 +180,7 @@ impl Shard {
 
     /// Stops the shard from spawning tasks, because its executor is about to exit.
     pub fn end(&self) {
-        self.0.forwarders.close();
+        self.0.mesh.forwarders().close();
     }
 }
 

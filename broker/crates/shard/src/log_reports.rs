@@ -25,11 +25,11 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(250);
 /// Runs until the shard closes.
 pub(super) async fn report_logs(shard: Rc<ShardState>) {
     shard.registered().await;
-    while !shard.log.is_closing() {
-        let image_changed = shard.image_changed.notified();
+    while !shard.storage.log().is_closing() {
+        let image_changed = shard.metadata.changed();
         let offline = shard.offline_partitions(&shard.image());
         if offline.is_empty() {
-            select(pin!(image_changed), pin!(shard.damaged.found())).await;
+            select(pin!(image_changed), pin!(shard.replicas.damaged().found())).await;
             continue;
         }
         let mut logs = Vec::new();
@@ -41,7 +41,7 @@ pub(super) async fn report_logs(shard: Rc<ShardState>) {
         }
         if !logs.is_empty() {
             let command = Command::ReportLogs {
-                broker: shard.broker_id,
+                broker: shard.broker_id(),
                 incarnation: shard.owner().incarnation,
                 logs,
             };
@@ -69,12 +69,12 @@ impl ShardState {
                 leaderless.filter(|(_, it)| it.leader.is_none() && it.replicas.len() > 1);
             offline.extend(leaderless.filter_map(|(index, _)| self.owner().owned(topic, index)));
         }
-        let damaged = self.damaged.ids().into_iter().filter_map(|id| {
+        let damaged = self.replicas.damaged().ids().into_iter().filter_map(|id| {
             let owned = self
                 .owner()
                 .owned(image.topic_by_id(id.topic_id)?, id.partition)?;
             let is_unusable = matches!(self.replicas.get(id), Some(PartitionSlot::Unusable(_)));
-            (is_unusable && owned.state().leader == Some(self.broker_id)).then_some(owned)
+            (is_unusable && owned.state().leader == Some(self.broker_id())).then_some(owned)
         });
         offline.extend(damaged);
         offline
@@ -84,7 +84,7 @@ impl ShardState {
     async fn new_report(&self, owned: &OwnedPartition) -> Option<ReplicaLogInfo> {
         let state = owned.state();
         let log = match self.replicas.get(owned.id)? {
-            _ if self.damaged.contains(owned.id) => None,
+            _ if self.replicas.damaged().contains(owned.id) => None,
             PartitionSlot::Open(partition) => {
                 let log = partition.log_summary().await.ok();
                 let log = log.filter(|it| it.leader_epoch == state.leader_epoch)?;
@@ -93,14 +93,14 @@ impl ShardState {
             }
             // The election needs this log and opening it will be retried, so let the election wait.
             PartitionSlot::Unusable(_)
-                if self.deferred_opens.contains(owned.id)
-                    && state.compared().any(|it| it == self.broker_id) =>
+                if self.replicas.deferred_opens().contains(owned.id)
+                    && state.compared().any(|it| it == self.broker_id()) =>
             {
                 return None;
             }
             PartitionSlot::Unusable(_) => None,
         };
-        let reported = state.report_of(self.broker_id).map(|it| &it.log);
+        let reported = state.report_of(self.broker_id()).map(|it| &it.log);
         (reported != Some(&log)).then_some(ReplicaLogInfo {
             topic_id: owned.id.topic_id,
             partition: owned.id.partition,

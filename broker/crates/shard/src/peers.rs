@@ -12,7 +12,7 @@ use corelog_metadata::{MetadataImage, shard_of};
 use corelog_peer::{Call, Endpoint, IncomingConnections, LinkError, Peers};
 use corelog_protocol::{BrokerId, RouteHint};
 use corelog_replica::partition::Leader;
-use corelog_replica::replication::{ReplicationParts, Throttles, receive_budget_of};
+use corelog_replica::replication::{Replication, ReplicationParts, Throttles, receive_budget_of};
 use corelog_runtime::spawn;
 use corelog_types::TopicPartition;
 
@@ -22,26 +22,64 @@ use super::replica_repair::repair_replicas;
 use super::state::ShardState;
 use super::{Shard, transactions};
 
+/// A shard's connections to other brokers.
 #[derive(Default)]
 pub(super) struct PeerBrokers {
-    peers: OnceCell<Rc<Peers>>,
-    /// The offset and broker ids of the image that `peers` was last updated from.
+    client: OnceCell<Rc<Peers>>,
+    /// The offset and broker ids of the image that `client` was last updated from.
     offset: Cell<Option<i64>>,
     known: RefCell<Vec<BrokerId>>,
+    replication: Replication,
+}
+
+impl PeerBrokers {
+    pub(super) fn replication(&self) -> &Replication {
+        &self.replication
+    }
+
+    fn enable(&self, config: &BrokerConfig) {
+        self.client.get_or_init(|| Peers::new(config));
+    }
+
+    fn set_image(&self, image: &Arc<MetadataImage>) {
+        if image.brokers.len() > 1 {
+            // Replication shares the client, and needs the new addresses.
+            self.client(image);
+        }
+        self.replication.set_image(image);
+    }
+
+    /// The peer client, with addresses from `image` or a later one.
+    fn client(&self, image: &MetadataImage) -> Option<Rc<Peers>> {
+        let peers = self.client.get()?;
+        if self.offset.get() < Some(image.offset) {
+            self.offset.set(Some(image.offset));
+            peers.set_cluster_id(&image.cluster_id);
+            for broker in self.known.replace(image.brokers.keys().copied().collect()) {
+                if !image.brokers.contains_key(&broker) {
+                    peers.forget(broker);
+                }
+            }
+            for broker in image.brokers.values() {
+                peers.learn(broker.id, broker.peer_address());
+            }
+        }
+        Some(Rc::clone(peers))
+    }
 }
 
 impl Shard {
     /// Enables calls to other brokers, and starts serving their connections.
     pub fn serve_peer_connections(&self, config: &BrokerConfig, mut arrivals: IncomingConnections) {
         let router = self.router();
-        router.shard.others.peers.get_or_init(|| Peers::new(config));
+        router.shard.peers.enable(config);
         let accept_loop = async move {
             while let Some(incoming) = arrivals.next().await
-                && let Some(peers) = router.shard.peers()
+                && let Some(peers) = router.shard.peer_client()
             {
                 let (router, shard) = (router.clone(), Rc::clone(&router.shard));
                 let response = move |request| transactions::handle_call(router.clone(), request);
-                let feed = async move |stream| shard.replication.feed(stream).await;
+                let feed = async move |stream| shard.peers.replication().feed(stream).await;
                 spawn(corelog_peer::serve_with_streams(
                     peers, incoming, response, feed,
                 ))
@@ -56,16 +94,16 @@ impl Shard {
     pub fn replicate(&self, config: &BrokerConfig, throttles: Arc<Throttles>) {
         let shard = &self.0;
         let parts = ReplicationParts {
-            broker: shard.broker_id,
-            peers: shard.peers().expect("peer connections are set up first"),
-            log: shard.log.clone(),
+            broker: shard.broker_id(),
+            peers: shard.peer_client().expect("peer connections are set up first"),
+            log: shard.storage.log().clone(),
             metrics: Rc::clone(&shard.metrics),
-            damaged: Rc::clone(&shard.damaged),
+            damaged: Rc::clone(shard.replicas.damaged()),
             throttles,
             lag_max: config.replica_lag_time_max,
             receive_budget: receive_budget_of(config),
         };
-        shard.replication.start(parts, shard.image());
+        shard.peers.replication().start(parts, shard.image());
         spawn(propose_changes(Rc::clone(shard))).detach();
         spawn(repair_replicas(Rc::clone(shard))).detach();
         spawn(report_logs(Rc::clone(shard))).detach();
@@ -78,8 +116,8 @@ impl ShardState {
         let state = image.topic_by_id(id.topic_id)?.partition(id.partition)?;
         match self.owner().leader(image, id, state) {
             Leader::This => Some(RouteHint {
-                broker: self.broker_id,
-                shard: shard_of(id.topic_id, id.partition, self.shards),
+                broker: self.broker_id(),
+                shard: shard_of(id.topic_id, id.partition, self.shards()),
             }),
             Leader::Other(route) => Some(route),
             Leader::Nobody => None,
@@ -94,7 +132,7 @@ impl ShardState {
         timeout: Duration,
     ) -> Result<C::Answer, LinkError> {
         let starting = || LinkError::NotSent("this broker is starting".to_owned());
-        let peers = self.peers().ok_or_else(starting)?;
+        let peers = self.peer_client().ok_or_else(starting)?;
         peers
             .call(to.broker, Endpoint::Shard(to.shard), call, timeout)
             .await
@@ -108,40 +146,14 @@ impl ShardState {
         deleted: &[TopicPartition],
     ) {
         for &id in deleted {
-            self.replication.remove(id);
-            self.damaged.take(id);
+            self.peers.replication().remove(id);
+            self.replicas.damaged().take(id);
         }
-        if image.brokers.len() > 1 {
-            self.peers_by(image);
-        }
-        self.replication.set_image(image);
+        self.peers.set_image(image);
     }
 
     /// The peer client, with addresses from the current image.
-    fn peers(&self) -> Option<Rc<Peers>> {
-        self.peers_by(&self.image())
-    }
-
-    /// The peer client, with addresses from `image` or a later one.
-    fn peers_by(&self, image: &MetadataImage) -> Option<Rc<Peers>> {
-        let PeerBrokers {
-            peers,
-            offset,
-            known,
-        } = &self.others;
-        let peers = peers.get()?;
-        if offset.get() < Some(image.offset) {
-            offset.set(Some(image.offset));
-            peers.set_cluster_id(&image.cluster_id);
-            for broker in known.replace(image.brokers.keys().copied().collect()) {
-                if !image.brokers.contains_key(&broker) {
-                    peers.forget(broker);
-                }
-            }
-            for broker in image.brokers.values() {
-                peers.learn(broker.id, broker.peer_address());
-            }
-        }
-        Some(Rc::clone(peers))
+    fn peer_client(&self) -> Option<Rc<Peers>> {
+        self.peers.client(&self.image())
     }
 }

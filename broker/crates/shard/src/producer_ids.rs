@@ -94,7 +94,7 @@ impl ProducerIds {
 
 impl ShardState {
     pub(super) async fn next_producer_id(&self) -> Result<ProducerId, ApiError> {
-        let ids = &self.producer_ids;
+        let ids = self.coordinators.producer_ids();
         if let Some(id) = ids.take() {
             return Ok(id);
         }
@@ -118,7 +118,7 @@ impl ShardState {
 
     /// Fetches the next block. The caller must hold `asking`, and `next` must be empty.
     async fn fetch_producer_ids(&self) -> Result<(), ApiError> {
-        let ids = &self.producer_ids;
+        let ids = self.coordinators.producer_ids();
         let block = match self.control(Command::AllocateProducerIds).await {
             Ok(Outcome::AllocateProducerIds(block)) => block,
             Ok(other) => unreachable!("the controller answers a command with its kind: {other:?}"),
@@ -139,7 +139,7 @@ impl ShardState {
     /// Called after each image. A broker's shards see it together, so the controller usually
     /// allocates all their blocks in one write.
     pub(super) fn prefetch_producer_ids(self: &Rc<Self>) {
-        let ids = &self.producer_ids;
+        let ids = self.coordinators.producer_ids();
         if self.wants_producer_ids() && !ids.is_closed.get() {
             let start = || spawn(Rc::clone(self).run_producer_id_prefetch());
             ids.prefetch_task.borrow_mut().get_or_insert_with(start);
@@ -150,7 +150,7 @@ impl ShardState {
     /// Whether ids are low and this incarnation is live in a multi-broker cluster.
     fn wants_producer_ids(&self) -> bool {
         let (image, me) = (self.image(), self.owner());
-        self.producer_ids.is_low()
+        self.coordinators.producer_ids().is_low()
             && image.brokers.len() > 1
             && image
                 .live_brokers()
@@ -158,7 +158,7 @@ impl ShardState {
     }
 
     async fn run_producer_id_prefetch(self: Rc<Self>) {
-        let ids = &self.producer_ids;
+        let ids = self.coordinators.producer_ids();
         loop {
             for _ in 0..ATTEMPTS {
                 let asking = ids.asking.acquire(1).await;

@@ -5,13 +5,12 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
-use corelog_log::quarantine_in;
+use corelog_log::{ShardLog, quarantine_in};
 use corelog_protocol::native::messages::Quarantine;
 use corelog_runtime::{Notify, spawn, timeout};
 use futures_util::future::LocalBoxFuture;
 
 use super::Router;
-use super::state::ShardState;
 
 /// After this time the caller gets the previous listing: `/health` must not wait for a slow disk.
 const TIMEOUT: Duration = Duration::from_millis(100);
@@ -30,17 +29,14 @@ impl QuarantineListing {
     pub(super) fn count(&self) -> usize {
         self.folders.borrow().len()
     }
-}
 
-impl ShardState {
     /// Refreshes the listing. Concurrent callers share one directory scan.
-    pub(super) async fn list_quarantine(self: &Rc<Self>) {
-        let done = self.quarantine.done.notified();
-        if !self.quarantine.is_in_flight.replace(true) {
-            let shard = Rc::clone(self);
+    pub(super) async fn refresh(self: &Rc<Self>, log: &ShardLog) {
+        let done = self.done.notified();
+        if !self.is_in_flight.replace(true) {
+            let (listing, log) = (Rc::clone(self), log.clone());
             spawn(async move {
-                let listing = &shard.quarantine;
-                match shard.log.quarantined().await {
+                match log.quarantined().await {
                     Ok(folders) => drop(listing.folders.replace(folders)),
                     Err(error) => {
                         tracing::debug!(%error, "cannot list the quarantine; keeping the previous listing")
@@ -59,11 +55,11 @@ impl Router {
     /// Describes the quarantine; `None` if nothing in it needs an operator.
     pub fn quarantine(&self) -> LocalBoxFuture<'_, Option<Quarantine>> {
         Box::pin(async move {
-            let shard = &self.shard;
-            shard.list_quarantine().await;
-            let folders = shard.quarantine.folders.borrow();
+            let storage = &self.shard.storage;
+            storage.refresh_quarantine().await;
+            let folders = storage.quarantine().folders.borrow();
             let mut quarantine = Quarantine::default();
-            let path = quarantine_in(&shard.data_dir);
+            let path = quarantine_in(storage.data_dir());
             quarantine.path = path.display().to_string();
             quarantine.count = u32::try_from(folders.len()).unwrap_or(u32::MAX);
             quarantine.folders = folders.iter().take(MAX_LISTED).cloned().collect();

@@ -37,7 +37,7 @@ impl ShardState {
             if looked_at % PARTITIONS_PER_TURN == PARTITIONS_PER_TURN - 1 {
                 yield_now().await;
             }
-            let is_damaged = self.damaged.contains(id);
+            let is_damaged = self.replicas.damaged().contains(id);
             let partition = match self.replicas.get(id) {
                 Some(PartitionSlot::Open(partition)) => partition,
                 Some(PartitionSlot::Unusable(_)) => {
@@ -54,7 +54,7 @@ impl ShardState {
             };
             let stats = partition.stats(id.partition);
             let log = ReplicaLog {
-                broker: self.broker_id,
+                broker: self.broker_id(),
                 log_start_offset: stats.log_start_offset,
                 high_watermark: stats.high_watermark,
                 log_end_offset: stats.log_end_offset,
@@ -79,11 +79,11 @@ impl Router {
     pub fn replica_logs(&self, topics: BTreeSet<TopicId>) -> LocalBoxFuture<'_, ReplicaLogs> {
         Box::pin(async move {
             let (shard, topics) = (&self.shard, Arc::new(topics));
-            let asking = (0..shard.shards).map(ShardId::new).map(async |owner| {
-                if owner == shard.id {
+            let asking = (0..shard.shards()).map(ShardId::new).map(async |owner| {
+                if owner == shard.id() {
                     return shard.replica_logs(&topics).await;
                 }
-                let forwarder = shard.forwarders.request(owner);
+                let forwarder = shard.mesh.forwarders().request(owner);
                 forwarder.room().await;
                 let topics = Arc::clone(&topics);
                 let response = forwarder.send(|reply| ShardMessage::ReplicaLogs { topics, reply });

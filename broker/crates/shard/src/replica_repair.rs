@@ -42,9 +42,9 @@ pub(super) async fn repair_replicas(shard: Rc<ShardState>) {
     ))
     .detach();
     let mut pause = BACKOFF;
-    while !shard.log.is_closing() {
-        let found = shard.damaged.found();
-        let ids = shard.damaged.ids();
+    while !shard.storage.log().is_closing() {
+        let found = shard.replicas.damaged().found();
+        let ids = shard.replicas.damaged().ids();
         let mut has_failed = false;
         if !ids.is_empty() {
             match shard.report_corrupt(&ids).await {
@@ -60,7 +60,7 @@ pub(super) async fn repair_replicas(shard: Rc<ShardState>) {
             // leader epoch.
             sleep(pause).await;
             pause = MAX_BACKOFF.min(pause * 2);
-        } else if shard.damaged.ids().is_empty() {
+        } else if shard.replicas.damaged().ids().is_empty() {
             found.await;
             pause = BACKOFF;
         } else if timeout(pause, found).await.is_err() {
@@ -75,7 +75,7 @@ impl ShardState {
     pub(super) fn note_suspect(&self, owned: &OwnedPartition) -> bool {
         let has_others = owned.state().replicas.len() > 1;
         if has_others {
-            self.damaged.note(owned.id, ReplicaFault::Damaged);
+            self.replicas.damaged().note(owned.id, ReplicaFault::Damaged);
         }
         has_others
     }
@@ -86,7 +86,7 @@ impl ShardState {
         ids: &[TopicPartition],
     ) -> Result<Vec<TopicPartition>, ControllerError> {
         let command = Command::ReplicaDamaged {
-            broker: self.broker_id,
+            broker: self.broker_id(),
             incarnation: self.owner().incarnation,
             partitions: ids.iter().map(|id| (id.topic_id, id.partition)).collect(),
         };
@@ -105,16 +105,16 @@ impl ShardState {
     ) -> bool {
         let mut are_all_moved = true;
         for id in released {
-            let _turn = self.changing.acquire(1).await;
+            let _guard = self.replicas.lock().await;
             let image = self.image();
             let topic = image.topic_by_id(id.topic_id);
             let owned = topic.and_then(|topic| self.owner().owned(topic, id.partition));
             let Some(owned) =
-                owned.filter(|owned| self.has_source(owned) && !self.log.is_closing())
+                owned.filter(|owned| self.has_source(owned) && !self.storage.log().is_closing())
             else {
                 continue;
             };
-            let Some(fault) = self.damaged.take(id) else {
+            let Some(fault) = self.replicas.damaged().take(id) else {
                 continue;
             };
             // After an unclean election, a corrupt log may hold the last copy of committed records.
@@ -136,16 +136,16 @@ impl ShardState {
     /// Whether another broker leads and this replica is in neither the ISR nor the ELR.
     fn has_source(&self, owned: &OwnedPartition) -> bool {
         let state = owned.state();
-        state.leader.is_some_and(|leader| leader != self.broker_id)
+        state.leader.is_some_and(|leader| leader != self.broker_id())
             && state
                 .complete_replicas()
-                .all(|holder| holder != self.broker_id)
+                .all(|holder| holder != self.broker_id())
     }
 
     /// Closes the replica and moves it to the quarantine. Returns false if the move failed.
     async fn set_aside(&self, owned: &OwnedPartition, fault: ReplicaFault) -> bool {
         let (id, folder) = (owned.id, owned.folder());
-        self.replication.remove(id);
+        self.peers.replication().remove(id);
         let meanwhile = ApiError::new(
             ErrorCode::NotLeaderOrFollower,
             "this replica was quarantined and is being recopied",
@@ -159,16 +159,16 @@ impl ShardState {
             ReplicaFault::Damaged => QuarantineReason::Damaged,
             ReplicaFault::Diverged => QuarantineReason::Diverged,
         };
-        match self.log.set_aside(id, &folder, aside).await {
+        match self.storage.log().set_aside(id, &folder, aside).await {
             Ok(path) => {
                 self.metrics.replicas_set_aside.increment();
-                let path = self.data_dir.join(path);
+                let path = self.storage.data_dir().join(path);
                 tracing::warn!(partition = folder, path = %path.display(), "quarantined the replica; recopying it from the leader");
                 true
             }
             Err(error) => {
                 tracing::error!(partition = folder, %error, "cannot quarantine the replica; retrying");
-                self.damaged.note(id, fault);
+                self.replicas.damaged().note(id, fault);
                 false
             }
         }
@@ -183,7 +183,7 @@ impl ShardState {
         folder: &str,
         has_failed_before: bool,
     ) -> bool {
-        let (old, me) = (self.image(), self.broker_id);
+        let (old, me) = (self.image(), self.broker_id());
         let states = [&*old, new].map(|it| it.partition(id.topic_id, id.partition));
         let [Some((_, before)), Some((_, after))] = states else {
             return false;
@@ -198,7 +198,7 @@ impl ShardState {
         let found =
             "this replica was moved away, and may hold acknowledged records that its leader lacks";
         match self
-            .log
+            .storage.log()
             .set_aside(id, folder, QuarantineReason::Diverged)
             .await
         {

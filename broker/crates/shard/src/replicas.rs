@@ -1,5 +1,5 @@
-//! The partition replicas that one shard owns, the metadata image that assigned their roles, and
-//! the read index that their leader leases depend on.
+//! The partition replicas that one shard owns, the metadata image that assigned their roles, the
+//! read index that their leader leases depend on, and their pending opens, repairs and transfers.
 
 use std::cell::RefCell;
 use std::collections::{BTreeSet, HashMap};
@@ -9,9 +9,13 @@ use std::sync::Arc;
 use corelog_metadata::MetadataImage;
 use corelog_protocol::LeaderEpoch;
 use corelog_replica::partition::Partition;
-use corelog_runtime::Instant;
+use corelog_replica::replication::Damaged;
+use corelog_runtime::{Instant, Permit, Semaphore};
 use corelog_types::{ApiError, ReadIndex, TopicPartition};
+use futures_util::{StreamExt, stream};
 
+use super::deferred_opens::DeferredOpens;
+use super::foreign_epochs::ForeignEpochs;
 use super::leader_transfers::LeaderTransfers;
 
 #[derive(Clone)]
@@ -22,7 +26,6 @@ pub(super) enum PartitionSlot {
     Unusable(ApiError),
 }
 
-#[derive(Default)]
 pub(super) struct Replicas {
     slots: RefCell<HashMap<TopicPartition, PartitionSlot>>,
     unusable: RefCell<BTreeSet<TopicPartition>>,
@@ -31,9 +34,34 @@ pub(super) struct Replicas {
     /// once partitions have been opened and deleted.
     roles_image: RefCell<Option<Arc<MetadataImage>>>,
     leader_transfers: LeaderTransfers,
+    deferred_opens: DeferredOpens,
+    foreign_epochs: ForeignEpochs,
+    damaged: Rc<Damaged>,
+    lock: Semaphore,
+    mailbox_commands: usize,
 }
 
 impl Replicas {
+    pub(super) fn new(mailbox_commands: usize) -> Self {
+        Self {
+            slots: RefCell::default(),
+            unusable: RefCell::default(),
+            read_index: Rc::default(),
+            roles_image: RefCell::default(),
+            leader_transfers: LeaderTransfers::default(),
+            deferred_opens: DeferredOpens::default(),
+            foreign_epochs: ForeignEpochs::default(),
+            damaged: Rc::default(),
+            lock: Semaphore::new(1),
+            mailbox_commands,
+        }
+    }
+
+    /// Must be held while replicas are opened or deleted. Lookups do not need it.
+    pub(super) async fn lock(&self) -> Permit {
+        self.lock.acquire(1).await
+    }
+
     pub(super) fn get(&self, id: TopicPartition) -> Option<PartitionSlot> {
         self.slots.borrow().get(&id).cloned()
     }
@@ -91,6 +119,31 @@ impl Replicas {
             .collect();
         open.sort_unstable_by_key(|(id, _)| *id);
         open.into_iter().map(|(_, partition)| partition).collect()
+    }
+
+    /// Closes every open partition, completing its accepted requests.
+    pub(super) async fn close(&self) {
+        stream::iter(self.open())
+            .for_each_concurrent(None, |partition| async move { partition.close().await })
+            .await;
+    }
+
+    /// `partition.mailbox.commands`
+    pub(super) fn mailbox_commands(&self) -> usize {
+        self.mailbox_commands
+    }
+
+    pub(super) fn deferred_opens(&self) -> &DeferredOpens {
+        &self.deferred_opens
+    }
+
+    pub(super) fn foreign_epochs(&self) -> &ForeignEpochs {
+        &self.foreign_epochs
+    }
+
+    /// The corrupt or diverged replicas that await repair.
+    pub(super) fn damaged(&self) -> &Rc<Damaged> {
+        &self.damaged
     }
 
     pub(super) fn leader_transfers(&self) -> &LeaderTransfers {

@@ -10,7 +10,6 @@ use std::rc::Rc;
 use corelog_log::PartitionLog;
 use corelog_metadata::MetadataImage;
 use corelog_replica::partition::Partition;
-use corelog_types::TopicPartition;
 use futures_util::future::join_all;
 
 use super::ownership::OwnedPartition;
@@ -30,13 +29,13 @@ impl ShardState {
             &self.owner().assignment(image, owned),
             &owned.topic.config,
             log,
-            self.log.clone(),
+            self.storage.log().clone(),
             Rc::clone(&self.metrics),
-            self.mailbox_commands,
+            self.replicas.mailbox_commands(),
         );
         self.update_lease_inputs(owned, &partition, None);
         emit(|| ObservedEvent::Role(owned.id, partition.leads_in()));
-        self.foreign_epochs.note(owned.id, &partition);
+        self.replicas.foreign_epochs().note(owned.id, &partition);
         let partition = Rc::new(partition);
         self.assign_replication_role(image, owned, &partition);
         PartitionSlot::Open(partition)
@@ -58,9 +57,9 @@ impl ShardState {
                 continue;
             }
             emit(|| ObservedEvent::Role(owned.id, partition.leads_in()));
-            self.foreign_epochs.note(owned.id, &partition);
-            if led_in.is_some() && self.is_coordinator_log(owned.id) {
-                ended.push(self.end_coordinator(owned.id));
+            self.replicas.foreign_epochs().note(owned.id, &partition);
+            if led_in.is_some() && self.coordinators.owns_topic(owned.id.topic_id) {
+                ended.push(self.coordinators.end(owned.id));
             }
         }
         join_all(ended).await;
@@ -72,12 +71,6 @@ impl ShardState {
         self.start_transaction_coordinators();
     }
 
-    /// Stops the partition's coordinator, if any. Queued requests fail with NOT_COORDINATOR.
-    pub(super) async fn end_coordinator(&self, id: TopicPartition) {
-        self.transactions.end(id).await;
-        self.groups.end(id).await;
-    }
-
     fn assign_replication_role(
         &self,
         image: &MetadataImage,
@@ -85,12 +78,7 @@ impl ShardState {
         partition: &Rc<Partition>,
     ) {
         let replication_role = self.owner().replication_role(image, owned);
-        self.replication
+        self.peers.replication()
             .assign(owned.id, partition, replication_role);
-    }
-
-    fn is_coordinator_log(&self, id: TopicPartition) -> bool {
-        self.groups.is_offsets_topic(id.topic_id)
-            || self.transactions.is_transaction_state_topic(id.topic_id)
     }
 }

@@ -52,17 +52,20 @@ impl Router {
         self.shard.image()
     }
 
+    #[inline]
     pub fn broker_id(&self) -> BrokerId {
-        self.shard.broker_id
+        self.shard.broker_id()
     }
 
+    #[inline]
     pub fn shard_id(&self) -> ShardId {
-        self.shard.id
+        self.shard.id()
     }
 
     /// How many shards the broker has; their ids count from 0.
+    #[inline]
     pub fn shards(&self) -> u16 {
-        self.shard.shards
+        self.shard.shards()
     }
 
     #[inline]
@@ -72,13 +75,13 @@ impl Router {
 
     /// Whether other work is waiting for memory that this shard's fetches hold.
     pub fn is_fetch_memory_contended(&self) -> bool {
-        self.shard.log.is_fetch_memory_contended()
+        self.shard.storage.log().is_fetch_memory_contended()
     }
 
     /// This shard's fetch memory accounting.
     #[inline]
     pub fn lending(&self) -> &FetchMemory {
-        self.shard.log.lending()
+        self.shard.storage.log().lending()
     }
 
     /// Reserves `length` bytes in a partition's log, if this shard leads it and memory is
@@ -106,9 +109,7 @@ impl Router {
     ) -> PendingProduce {
         let command = command.map(Into::into);
         let topic = command.topic_partition.topic_id;
-        if self.shard.groups.is_offsets_topic(topic)
-            || self.shard.transactions.is_transaction_state_topic(topic)
-        {
+        if self.shard.coordinators.owns_topic(topic) {
             return PendingProduce::rejected(ApiError::new(
                 ErrorCode::InvalidTopicException,
                 "clients cannot produce to an internal topic",
@@ -116,11 +117,11 @@ impl Router {
         }
         match self.find(command.topic_partition) {
             PartitionLocation::Local(partition) => {
-                PendingProduce::here(partition.produce_batches(command, self.shard.origin(sender)))
+                PendingProduce::here(partition.produce_batches(command, self.shard.coordinators.origin(sender)))
             }
             PartitionLocation::OtherShard(owner) => {
                 let command = command.map(Batches::into_bytes);
-                let response = self.forward(self.shard.forwarders.request(owner), |reply| {
+                let response = self.forward(self.shard.mesh.forwarders().request(owner), |reply| {
                     ShardMessage::Produce {
                         command,
                         sender,
@@ -155,7 +156,7 @@ impl Router {
         mut command: FetchCommand,
         owner: ShardId,
     ) -> FetchOutcome {
-        let log = &self.shard.log;
+        let log = self.shard.storage.log();
         let mut fetch_permit = FetchPermit::default();
         loop {
             let outcome = self.fetch_copy(source, command.clone(), owner).await;
@@ -186,7 +187,7 @@ impl Router {
         owner: ShardId,
     ) -> CopiedFetchOutcome {
         // Fetches long-poll, so they have their own forwarder and cannot starve produces of slots.
-        let forwarder = self.shard.forwarders.fetch(owner);
+        let forwarder = self.shard.mesh.forwarders().fetch(owner);
         forwarder.room().await;
         let response = self
             .forward(forwarder, |reply| ShardMessage::Fetch {
@@ -210,7 +211,7 @@ impl Router {
                 partition.list_confirmed_offsets(command, asked).await
             }
             PartitionLocation::OtherShard(owner) => {
-                let forwarder = self.shard.forwarders.query(owner);
+                let forwarder = self.shard.mesh.forwarders().query(owner);
                 forwarder.room().await;
                 let response = self
                     .forward(forwarder, |reply| ShardMessage::ListOffsets {
@@ -235,7 +236,7 @@ impl Router {
             match self.find(command.topic_partition) {
                 PartitionLocation::Local(partition) => partition.delete_records(command).await,
                 PartitionLocation::OtherShard(owner) => {
-                    let forwarder = self.shard.forwarders.request(owner);
+                    let forwarder = self.shard.mesh.forwarders().request(owner);
                     forwarder.room().await;
                     let response = self
                         .forward(forwarder, |reply| ShardMessage::DeleteRecords {
@@ -257,7 +258,7 @@ impl Router {
         match self.find(topic_partition) {
             PartitionLocation::Local(partition) => partition.describe(),
             PartitionLocation::OtherShard(owner) => {
-                let forwarder = self.shard.forwarders.query(owner);
+                let forwarder = self.shard.mesh.forwarders().query(owner);
                 forwarder.room().await;
                 let response = forwarder
                     .send(|reply| ShardMessage::Describe {
@@ -297,7 +298,7 @@ impl Router {
         match location {
             PartitionLocation::Local(partition) => partition.describe_producers(source),
             PartitionLocation::OtherShard(owner) => {
-                let forwarder = self.shard.forwarders.query(owner);
+                let forwarder = self.shard.mesh.forwarders().query(owner);
                 forwarder.room().await;
                 let response = forwarder
                     .send(|reply| ShardMessage::DescribeProducers {
@@ -316,8 +317,8 @@ impl Router {
     fn other_shard_with_a_replica(&self, id: TopicPartition) -> Option<ShardId> {
         let (shard, image) = (&self.shard, self.shard.image());
         let (_, state) = image.partition(id.topic_id, id.partition)?;
-        let owner = shard_of(id.topic_id, id.partition, shard.shards);
-        (state.replicas.contains(&shard.broker_id) && owner != shard.id).then_some(owner)
+        let owner = shard_of(id.topic_id, id.partition, shard.shards());
+        (state.replicas.contains(&shard.broker_id()) && owner != shard.id()).then_some(owner)
     }
 
     /// Executes a controller command. When this returns, every shard has applied the result.
@@ -330,18 +331,17 @@ impl Router {
 
     /// Free space on the data directory's file system, if it is reported.
     pub fn free_space(&self) -> Option<FreeSpace> {
-        self.shard.log.free_space()
+        self.shard.storage.log().free_space()
     }
 
     /// Migrates a connection to shard `to`. On failure the connection is closed.
     pub async fn migrate_connection(&self, to: ShardId, connection: MigratedConnection) {
-        let message = ShardMessage::MigrateConnection(connection);
-        self.shard.mesh.send(usize::from(to.get()), message).await;
+        self.shard.mesh.migrate_connection(to, connection).await;
     }
 
     /// Waits for the next connection migrated to this shard for the given listener.
     pub async fn next_migrated_connection(&self, listening: ListenerKind) -> MigratedConnection {
-        self.shard.connection_migration.next(listening).await
+        self.shard.mesh.migrated_connections().next(listening).await
     }
 
     pub(super) fn forward<T: Send + 'static>(
@@ -355,7 +355,7 @@ impl Router {
 
     pub(super) fn hint(&self, owner: ShardId) -> RouteHint {
         RouteHint {
-            broker: self.shard.broker_id,
+            broker: self.shard.broker_id(),
             shard: owner,
         }
     }
@@ -397,8 +397,8 @@ impl Router {
             (Leader::Nobody, None) => return PartitionLocation::NotLeader(None),
             (Leader::This, None) => {}
         }
-        let owner = shard_of(topic_id, partition, shard.shards);
-        if owner == shard.id {
+        let owner = shard_of(topic_id, partition, shard.shards());
+        if owner == shard.id() {
             // An image is published shortly before its partitions are open.
             return PartitionLocation::Unavailable(ApiError::new(
                 ErrorCode::NotLeaderOrFollower,

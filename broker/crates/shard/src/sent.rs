@@ -20,6 +20,10 @@ use super::router::Router;
 pub(super) struct ForwardedFetches(RefCell<BTreeMap<TopicPartition, Sent>>);
 
 impl ForwardedFetches {
+    fn add(&self, id: TopicPartition, sent: Sent) {
+        *self.0.borrow_mut().entry(id).or_default() += sent;
+    }
+
     /// Returns the totals, dropping those of deleted topics.
     pub(super) fn stats(&self, image: &MetadataImage) -> Vec<ForwardedFetchStats> {
         let mut sent = self.0.borrow_mut();
@@ -51,8 +55,7 @@ impl Router {
                 let metrics = &self.shard.metrics;
                 metrics.fetch_bytes.add(sent.bytes);
                 metrics.fetch_records.add(sent.records);
-                let mut elsewhere = self.shard.sent_elsewhere.0.borrow_mut();
-                *elsewhere.entry(id).or_default() += sent;
+                self.shard.mesh.forwarded_fetches().add(id, sent);
             }
         }
     }

@@ -38,7 +38,7 @@ pub(super) async fn serve(shard: Rc<ShardState>, stops: queue::Sender<StopReques
             } => {
                 let reply = ProduceReply::Forwarded(reply);
                 match local(&shard, command.topic_partition) {
-                    Ok(partition) => partition.submit(command, shard.origin(sender), reply),
+                    Ok(partition) => partition.submit(command, shard.coordinators.origin(sender), reply),
                     Err(rejection) => reply.send(Outcome::rejected(rejection, None)),
                 }
             }
@@ -173,7 +173,7 @@ pub(super) async fn serve(shard: Rc<ShardState>, stops: queue::Sender<StopReques
             } => shard.replicas.note_fault(until, asks_to_be_fenced),
             ShardMessage::MigrateConnection(connection) => {
                 // If the queue is full the connection is closed, and its client reconnects.
-                if shard.connection_migration.push(connection).is_err() {
+                if shard.mesh.migrated_connections().push(connection).is_err() {
                     shard
                         .metrics
                         .connections_rejected
@@ -181,16 +181,16 @@ pub(super) async fn serve(shard: Rc<ShardState>, stops: queue::Sender<StopReques
                 }
             }
             // Shard 0 also reports broker-wide state.
-            ShardMessage::Snapshot { reply } if shard.id.get() == 0 => {
+            ShardMessage::Snapshot { reply } if shard.id().get() == 0 => {
                 let shard = Rc::clone(&shard);
                 spawn(async move {
-                    shard.list_quarantine().await;
+                    shard.storage.refresh_quarantine().await;
                     let _ = reply.send(shard.snapshot());
                 })
                 .detach();
             }
             ShardMessage::Snapshot { reply } => drop(reply.send(shard.snapshot())),
-            ShardMessage::FollowerLags { reply } => drop(reply.send(shard.replication.lags())),
+            ShardMessage::FollowerLags { reply } => drop(reply.send(shard.peers.replication().lags())),
             ShardMessage::Stats { offsets_max, reply } => {
                 let shard = Rc::clone(&shard);
                 spawn(async move { drop(reply.send(shard.stats(offsets_max).await)) }).detach();
@@ -243,7 +243,7 @@ pub(super) async fn fetch_local(
         Err(damage)
             if damage.code == ErrorCode::CorruptMessage && partition.leads_in().is_none() =>
         {
-            shard.replication.give_up(id, &damage.message);
+            shard.peers.replication().give_up(id, &damage.message);
             let text = "this replica is corrupt: fetch from the leader";
             Outcome::rejected(ApiError::new(ErrorCode::NotLeaderOrFollower, text), None)
         }

@@ -9,8 +9,8 @@ use super::state::ShardState;
 impl ShardState {
     /// Combines the shard's own metrics with those of its log, buffer pool and coordinators.
     pub(super) fn snapshot(&self) -> ShardSnapshot {
-        let log = self.log.stats();
-        let mut snapshot = self.metrics.snapshot(self.id);
+        let log = self.storage.log().stats();
+        let mut snapshot = self.metrics.snapshot(self.id());
         snapshot.counters.extend([
             (
                 "journal_groups",
@@ -56,7 +56,7 @@ impl ShardState {
             (
                 "appends_refused_disk_full",
                 "Appends refused because the disk was full.",
-                self.log.refused_for_room(),
+                self.storage.log().refused_for_room(),
             ),
             (
                 "compactions",
@@ -109,7 +109,7 @@ impl ShardState {
                 log.cached_read_bytes,
             ),
         ]);
-        let (groups, waiting_heartbeats) = self.groups.present();
+        let (groups, waiting_heartbeats) = self.coordinators.groups().present();
         snapshot.gauges.extend([
             ("groups", "Groups that are coordinated here.", groups),
             (
@@ -130,7 +130,7 @@ impl ShardState {
             (
                 "memory_bytes",
                 "Memory taken from the shard's buffer pool.",
-                self.pool.in_use() as u64,
+                self.storage.pool().in_use() as u64,
             ),
             (
                 "open_segment_files",
@@ -172,17 +172,17 @@ impl ShardState {
             (
                 "memory_lent_bytes",
                 "What readers keep of tails and reads in memory until their sockets took it.",
-                self.log.lending().lent() as u64,
+                self.storage.log().lending().lent() as u64,
             ),
             (
                 "memory_lent_limit_bytes",
                 "The bound on the memory that readers hold.",
-                self.log.lending().limit() as u64,
+                self.storage.log().lending().limit() as u64,
             ),
             (
                 "memory_budget_bytes",
                 "The bound on the shard's buffer pool.",
-                self.pool.budget() as u64,
+                self.storage.pool().budget() as u64,
             ),
         ]);
         snapshot.gauges.extend([
@@ -202,7 +202,7 @@ impl ShardState {
                 log.uncleanable_partitions,
             ),
         ]);
-        let transactions = self.transactions.present();
+        let transactions = self.coordinators.transactions().present();
         let ending_for = transactions.ending_since.map(|since| since.elapsed());
         snapshot.gauges.extend([
             (
@@ -221,17 +221,17 @@ impl ShardState {
                 ending_for.unwrap_or_default().as_secs(),
             ),
         ]);
-        if self.id == ShardId::new(0) {
+        if self.id() == ShardId::new(0) {
             snapshot.gauges.push((
                 "quarantined_folders",
                 "Folders in quarantine/ that may hold the last copy of acknowledged records, and stay until an \
                  operator removes them. `corelog cluster describe` names them.",
-                self.quarantine.count() as u64,
+                self.storage.quarantine().count() as u64,
             ));
         }
         // All shards share one file system. Only shard 0 reports it, so that sums are correct.
-        if self.id == ShardId::new(0)
-            && let Some(free) = self.log.free_space()
+        if self.id() == ShardId::new(0)
+            && let Some(free) = self.storage.log().free_space()
         {
             let gauges = [
                 (
@@ -258,7 +258,7 @@ impl ShardState {
             "journal_flush_seconds",
             "How long flushes of the commit journal took: what a produce waits for at durability sync. Long \
              ones come from the disk.",
-            self.log.flush_times(),
+            self.storage.log().flush_times(),
         ));
         snapshot.histograms.push((
             "handover_seconds",
@@ -273,8 +273,8 @@ impl ShardState {
             unusable,
         ));
         snapshot.unusable_partitions = unusable;
-        snapshot.short_of_room = self.log.short_of_room_for().is_some();
-        snapshot.failure = self.log.failure().map(|failure| failure.to_string());
+        snapshot.short_of_room = self.storage.log().short_of_room_for().is_some();
+        snapshot.failure = self.storage.log().failure().map(|failure| failure.to_string());
         snapshot
     }
 }

@@ -33,7 +33,7 @@ impl ShardState {
             let topic = stats.topics.entry(Arc::clone(&topic.name));
             topic.or_default().push(partition.stats(id.partition));
         }
-        stats.sent_elsewhere = self.sent_elsewhere.stats(&image);
+        stats.sent_elsewhere = self.mesh.forwarded_fetches().stats(&image);
         if offsets_max > 0 {
             self.add_committed(offsets_max, &mut stats).await;
         }
@@ -42,7 +42,7 @@ impl ShardState {
 
     /// Adds the committed offsets of the first groups by name, up to `max` offsets in total.
     async fn add_committed(&self, max: usize, stats: &mut ShardStats) {
-        let coordinators = self.groups.all().into_iter();
+        let coordinators = self.coordinators.groups().all().into_iter();
         let coordinators = coordinators.filter(|it| it.present().groups.get() > 0);
         let mut answers: FuturesUnordered<_> = coordinators
             // A coordinator that is loading or moving is skipped.

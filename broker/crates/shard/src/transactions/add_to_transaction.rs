@@ -2,9 +2,8 @@
 //! `AddPartitionsToTxnManager`.
 
 use std::collections::BTreeMap;
-use std::rc::Rc;
 
-use corelog_replica::partition::{Origin, TransactionContext, Verification};
+use corelog_replica::partition::Verification;
 use corelog_runtime::spawn;
 use corelog_types::{
     ApiError, ProducerIdAndEpoch, Protocol, Sender, TopicPartition, TransactionalId,
@@ -21,7 +20,7 @@ pub(crate) async fn serve_verifications(router: Router) {
     loop {
         let mut together: BTreeMap<(TransactionalId, ProducerIdAndEpoch), Vec<Verification>> =
             BTreeMap::new();
-        for request in router.shard.verification_queue.take().await {
+        for request in router.shard.coordinators.verification_queue().take().await {
             match request.sender.protocol {
                 Protocol::V1 => spawn(verify(router.clone(), request)).detach(),
                 Protocol::V2 => {
@@ -72,13 +71,6 @@ async fn add_to_transaction(
 }
 
 impl ShardState {
-    /// The origin of a produce, which is transactional if it has a `sender`.
-    pub(crate) fn origin(&self, sender: Option<Sender>) -> Origin {
-        sender.map_or(Origin::Client, |sender| {
-            Origin::Transaction(Box::new(self.claim(sender)))
-        })
-    }
-
     /// Returns once a partition of this shard is a part of the producer's transaction.
     pub(crate) async fn add_to_transaction(
         &self,
@@ -88,14 +80,7 @@ impl ShardState {
     ) -> Result<(), ApiError> {
         let partition = local(self, partition)?;
         partition
-            .add_to_transaction(producer, &self.claim(sender))
+            .add_to_transaction(producer, &self.coordinators.transaction_context(sender))
             .await
-    }
-
-    fn claim(&self, sender: Sender) -> TransactionContext {
-        TransactionContext {
-            sender,
-            verification_queue: Rc::clone(&self.verification_queue),
-        }
     }
 }

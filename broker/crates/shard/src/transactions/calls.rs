@@ -209,7 +209,7 @@ pub(crate) async fn handle_call(router: Router, request: Request) -> Reply {
         }
         WriteMarkers::KIND => {
             let answer = async |call: WriteMarkers| {
-                let rounds = &shard.transactions.rounds;
+                let rounds = &shard.coordinators.transactions().rounds;
                 let _writing = rounds.admit(call.coordinator_log, call.round, &shard.image())?;
                 let written = shard.write_markers(call.markers).await.into_iter();
                 Ok(written.map(|it| it.map_err(RemoteError::from)).collect())

@@ -38,7 +38,7 @@ impl Router {
         }
         let count = markers.len();
         // Unbounded, because produces that wait for these markers may hold all the regular slots.
-        let forwarder = self.shard.forwarders.unbounded(shard);
+        let forwarder = self.shard.mesh.forwarders().unbounded(shard);
         let response = forwarder.send(|reply| ShardMessage::EndTransactions {
             round,
             markers,
@@ -63,7 +63,7 @@ impl Router {
             let text = format!("broker {} has not confirmed it: {what}", to.broker);
             ApiError::new(ErrorCode::NetworkException, text)
         };
-        let rounds = &self.shard.transactions.rounds;
+        let rounds = &self.shard.coordinators.transactions().rounds;
         let call = WriteMarkers {
             coordinator_log,
             round: rounds.present(epoch),
@@ -91,7 +91,7 @@ impl ShardState {
         markers: Vec<(TopicPartition, Marker)>,
     ) -> Vec<Result<(), ApiError>> {
         let admit = |(coordinator_log, round)| {
-            self.transactions
+            self.coordinators.transactions()
                 .rounds
                 .admit(coordinator_log, round, &self.image())
         };
@@ -114,7 +114,7 @@ impl ShardState {
         let written = match local(self, id) {
             // Go through the group coordinator, which must see the marker in order with its offset
             // commits.
-            Ok(_) if self.groups.is_offsets_topic(id.topic_id) => match self.groups.get(id) {
+            Ok(_) if self.coordinators.groups().is_offsets_topic(id.topic_id) => match self.coordinators.groups().get(id) {
                 Some(coordinator) => coordinator.end_transaction(marker).await,
                 None => Err(ApiError::new(
                     ErrorCode::CoordinatorNotAvailable,

@@ -60,7 +60,7 @@ impl Router {
         id: TopicPartition,
         partition: &Partition,
     ) -> Result<(), ApiError> {
-        let age = self.shard.transactions.config.max_timeout + GRACE_PERIOD;
+        let age = self.shard.coordinators.transactions().config.max_timeout + GRACE_PERIOD;
         let before_ms = unix_millis().saturating_sub_unsigned(age.as_millis() as u64);
         let idle = partition.transactions_idle_since(before_ms);
         if idle.is_empty() {

@@ -121,7 +121,7 @@ impl Router {
         scope: Scope,
         passes: impl Fn(&Description) -> bool,
     ) -> TransactionListing {
-        let _turn = self.shard.transactions.listing.acquire(1).await;
+        let _turn = self.shard.coordinators.transactions().listing.acquire(1).await;
         let mut listing = TransactionListing::default();
         for shard in (0..self.shards()).map(ShardId::new) {
             let TransactionListing {
@@ -147,7 +147,7 @@ impl Router {
         if shard == self.shard_id() {
             return self.shard.list_transactions(scope).await;
         }
-        let forwarder = self.shard.forwarders.request(shard);
+        let forwarder = self.shard.mesh.forwarders().request(shard);
         forwarder.room().await;
         let response = forwarder.send(|reply| ShardMessage::ListTransactions { scope, reply });
         response.await.unwrap_or_else(|| TransactionListing {

@@ -31,13 +31,13 @@ pub(super) async fn load(
     let image = shard.image();
     let coordinators = shard.most_transaction_coordinators(&image);
     let load = LoadedState {
-        config: shard.transactions.config.per_coordinator(coordinators),
+        config: shard.coordinators.transactions().config.per_coordinator(coordinators),
         epoch: environment.epoch,
         values,
         is_reload: has_served || environment.follows_another,
         available_since: match has_served {
             true => now(),
-            false => shard.transactions.shard_started,
+            false => shard.coordinators.transactions().shard_started,
         },
     };
     let machine = Machine::new(load, moment(&image));

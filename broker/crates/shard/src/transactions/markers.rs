@@ -69,7 +69,7 @@ enum Destination {
 impl MarkerSender {
     pub(super) fn new(coordinator_log: (TopicPartition, LeaderEpoch), shard: &ShardState) -> Self {
         // The previous coordinator may still have calls in flight.
-        shard.transactions.rounds.begin_next();
+        shard.coordinators.transactions().rounds.begin_next();
         Self {
             coordinator_log,
             in_flight: FuturesUnordered::new(),
@@ -182,12 +182,12 @@ impl MarkerSender {
 
 fn destination(id: TopicPartition, image: &MetadataImage, from: &ShardState) -> Destination {
     match from.leader_of(image, id) {
-        Some(to) if to.broker == from.broker_id => Destination::Local(to.shard),
+        Some(to) if to.broker == from.broker_id() => Destination::Local(to.shard),
         Some(to) => Destination::Remote(to.broker, to.shard),
         None if image.topic_by_id(id.topic_id).is_some() => Destination::Unavailable,
         // The topic was deleted. The local shard may still have the partition open, and reports
         // success once it is gone.
-        None => Destination::Local(shard_of(id.topic_id, id.partition, from.shards)),
+        None => Destination::Local(shard_of(id.topic_id, id.partition, from.shards())),
     }
 }
 
@@ -205,7 +205,7 @@ async fn attempt(
         Destination::Local(shard) => {
             let (id, epoch) = coordinator_log;
             let can_move = state_of(id, &router.image()).is_some_and(|it| it.replicas.len() > 1);
-            let round = can_move.then(|| (id, router.shard.transactions.rounds.present(epoch)));
+            let round = can_move.then(|| (id, router.shard.coordinators.transactions().rounds.present(epoch)));
             Ok(router.end_transactions_in(round, shard, markers).await)
         }
         Destination::Remote(broker, shard) => {

@@ -61,7 +61,7 @@ use serve::Request;
 /// The transaction coordinators of one shard.
 pub(super) struct TransactionCoordinators {
     config: TransactionConfig,
-    coordinators: Coordinators<TransactionCoordinator>,
+    registry: Coordinators<TransactionCoordinator>,
     has_ended_one: Cell<bool>,
     shard_started: Instant,
     /// Allows one listing at a time, because each copies the ids of whole shards.
@@ -112,7 +112,7 @@ impl TransactionCoordinators {
     pub(super) fn new(config: TransactionConfig) -> Self {
         Self {
             config,
-            coordinators: Coordinators::new(),
+            registry: Coordinators::new(),
             has_ended_one: Cell::new(false),
             shard_started: now(),
             listing: Semaphore::new(1),
@@ -123,11 +123,11 @@ impl TransactionCoordinators {
 
     /// Whether this is `__transaction_state`, which only coordinators may write to.
     pub(super) fn is_transaction_state_topic(&self, topic: TopicId) -> bool {
-        self.coordinators.topic_id() == Some(topic)
+        self.registry.topic_id() == Some(topic)
     }
 
     pub(super) fn present(&self) -> CoordinatorStats {
-        self.coordinators
+        self.registry
             .fold(CoordinatorStats::default(), |all, coordinator| {
                 let one = coordinator.present.get();
                 CoordinatorStats {
@@ -141,7 +141,7 @@ impl TransactionCoordinators {
     /// Stops a partition's coordinator after its leader epoch has ended or the partition has left
     /// this shard.
     pub(super) async fn end(&self, id: TopicPartition) {
-        let coordinator = self.coordinators.remove(id);
+        let coordinator = self.registry.remove(id);
         if let Some(coordinator) = coordinator {
             self.has_ended_one.set(true);
             coordinator.event_queue.close().await;
@@ -150,7 +150,7 @@ impl TransactionCoordinators {
 
     /// Stops all coordinators, before their partitions close.
     pub(super) async fn close(&self) {
-        let all = self.coordinators.all();
+        let all = self.registry.all();
         futures_util::future::join_all(all.iter().map(|it| it.event_queue.close())).await;
     }
 
@@ -172,20 +172,20 @@ impl ShardState {
     pub(super) fn start_transaction_coordinators(self: &Rc<Self>) {
         let image = self.image();
         let topic = image.topic(TRANSACTIONS_TOPIC).filter(|it| it.internal);
-        self.transactions
-            .coordinators
+        self.coordinators.transactions()
+            .registry
             .set_topic_id(topic.map(|topic| topic.id));
         for id in self.transaction_log_partitions(&image) {
             let Some((partition, epoch)) = self.replicas.led(id) else {
                 continue;
             };
-            self.transactions.coordinators.start_if_absent(id, || {
+            self.coordinators.transactions().registry.start_if_absent(id, || {
                 let present = Rc::default();
                 let environment = CoordinatorContext {
                     shard: Rc::downgrade(self),
                     id,
                     epoch,
-                    follows_another: self.transactions.has_ended_one.get(),
+                    follows_another: self.coordinators.transactions().has_ended_one.get(),
                     partition: Rc::clone(&partition),
                     present: Rc::clone(&present),
                 };
@@ -220,7 +220,7 @@ impl ShardState {
     /// partition.
     fn most_transaction_coordinators(&self, image: &MetadataImage) -> usize {
         image.topic(TRANSACTIONS_TOPIC).map_or(1, |topic| {
-            let even = topic.partitions.len().div_ceil(usize::from(self.shards));
+            let even = topic.partitions.len().div_ceil(usize::from(self.shards()));
             even.max(self.owner().partitions(topic).count())
         })
     }
@@ -230,7 +230,7 @@ impl ShardState {
     fn transaction_log_partitions(&self, image: &MetadataImage) -> Vec<TopicPartition> {
         let topic = image.topic(TRANSACTIONS_TOPIC).filter(|it| it.internal);
         let owned = topic.into_iter().flat_map(|it| self.owner().partitions(it));
-        let here = owned.filter(|it| it.state().leader.is_none_or(|it| it == self.broker_id));
+        let here = owned.filter(|it| it.state().leader.is_none_or(|it| it == self.broker_id()));
         here.map(|owned| owned.id).collect()
     }
 
@@ -238,7 +238,7 @@ impl ShardState {
         &self,
         coordinator_log: TopicPartition,
     ) -> Result<Rc<TransactionCoordinator>, ApiError> {
-        let found = self.transactions.coordinators.get(coordinator_log);
+        let found = self.coordinators.transactions().registry.get(coordinator_log);
         found.ok_or_else(|| self.no_coordinator(coordinator_log))
     }
 }
@@ -285,7 +285,7 @@ impl Router {
             );
         }
         // Unbounded, because produces that wait for this response may hold all the regular slots.
-        let forwarder = self.shard.forwarders.unbounded(location.shard);
+        let forwarder = self.shard.mesh.forwarders().unbounded(location.shard);
         let response = self.forward(forwarder, |reply| ShardMessage::Transaction {
             coordinator_log,
             id,
@@ -310,8 +310,8 @@ impl Router {
         &self,
         id: &TransactionalId,
     ) -> Result<CoordinatorLocation, ApiError> {
-        let transactions = &self.shard.transactions;
-        if transactions.coordinators.topic_id().is_none() {
+        let transactions = self.shard.coordinators.transactions();
+        if transactions.registry.topic_id().is_none() {
             // Boxed, so that this rare path does not enlarge every command's future.
             Box::pin(self.ensure_internal_topic(TRANSACTIONS_TOPIC, || transactions.new_topic()))
                 .await?;

@@ -195,7 +195,7 @@ impl EventLoop<'_> {
         }
         while !self.machine.is_full() {
             if self.machine.wants_producer_id()
-                && let Some(id) = shard.producer_ids.take()
+                && let Some(id) = shard.coordinators.producer_ids().take()
             {
                 self.machine.supply_producer_id(id, moment);
             } else if let Some(request) = requests.try_next() {
@@ -235,7 +235,7 @@ impl EventLoop<'_> {
             rejected_ids,
         } = self.machine.take_stats();
         shard
-            .transactions
+            .coordinators.transactions()
             .id_limit_log
             .note(evicted_ids, rejected_ids);
         let metrics = &shard.metrics;

@@ -148,7 +148,7 @@ impl Broker {
             offsets_topic: OffsetsTopicOptions::from(&BrokerConfig::default()),
             transactions,
         });
-        shard.0.producer_ids.set_block(ProducerIdBlock {
+        shard.0.coordinators.producer_ids().set_block(ProducerIdBlock {
             first: ProducerId::new(life * 1000),
             left: 1000,
         });
@@ -384,7 +384,7 @@ fn commands_that_come_together_share_a_flush() {
     simulate(async |disk| {
         let broker = Broker::start(&disk, 0).await;
         broker.init("first").await.unwrap();
-        let flushes = || broker.shard.0.log.stats().journal_flushes;
+        let flushes = || broker.shard.0.storage.log().stats().journal_flushes;
         let before = flushes();
         let ids: Vec<_> = (0..200).map(|number| format!("{number:03}")).collect();
         let producers = join_all(ids.iter().map(|id| broker.init(id))).await;

@@ -68,7 +68,7 @@ fn a_fenced_broker_keeps_its_records_and_loads_them_anew() {
     simulate(async |broker, _| {
         let router = broker.router();
         broker.apply(&[changed(None, &[BROKER])]).await;
-        assert_eq!(broker.shard.0.groups.present(), (0, 0));
+        assert_eq!(broker.shard.0.coordinators.groups().present(), (0, 0));
         assert_eq!(
             committed(&router, 0).await.unwrap_err().code,
             ErrorCode::CoordinatorNotAvailable

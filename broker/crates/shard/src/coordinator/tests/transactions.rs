@@ -10,7 +10,7 @@ use super::*;
 /// Starts a broker on which every transaction verification succeeds.
 async fn start(storage: Storage) -> Router {
     let router = Broker::start(storage).await.unwrap().router();
-    let verification_queue = Rc::clone(&router.shard.verification_queue);
+    let verification_queue = Rc::clone(router.shard.coordinators.verification_queue());
     spawn(async move {
         loop {
             for question in verification_queue.take().await {

@@ -105,7 +105,7 @@ fn without_one_coordinator_those_of_the_others_are_aborted_and_none_is_called_ha
         };
         let broker = Broker::start_with(&disk, 0, &state, TransactionConfig::default()).await;
         // The id "a" belongs to the other coordinator.
-        broker.shard.0.transactions.end(COORDINATOR_LOG).await;
+        broker.shard.0.coordinators.transactions().end(COORDINATOR_LOG).await;
         broker.shard.run_housekeeping(MINUTE);
         let known = broker.init("a").await.unwrap();
         broker.write("a", known, "never").await;

@@ -1,0 +1,36 @@
+//! The latest metadata image that a shard has fully applied. Requests are routed by it.
+
+use std::cell::RefCell;
+use std::sync::Arc;
+
+use corelog_metadata::{BrokerDefaults, MetadataImage};
+use corelog_runtime::{Notified, Notify};
+
+pub(super) struct MetadataCache {
+    image: RefCell<Arc<MetadataImage>>,
+    changed: Notify,
+}
+
+impl MetadataCache {
+    pub(super) fn new(defaults: BrokerDefaults) -> Self {
+        Self {
+            image: RefCell::new(Arc::new(MetadataImage::empty(defaults))),
+            changed: Notify::new(),
+        }
+    }
+
+    #[inline]
+    pub(super) fn image(&self) -> Arc<MetadataImage> {
+        Arc::clone(&self.image.borrow())
+    }
+
+    /// Resolves at the first publication after this call, even one before the first poll.
+    pub(super) fn changed(&self) -> Notified<'_> {
+        self.changed.notified()
+    }
+
+    pub(super) fn publish(&self, image: Arc<MetadataImage>) {
+        self.image.replace(image);
+        self.changed.notify_waiters();
+    }
+}
