@@ -12,7 +12,7 @@ use super::wrong_port::KafkaRequestPrefix;
 
 /// Why a connection closes. The first reason reported wins.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Close {
+pub(super) enum CloseReason {
     #[error("the peer closed the connection")]
     PeerClosed,
     #[error("the connection failed: {0}")]
@@ -106,7 +106,7 @@ pub(super) enum CloseMode {
     Abandon,
 }
 
-impl Close {
+impl CloseReason {
     pub(super) fn close_mode(&self) -> CloseMode {
         match self {
             // The peer may have closed only its sending half and still be reading.

@@ -1,7 +1,7 @@
 //! Per-connection flow control for both protocols: in-flight limits, timeouts and closing.
 //!
 //! The connection's receiver and sender tasks share this state on one shard, and park on it. A
-//! connection closes once, with the first [`Close`] reported.
+//! connection closes once, with the first [`CloseReason`] reported.
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::future::{Future, poll_fn};
@@ -13,7 +13,7 @@ use corelog_runtime::Instant;
 use corelog_shard::Backpressure;
 use corelog_telemetry::metrics::{RequestKind, ShardMetrics};
 
-use super::close::{Close, CloseMode};
+use super::close::{CloseReason, CloseMode};
 use super::options::ListenerOptions;
 use super::wake::WakeSlot;
 use super::watch::{Phase, Tick, TimeoutTracker, Timeouts};
@@ -32,12 +32,12 @@ pub(super) struct FlowControl {
     /// The number of unsent responses and pushes that hold records.
     held: Cell<usize>,
     watch: TimeoutTracker,
-    close: OnceCell<Close>,
+    close: OnceCell<CloseReason>,
     /// Wakes the receiver on close, whatever it is waiting for.
     end: WakeSlot,
     /// Wakes the receiver when in-flight capacity frees up. Separate from `end`, so that a response
     /// does not wake a receiver that waits for the socket.
-    room: WakeSlot,
+    capacity_freed: WakeSlot,
     /// Wakes the sender for a response or on close.
     pub(super) sender: WakeSlot,
     metrics: Rc<ShardMetrics>,
@@ -61,7 +61,7 @@ impl FlowControl {
             held: Cell::new(0),
             close: OnceCell::new(),
             end: WakeSlot::default(),
-            room: WakeSlot::default(),
+            capacity_freed: WakeSlot::default(),
             sender: WakeSlot::default(),
             metrics,
         })
@@ -89,7 +89,7 @@ impl FlowControl {
     }
 
     /// Starts closing the connection. Must be called at most once.
-    pub(super) fn end(&self, reason: Close) {
+    pub(super) fn end(&self, reason: CloseReason) {
         let first = self.close.set(reason).is_ok();
         assert!(first, "a connection ends once");
         self.end.wake();
@@ -101,13 +101,13 @@ impl FlowControl {
     }
 
     /// `None` unless the connection is closing.
-    pub(super) fn reason(&self) -> Option<&Close> {
+    pub(super) fn reason(&self) -> Option<&CloseReason> {
         self.close.get()
     }
 
     /// `None` unless the connection is closing.
     pub(super) fn close_mode(&self) -> Option<CloseMode> {
-        self.close.get().map(Close::close_mode)
+        self.close.get().map(CloseReason::close_mode)
     }
 
     /// Awaits `future`, or returns `None` if the connection starts closing.
@@ -136,7 +136,7 @@ impl FlowControl {
                 break;
             }
             self.enter(Phase::Muted);
-            backpressure.room().await;
+            backpressure.wait_for_capacity().await;
         }
         poll_fn(|context| {
             if self.requests_in_flight.get() < self.max_requests
@@ -145,7 +145,7 @@ impl FlowControl {
                 return Poll::Ready(());
             }
             self.enter(Phase::Muted);
-            self.room.park(context);
+            self.capacity_freed.park(context);
             Poll::Pending
         })
         .await;
@@ -167,7 +167,7 @@ impl FlowControl {
                 return Poll::Ready(());
             }
             self.enter(Phase::Muted);
-            self.room.park(context);
+            self.capacity_freed.park(context);
             Poll::Pending
         })
         .await;
@@ -179,7 +179,7 @@ impl FlowControl {
     }
 
     /// Notes that the receiver is reading, with `unread` bytes of a frame buffered.
-    pub(super) fn note_reading(&self, unread: usize) {
+    pub(super) fn record_reading(&self, unread: usize) {
         match unread {
             0 => self.enter(Phase::BetweenFrames),
             received => self.watch.enter_frame(received, self.clock.get()),
@@ -187,41 +187,41 @@ impl FlowControl {
     }
 
     /// Notes that a socket write starts or has finished.
-    pub(super) fn note_sending(&self, sending: bool) {
+    pub(super) fn record_sending(&self, sending: bool) {
         self.watch.set_sending(sending.then(|| self.clock.get()));
-        self.note_progress();
+        self.record_progress();
     }
 
-    /// Counts a reply or push that holds records, from here until [`FlowControl::note_released`].
-    pub(super) fn note_held(&self) {
+    /// Counts a reply or push that holds records, from here until [`FlowControl::record_released`].
+    pub(super) fn record_held(&self) {
         let before = self.held.replace(self.held.get() + 1);
         if before == 0 {
-            self.note_progress();
+            self.record_progress();
         }
     }
 
-    pub(super) fn note_released(&self) {
+    pub(super) fn record_released(&self) {
         self.held.set(self.held.get() - 1);
-        self.note_progress();
+        self.record_progress();
     }
 
     /// Restarts the timeout for holding fetch memory, if the connection holds any.
-    pub(super) fn note_progress(&self) {
+    pub(super) fn record_progress(&self) {
         let holds = self.held.get() > 0;
         self.watch.set_holding(holds.then(|| self.clock.get()));
     }
 
     /// Returns the expired timeout, if any. `is_used`: the connection has activity other than
     /// requests. `memory_pressure`: other fetches are waiting for memory.
-    pub(super) fn overdue(
+    pub(super) fn expired_timeout(
         &self,
         is_used: bool,
         memory_pressure: bool,
         timeouts: &Timeouts,
-    ) -> Option<Close> {
+    ) -> Option<CloseReason> {
         let is_used = is_used || self.requests_in_flight.get() > 0;
         self.watch
-            .overdue(self.clock.get(), is_used, memory_pressure, timeouts)
+            .expired_timeout(self.clock.get(), is_used, memory_pressure, timeouts)
     }
 }
 
@@ -246,7 +246,7 @@ pub(super) struct InFlight {
 
 impl InFlight {
     /// Records the request's latency under `kind`, from fully received until the response is sent.
-    pub(super) fn time(&mut self, kind: RequestKind) {
+    pub(super) fn start_timer(&mut self, kind: RequestKind) {
         self.kind = Some(kind);
     }
 
@@ -270,6 +270,6 @@ impl Drop for InFlight {
         flow.bytes_in_flight
             .set(flow.bytes_in_flight.get() - self.bytes);
         flow.watch.served(flow.clock.get());
-        flow.room.wake();
+        flow.capacity_freed.wake();
     }
 }

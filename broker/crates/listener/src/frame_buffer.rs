@@ -10,7 +10,7 @@
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-use super::close::Close;
+use super::close::CloseReason;
 
 /// The read size when the frame's length is unknown or not yet trusted.
 pub(super) const READ_STEP: usize = 64 * 1024;
@@ -45,7 +45,7 @@ pub(super) trait Framing {
     ///
     /// # Errors
     /// The bytes do not start a valid frame. The stream is then unusable.
-    fn frame_length(&mut self, bytes: &[u8]) -> Result<Option<usize>, Close>;
+    fn frame_length(&mut self, bytes: &[u8]) -> Result<Option<usize>, CloseReason>;
 
     /// Splits a complete frame into its parts.
     fn cut(&mut self, frame: Bytes) -> Self::Frame;
@@ -79,7 +79,7 @@ impl<F: Framing> FrameBuffer<F> {
     ///
     /// # Errors
     /// As [`Framing::frame_length`].
-    pub(super) fn next_frame(&mut self) -> Result<Option<F::Frame>, Close> {
+    pub(super) fn next_frame(&mut self) -> Result<Option<F::Frame>, CloseReason> {
         self.frame_length = self.framing.frame_length(&self.buffer)?;
         match self.frame_length {
             Some(length) if length <= self.buffer.len() => {
@@ -125,17 +125,17 @@ impl<F: Framing> FrameBuffer<F> {
     }
 
     /// The buffer for the next read. `charged` bytes of the current frame are charged to the
-    /// receive budget. While the budget `is_spent`, the read is limited to about that size.
-    pub(super) fn room(&mut self, charged: usize, is_spent: bool) -> impl BufMut {
+    /// receive budget. While the budget `is_exhausted`, the read is limited to about that size.
+    pub(super) fn spare_capacity(&mut self, charged: usize, is_exhausted: bool) -> impl BufMut {
         let is_limited = match self.frame_length {
-            Some(length) => is_spent || (1..length).contains(&charged),
-            None => is_spent || self.expects_parts && self.buffer.is_empty(),
+            Some(length) => is_exhausted || (1..length).contains(&charged),
+            None => is_exhausted || self.expects_parts && self.buffer.is_empty(),
         };
         let allowed = charged.max(HEAD_STEP).saturating_sub(self.buffer.len());
         if is_limited && allowed > 0 {
-            let room = allowed.min(self.step());
-            self.reserve(room);
-            return (&mut self.buffer).limit(room);
+            let read_size = allowed.min(self.step());
+            self.reserve(read_size);
+            return (&mut self.buffer).limit(read_size);
         }
         self.buffer_with_capacity().limit(usize::MAX)
     }
@@ -156,7 +156,7 @@ impl<F: Framing> FrameBuffer<F> {
 
     /// Reserves capacity for the next read and returns the buffer.
     pub(super) fn buffer_with_capacity(&mut self) -> &mut BytesMut {
-        let room = match self.frame_length {
+        let read_size = match self.frame_length {
             Some(length) => (length - self.buffer.len()).min(self.step()),
             // Reuse the capacity left over from the previous small frame.
             None if self.last_frame < SMALL_REMAINDER && self.buffer.capacity() > READ_STEP / 2 => {
@@ -166,7 +166,7 @@ impl<F: Framing> FrameBuffer<F> {
             // one allocation and, if it has arrived, one read.
             None => READ_STEP.max(self.last_frame.min(MAX_PREALLOCATION)),
         };
-        self.reserve(room);
+        self.reserve(read_size);
         &mut self.buffer
     }
 
@@ -210,14 +210,14 @@ impl<F: Framing> FrameBuffer<F> {
         self.buffer.capacity()
     }
 
-    /// Makes space for a read of up to `room` bytes. `BytesMut` doubles, which could allocate twice
+    /// Makes space for a read of up to `read_size` bytes. `BytesMut` doubles, which could allocate twice
     /// a frame's length. So a long frame's buffer grows through a quarter and a half to its length.
-    fn reserve(&mut self, room: usize) {
+    fn reserve(&mut self, read_size: usize) {
         let Some(mut capacity) = self
             .frame_length
             .filter(|length| *length > MAX_PREALLOCATION)
         else {
-            return self.buffer.reserve(room);
+            return self.buffer.reserve(read_size);
         };
         if self.buffer.len() == self.buffer.capacity() {
             while capacity > self.buffer.len() + self.step() {

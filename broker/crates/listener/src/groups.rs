@@ -174,7 +174,7 @@ pub(super) fn check_deletion<'a>(
 }
 
 /// Sends a command to the group's coordinator.
-pub(super) async fn ask(
+pub(super) async fn call_coordinator(
     router: &Router,
     group: &str,
     command: Command,
@@ -187,7 +187,7 @@ pub(super) async fn ask(
 pub(super) async fn delete(router: &Router, group: &str) -> Result<(), ApiError> {
     let mut has_begun = false;
     loop {
-        match ask(router, group, Command::Delete).await {
+        match call_coordinator(router, group, Command::Delete).await {
             Ok(Response::Deleted { is_complete: true }) => return Ok(()),
             Ok(Response::Deleted { is_complete: false }) => has_begun = true,
             Ok(other) => unreachable!("unexpected response: {other:?}"),

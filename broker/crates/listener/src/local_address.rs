@@ -17,7 +17,7 @@ impl LocalAddress {
         Self(OnceCell::from(address.to_owned()))
     }
 
-    pub(super) fn note(&self, socket: &Connection) {
+    pub(super) fn record(&self, socket: &Connection) {
         if let Some(address) = socket.local_addr() {
             let _ = self.0.set(address.ip().to_canonical().to_string());
         }
@@ -43,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_host_that_means_all_of_them_is_replaced() {
+    fn only_a_wildcard_host_is_replaced() {
         let reached = LocalAddress::at("192.0.2.7");
         for all in ["0.0.0.0", "::", "[::]"] {
             assert_eq!(reached.host(all), "192.0.2.7");

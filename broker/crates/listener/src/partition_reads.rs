@@ -62,7 +62,7 @@ impl PartitionReads {
         let max_bytes = fetch_params
             .max_bytes
             .min(options.max_fetch_bytes)
-            .min(router.lending().limit() / FETCH_MEMORY_SHARE);
+            .min(router.fetch_memory().limit() / FETCH_MEMORY_SHARE);
         Self {
             router,
             reader,
@@ -116,13 +116,13 @@ impl PartitionReads {
 
     /// Builds a read that does not long-poll, limited by the given size and the partition's
     /// `max_bytes`.
-    fn command(&self, partition: &FetchPartition, room: usize) -> FetchCommand {
+    fn command(&self, partition: &FetchPartition, remaining: usize) -> FetchCommand {
         FetchCommand {
             topic_partition: topic_partition(partition),
             leader_epoch: partition.leader_epoch,
             last_fetched_epoch: partition.last_fetched_epoch,
             fetch_offset: partition.fetch_offset,
-            max_bytes: room.min(partition.max_bytes as usize),
+            max_bytes: remaining.min(partition.max_bytes as usize),
             may_exceed: true,
             min_bytes: 0,
             deadline: corelog_runtime::now(),
@@ -190,21 +190,21 @@ impl PartitionReads {
     /// their offsets.
     async fn read_present(&self) -> Vec<FetchOutcome> {
         let mut outcomes = Vec::with_capacity(self.partitions.len());
-        let mut room = self.max_bytes;
+        let mut remaining = self.max_bytes;
         let mut is_first = true;
         for partition in &self.partitions {
-            let brought = self.max_bytes - room;
+            let fetched_bytes = self.max_bytes - remaining;
             let command = FetchCommand {
-                min_bytes: self.min_bytes.saturating_sub(brought),
+                min_bytes: self.min_bytes.saturating_sub(fetched_bytes),
                 may_exceed: is_first || !self.only_first_exceeds,
                 room: match is_first {
                     true => MemoryWait::Awaited,
                     false => MemoryWait::IfFree,
                 },
-                ..self.command(partition, room)
+                ..self.command(partition, remaining)
             };
             let outcome = self.fetch(command).await;
-            room = room.saturating_sub(data_length(&outcome));
+            remaining = remaining.saturating_sub(data_length(&outcome));
             is_first &= data_length(&outcome) == 0;
             outcomes.push(outcome);
         }

@@ -78,7 +78,7 @@ impl ReceiveBudget {
     }
 
     /// Whether any frame is waiting for memory, or has overdrawn the budget.
-    pub(super) fn is_spent(&self) -> bool {
+    pub(super) fn is_exhausted(&self) -> bool {
         self.overdrawn.get() > 0
             || [&self.main, &self.small, &self.tiny, &self.huge]
                 .into_iter()
@@ -220,7 +220,7 @@ mod tests {
         );
         let mut second = pin!(second.reserve(3 * MIB));
         assert!(second.as_mut().now_or_never().is_none());
-        assert!(budget.is_spent());
+        assert!(budget.is_exhausted());
         assert!(reserve_now(&budget, MIB).is_none(), "nobody overtakes");
         let small: Vec<_> = std::iter::from_fn(|| reserve_now(&budget, SMALL_FRAME)).collect();
         assert_eq!(small.len(), 4);
@@ -246,7 +246,7 @@ mod tests {
     fn a_frame_that_has_arrived_overdraws_the_budget_and_makes_reads_short() {
         let budget = ReceiveBudget::new(LIMIT, Rc::default());
         let mut charges = Vec::new();
-        while !budget.is_spent() {
+        while !budget.is_exhausted() {
             assert!(budget.in_use.get() <= LIMIT);
             let mut charge = budget.begin();
             charge.reserve_or_overdraw(LIMIT / 8);
@@ -254,6 +254,6 @@ mod tests {
             charges.push(charge);
         }
         charges.pop();
-        assert!(!budget.is_spent());
+        assert!(!budget.is_exhausted());
     }
 }

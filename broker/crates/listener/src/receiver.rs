@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::BufMut;
 use corelog_runtime::ReadHalf;
 
-use super::close::Close;
+use super::close::CloseReason;
 use super::flow::{FlowControl, InFlight};
 use super::frame_buffer::{FrameBuffer, FrameCharge, Framing, HEAD_STEP};
 use super::receive_budget::{ReceiveBudget, ReceiveCharge};
@@ -30,7 +30,7 @@ pub(super) struct Receiver<F> {
     /// The current frame's share of the receive budget.
     charge: Option<ReceiveCharge>,
     /// Bytes read since the last yield.
-    turn: usize,
+    bytes_since_yield: usize,
     /// Bytes received of a frame that is read in parts.
     in_parts: usize,
 }
@@ -48,7 +48,7 @@ impl<F: Framing> Receiver<F> {
             frames,
             socket,
             charge: None,
-            turn: 0,
+            bytes_since_yield: 0,
             in_parts: 0,
         }
     }
@@ -61,15 +61,15 @@ impl<F: Framing> Receiver<F> {
     ///
     /// # Errors
     /// The stream ended, failed or is malformed, and the connection must close.
-    pub(super) async fn next_frame(&mut self) -> Result<Option<F::Frame>, Close> {
+    pub(super) async fn next_frame(&mut self) -> Result<Option<F::Frame>, CloseReason> {
         self.read_until(FrameBuffer::next_frame).await
     }
 
     /// Like [`Receiver::next_frame`], but reads until `find` returns a value.
     pub(super) async fn read_until<T>(
         &mut self,
-        mut find: impl FnMut(&mut FrameBuffer<F>) -> Result<Option<T>, Close>,
-    ) -> Result<Option<T>, Close> {
+        mut find: impl FnMut(&mut FrameBuffer<F>) -> Result<Option<T>, CloseReason>,
+    ) -> Result<Option<T>, CloseReason> {
         loop {
             if self.flow.is_closing() {
                 return Ok(None);
@@ -104,11 +104,11 @@ impl<F: Framing> Receiver<F> {
     ///
     /// # Errors
     /// The stream ended or failed.
-    pub(super) async fn fill(&mut self, mut part: impl BufMut) -> Result<Option<()>, Close> {
+    pub(super) async fn fill(&mut self, mut part: impl BufMut) -> Result<Option<()>, CloseReason> {
         self.maybe_yield().await;
         self.in_parts += self.frames.move_to(&mut part);
         while part.has_remaining_mut() {
-            self.flow.note_reading(self.in_parts);
+            self.flow.record_reading(self.in_parts);
             let read = self
                 .flow
                 .unless_closing(self.socket.read_buf(&mut part))
@@ -162,14 +162,14 @@ impl<F: Framing> Receiver<F> {
     }
 
     async fn maybe_yield(&mut self) {
-        if self.turn >= YIELD_BYTES {
-            self.turn = 0;
+        if self.bytes_since_yield >= YIELD_BYTES {
+            self.bytes_since_yield = 0;
             corelog_runtime::yield_now().await;
         }
     }
 
     /// Reads from the socket. An idle connection holds no buffer while it waits.
-    async fn read(&mut self) -> Result<Option<usize>, Close> {
+    async fn read(&mut self) -> Result<Option<usize>, CloseReason> {
         self.maybe_yield().await;
         let charged = self.charge.as_ref().map_or(0, ReceiveCharge::bytes);
         let Self {
@@ -177,17 +177,17 @@ impl<F: Framing> Receiver<F> {
             flow,
             frames,
             socket,
-            turn,
+            bytes_since_yield,
             ..
         } = self;
-        flow.note_reading(frames.unread());
+        flow.record_reading(frames.unread());
         let read = flow.unless_closing(poll_fn(|context| {
             // Create a new future for each poll, so that no buffer is held in between. The read is
             // cancel-safe.
             let poll =
-                pin!(socket.read_buf(&mut frames.room(charged, budget.is_spent()))).poll(context);
+                pin!(socket.read_buf(&mut frames.spare_capacity(charged, budget.is_exhausted()))).poll(context);
             if poll.is_pending() {
-                *turn = 0;
+                *bytes_since_yield = 0;
                 frames.release_unused_memory();
             } else {
                 frames.fit_short_read(budget.is_busy());
@@ -203,18 +203,18 @@ impl<F: Framing> Receiver<F> {
         &mut self,
         read: Option<io::Result<usize>>,
         begun: usize,
-    ) -> Result<Option<usize>, Close> {
+    ) -> Result<Option<usize>, CloseReason> {
         match read {
             None => Ok(None),
             Some(Ok(0)) => Err(match begun {
-                0 => Close::PeerClosed,
-                received => Close::Truncated { received },
+                0 => CloseReason::PeerClosed,
+                received => CloseReason::Truncated { received },
             }),
             Some(Ok(count)) => {
-                self.turn += count;
+                self.bytes_since_yield += count;
                 Ok(Some(count))
             }
-            Some(Err(error)) => Err(Close::SocketFailed(error)),
+            Some(Err(error)) => Err(CloseReason::SocketFailed(error)),
         }
     }
 }

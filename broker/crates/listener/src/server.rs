@@ -22,7 +22,7 @@ use corelog_shard::{ConnectionLimit, ConnectionPermit, ListenerKind, MigratedCon
 use corelog_telemetry::log_rate_limiter::LogRateLimiter;
 use futures_util::future::{Either, select};
 
-use super::close::Close;
+use super::close::CloseReason;
 use super::flow::FlowControl;
 use super::options::{ListenerOptions, max_pending_rejections};
 use super::receive_budget::ReceiveBudget;
@@ -61,11 +61,11 @@ pub(super) trait ProtocolConnection: Sized + 'static {
     ) -> impl Future<Output = ()>;
 
     /// Starts closing the connection, unless it already is.
-    fn close(&self, reason: Close);
+    fn close(&self, reason: CloseReason);
 
     /// Closes the connection if a timeout has expired. `memory_pressure`: other fetches are waiting
     /// for memory.
-    fn sweep(&self, memory_pressure: bool);
+    fn close_if_timed_out(&self, memory_pressure: bool);
 }
 
 /// State shared by a shard's connections.
@@ -143,7 +143,7 @@ impl<C: ProtocolConnection> Server<C> {
     pub(super) fn admit(
         &self,
         limit: &ConnectionLimit,
-    ) -> Option<(ConnectionPermit, Option<Close>)> {
+    ) -> Option<(ConnectionPermit, Option<CloseReason>)> {
         let metrics = self.router.metrics();
         metrics.connections_accepted.increment();
         let permit = limit.permit();
@@ -153,11 +153,11 @@ impl<C: ProtocolConnection> Server<C> {
             return Some((permit, None));
         }
         let rejection = match self.options.open_files_limit {
-            Some(open_files) => Close::NoFileLeft {
+            Some(open_files) => CloseReason::NoFileLeft {
                 limit: limit_of,
                 open_files,
             },
-            None => Close::TooManyConnections { limit: limit_of },
+            None => CloseReason::TooManyConnections { limit: limit_of },
         };
         // Too many connections are already being rejected.
         if above > max_pending_rejections(limit_of) {
@@ -173,7 +173,7 @@ impl<C: ProtocolConnection> Server<C> {
         self.stopping.trigger();
         let connections: Vec<_> = self.connections.borrow().values().cloned().collect();
         for connection in connections {
-            connection.close(Close::Stopping);
+            connection.close(CloseReason::Stopping);
         }
         while !self.connections.borrow().is_empty() {
             self.closed.notified().await;
@@ -192,14 +192,14 @@ impl<C: ProtocolConnection> Server<C> {
     /// Selects the shard for a new connection: the requested one if it exists, else round-robin. A
     /// client that requested a missing shard has its requests forwarded until it refreshes its
     /// metadata.
-    pub(super) fn place(&self, wanted: Option<ShardId>) -> ShardId {
+    pub(super) fn choose_shard(&self, wanted: Option<ShardId>) -> ShardId {
         let shards = self.router.shards();
         match wanted {
             Some(shard) if shard.get() < shards => shard,
             Some(_) | None => {
-                let turn = self.next_shard.get();
-                self.next_shard.set((turn + 1) % shards);
-                ShardId::new(turn)
+                let next = self.next_shard.get();
+                self.next_shard.set((next + 1) % shards);
+                ShardId::new(next)
             }
         }
     }
@@ -210,7 +210,7 @@ impl<C: ProtocolConnection> Server<C> {
         bytes_read: BytesMut,
         permit: ConnectionPermit,
         origin: Origin,
-        rejection: Option<Close>,
+        rejection: Option<CloseReason>,
     ) {
         let server = Rc::clone(self);
         let serve = async move {
@@ -231,7 +231,7 @@ impl<C: ProtocolConnection> Server<C> {
             if let Some(rejection) = rejection {
                 connection.close(rejection);
             } else if server.stopping.triggered() {
-                connection.close(Close::Stopping);
+                connection.close(CloseReason::Stopping);
             }
             connection.run(socket, bytes_read, permit, origin).await;
         };
@@ -253,7 +253,7 @@ impl<C: ProtocolConnection> Server<C> {
     }
 
     /// Counts and logs a close. Bad frames and rejections are logged as warnings.
-    pub(super) fn note_close(&self, peer: SocketAddr, close: &Close) {
+    pub(super) fn record_close(&self, peer: SocketAddr, close: &CloseReason) {
         let metrics = self.router.metrics();
         if let Some(reason) = close.bad_frame_reason() {
             metrics.bad_frames.increment(reason);
@@ -280,7 +280,7 @@ impl<C: ProtocolConnection> Server<C> {
     }
 
     /// Counts a request or partition error in the metrics.
-    pub(super) fn note_error(&self, code: ErrorCode) {
+    pub(super) fn record_error(&self, code: ErrorCode) {
         if code != ErrorCode::None {
             self.router.metrics().request_errors.increment(code.name());
         }
@@ -317,7 +317,7 @@ impl<C: ProtocolConnection> Drop for Registered<C> {
 }
 
 /// Checks timeouts periodically. A listener without connections causes no wake-ups.
-pub(super) async fn sweep<C: ProtocolConnection>(server: Rc<Server<C>>) {
+pub(super) async fn enforce_timeouts<C: ProtocolConnection>(server: Rc<Server<C>>) {
     loop {
         server.occupied.wait().await;
         corelog_runtime::sleep(server.timeouts.interval).await;
@@ -325,20 +325,20 @@ pub(super) async fn sweep<C: ProtocolConnection>(server: Rc<Server<C>>) {
         let connections: Vec<_> = server.connections.borrow().values().cloned().collect();
         let memory_pressure = server.router.is_fetch_memory_contended();
         for connection in connections {
-            connection.sweep(memory_pressure);
+            connection.close_if_timed_out(memory_pressure);
         }
     }
 }
 
 /// Serves one protocol's connections that migrate here from other shards.
-pub(super) async fn adopt<C: ProtocolConnection>(server: Rc<Server<C>>, listening: ListenerKind) {
+pub(super) async fn adopt<C: ProtocolConnection>(server: Rc<Server<C>>, listener_kind: ListenerKind) {
     loop {
         let MigratedConnection {
             socket,
             bytes_read,
             permit,
             ..
-        } = server.router.next_migrated_connection(listening).await;
+        } = server.router.next_migrated_connection(listener_kind).await;
         server.serve(socket, bytes_read, permit, Origin::MigratedConnection, None);
     }
 }

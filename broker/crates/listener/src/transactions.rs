@@ -38,13 +38,13 @@ pub(super) fn check_acks(acks: Acks) -> Result<(), ApiError> {
 }
 
 /// Sends a command to the transactional id's coordinator.
-pub(super) async fn ask(router: &Router, id: &str, command: Command) -> Result<Response, ApiError> {
+pub(super) async fn call_coordinator(router: &Router, id: &str, command: Command) -> Result<Response, ApiError> {
     let id = TransactionalId::try_from(id)?;
     router.transaction(id, command).await.result
 }
 
 pub(super) async fn describe(router: &Router, id: &str) -> Result<Description, ApiError> {
-    match ask(router, id, Command::Describe).await? {
+    match call_coordinator(router, id, Command::Describe).await? {
         Response::Described(description) => Ok(description),
         other => unreachable!("unexpected response: {other:?}"),
     }
@@ -83,8 +83,8 @@ pub(super) fn is_open(description: &Description) -> bool {
 }
 
 /// The producer id and epoch in the response to an Init or End.
-pub(super) fn producer_of(answer: Response) -> ProducerIdAndEpoch {
-    match answer {
+pub(super) fn producer_of(response: Response) -> ProducerIdAndEpoch {
+    match response {
         Response::Producer(producer) => producer,
         other => unreachable!("unexpected response: {other:?}"),
     }

@@ -34,10 +34,10 @@ pub(super) async fn send_slices(
             })
             .count();
         let (mut now, later) = rest.split_at_mut(count);
-        flow.note_sending(true);
+        flow.record_sending(true);
         while !now.is_empty() {
             let sent = socket.write_vectored(now).await?;
-            flow.note_progress();
+            flow.record_progress();
             IoSlice::advance_slices(&mut now, sent);
         }
         rest = later;

@@ -6,7 +6,7 @@
 use std::cell::Cell;
 use std::time::Duration;
 
-use super::close::Close;
+use super::close::CloseReason;
 use super::options::ListenerOptions;
 
 /// This many bytes, or the rest of the frame, must arrive within each frame timeout.
@@ -94,17 +94,17 @@ impl TimeoutTracker {
 
     /// Returns the expired timeout, if any. `is_used`: requests or subscriptions are active.
     /// `memory_pressure`: other fetches are waiting for memory.
-    pub(super) fn overdue(
+    pub(super) fn expired_timeout(
         &self,
         now: Tick,
         is_used: bool,
         memory_pressure: bool,
         limits: &Timeouts,
-    ) -> Option<Close> {
+    ) -> Option<CloseReason> {
         if let Some(since) = self.sending_since.get()
             && limits.send.has_passed(since, now)
         {
-            return Some(Close::SendTimedOut(limits.send.duration));
+            return Some(CloseReason::SendTimedOut(limits.send.duration));
         }
         // A request queued behind a stalled send may hold fetch memory too.
         let since = self.holding_since.get().or(self.sending_since.get());
@@ -112,18 +112,18 @@ impl TimeoutTracker {
             && let Some(since) = since
             && limits.held.has_passed(since, now)
         {
-            return Some(Close::HeldMemory(limits.held.duration));
+            return Some(CloseReason::HeldMemory(limits.held.duration));
         }
         let since = self.since.get();
         match self.phase.get() {
             Phase::AwaitingHello if limits.hello.has_passed(since, now) => {
-                Some(Close::HelloTimedOut(limits.hello.duration))
+                Some(CloseReason::HelloTimedOut(limits.hello.duration))
             }
             Phase::MidFrame if limits.frame.has_passed(since, now) => {
-                Some(Close::FrameTimedOut(limits.frame.duration))
+                Some(CloseReason::FrameTimedOut(limits.frame.duration))
             }
             Phase::BetweenFrames if !is_used && limits.idle.has_passed(since, now) => {
-                Some(Close::Idle(limits.idle.duration))
+                Some(CloseReason::Idle(limits.idle.duration))
             }
             _ => None,
         }
@@ -210,7 +210,7 @@ mod tests {
 
     /// The sweep, counted from the start of the wait, at which `watch` is found overdue.
     fn first_overdue(watch: &TimeoutTracker, is_used: bool) -> Option<Tick> {
-        (0..100).find(|&now| watch.overdue(now, is_used, false, &timeouts()).is_some())
+        (0..100).find(|&now| watch.expired_timeout(now, is_used, false, &timeouts()).is_some())
     }
 
     #[test]
@@ -231,8 +231,8 @@ mod tests {
         watch.enter(Phase::BetweenFrames, 0);
         assert_eq!(first_overdue(&watch, false), Some(17));
         assert!(matches!(
-            watch.overdue(17, false, false, &timeouts),
-            Some(Close::Idle(_))
+            watch.expired_timeout(17, false, false, &timeouts),
+            Some(CloseReason::Idle(_))
         ));
     }
 
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn a_byte_now_and_then_is_no_progress() {
+    fn a_trickle_of_bytes_does_not_count_as_progress() {
         let watch = watch_after_handshake();
         watch.enter_frame(1, 0);
         for now in 1..9 {
@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn a_connection_that_was_answered_is_idle_from_then_on() {
+    fn a_connection_is_idle_from_its_last_response() {
         let watch = watch_after_handshake();
         watch.enter(Phase::BetweenFrames, 0);
         watch.served(30);
@@ -283,14 +283,14 @@ mod tests {
         let watch = watch_after_handshake();
         watch.enter(Phase::Muted, 0);
         watch.set_holding(Some(1));
-        let overdue = |now, memory_pressure| watch.overdue(now, true, memory_pressure, &timeouts());
-        assert!(overdue(1 + 4, true).is_none());
-        assert!(matches!(overdue(1 + 5, true), Some(Close::HeldMemory(_))));
-        assert!(overdue(1 + 5, false).is_none());
+        let expired_timeout = |now, memory_pressure| watch.expired_timeout(now, true, memory_pressure, &timeouts());
+        assert!(expired_timeout(1 + 4, true).is_none());
+        assert!(matches!(expired_timeout(1 + 5, true), Some(CloseReason::HeldMemory(_))));
+        assert!(expired_timeout(1 + 5, false).is_none());
         watch.set_holding(Some(3));
-        assert!(overdue(1 + 5, true).is_none(), "some of them got on");
+        assert!(expired_timeout(1 + 5, true).is_none(), "some of them got on");
         watch.set_holding(None);
-        assert!(overdue(99, true).is_none());
+        assert!(expired_timeout(99, true).is_none());
     }
 
     #[test]

@@ -9,7 +9,7 @@ use corelog_protocol::kafka::{KafkaApi, KafkaMessage, Writer, encode_response_he
 use corelog_protocol::native::FRAME_MAGIC;
 use corelog_protocol::{BrokerId, ErrorCode};
 
-use super::close::Close;
+use super::close::CloseReason;
 use super::local_address::is_wildcard_address;
 
 /// Whether the stream starts with a native frame. Its magic number follows the length, where a
@@ -52,8 +52,8 @@ impl KafkaRequestPrefix {
         if self.api != KafkaApi::ApiVersions {
             return None;
         }
-        let is_spoken = self.api.versions().contains(&self.version);
-        let version = if is_spoken { self.version } else { 0 };
+        let is_supported = self.api.versions().contains(&self.version);
+        let version = if is_supported { self.version } else { 0 };
         let response = ApiVersionsResponse {
             error_code: ErrorCode::ListenerNotFound.code(),
             ..Default::default()
@@ -67,25 +67,25 @@ impl KafkaRequestPrefix {
 
 /// Says where the client should have connected, if `close` is due to a wrong port.
 pub(super) fn right_port(
-    close: &Close,
+    close: &CloseReason,
     config: &BrokerConfig,
     image: &MetadataImage,
     broker: BrokerId,
 ) -> Option<String> {
     match close {
-        Close::NativeClient => {
+        CloseReason::NativeClient => {
             let broker = image.brokers.get(&broker)?;
-            let place = place(&broker.host, broker.port);
-            Some(format!("native clients connect to {place} (listen)"))
+            let host_and_port = host_and_port(&broker.host, broker.port);
+            Some(format!("native clients connect to {host_and_port} (listen)"))
         }
-        Close::KafkaClient(_) => Some(match &config.kafka_listen {
+        CloseReason::KafkaClient(_) => Some(match &config.kafka_listen {
             None => "this broker serves none of them: kafka.listen is empty".to_owned(),
             Some(listen) => {
                 let port = [config.kafka_advertised_port, listen.port()];
                 match port.into_iter().find(|port| *port != 0) {
                     Some(port) => {
-                        let place = place(config.kafka_advertised_host(), port);
-                        format!("Kafka's clients connect to {place} (kafka.listen)")
+                        let host_and_port = host_and_port(config.kafka_advertised_host(), port);
+                        format!("Kafka's clients connect to {host_and_port} (kafka.listen)")
                     }
                     None => "Kafka's clients connect to the port of kafka.listen, which stands in \
                              ports.json in the data directory"
@@ -98,7 +98,7 @@ pub(super) fn right_port(
 }
 
 /// Formats an address; only the port if `host` is a wildcard.
-fn place(host: &str, port: u16) -> String {
+fn host_and_port(host: &str, port: u16) -> String {
     match is_wildcard_address(host) {
         true => format!("port {port}"),
         false => ListenAddress::new(host.trim_matches(['[', ']']), port).to_string(),
@@ -117,7 +117,7 @@ mod tests {
     const OPENING: [u8; 12] = [0, 0, 0, 36, 0, 18, 0, 3, 0, 0, 0, 7];
 
     #[test]
-    fn the_beginnings_of_both_protocols_are_told_apart() {
+    fn the_first_bytes_identify_the_protocol() {
         let opening = KafkaRequestPrefix::read(&OPENING).unwrap();
         assert_eq!(opening.api, KafkaApi::ApiVersions);
         assert!(!is_native(&OPENING));
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_of_kafkas_is_answered_in_its_version() {
+    fn a_kafka_client_gets_a_response_in_its_version() {
         for version in [0, 3, 31] {
             let mut bytes = OPENING;
             bytes[7] = version;
@@ -157,7 +157,7 @@ mod tests {
 
     #[test]
     fn the_right_port_is_named() {
-        let kafka = Close::KafkaClient(KafkaRequestPrefix::read(&OPENING).unwrap());
+        let kafka = CloseReason::KafkaClient(KafkaRequestPrefix::read(&OPENING).unwrap());
         let image = MetadataImage::empty(BrokerDefaults::default());
         let mut config = BrokerConfig::default();
         let named =

@@ -58,9 +58,9 @@ impl ShardState {
         if new.compares_logs() {
             self.storage.log().keep_manifests();
         }
-        let mut changes = self.owner().changes(&self.image(), &new);
+        let mut changes = self.ownership().changes(&self.image(), &new);
         self.update_replication(&new, &changes.deleted);
-        self.replicas.set_roles_image(&new);
+        self.replicas.set_latest_image(&new);
         self.reject_removed(&new, &changes.deleted);
         self.change_roles(&new, changes.updated).await;
         stream::iter(changes.deleted)
@@ -70,7 +70,7 @@ impl ShardState {
         // of space. A directory can have only one open log.
         for owned in changes.opened.extract_if(.., |it| self.storage.log().is_open(it.id)) {
             self.replicas.damaged().note(owned.id, ReplicaFault::Diverged);
-            let slot = self.unusable(&owned, "its earlier replica has to go to quarantine first");
+            let slot = self.offline(&owned, "its earlier replica has to go to quarantine first");
             self.replicas.insert(owned.id, slot);
         }
         let suspects: HashMap<TopicPartition, &str> = start
@@ -82,7 +82,7 @@ impl ShardState {
         let is_new = |id| found(id).is_none() && !suspects.contains_key(&id);
         let unknown = changes.opened.iter().filter(|owned| is_new(owned.id));
         let created = self.create(unknown).await;
-        let tell = |partitions| {
+        let report_progress = |partitions| {
             if let Some(start) = &start {
                 start.progress.advance(partitions);
             }
@@ -92,9 +92,9 @@ impl ShardState {
             let slot = match (suspects.get(&owned.id), created.get(&owned.id)) {
                 (Some(reason), _) => {
                     let reason = format!("it does not hold what was acknowledged: {reason}");
-                    self.unusable(&owned, &format!("{reason}; {}", self.remedy(&owned)))
+                    self.offline(&owned, &format!("{reason}; {}", self.remedy(&owned)))
                 }
-                (None, Some(Ok(log))) => self.take_first_role(&new, &owned, Rc::clone(log)),
+                (None, Some(Ok(log))) => self.open_partition(&new, &owned, Rc::clone(log)),
                 (None, Some(Err(error))) => self.not_opened(&new, &owned, None, error),
                 (None, None) => {
                     to_open.push(owned);
@@ -102,16 +102,16 @@ impl ShardState {
                 }
             };
             self.replicas.insert(owned.id, slot);
-            tell(1);
+            report_progress(1);
         }
         let mut to_open = to_open.into_iter();
         while to_open.len() > 0 {
-            let some = to_open.by_ref().take(OPEN_CHUNK_SIZE);
-            let some = some.map(|owned| (found(owned.id).cloned(), owned));
-            let some: Vec<_> = some.collect();
-            let count = some.len();
-            self.open(&new, some).await;
-            tell(count);
+            let chunk = to_open.by_ref().take(OPEN_CHUNK_SIZE);
+            let chunk = chunk.map(|owned| (found(owned.id).cloned(), owned));
+            let chunk: Vec<_> = chunk.collect();
+            let count = chunk.len();
+            self.open(&new, chunk).await;
+            report_progress(count);
         }
         self.metrics.partitions.set(self.replicas.len() as u64);
         self.metadata.publish(Arc::clone(&new));
@@ -124,7 +124,7 @@ impl ShardState {
         let new: Vec<NewPartition> = new
             .map(|owned| NewPartition {
                 id: owned.id,
-                folder: owned.folder(),
+                folder: owned.directory(),
                 config: LogConfig::from(&*owned.topic.config),
             })
             .collect();
@@ -137,7 +137,7 @@ impl ShardState {
     /// Schedules the repair of a suspect partition if it has other replicas. Returns the advice for
     /// the operator.
     fn remedy(&self, owned: &OwnedPartition) -> String {
-        let by_itself = match self.note_suspect(owned) {
+        let by_itself = match self.schedule_repair(owned) {
             true => {
                 "it is copied anew as soon as another replica holds all that is committed; if none does, "
             }
@@ -147,7 +147,7 @@ impl ShardState {
             "{by_itself}restore it from a backup, or delete its topic, or stop the broker and have it serve \
              what the segments hold: corelog log repair {} --partition {} --accept --apply",
             self.storage.data_dir().display(),
-            owned.folder()
+            owned.directory()
         )
     }
 
@@ -157,19 +157,19 @@ impl ShardState {
         image: &MetadataImage,
         partitions: Vec<(Option<PartitionStart>, OwnedPartition)>,
     ) {
-        let folders = partitions.iter();
-        let folders = folders.map(|(found, owned)| (owned.folder(), found.as_ref()));
-        let views = self.storage.log().look_into(folders.collect()).await;
+        let directories = partitions.iter();
+        let directories = directories.map(|(found, owned)| (owned.directory(), found.as_ref()));
+        let views = self.storage.log().look_into(directories.collect()).await;
         stream::iter(partitions.into_iter().zip(views))
             .for_each_concurrent(
                 MAX_CONCURRENT_CHANGES,
                 |((found, owned), view)| async move {
                     let config = LogConfig::from(&*owned.topic.config);
-                    let folder = owned.folder();
+                    let directory = owned.directory();
                     let start = found.clone();
-                    let opened = self.storage.log().open_viewed(owned.id, &folder, config, start, view);
+                    let opened = self.storage.log().open_viewed(owned.id, &directory, config, start, view);
                     let slot = match opened.await {
-                        Ok(log) => self.take_first_role(image, &owned, log),
+                        Ok(log) => self.open_partition(image, &owned, log),
                         Err(error) => self.not_opened(image, &owned, found, &error),
                     };
                     self.replicas.insert(owned.id, slot);
@@ -188,10 +188,10 @@ impl ShardState {
     ) -> PartitionSlot {
         match error {
             LogError::Suspect { .. } => {
-                self.unusable(owned, &format!("{error}; {}", self.remedy(owned)))
+                self.offline(owned, &format!("{error}; {}", self.remedy(owned)))
             }
             _ if error.is_unreadable() && owned.state().replicas.len() > 1 => {
-                self.unusable(owned, &format!("{error}; {}", self.remedy(owned)))
+                self.offline(owned, &format!("{error}; {}", self.remedy(owned)))
             }
             // Another shard has not yet removed the directory of a deleted topic with the same
             // name.
@@ -201,7 +201,7 @@ impl ShardState {
                     .is_ok_and(|id| image.is_deleted(id) || self.is_dropped(id, image)) =>
             {
                 self.replicas.deferred_opens().note(owned.id, found);
-                self.unusable(
+                self.offline(
                     owned,
                     "a deleted topic of this name still has its folder; it is opened once that is removed",
                 )
@@ -209,7 +209,7 @@ impl ShardState {
             // For a new partition, that shard may be removing the old directory right now.
             _ if error.is_retriable() || (found.is_none() && error.is_removal()) => {
                 self.replicas.deferred_opens().note(owned.id, found);
-                self.unusable(
+                self.offline(
                     owned,
                     &format!("{error}; it is opened once that has passed"),
                 )
@@ -222,12 +222,12 @@ impl ShardState {
                     Err(_) => ReplicaFault::Damaged,
                 };
                 self.replicas.damaged().note(owned.id, fault);
-                self.unusable(
+                self.offline(
                     owned,
                     &format!("{error}; it is copied anew from another replica"),
                 )
             }
-            _ => self.unusable(owned, &error.to_string()),
+            _ => self.offline(owned, &error.to_string()),
         }
     }
 
@@ -236,16 +236,16 @@ impl ShardState {
         self.image().topic_by_id(topic).is_some() && new.topic_by_id(topic).is_none()
     }
 
-    fn unusable(&self, owned: &OwnedPartition, reason: &str) -> PartitionSlot {
+    fn offline(&self, owned: &OwnedPartition, reason: &str) -> PartitionSlot {
         let known = self.replicas.get(owned.id);
-        if !matches!(known, Some(PartitionSlot::Unusable(_))) {
+        if !matches!(known, Some(PartitionSlot::Offline(_))) {
             tracing::error!(
-                partition = owned.folder(),
+                partition = owned.directory(),
                 reason,
                 "partition is not served"
             );
         }
-        PartitionSlot::Unusable(ApiError::new(
+        PartitionSlot::Offline(ApiError::new(
             ErrorCode::KafkaStorageError,
             format!("the partition is not served: {reason}"),
         ))
@@ -260,29 +260,29 @@ impl ShardState {
         self.coordinators.end(id).await;
         let deleted = match (new.topic_by_id(id.topic_id), slot) {
             (Some(topic), slot) => {
-                let folder = topic.partition_folder(id.partition);
+                let directory = topic.partition_folder(id.partition);
                 let is_empty =
                     matches!(&slot, PartitionSlot::Open(it) if it.log_end_offset().get() == 0);
                 let has_failed_before =
-                    matches!(slot, PartitionSlot::Unusable(_)) && self.storage.log().is_open(id);
+                    matches!(slot, PartitionSlot::Offline(_)) && self.storage.log().is_open(id);
                 if !is_empty
                     && self
-                        .quarantine_if_last_copy(new, id, &folder, has_failed_before)
+                        .quarantine_if_last_copy(new, id, &directory, has_failed_before)
                         .await
                 {
                     return;
                 }
-                self.storage.log().remove_replica(id, &folder).await
+                self.storage.log().remove_replica(id, &directory).await
             }
             (None, PartitionSlot::Open(_)) => self.storage.log().delete_partition(id).await,
-            (None, PartitionSlot::Unusable(_)) if self.storage.log().is_open(id) => {
+            (None, PartitionSlot::Offline(_)) if self.storage.log().is_open(id) => {
                 self.storage.log().delete_partition(id).await
             }
             // The shard's image is still the old one, which has the topic.
-            (None, PartitionSlot::Unusable(_)) => match self.image().topic_by_id(id.topic_id) {
+            (None, PartitionSlot::Offline(_)) => match self.image().topic_by_id(id.topic_id) {
                 Some(topic) => {
-                    let folder = topic.partition_folder(id.partition);
-                    self.storage.log().delete_unopened(id, &folder).await
+                    let directory = topic.partition_folder(id.partition);
+                    self.storage.log().delete_unopened(id, &directory).await
                 }
                 None => Ok(()),
             },

@@ -20,7 +20,7 @@ pub(super) async fn compact_logs(shard: Rc<ShardState>, backoff: Duration) {
         shard.registered().await;
         let readable = |id| match shard.replicas.get(id) {
             Some(PartitionSlot::Open(partition)) => Some(partition.marks().last_stable_offset),
-            Some(PartitionSlot::Unusable(_)) | None => None,
+            Some(PartitionSlot::Offline(_)) | None => None,
         };
         match shard.storage.log().compact_next(readable).await {
             Ok(true) => yield_now().await,

@@ -25,7 +25,7 @@ struct ListenerQueue {
 impl MigrationQueues {
     /// Returns the connection as the error if the queue is full.
     pub(super) fn push(&self, connection: MigratedConnection) -> Result<(), MigratedConnection> {
-        let queue = self.queue(connection.listening);
+        let queue = self.queue(connection.listener_kind);
         let mut waiting = queue.waiting.borrow_mut();
         if waiting.len() >= MAX_WAITING {
             return Err(connection);
@@ -36,8 +36,8 @@ impl MigrationQueues {
         Ok(())
     }
 
-    pub(super) async fn next(&self, listening: ListenerKind) -> MigratedConnection {
-        let queue = self.queue(listening);
+    pub(super) async fn next(&self, listener_kind: ListenerKind) -> MigratedConnection {
+        let queue = self.queue(listener_kind);
         loop {
             let connection = queue.waiting.borrow_mut().pop_front();
             if let Some(connection) = connection {
@@ -47,8 +47,8 @@ impl MigrationQueues {
         }
     }
 
-    fn queue(&self, listening: ListenerKind) -> &ListenerQueue {
-        match listening {
+    fn queue(&self, listener_kind: ListenerKind) -> &ListenerQueue {
+        match listener_kind {
             ListenerKind::Native => &self.native,
             ListenerKind::Kafka => &self.kafka,
         }

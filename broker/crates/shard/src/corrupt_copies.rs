@@ -19,11 +19,11 @@ pub(super) async fn watch(shard: Rc<ShardState>, has_copies: Rc<Event>) {
         has_copies.clear();
         let (before, changed) = (shard.image(), shard.metadata.changed());
         let mut waits = false;
-        let disposed = shard.storage.log().dispose_of_corrupt(|folder| {
+        let disposed = shard.storage.log().dispose_of_corrupt(|directory| {
             // The directory may be newer than the image taken before the listing.
-            let decision = match decide(&shard, &before, folder) {
+            let decision = match decide(&shard, &before, directory) {
                 Some(CorruptCopyAction::Keep) => Some(CorruptCopyAction::Keep),
-                _ => decide(&shard, &shard.image(), folder),
+                _ => decide(&shard, &shard.image(), directory),
             };
             waits |= decision == Some(CorruptCopyAction::Wait);
             decision.unwrap_or(CorruptCopyAction::Wait)
@@ -42,8 +42,8 @@ pub(super) async fn watch(shard: Rc<ShardState>, has_copies: Rc<Event>) {
 }
 
 /// Decides what to do with a partition's corrupt copy. `None` if another shard owns the partition.
-fn decide(shard: &ShardState, image: &MetadataImage, folder: &str) -> Option<CorruptCopyAction> {
-    let (name, index) = folder.rsplit_once('-')?;
+fn decide(shard: &ShardState, image: &MetadataImage, directory: &str) -> Option<CorruptCopyAction> {
+    let (name, index) = directory.rsplit_once('-')?;
     let index = PartitionIndex::from_sentinel(index.parse().ok()?)?;
     let topic = image.topic(name);
     let Some((topic, state)) = topic.and_then(|it| Some((it, it.partition(index)?))) else {

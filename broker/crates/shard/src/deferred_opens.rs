@@ -23,7 +23,7 @@ pub(super) struct DeferredOpens {
     /// Each with its state from startup recovery.
     partitions: RefCell<BTreeMap<TopicPartition, Option<PartitionStart>>>,
     /// The retry task is running.
-    is_tried: Cell<bool>,
+    is_retrying: Cell<bool>,
 }
 
 impl DeferredOpens {
@@ -44,7 +44,7 @@ impl ShardState {
     /// Starts the retry task if needed. Call it after anything that may have deferred an open.
     pub(super) fn schedule_deferred_opens(self: &Rc<Self>) {
         let deferred = self.replicas.deferred_opens();
-        if !deferred.is_empty() && !deferred.is_tried.replace(true) {
+        if !deferred.is_empty() && !deferred.is_retrying.replace(true) {
             spawn(retry_deferred_opens(Rc::downgrade(self))).detach();
         }
     }
@@ -55,10 +55,10 @@ impl ShardState {
         // Topics may have been deleted meanwhile, and may have other settings.
         let to_open: Vec<_> = deferred_opens
             .into_iter()
-            .filter(|(id, _)| matches!(self.replicas.get(*id), Some(PartitionSlot::Unusable(_))))
+            .filter(|(id, _)| matches!(self.replicas.get(*id), Some(PartitionSlot::Offline(_))))
             .filter_map(|(id, found)| {
                 let topic = image.topic_by_id(id.topic_id)?;
-                Some((found, self.owner().owned(topic, id.partition)?))
+                Some((found, self.ownership().owned(topic, id.partition)?))
             })
             .collect();
         let tried = to_open.len();
@@ -73,23 +73,23 @@ impl ShardState {
 }
 
 async fn retry_deferred_opens(shard: Weak<ShardState>) {
-    let mut pause = BACKOFF;
+    let mut backoff = BACKOFF;
     loop {
-        sleep(pause).await;
+        sleep(backoff).await;
         let Some(shard) = shard.upgrade() else {
             return;
         };
         if !shard.storage.log().has_room().await {
             continue;
         }
-        pause = MAX_BACKOFF.min(pause * 2);
+        backoff = MAX_BACKOFF.min(backoff * 2);
         let _guard = shard.replicas.lock().await;
         if shard.storage.log().is_closing() {
             return;
         }
         shard.try_deferred_opens().await;
         if shard.replicas.deferred_opens().is_empty() {
-            shard.replicas.deferred_opens().is_tried.set(false);
+            shard.replicas.deferred_opens().is_retrying.set(false);
             return;
         }
     }

@@ -78,20 +78,20 @@ impl Router {
         let owner = shard_of(id.topic_id, id.partition, self.shards());
         match near {
             PreferredReplica::ThisBroker if owner != self.shard_id() => {
-                self.fetch_elsewhere(ReadFrom::AnyReplica, command, owner)
+                self.fetch_from_shard(ReadFrom::AnyReplica, command, owner)
                     .await
             }
             PreferredReplica::ThisBroker => {
                 fetch_local(&self.shard, ReadFrom::AnyReplica, command).await
             }
             PreferredReplica::Other(replica) => {
-                let look = FetchCommand {
+                let probe = FetchCommand {
                     max_bytes: 0,
                     min_bytes: 0,
                     deadline: now(),
                     ..command
                 };
-                let mut outcome = self.fetch(look).await;
+                let mut outcome = self.fetch(probe).await;
                 if (outcome.result.as_ref()).is_ok_and(|it| it.diverging_epoch.is_none()) {
                     outcome.hint = Some(replica);
                 }

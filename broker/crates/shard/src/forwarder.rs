@@ -27,7 +27,7 @@ pub(crate) struct Forwarder {
     /// Requests not yet sent, because no slot was free or the mesh queue was full.
     backlog: RefCell<VecDeque<ShardMessage>>,
     is_draining: Cell<bool>,
-    room: Notify,
+    slot_freed: Notify,
     closed: Cell<bool>,
 }
 
@@ -47,7 +47,7 @@ impl Forwarder {
             in_flight: Cell::new(0),
             backlog: RefCell::new(VecDeque::new()),
             is_draining: Cell::new(false),
-            room: Notify::new(),
+            slot_freed: Notify::new(),
             closed: Cell::new(false),
         })
     }
@@ -70,9 +70,9 @@ impl Forwarder {
         self.in_flight.get() + self.backlog.borrow().len() >= self.capacity
     }
 
-    pub(crate) async fn room(&self) {
+    pub(crate) async fn wait_for_capacity(&self) {
         while self.is_full() {
-            self.room.notified().await;
+            self.slot_freed.notified().await;
         }
     }
 
@@ -121,7 +121,7 @@ impl Forwarder {
         .detach();
     }
 
-    fn answered(self: &Rc<Self>) {
+    fn release_slot(self: &Rc<Self>) {
         debug_assert!(
             self.in_flight.get() <= self.capacity,
             "requests in flight are bounded"
@@ -130,7 +130,7 @@ impl Forwarder {
         self.in_flight.set(self.in_flight.get().saturating_sub(1));
         self.dispatch();
         if was_full && !self.is_full() {
-            self.room.notify_waiters();
+            self.slot_freed.notify_waiters();
         }
     }
 }
@@ -158,7 +158,7 @@ impl<T: Send + 'static> Future for Forwarded<T> {
             Poll::Pending => Poll::Pending,
             Poll::Ready(response) => {
                 self.response = None;
-                self.forwarder.answered();
+                self.forwarder.release_slot();
                 Poll::Ready(response.ok())
             }
         }
@@ -175,7 +175,7 @@ impl<T: Send + 'static> Drop for Forwarded<T> {
             let forwarder = Rc::clone(&self.forwarder);
             spawn(async move {
                 drop(response.await);
-                forwarder.answered();
+                forwarder.release_slot();
             })
             .detach();
         }

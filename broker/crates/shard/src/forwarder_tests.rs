@@ -43,7 +43,7 @@ async fn receive(there: &MeshPort<ShardMessage>) -> (i32, remote::ReplySender<De
     }
 }
 
-fn answer(reply: remote::ReplySender<DescribeOutcome>) {
+fn respond(reply: remote::ReplySender<DescribeOutcome>) {
     let rejection = ApiError::new(ErrorCode::NotLeaderOrFollower, "answered");
     reply.send(Outcome::rejected(rejection, None)).unwrap();
 }
@@ -55,7 +55,7 @@ fn simulate<Fut: Future<Output = ()>>(test: impl Fn() -> Fut) {
 }
 
 #[test]
-fn requests_arrive_in_the_order_they_were_handed_over_whatever_is_full() {
+fn requests_arrive_in_submission_order_whichever_queue_is_full() {
     // More requests than slots, and more slots than the mesh queue holds.
     simulate(|| async {
         let (forwarder, there) = forwarder(8, 2);
@@ -66,7 +66,7 @@ fn requests_arrive_in_the_order_they_were_handed_over_whatever_is_full() {
         for expected in 0..30 {
             let (number, reply) = receive(&there).await;
             assert_eq!(number, expected);
-            answer(reply);
+            respond(reply);
             // A slot is freed when its response is polled.
             let outcome = asked.remove(0).await.unwrap();
             assert_eq!(outcome.error_code(), ErrorCode::NotLeaderOrFollower);
@@ -75,7 +75,7 @@ fn requests_arrive_in_the_order_they_were_handed_over_whatever_is_full() {
 }
 
 #[test]
-fn no_more_requests_are_in_flight_than_there_are_places() {
+fn no_more_requests_are_in_flight_than_there_are_slots() {
     simulate(|| async {
         let (forwarder, there) = forwarder(3, 16);
         let asked: Vec<_> = (0..3).map(|number| ask(&forwarder, number)).collect();
@@ -87,7 +87,7 @@ fn no_more_requests_are_in_flight_than_there_are_places() {
         yield_now().await;
         assert!(there.try_recv().is_none(), "the fourth waits for a place");
         drop(asked);
-        forwarder.room().await;
+        forwarder.wait_for_capacity().await;
         assert_eq!(receive(&there).await.0, 3);
         drop(one_more);
     });
@@ -96,7 +96,7 @@ fn no_more_requests_are_in_flight_than_there_are_places() {
 /// A closing connection abandons its requests, but the other shard still executes them. Their slots
 /// are freed only when it responds.
 #[test]
-fn an_abandoned_request_gives_its_place_back_when_it_is_answered() {
+fn an_abandoned_request_frees_its_slot_when_the_response_arrives() {
     simulate(|| async {
         let (forwarder, there) = forwarder(1, 4);
         drop(ask(&forwarder, 0));
@@ -104,14 +104,14 @@ fn an_abandoned_request_gives_its_place_back_when_it_is_answered() {
         yield_now().await;
         assert!(forwarder.is_full());
         // The response frees the slot although the caller is gone.
-        answer(reply);
-        forwarder.room().await;
+        respond(reply);
+        forwarder.wait_for_capacity().await;
         assert!(!forwarder.is_full());
     });
 }
 
 #[test]
-fn a_shard_that_is_gone_answers_nothing() {
+fn a_stopped_shard_yields_no_response() {
     simulate(|| async {
         let (forwarder, there) = forwarder(4, 4);
         let asked = ask(&forwarder, 0);

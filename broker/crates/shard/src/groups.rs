@@ -88,13 +88,13 @@ impl GroupCoordinators {
     }
 
     /// The number of groups and of parked heartbeats.
-    pub(super) fn present(&self) -> (u64, u64) {
+    pub(super) fn stats(&self) -> (u64, u64) {
         self.registry
             .fold((0, 0), |(groups, heartbeats), coordinator| {
-                let present = coordinator.present();
+                let stats = coordinator.stats();
                 (
-                    groups + present.groups.get() as u64,
-                    heartbeats + present.waiting_heartbeats.get() as u64,
+                    groups + stats.groups.get() as u64,
+                    heartbeats + stats.waiting_heartbeats.get() as u64,
                 )
             })
     }
@@ -230,7 +230,7 @@ impl Router {
             true => self.shard.mesh.forwarders().unbounded(location.shard),
             false => self.shard.mesh.forwarders().request(location.shard),
         };
-        forwarder.room().await;
+        forwarder.wait_for_capacity().await;
         let response = self.forward(forwarder, |reply| ShardMessage::Group {
             partition,
             group_id,
@@ -251,12 +251,12 @@ impl Router {
         Box::pin(async move {
             let topic = || self.shard.coordinators.groups().topic.new_topic();
             self.ensure_internal_topic(OFFSETS_TOPIC, topic).await?;
-            let spread = match self.image().kafka_group_partitioning {
+            let partitioning = match self.image().kafka_group_partitioning {
                 true => KeyPartitioning::Absolute,
                 false => KeyPartitioning::Masked,
             };
             self.shard
-                .locate_coordinator(OFFSETS_TOPIC, group_id.as_str(), spread)
+                .locate_coordinator(OFFSETS_TOPIC, group_id.as_str(), partitioning)
         })
     }
 
@@ -270,7 +270,7 @@ impl Router {
                     continue;
                 }
                 let forwarder = self.shard.mesh.forwarders().request(shard);
-                forwarder.room().await;
+                forwarder.wait_for_capacity().await;
                 let response = forwarder.send(|reply| ShardMessage::ListGroups { reply });
                 groups.extend(response.await.unwrap_or_else(|| Err(stopping()))?);
             }

@@ -31,7 +31,7 @@ impl ShardState {
             is_disk_full: self.storage.log().short_of_room_for().is_some(),
             has_followers: (self.peers.replication().last_echo()).is_some_and(|at| at.elapsed() < max_wait),
             append_progress: self.storage.log().append_progress(),
-            unserved: self.replicas.find_unusable(|id| {
+            unserved: self.replicas.find_offline(|id| {
                 let (topic, state) = image.partition(id.topic_id, id.partition)?;
                 (state.leader == Some(self.broker_id()) && state.in_sync_replicas.len() > 1)
                     .then(|| topic.partition_folder(id.partition))

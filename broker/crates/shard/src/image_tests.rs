@@ -40,7 +40,7 @@ const ID: TopicPartition = TopicPartition {
     topic_id: ORDERS.id,
     partition: PartitionIndex::new(0),
 };
-const FOLDER: &str = "data/orders-0";
+const DIRECTORY: &str = "data/orders-0";
 const PREDECESSOR: TopicId = TopicId::from_bytes([9; 16]);
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -103,7 +103,7 @@ async fn produce(shard: &Shard, bytes: usize) {
 fn rejection(shard: &Shard) -> Option<String> {
     match shard.0.replicas.get(ID).unwrap() {
         PartitionSlot::Open(_) => None,
-        PartitionSlot::Unusable(rejection) => Some(rejection.message.to_string()),
+        PartitionSlot::Offline(rejection) => Some(rejection.message.to_string()),
     }
 }
 
@@ -155,11 +155,11 @@ fn open_while_folder_goes(seed: u64, is_claimed: bool, head_start: u32) -> Optio
         let shard = start(&disk, &KnownTopics::default(), empty()).await;
         sleep(SECOND).await;
         let storage = Storage::simulated(disk.clone());
-        let folder = Path::new(FOLDER);
-        storage.create_dir_all(folder).await.unwrap();
+        let directory = Path::new(DIRECTORY);
+        storage.create_dir_all(directory).await.unwrap();
         if is_claimed {
             let claim = format!("version: 0\ntopic_id: {PREDECESSOR}");
-            let path = folder.join("partition.metadata");
+            let path = directory.join("partition.metadata");
             disk.put(&path, claim.as_bytes()).unwrap();
         }
         let begun = Rc::new(Cell::new(0));
@@ -185,7 +185,7 @@ fn open_while_folder_goes(seed: u64, is_claimed: bool, head_start: u32) -> Optio
             // Either call fails if the new topic has claimed the directory first.
             match is_claimed {
                 true => drop(remove_deleted_topics(&storage, &BTreeSet::from([PREDECESSOR])).await),
-                false => drop(storage.remove_dir(folder).await),
+                false => drop(storage.remove_dir(directory).await),
             }
         };
         let (first, ()) = join(open, remove).await;
@@ -195,22 +195,22 @@ fn open_while_folder_goes(seed: u64, is_claimed: bool, head_start: u32) -> Optio
     })
 }
 
-fn first_refusals(is_claimed: bool) -> Vec<String> {
+fn first_errors(is_claimed: bool) -> Vec<String> {
     let attempt = |seed: u32| open_while_folder_goes(seed.into(), is_claimed, seed % 8);
     (0..32).filter_map(attempt).collect()
 }
 
 #[test]
 fn a_topic_that_is_made_again_is_served_once_its_predecessors_directory_is_gone() {
-    let refusals = first_refusals(true);
+    let errors = first_errors(true);
     let has_waited = |it: &String| it.contains("still has its folder");
-    assert!(refusals.iter().any(has_waited), "{refusals:?}");
+    assert!(errors.iter().any(has_waited), "{errors:?}");
 }
 
 #[test]
 fn a_new_partition_whose_directory_is_removed_under_it_is_opened_again() {
-    let refusals = first_refusals(false);
-    assert!(!refusals.is_empty(), "no removal came in between");
+    let errors = first_errors(false);
+    assert!(!errors.is_empty(), "no removal came in between");
 }
 
 /// A shard with two closed segments, whose image registers a different incarnation.

@@ -38,15 +38,15 @@ pub(super) struct LeaderTransfers {
     ready: RefCell<Vec<Rc<Attempt>>>,
     wakeup: Notify,
     /// How long successful transfers paused produces.
-    pub(super) times: Histogram,
+    pub(super) pause_durations: Histogram,
 }
 
 struct Attempt {
     id: TopicPartition,
     partition: Rc<Partition>,
-    hold: RefCell<Option<TransferGuard>>,
-    is_taken: Cell<bool>,
-    answered: Event,
+    guard: RefCell<Option<TransferGuard>>,
+    is_accepted: Cell<bool>,
+    completed: Event,
 }
 
 impl LeaderTransfers {
@@ -76,21 +76,21 @@ pub(super) async fn run_leader_transfers(shard: Rc<ShardState>) {
 }
 
 async fn leader_transfer(shard: Rc<ShardState>, id: TopicPartition) {
-    let mut pause = INITIAL_BACKOFF;
+    let mut backoff = INITIAL_BACKOFF;
     while let Some((partition, successor)) = shard.requested_transfer(id) {
         // Without contact to the quorum, an offer would get no response and leave the lease
         // suspended.
         let as_of = shard.replicas.read_index().borrow().as_of();
-        let hold = match as_of.is_some_and(|at| at.elapsed() < LEASE_DURATION) {
+        let guard = match as_of.is_some_and(|at| at.elapsed() < LEASE_DURATION) {
             true => partition.begin_transfer(successor).await,
             false => None,
         };
-        let Some(hold) = hold else {
-            sleep(pause).await;
-            pause = BACKOFF.min(pause * 2);
+        let Some(guard) = guard else {
+            sleep(backoff).await;
+            backoff = BACKOFF.min(backoff * 2);
             continue;
         };
-        if !attempt(&shard, id, partition, hold).await {
+        if !attempt(&shard, id, partition, guard).await {
             sleep(BACKOFF).await;
         }
     }
@@ -103,15 +103,15 @@ async fn attempt(
     shard: &ShardState,
     id: TopicPartition,
     partition: Rc<Partition>,
-    hold: TransferGuard,
+    guard: TransferGuard,
 ) -> bool {
-    let since = hold.since();
+    let since = guard.since();
     let attempt = Rc::new(Attempt {
         id,
         partition,
-        hold: RefCell::new(Some(hold)),
-        is_taken: Cell::new(false),
-        answered: Event::new(),
+        guard: RefCell::new(Some(guard)),
+        is_accepted: Cell::new(false),
+        completed: Event::new(),
     });
     let leader_transfers = shard.replicas.leader_transfers();
     leader_transfers
@@ -119,57 +119,57 @@ async fn attempt(
         .borrow_mut()
         .push(Rc::clone(&attempt));
     leader_transfers.wakeup.notify_waiters();
-    let _ = timeout(CONTROLLER_TIMEOUT, attempt.answered.wait()).await;
-    attempt.hold.take();
-    let held = now() - since;
-    attempt.answered.wait().await;
-    if attempt.is_taken.get() {
-        leader_transfers.times.observe(held);
+    let _ = timeout(CONTROLLER_TIMEOUT, attempt.completed.wait()).await;
+    attempt.guard.take();
+    let paused_for = now() - since;
+    attempt.completed.wait().await;
+    if attempt.is_accepted.get() {
+        leader_transfers.pause_durations.observe(paused_for);
     }
-    attempt.is_taken.get()
+    attempt.is_accepted.get()
 }
 
 async fn offer(shard: Rc<ShardState>, attempts: Vec<Rc<Attempt>>) {
     let mut offered = Vec::new();
     for attempt in attempts {
         let requested = shard.requested_transfer(attempt.id).map(|(_, it)| it);
-        let offer = (attempt.hold.borrow().as_ref()).and_then(|hold| hold.offer(requested?));
+        let offer = (attempt.guard.borrow().as_ref()).and_then(|guard| guard.offer(requested?));
         match offer {
             Some(offer) => offered.push((attempt, offer)),
-            None => attempt.answered.set(),
+            None => attempt.completed.set(),
         }
     }
     if offered.is_empty() {
         return;
     }
-    let seen = |(attempt, offer): &(Rc<Attempt>, TransferOffer)| PartitionEpochs {
+    let to_epochs = |(attempt, offer): &(Rc<Attempt>, TransferOffer)| PartitionEpochs {
         topic_id: attempt.id.topic_id,
         partition: attempt.id.partition,
         leader_epoch: offer.leader_epoch,
         partition_epoch: offer.partition_epoch,
     };
-    let partitions = offered.iter().map(seen).collect();
+    let partitions = offered.iter().map(to_epochs).collect();
     let response = shard.control(Command::HandedOver { partitions }).await;
     for (position, (attempt, offer)) in offered.iter().enumerate() {
-        let is_taken = match &response {
+        let is_accepted = match &response {
             Ok(Outcome::HandedOver(results)) => results.get(position).map(Result::is_ok),
             Err(ControllerError::NoController) => Some(false),
             // Unknown: the offer may still be accepted.
             Ok(_) | Err(_) => None,
         };
-        match is_taken {
-            Some(true) => attempt.is_taken.set(true),
+        match is_accepted {
+            Some(true) => attempt.is_accepted.set(true),
             Some(false) => attempt.partition.offer_rejected(*offer),
             None => {}
         }
-        attempt.answered.set();
+        attempt.completed.set();
     }
 }
 
 impl ShardState {
     fn requested_transfer(&self, id: TopicPartition) -> Option<(Rc<Partition>, BrokerId)> {
         let (partition, _) = self.replicas.led(id).filter(|_| !self.storage.log().is_closing())?;
-        let image = self.roles_image();
+        let image = self.latest_image();
         let (_, state) = image.partition(id.topic_id, id.partition)?;
         Some((partition, state.successor?))
     }

@@ -14,13 +14,13 @@ use super::router::Router;
 use super::state::ShardState;
 
 impl ShardState {
-    /// Must be called after a partition is opened or given an assignment. `led_in` is the epoch in
+    /// Must be called after a partition is opened or given an assignment. `previous_epoch` is the epoch in
     /// which it led before, if any.
     pub(super) fn update_lease_inputs(
         &self,
         owned: &OwnedPartition,
         partition: &Partition,
-        led_in: Option<LeaderEpoch>,
+        previous_epoch: Option<LeaderEpoch>,
     ) {
         let (state, leads_in) = (owned.state(), partition.leads_in());
         partition.set_unproven_before(state.recovering_since.max(state.compared_since));
@@ -39,7 +39,7 @@ impl ShardState {
             electable_replicas: others.copied().filter(could_lead).collect(),
             beginning: match leads_in {
                 // No other broker has led in between.
-                Some(epoch) if led_in.is_some_and(|it| epoch.get() - it.get() <= 1) => {
+                Some(epoch) if previous_epoch.is_some_and(|it| epoch.get() - it.get() <= 1) => {
                     LeadershipOrigin::Continued
                 }
                 Some(epoch) if epoch > LeaderEpoch::ZERO && !state.is_leader_transferred => {
@@ -67,8 +67,8 @@ impl ShardState {
         }
     }
 
-    pub(super) fn roles_image(&self) -> Arc<MetadataImage> {
-        let image = self.replicas.roles_image();
+    pub(super) fn latest_image(&self) -> Arc<MetadataImage> {
+        let image = self.replicas.latest_image();
         image.unwrap_or_else(|| self.image())
     }
 }
@@ -84,7 +84,7 @@ impl Router {
 
     /// Like [`Router::image`], but includes an image that is still being applied. It names the new
     /// leader of a partition that has just rejected a request.
-    pub fn roles_image(&self) -> Arc<MetadataImage> {
-        self.shard.roles_image()
+    pub fn latest_image(&self) -> Arc<MetadataImage> {
+        self.shard.latest_image()
     }
 }

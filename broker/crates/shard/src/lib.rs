@@ -24,7 +24,6 @@ mod coordinators;
 mod corrupt_copies;
 mod deferred_opens;
 mod follower_fetch;
-mod foreign_epochs;
 mod forwarder;
 #[cfg(test)]
 mod forwarder_tests;
@@ -34,6 +33,7 @@ mod health;
 mod housekeeping;
 #[cfg(test)]
 mod image_tests;
+mod imported_epochs;
 mod isr_changes;
 mod leader_transfers;
 mod leadership;

@@ -42,7 +42,7 @@ pub(super) async fn report_logs(shard: Rc<ShardState>) {
         if !logs.is_empty() {
             let command = Command::ReportLogs {
                 broker: shard.broker_id(),
-                incarnation: shard.owner().incarnation,
+                incarnation: shard.ownership().incarnation,
                 logs,
             };
             match shard.control(command).await {
@@ -67,14 +67,14 @@ impl ShardState {
             let leaderless = topic.indexed_partitions();
             let leaderless =
                 leaderless.filter(|(_, it)| it.leader.is_none() && it.replicas.len() > 1);
-            offline.extend(leaderless.filter_map(|(index, _)| self.owner().owned(topic, index)));
+            offline.extend(leaderless.filter_map(|(index, _)| self.ownership().owned(topic, index)));
         }
         let damaged = self.replicas.damaged().ids().into_iter().filter_map(|id| {
             let owned = self
-                .owner()
+                .ownership()
                 .owned(image.topic_by_id(id.topic_id)?, id.partition)?;
-            let is_unusable = matches!(self.replicas.get(id), Some(PartitionSlot::Unusable(_)));
-            (is_unusable && owned.state().leader == Some(self.broker_id())).then_some(owned)
+            let is_offline = matches!(self.replicas.get(id), Some(PartitionSlot::Offline(_)));
+            (is_offline && owned.state().leader == Some(self.broker_id())).then_some(owned)
         });
         offline.extend(damaged);
         offline
@@ -92,13 +92,13 @@ impl ShardState {
                 Some(LogSummary::new(start, log.log_end_offset, &log.epochs))
             }
             // The election needs this log and opening it will be retried, so let the election wait.
-            PartitionSlot::Unusable(_)
+            PartitionSlot::Offline(_)
                 if self.replicas.deferred_opens().contains(owned.id)
                     && state.compared().any(|it| it == self.broker_id()) =>
             {
                 return None;
             }
-            PartitionSlot::Unusable(_) => None,
+            PartitionSlot::Offline(_) => None,
         };
         let reported = state.report_of(self.broker_id()).map(|it| &it.log);
         (reported != Some(&log)).then_some(ReplicaLogInfo {

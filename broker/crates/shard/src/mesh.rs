@@ -72,7 +72,7 @@ impl ShardMesh {
         request: impl FnOnce(ReplySender<Result<T, ControllerError>>) -> ShardMessage,
     ) -> Result<T, ControllerError> {
         let forwarder = self.forwarders.metadata();
-        forwarder.room().await;
+        forwarder.wait_for_capacity().await;
         let response = forwarder.send(request);
         response.await.unwrap_or(Err(ControllerError::Stopping))
     }

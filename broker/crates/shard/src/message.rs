@@ -41,7 +41,7 @@ pub enum ShardMessage {
     ListOffsets {
         command: ListOffsetsCommand,
         /// When the client's request arrived.
-        asked: Instant,
+        received_at: Instant,
         reply: remote::ReplySender<ListOffsetsOutcome>,
     },
     DeleteRecords {
@@ -57,7 +57,7 @@ pub enum ShardMessage {
         reply: remote::ReplySender<Result<group::coordinator::Response, ApiError>>,
     },
     /// Transaction markers for the receiver's partitions. The results are in the same order.
-    EndTransactions {
+    WriteTxnMarkers {
         /// The coordinator's partition and marker round, if that partition is replicated.
         round: Option<(TopicPartition, MarkerRound)>,
         markers: Vec<(TopicPartition, Marker)>,
@@ -163,7 +163,7 @@ pub enum ListenerKind {
 /// A connection that is migrating to the shard that will serve it.
 #[derive(Debug)]
 pub struct MigratedConnection {
-    pub listening: ListenerKind,
+    pub listener_kind: ListenerKind,
     pub socket: AcceptedSocket,
     /// What the accepting shard read from the socket, a Hello included.
     pub bytes_read: BytesMut,

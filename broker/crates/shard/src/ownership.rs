@@ -41,7 +41,7 @@ pub(super) struct OwnedPartition {
 
 impl OwnedPartition {
     /// The partition's directory under `data/`, named as in Kafka.
-    pub(super) fn folder(&self) -> String {
+    pub(super) fn directory(&self) -> String {
         self.topic.partition_folder(self.id.partition)
     }
 

@@ -51,8 +51,8 @@ fn empty() -> MetadataImage {
     MetadataImage::empty(BrokerDefaults::default())
 }
 
-fn folders(partitions: &[OwnedPartition]) -> Vec<String> {
-    partitions.iter().map(OwnedPartition::folder).collect()
+fn directories(partitions: &[OwnedPartition]) -> Vec<String> {
+    partitions.iter().map(OwnedPartition::directory).collect()
 }
 
 #[test]
@@ -63,7 +63,7 @@ fn every_partition_is_opened_by_exactly_one_shard() {
         for shard in 0..shards {
             let changes = owner(shard, shards).changes(&empty(), &image);
             assert!(changes.deleted.is_empty() && changes.updated.is_empty());
-            opened.extend(folders(&changes.opened));
+            opened.extend(directories(&changes.opened));
         }
         opened.sort();
         let all = ["a-0", "a-1", "a-2", "a-3", "a-4", "b-0", "b-1", "b-2"];
@@ -75,7 +75,7 @@ fn every_partition_is_opened_by_exactly_one_shard() {
 fn partitions_of_which_it_is_no_replica_are_not_opened() {
     let image = image(&[topic(1, "a", &[HERE, ELSEWHERE, HERE])]);
     let changes = owner(0, 1).changes(&empty(), &image);
-    assert_eq!(folders(&changes.opened), ["a-0", "a-2"]);
+    assert_eq!(directories(&changes.opened), ["a-0", "a-2"]);
 }
 
 #[test]
@@ -88,7 +88,7 @@ fn a_topic_created_again_is_deleted_before_it_is_opened() {
     let changes = owner(0, 1).changes(&old, &new);
     let ids: Vec<_> = changes.deleted.iter().map(|id| id.topic_id).collect();
     assert_eq!(ids, [TopicId::from_bytes([1; 16]); 2]);
-    assert_eq!(folders(&changes.opened), ["a-0"]);
+    assert_eq!(directories(&changes.opened), ["a-0"]);
     assert_eq!(changes.opened[0].id.topic_id, TopicId::from_bytes([2; 16]));
 }
 
@@ -102,8 +102,8 @@ fn only_what_changed_is_touched() {
     let new = old.apply(&[changed, topic(3, "c", &[HERE])]).unwrap();
     let changes = owner(0, 1).changes(&old, &new);
     assert!(changes.deleted.is_empty());
-    assert_eq!(folders(&changes.updated), ["b-0"]);
-    assert_eq!(folders(&changes.opened), ["c-0"]);
+    assert_eq!(directories(&changes.updated), ["b-0"]);
+    assert_eq!(directories(&changes.opened), ["c-0"]);
 }
 
 #[test]
@@ -120,8 +120,8 @@ fn added_partitions_are_opened_and_the_others_stay_open() {
         for shard in 0..shards {
             let changes = owner(shard, shards).changes(&old, &new);
             assert!(changes.deleted.is_empty());
-            opened.extend(folders(&changes.opened));
-            updated.extend(folders(&changes.updated));
+            opened.extend(directories(&changes.opened));
+            updated.extend(directories(&changes.updated));
         }
         opened.sort();
         assert_eq!(opened, ["a-3", "a-5"], "{shards} shards");

@@ -114,7 +114,7 @@ impl ShardState {
     /// The broker that leads a partition, and its shard there.
     pub(super) fn leader_of(&self, image: &MetadataImage, id: TopicPartition) -> Option<RouteHint> {
         let state = image.topic_by_id(id.topic_id)?.partition(id.partition)?;
-        match self.owner().leader(image, id, state) {
+        match self.ownership().leader(image, id, state) {
             Leader::This => Some(RouteHint {
                 broker: self.broker_id(),
                 shard: shard_of(id.topic_id, id.partition, self.shards()),

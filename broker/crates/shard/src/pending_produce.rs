@@ -28,14 +28,14 @@ enum State {
 
 impl PendingProduce {
     pub(super) fn rejected(rejection: ApiError) -> Self {
-        Self::answered(Outcome::rejected(rejection, None))
+        Self::completed(Outcome::rejected(rejection, None))
     }
 
-    pub(super) fn answered(outcome: ProduceOutcome) -> Self {
+    pub(super) fn completed(outcome: ProduceOutcome) -> Self {
         Self(State::Completed(Some(Box::new(outcome))))
     }
 
-    pub(super) fn here(produce: SubmittedProduce) -> Self {
+    pub(super) fn local(produce: SubmittedProduce) -> Self {
         Self(State::Local(produce))
     }
 
@@ -44,7 +44,7 @@ impl PendingProduce {
     }
 
     /// Returns `Some` if the partition's mailbox or the forwarder is full. The connection must then
-    /// read no further request until [`Backpressure::room`] resolves. This pushes back on the producer
+    /// read no further request until [`Backpressure::wait_for_capacity`] resolves. This pushes back on the producer
     /// and bounds the memory of queued requests.
     #[inline]
     pub fn backpressure(&self) -> Option<Backpressure> {
@@ -70,10 +70,10 @@ enum Full {
 
 impl Backpressure {
     /// Waits until the queue has capacity again.
-    pub async fn room(&self) {
+    pub async fn wait_for_capacity(&self) {
         match &self.0 {
             Full::Partition(partition) => partition.room().await,
-            Full::Forwarder(forwarder) => forwarder.room().await,
+            Full::Forwarder(forwarder) => forwarder.wait_for_capacity().await,
         }
     }
 }

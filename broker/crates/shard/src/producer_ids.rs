@@ -36,7 +36,7 @@ pub(super) struct ProducerIds {
     /// The block to use when `block` is exhausted.
     next: Cell<ProducerIdBlock>,
     /// Held during a request to the controller, so that concurrent callers share one block.
-    asking: Semaphore,
+    request_lock: Semaphore,
     /// The number of failed requests, and the latest error.
     failures: RefCell<(u64, Option<ApiError>)>,
     /// Not started on a single broker.
@@ -51,7 +51,7 @@ impl Default for ProducerIds {
         Self {
             block: Cell::default(),
             next: Cell::default(),
-            asking: Semaphore::new(1),
+            request_lock: Semaphore::new(1),
             failures: RefCell::default(),
             prefetch_task: RefCell::default(),
             changed: Notify::new(),
@@ -99,7 +99,7 @@ impl ShardState {
             return Ok(id);
         }
         let failures = ids.failures.borrow().0;
-        let _asking = ids.asking.acquire(1).await;
+        let _guard = ids.request_lock.acquire(1).await;
         loop {
             // The previous holder of the lock may have fetched a block.
             if let Some(id) = ids.take() {
@@ -116,7 +116,7 @@ impl ShardState {
         }
     }
 
-    /// Fetches the next block. The caller must hold `asking`, and `next` must be empty.
+    /// Fetches the next block. The caller must hold `guard`, and `next` must be empty.
     async fn fetch_producer_ids(&self) -> Result<(), ApiError> {
         let ids = self.coordinators.producer_ids();
         let block = match self.control(Command::AllocateProducerIds).await {
@@ -149,7 +149,7 @@ impl ShardState {
 
     /// Whether ids are low and this incarnation is live in a multi-broker cluster.
     fn wants_producer_ids(&self) -> bool {
-        let (image, me) = (self.image(), self.owner());
+        let (image, me) = (self.image(), self.ownership());
         self.coordinators.producer_ids().is_low()
             && image.brokers.len() > 1
             && image
@@ -161,11 +161,11 @@ impl ShardState {
         let ids = self.coordinators.producer_ids();
         loop {
             for _ in 0..ATTEMPTS {
-                let asking = ids.asking.acquire(1).await;
+                let guard = ids.request_lock.acquire(1).await;
                 if !self.wants_producer_ids() || self.fetch_producer_ids().await.is_ok() {
                     break;
                 }
-                drop(asking);
+                drop(guard);
                 sleep(BACKOFF).await;
             }
             ids.changed.notified().await;
@@ -230,7 +230,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_next_block_is_wanted_halfway_and_begun_when_the_present_one_is_used_up() {
+    fn the_next_block_is_prefetched_halfway_and_used_when_the_current_one_is_exhausted() {
         let block = |first| ProducerIdBlock {
             first: ProducerId::new(first),
             left: ProducerIdBlock::IDS,
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_epoch_is_kept_for_who_fences_it() {
+    fn the_last_epoch_is_reserved_for_fencing() {
         let next = |epoch| next_epoch(ProducerEpoch::new(epoch)).map(ProducerEpoch::get);
         assert_eq!(next(0), Some(1));
         assert_eq!(next(i16::MAX - 2), Some(i16::MAX - 1));

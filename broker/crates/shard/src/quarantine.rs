@@ -19,7 +19,7 @@ const MAX_LISTED: usize = 100;
 
 #[derive(Default)]
 pub(super) struct QuarantineListing {
-    folders: RefCell<Vec<String>>,
+    directories: RefCell<Vec<String>>,
     is_in_flight: Cell<bool>,
     done: Notify,
 }
@@ -27,7 +27,7 @@ pub(super) struct QuarantineListing {
 impl QuarantineListing {
     /// The number of directories in the latest listing.
     pub(super) fn count(&self) -> usize {
-        self.folders.borrow().len()
+        self.directories.borrow().len()
     }
 
     /// Refreshes the listing. Concurrent callers share one directory scan.
@@ -37,7 +37,7 @@ impl QuarantineListing {
             let (listing, log) = (Rc::clone(self), log.clone());
             spawn(async move {
                 match log.quarantined().await {
-                    Ok(folders) => drop(listing.folders.replace(folders)),
+                    Ok(directories) => drop(listing.directories.replace(directories)),
                     Err(error) => {
                         tracing::debug!(%error, "cannot list the quarantine; keeping the previous listing")
                     }
@@ -57,12 +57,12 @@ impl Router {
         Box::pin(async move {
             let storage = &self.shard.storage;
             storage.refresh_quarantine().await;
-            let folders = storage.quarantine().folders.borrow();
+            let directories = storage.quarantine().directories.borrow();
             let mut quarantine = Quarantine::default();
             let path = quarantine_in(storage.data_dir());
             quarantine.path = path.display().to_string();
-            quarantine.count = u32::try_from(folders.len()).unwrap_or(u32::MAX);
-            quarantine.folders = folders.iter().take(MAX_LISTED).cloned().collect();
+            quarantine.count = u32::try_from(directories.len()).unwrap_or(u32::MAX);
+            quarantine.folders = directories.iter().take(MAX_LISTED).cloned().collect();
             (quarantine.count > 0).then_some(quarantine)
         })
     }

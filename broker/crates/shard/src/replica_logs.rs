@@ -16,7 +16,7 @@ use super::replicas::PartitionSlot;
 use super::state::ShardState;
 
 /// Partitions visited before yielding to the shard's other tasks.
-const PARTITIONS_PER_TURN: usize = 256;
+const PARTITIONS_PER_YIELD: usize = 256;
 
 pub type ReplicaLogs = BTreeMap<TopicPartition, LocalReplica>;
 
@@ -33,14 +33,14 @@ impl ShardState {
     pub(super) async fn replica_logs(&self, topics: &BTreeSet<TopicId>) -> ReplicaLogs {
         let mut logs = ReplicaLogs::new();
         let ids = self.replicas.ids().into_iter();
-        for (looked_at, id) in ids.filter(|id| topics.contains(&id.topic_id)).enumerate() {
-            if looked_at % PARTITIONS_PER_TURN == PARTITIONS_PER_TURN - 1 {
+        for (visited, id) in ids.filter(|id| topics.contains(&id.topic_id)).enumerate() {
+            if visited % PARTITIONS_PER_YIELD == PARTITIONS_PER_YIELD - 1 {
                 yield_now().await;
             }
             let is_damaged = self.replicas.damaged().contains(id);
             let partition = match self.replicas.get(id) {
                 Some(PartitionSlot::Open(partition)) => partition,
-                Some(PartitionSlot::Unusable(_)) => {
+                Some(PartitionSlot::Offline(_)) => {
                     logs.insert(
                         id,
                         LocalReplica {
@@ -84,7 +84,7 @@ impl Router {
                     return shard.replica_logs(&topics).await;
                 }
                 let forwarder = shard.mesh.forwarders().request(owner);
-                forwarder.room().await;
+                forwarder.wait_for_capacity().await;
                 let topics = Arc::clone(&topics);
                 let response = forwarder.send(|reply| ShardMessage::ReplicaLogs { topics, reply });
                 response.await.unwrap_or_default()

@@ -41,7 +41,7 @@ pub(super) async fn repair_replicas(shard: Rc<ShardState>) {
         Rc::clone(&has_copies),
     ))
     .detach();
-    let mut pause = BACKOFF;
+    let mut backoff = BACKOFF;
     while !shard.storage.log().is_closing() {
         let found = shard.replicas.damaged().found();
         let ids = shard.replicas.damaged().ids();
@@ -58,13 +58,13 @@ pub(super) async fn repair_replicas(shard: Rc<ShardState>) {
         if has_failed {
             // Always back off: the failure has already triggered `found`, and each report bumps the
             // leader epoch.
-            sleep(pause).await;
-            pause = MAX_BACKOFF.min(pause * 2);
+            sleep(backoff).await;
+            backoff = MAX_BACKOFF.min(backoff * 2);
         } else if shard.replicas.damaged().ids().is_empty() {
             found.await;
-            pause = BACKOFF;
-        } else if timeout(pause, found).await.is_err() {
-            pause = MAX_BACKOFF.min(pause * 2);
+            backoff = BACKOFF;
+        } else if timeout(backoff, found).await.is_err() {
+            backoff = MAX_BACKOFF.min(backoff * 2);
         }
     }
 }
@@ -72,7 +72,7 @@ pub(super) async fn repair_replicas(shard: Rc<ShardState>) {
 impl ShardState {
     /// Schedules the repair of a partition whose files are suspect at startup. Returns false if
     /// there is no other replica to copy from.
-    pub(super) fn note_suspect(&self, owned: &OwnedPartition) -> bool {
+    pub(super) fn schedule_repair(&self, owned: &OwnedPartition) -> bool {
         let has_others = owned.state().replicas.len() > 1;
         if has_others {
             self.replicas.damaged().note(owned.id, ReplicaFault::Damaged);
@@ -87,7 +87,7 @@ impl ShardState {
     ) -> Result<Vec<TopicPartition>, ControllerError> {
         let command = Command::ReplicaDamaged {
             broker: self.broker_id(),
-            incarnation: self.owner().incarnation,
+            incarnation: self.ownership().incarnation,
             partitions: ids.iter().map(|id| (id.topic_id, id.partition)).collect(),
         };
         let Outcome::ReplicaDamaged(results) = self.control(command).await? else {
@@ -108,7 +108,7 @@ impl ShardState {
             let _guard = self.replicas.lock().await;
             let image = self.image();
             let topic = image.topic_by_id(id.topic_id);
-            let owned = topic.and_then(|topic| self.owner().owned(topic, id.partition));
+            let owned = topic.and_then(|topic| self.ownership().owned(topic, id.partition));
             let Some(owned) =
                 owned.filter(|owned| self.has_source(owned) && !self.storage.log().is_closing())
             else {
@@ -122,7 +122,7 @@ impl ShardState {
                 Some(_) => ReplicaFault::Diverged,
                 None => fault,
             };
-            if self.set_aside(&owned, fault).await {
+            if self.quarantine_replica(&owned, fault).await {
                 has_copies.set();
                 self.open(&image, vec![(None, owned)]).await;
                 self.schedule_deferred_opens();
@@ -143,31 +143,31 @@ impl ShardState {
     }
 
     /// Closes the replica and moves it to the quarantine. Returns false if the move failed.
-    async fn set_aside(&self, owned: &OwnedPartition, fault: ReplicaFault) -> bool {
-        let (id, folder) = (owned.id, owned.folder());
+    async fn quarantine_replica(&self, owned: &OwnedPartition, fault: ReplicaFault) -> bool {
+        let (id, directory) = (owned.id, owned.directory());
         self.peers.replication().remove(id);
         let meanwhile = ApiError::new(
             ErrorCode::NotLeaderOrFollower,
             "this replica was quarantined and is being recopied",
         );
         let old = self.replicas.get(id);
-        self.replicas.insert(id, PartitionSlot::Unusable(meanwhile));
+        self.replicas.insert(id, PartitionSlot::Offline(meanwhile));
         if let Some(PartitionSlot::Open(partition)) = old {
             partition.close().await;
         }
-        let aside = match fault {
+        let reason = match fault {
             ReplicaFault::Damaged => QuarantineReason::Damaged,
             ReplicaFault::Diverged => QuarantineReason::Diverged,
         };
-        match self.storage.log().set_aside(id, &folder, aside).await {
+        match self.storage.log().set_aside(id, &directory, reason).await {
             Ok(path) => {
                 self.metrics.replicas_set_aside.increment();
                 let path = self.storage.data_dir().join(path);
-                tracing::warn!(partition = folder, path = %path.display(), "quarantined the replica; recopying it from the leader");
+                tracing::warn!(partition = directory, path = %path.display(), "quarantined the replica; recopying it from the leader");
                 true
             }
             Err(error) => {
-                tracing::error!(partition = folder, %error, "cannot quarantine the replica; retrying");
+                tracing::error!(partition = directory, %error, "cannot quarantine the replica; retrying");
                 self.replicas.damaged().note(id, fault);
                 false
             }
@@ -180,7 +180,7 @@ impl ShardState {
         &self,
         new: &MetadataImage,
         id: TopicPartition,
-        folder: &str,
+        directory: &str,
         has_failed_before: bool,
     ) -> bool {
         let (old, me) = (self.image(), self.broker_id());
@@ -199,14 +199,14 @@ impl ShardState {
             "this replica was moved away, and may hold acknowledged records that its leader lacks";
         match self
             .storage.log()
-            .set_aside(id, folder, QuarantineReason::Diverged)
+            .set_aside(id, directory, QuarantineReason::Diverged)
             .await
         {
             Ok(path) => {
-                tracing::error!(partition = folder, path = %path.display(), "{found}: its files are in quarantine")
+                tracing::error!(partition = directory, path = %path.display(), "{found}: its files are in quarantine")
             }
             Err(error) => {
-                tracing::error!(partition = folder, %error, "{found}: its files stay until the next start")
+                tracing::error!(partition = directory, %error, "{found}: its files stay until the next start")
             }
         }
         true

@@ -15,7 +15,7 @@ use corelog_types::{ApiError, ReadIndex, TopicPartition};
 use futures_util::{StreamExt, stream};
 
 use super::deferred_opens::DeferredOpens;
-use super::foreign_epochs::ForeignEpochs;
+use super::imported_epochs::ImportedEpochs;
 use super::leader_transfers::LeaderTransfers;
 
 #[derive(Clone)]
@@ -23,19 +23,19 @@ pub(super) enum PartitionSlot {
     Open(Rc<Partition>),
     /// The partition belongs to this shard, but its files are suspect or cannot be opened. All
     /// requests fail with this error.
-    Unusable(ApiError),
+    Offline(ApiError),
 }
 
 pub(super) struct Replicas {
     slots: RefCell<HashMap<TopicPartition, PartitionSlot>>,
-    unusable: RefCell<BTreeSet<TopicPartition>>,
+    offline: RefCell<BTreeSet<TopicPartition>>,
     read_index: Rc<RefCell<ReadIndex>>,
     /// The image that the open partitions have their roles from. The shard's own image catches up
     /// once partitions have been opened and deleted.
-    roles_image: RefCell<Option<Arc<MetadataImage>>>,
+    latest_image: RefCell<Option<Arc<MetadataImage>>>,
     leader_transfers: LeaderTransfers,
     deferred_opens: DeferredOpens,
-    foreign_epochs: ForeignEpochs,
+    imported_epochs: ImportedEpochs,
     damaged: Rc<Damaged>,
     lock: Semaphore,
     mailbox_commands: usize,
@@ -45,12 +45,12 @@ impl Replicas {
     pub(super) fn new(mailbox_commands: usize) -> Self {
         Self {
             slots: RefCell::default(),
-            unusable: RefCell::default(),
+            offline: RefCell::default(),
             read_index: Rc::default(),
-            roles_image: RefCell::default(),
+            latest_image: RefCell::default(),
             leader_transfers: LeaderTransfers::default(),
             deferred_opens: DeferredOpens::default(),
-            foreign_epochs: ForeignEpochs::default(),
+            imported_epochs: ImportedEpochs::default(),
             damaged: Rc::default(),
             lock: Semaphore::new(1),
             mailbox_commands,
@@ -70,20 +70,20 @@ impl Replicas {
     pub(super) fn led(&self, id: TopicPartition) -> Option<(Rc<Partition>, LeaderEpoch)> {
         match self.get(id)? {
             PartitionSlot::Open(partition) => partition.leads_in().map(|epoch| (partition, epoch)),
-            PartitionSlot::Unusable(_) => None,
+            PartitionSlot::Offline(_) => None,
         }
     }
 
     pub(super) fn insert(&self, id: TopicPartition, slot: PartitionSlot) {
         match slot {
-            PartitionSlot::Open(_) => self.unusable.borrow_mut().remove(&id),
-            PartitionSlot::Unusable(_) => self.unusable.borrow_mut().insert(id),
+            PartitionSlot::Open(_) => self.offline.borrow_mut().remove(&id),
+            PartitionSlot::Offline(_) => self.offline.borrow_mut().insert(id),
         };
         self.slots.borrow_mut().insert(id, slot);
     }
 
     pub(super) fn remove(&self, id: TopicPartition) -> Option<PartitionSlot> {
-        self.unusable.borrow_mut().remove(&id);
+        self.offline.borrow_mut().remove(&id);
         self.slots.borrow_mut().remove(&id)
     }
 
@@ -92,12 +92,12 @@ impl Replicas {
     }
 
     /// The number of unusable partitions.
-    pub(super) fn unusable(&self) -> usize {
-        self.unusable.borrow().len()
+    pub(super) fn offline(&self) -> usize {
+        self.offline.borrow().len()
     }
 
-    pub(super) fn find_unusable<T>(&self, find: impl Fn(TopicPartition) -> Option<T>) -> Option<T> {
-        self.unusable.borrow().iter().copied().find_map(find)
+    pub(super) fn find_offline<T>(&self, find: impl Fn(TopicPartition) -> Option<T>) -> Option<T> {
+        self.offline.borrow().iter().copied().find_map(find)
     }
 
     /// In order, so that a seed replays exactly.
@@ -114,7 +114,7 @@ impl Replicas {
             .iter()
             .filter_map(|(id, slot)| match slot {
                 PartitionSlot::Open(partition) => Some((*id, Rc::clone(partition))),
-                PartitionSlot::Unusable(_) => None,
+                PartitionSlot::Offline(_) => None,
             })
             .collect();
         open.sort_unstable_by_key(|(id, _)| *id);
@@ -137,8 +137,8 @@ impl Replicas {
         &self.deferred_opens
     }
 
-    pub(super) fn foreign_epochs(&self) -> &ForeignEpochs {
-        &self.foreign_epochs
+    pub(super) fn imported_epochs(&self) -> &ImportedEpochs {
+        &self.imported_epochs
     }
 
     /// The corrupt or diverged replicas that await repair.
@@ -155,8 +155,8 @@ impl Replicas {
     }
 
     /// `None` until the shard starts to apply its first image.
-    pub(super) fn roles_image(&self) -> Option<Arc<MetadataImage>> {
-        self.roles_image.borrow().clone()
+    pub(super) fn latest_image(&self) -> Option<Arc<MetadataImage>> {
+        self.latest_image.borrow().clone()
     }
 
     /// Records that no metadata beyond `offset` was committed at time `at`.
@@ -174,8 +174,8 @@ impl Replicas {
 
     /// Must be called when the open partitions take their roles from `image`, without yielding in
     /// between.
-    pub(super) fn set_roles_image(&self, image: &Arc<MetadataImage>) {
+    pub(super) fn set_latest_image(&self, image: &Arc<MetadataImage>) {
         self.read_index.borrow_mut().reach(image.offset);
-        self.roles_image.replace(Some(Arc::clone(image)));
+        self.latest_image.replace(Some(Arc::clone(image)));
     }
 }

@@ -19,14 +19,14 @@ use crate::observer::{ObservedEvent, emit};
 
 impl ShardState {
     /// The slot of a partition whose log was just opened, in the role that `image` gives it.
-    pub(super) fn take_first_role(
+    pub(super) fn open_partition(
         &self,
         image: &MetadataImage,
         owned: &OwnedPartition,
         log: Rc<PartitionLog>,
     ) -> PartitionSlot {
         let partition = Partition::open(
-            &self.owner().assignment(image, owned),
+            &self.ownership().assignment(image, owned),
             &owned.topic.config,
             log,
             self.storage.log().clone(),
@@ -35,7 +35,7 @@ impl ShardState {
         );
         self.update_lease_inputs(owned, &partition, None);
         emit(|| ObservedEvent::Role(owned.id, partition.leads_in()));
-        self.replicas.foreign_epochs().note(owned.id, &partition);
+        self.replicas.imported_epochs().note(owned.id, &partition);
         let partition = Rc::new(partition);
         self.assign_replication_role(image, owned, &partition);
         PartitionSlot::Open(partition)
@@ -49,16 +49,16 @@ impl ShardState {
             let Some(PartitionSlot::Open(partition)) = self.replicas.get(owned.id) else {
                 continue;
             };
-            let led_in = partition.leads_in();
-            partition.assign(&self.owner().assignment(image, &owned), &owned.topic.config);
+            let previous_epoch = partition.leads_in();
+            partition.assign(&self.ownership().assignment(image, &owned), &owned.topic.config);
             self.assign_replication_role(image, &owned, &partition);
-            self.update_lease_inputs(&owned, &partition, led_in);
-            if partition.leads_in() == led_in {
+            self.update_lease_inputs(&owned, &partition, previous_epoch);
+            if partition.leads_in() == previous_epoch {
                 continue;
             }
             emit(|| ObservedEvent::Role(owned.id, partition.leads_in()));
-            self.replicas.foreign_epochs().note(owned.id, &partition);
-            if led_in.is_some() && self.coordinators.owns_topic(owned.id.topic_id) {
+            self.replicas.imported_epochs().note(owned.id, &partition);
+            if previous_epoch.is_some() && self.coordinators.owns_topic(owned.id.topic_id) {
                 ended.push(self.coordinators.end(owned.id));
             }
         }
@@ -77,7 +77,7 @@ impl ShardState {
         owned: &OwnedPartition,
         partition: &Rc<Partition>,
     ) {
-        let replication_role = self.owner().replication_role(image, owned);
+        let replication_role = self.ownership().replication_role(image, owned);
         self.peers.replication()
             .assign(owned.id, partition, replication_role);
     }

@@ -80,7 +80,7 @@ impl Router {
 
     /// This shard's fetch memory accounting.
     #[inline]
-    pub fn lending(&self) -> &FetchMemory {
+    pub fn fetch_memory(&self) -> &FetchMemory {
         self.shard.storage.log().lending()
     }
 
@@ -93,7 +93,7 @@ impl Router {
     ) -> Option<AppendReservation> {
         match self.shard.replicas.get(topic_partition)? {
             PartitionSlot::Open(partition) => partition.reservation(length),
-            PartitionSlot::Unusable(_) => None,
+            PartitionSlot::Offline(_) => None,
         }
     }
 
@@ -117,7 +117,7 @@ impl Router {
         }
         match self.find(command.topic_partition) {
             PartitionLocation::Local(partition) => {
-                PendingProduce::here(partition.produce_batches(command, self.shard.coordinators.origin(sender)))
+                PendingProduce::local(partition.produce_batches(command, self.shard.coordinators.origin(sender)))
             }
             PartitionLocation::OtherShard(owner) => {
                 let command = command.map(Batches::into_bytes);
@@ -130,7 +130,7 @@ impl Router {
                 });
                 PendingProduce::forwarded(response, self.hint(owner))
             }
-            PartitionLocation::NotLeader(leader) => PendingProduce::answered(not_led(leader)),
+            PartitionLocation::NotLeader(leader) => PendingProduce::completed(not_leader_outcome(leader)),
             PartitionLocation::Unavailable(rejection) => PendingProduce::rejected(rejection),
         }
     }
@@ -141,16 +141,16 @@ impl Router {
         match self.find(command.topic_partition) {
             PartitionLocation::Local(partition) => partition.fetch(command).await,
             PartitionLocation::OtherShard(owner) => {
-                self.fetch_elsewhere(ReadFrom::Leader, command, owner).await
+                self.fetch_from_shard(ReadFrom::Leader, command, owner).await
             }
-            PartitionLocation::NotLeader(leader) => not_led(leader),
+            PartitionLocation::NotLeader(leader) => not_leader_outcome(leader),
             PartitionLocation::Unavailable(rejection) => Outcome::rejected(rejection, None),
         }
     }
 
     /// Fetches from another shard. The copy is charged to this shard's fetch memory. If that is
     /// exhausted, the copy is dropped and fetched again once there is capacity.
-    pub(super) async fn fetch_elsewhere(
+    pub(super) async fn fetch_from_shard(
         &self,
         source: ReadFrom,
         mut command: FetchCommand,
@@ -188,7 +188,7 @@ impl Router {
     ) -> CopiedFetchOutcome {
         // Fetches long-poll, so they have their own forwarder and cannot starve produces of slots.
         let forwarder = self.shard.mesh.forwarders().fetch(owner);
-        forwarder.room().await;
+        forwarder.wait_for_capacity().await;
         let response = self
             .forward(forwarder, |reply| ShardMessage::Fetch {
                 source,
@@ -199,30 +199,30 @@ impl Router {
         hinted(response, self.hint(owner))
     }
 
-    /// `asked` is the request's arrival time, so one later leadership confirmation serves all its
+    /// `received_at` is the request's arrival time, so one later leadership confirmation serves all its
     /// partitions.
     pub async fn list_offsets(
         &self,
         command: ListOffsetsCommand,
-        asked: Instant,
+        received_at: Instant,
     ) -> ListOffsetsOutcome {
         match self.find(command.topic_partition) {
             PartitionLocation::Local(partition) => {
-                partition.list_confirmed_offsets(command, asked).await
+                partition.list_confirmed_offsets(command, received_at).await
             }
             PartitionLocation::OtherShard(owner) => {
                 let forwarder = self.shard.mesh.forwarders().query(owner);
-                forwarder.room().await;
+                forwarder.wait_for_capacity().await;
                 let response = self
                     .forward(forwarder, |reply| ShardMessage::ListOffsets {
                         command,
-                        asked,
+                        received_at,
                         reply,
                     })
                     .await;
                 hinted(response, self.hint(owner))
             }
-            PartitionLocation::NotLeader(leader) => not_led(leader),
+            PartitionLocation::NotLeader(leader) => not_leader_outcome(leader),
             PartitionLocation::Unavailable(rejection) => Outcome::rejected(rejection, None),
         }
     }
@@ -237,7 +237,7 @@ impl Router {
                 PartitionLocation::Local(partition) => partition.delete_records(command).await,
                 PartitionLocation::OtherShard(owner) => {
                     let forwarder = self.shard.mesh.forwarders().request(owner);
-                    forwarder.room().await;
+                    forwarder.wait_for_capacity().await;
                     let response = self
                         .forward(forwarder, |reply| ShardMessage::DeleteRecords {
                             command,
@@ -246,7 +246,7 @@ impl Router {
                         .await;
                     hinted(response, self.hint(owner))
                 }
-                PartitionLocation::NotLeader(leader) => not_led(leader),
+                PartitionLocation::NotLeader(leader) => not_leader_outcome(leader),
                 PartitionLocation::Unavailable(rejection) => Outcome::rejected(rejection, None),
             }
         })
@@ -259,7 +259,7 @@ impl Router {
             PartitionLocation::Local(partition) => partition.describe(),
             PartitionLocation::OtherShard(owner) => {
                 let forwarder = self.shard.mesh.forwarders().query(owner);
-                forwarder.room().await;
+                forwarder.wait_for_capacity().await;
                 let response = forwarder
                     .send(|reply| ShardMessage::Describe {
                         topic_partition,
@@ -270,7 +270,7 @@ impl Router {
                 outcome.hint.take_if(|hint| hint.broker == self.broker_id());
                 outcome
             }
-            PartitionLocation::NotLeader(leader) => not_led(leader),
+            PartitionLocation::NotLeader(leader) => not_leader_outcome(leader),
             PartitionLocation::Unavailable(rejection) => Outcome::rejected(rejection, None),
         }
     }
@@ -290,16 +290,16 @@ impl Router {
         topic_partition: TopicPartition,
     ) -> DescribeProducersOutcome {
         let location = match (self.find(topic_partition), source) {
-            (not_led @ PartitionLocation::NotLeader(_), ReadFrom::AnyReplica) => self
+            (original @ PartitionLocation::NotLeader(_), ReadFrom::AnyReplica) => self
                 .other_shard_with_a_replica(topic_partition)
-                .map_or(not_led, PartitionLocation::OtherShard),
+                .map_or(original, PartitionLocation::OtherShard),
             (location, _) => location,
         };
         match location {
             PartitionLocation::Local(partition) => partition.describe_producers(source),
             PartitionLocation::OtherShard(owner) => {
                 let forwarder = self.shard.mesh.forwarders().query(owner);
-                forwarder.room().await;
+                forwarder.wait_for_capacity().await;
                 let response = forwarder
                     .send(|reply| ShardMessage::DescribeProducers {
                         source,
@@ -309,7 +309,7 @@ impl Router {
                     .await;
                 hinted(response, self.hint(owner))
             }
-            PartitionLocation::NotLeader(leader) => not_led(leader),
+            PartitionLocation::NotLeader(leader) => not_leader_outcome(leader),
             PartitionLocation::Unavailable(rejection) => Outcome::rejected(rejection, None),
         }
     }
@@ -340,8 +340,8 @@ impl Router {
     }
 
     /// Waits for the next connection migrated to this shard for the given listener.
-    pub async fn next_migrated_connection(&self, listening: ListenerKind) -> MigratedConnection {
-        self.shard.mesh.migrated_connections().next(listening).await
+    pub async fn next_migrated_connection(&self, listener_kind: ListenerKind) -> MigratedConnection {
+        self.shard.mesh.migrated_connections().next(listener_kind).await
     }
 
     pub(super) fn forward<T: Send + 'static>(
@@ -361,9 +361,9 @@ impl Router {
     }
 
     fn find(&self, topic_partition: TopicPartition) -> PartitionLocation {
-        let unusable = match self.shard.replicas.get(topic_partition) {
+        let offline = match self.shard.replicas.get(topic_partition) {
             Some(PartitionSlot::Open(partition)) => return PartitionLocation::Local(partition),
-            Some(PartitionSlot::Unusable(rejection)) => Some(rejection),
+            Some(PartitionSlot::Offline(rejection)) => Some(rejection),
             None => None,
         };
         let shard = &self.shard;
@@ -389,8 +389,8 @@ impl Router {
             ));
         };
         match (
-            shard.owner().leader(&image, topic_partition, state),
-            unusable,
+            shard.ownership().leader(&image, topic_partition, state),
+            offline,
         ) {
             (Leader::Other(leader), _) => return PartitionLocation::NotLeader(Some(leader)),
             (_, Some(rejection)) => return PartitionLocation::Unavailable(rejection),
@@ -409,7 +409,7 @@ impl Router {
     }
 }
 
-fn not_led<T>(leader: Option<RouteHint>) -> Outcome<T> {
+fn not_leader_outcome<T>(leader: Option<RouteHint>) -> Outcome<T> {
     Outcome {
         hint: leader,
         ..Outcome::rejected(not_leader(leader), None)

@@ -53,13 +53,13 @@ pub(super) async fn serve(shard: Rc<ShardState>, stops: queue::Sender<StopReques
             }
             ShardMessage::ListOffsets {
                 command,
-                asked,
+                received_at,
                 reply,
             } => {
                 let partition = local(&shard, command.topic_partition);
                 spawn(async move {
                     let outcome = match partition {
-                        Ok(partition) => partition.list_confirmed_offsets(command, asked).await,
+                        Ok(partition) => partition.list_confirmed_offsets(command, received_at).await,
                         Err(rejection) => Outcome::rejected(rejection, None),
                     };
                     let _ = reply.send(outcome);
@@ -92,14 +92,14 @@ pub(super) async fn serve(shard: Rc<ShardState>, stops: queue::Sender<StopReques
                 })
                 .detach();
             }
-            ShardMessage::EndTransactions {
+            ShardMessage::WriteTxnMarkers {
                 round,
                 markers,
                 reply,
             } => {
                 let shard = Rc::clone(&shard);
                 spawn(
-                    async move { drop(reply.send(shard.write_markers_in(round, markers).await)) },
+                    async move { drop(reply.send(shard.write_fenced_markers(round, markers).await)) },
                 )
                 .detach();
             }
@@ -207,7 +207,7 @@ pub(super) async fn serve(shard: Rc<ShardState>, stops: queue::Sender<StopReques
 pub(super) fn local(shard: &ShardState, id: TopicPartition) -> Result<Rc<Partition>, ApiError> {
     match shard.replicas.get(id) {
         Some(PartitionSlot::Open(partition)) => Ok(partition),
-        Some(PartitionSlot::Unusable(rejection)) => Err(rejection),
+        Some(PartitionSlot::Offline(rejection)) => Err(rejection),
         None => Err(ApiError::new(
             ErrorCode::NotLeaderOrFollower,
             "the partition is being opened or closed",

@@ -109,7 +109,7 @@ impl ShardState {
                 log.cached_read_bytes,
             ),
         ]);
-        let (groups, waiting_heartbeats) = self.coordinators.groups().present();
+        let (groups, waiting_heartbeats) = self.coordinators.groups().stats();
         snapshot.gauges.extend([
             ("groups", "Groups that are coordinated here.", groups),
             (
@@ -202,7 +202,7 @@ impl ShardState {
                 log.uncleanable_partitions,
             ),
         ]);
-        let transactions = self.coordinators.transactions().present();
+        let transactions = self.coordinators.transactions().stats();
         let ending_for = transactions.ending_since.map(|since| since.elapsed());
         snapshot.gauges.extend([
             (
@@ -263,16 +263,16 @@ impl ShardState {
         snapshot.histograms.push((
             "handover_seconds",
             "How long the produces of a partition waited while it was handed over to another broker.",
-            self.replicas.leader_transfers().times.snapshot(),
+            self.replicas.leader_transfers().pause_durations.snapshot(),
         ));
         snapshot.cpu_time = thread_cpu_time();
-        let unusable = self.replicas.unusable() as u64;
+        let offline = self.replicas.offline() as u64;
         snapshot.gauges.push((
             "partitions_unusable",
             "Partitions that are not served because their files cannot be trusted or opened.",
-            unusable,
+            offline,
         ));
-        snapshot.unusable_partitions = unusable;
+        snapshot.unusable_partitions = offline;
         snapshot.short_of_room = self.storage.log().short_of_room_for().is_some();
         snapshot.failure = self.storage.log().failure().map(|failure| failure.to_string());
         snapshot

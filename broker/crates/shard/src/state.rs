@@ -101,7 +101,7 @@ impl ShardState {
     }
 
     #[inline]
-    pub(super) fn owner(&self) -> ShardOwnership {
+    pub(super) fn ownership(&self) -> ShardOwnership {
         self.ownership
     }
 
@@ -113,7 +113,7 @@ impl ShardState {
     /// Until this is true, the image may date from the previous run and topic settings may be
     /// stale.
     pub(super) fn is_registered(&self) -> bool {
-        self.owner().is_registered(&self.image())
+        self.ownership().is_registered(&self.image())
     }
 
     /// Resolves when this broker [is registered](Self::is_registered).

@@ -13,7 +13,7 @@ use super::replicas::PartitionSlot;
 use super::state::ShardState;
 
 /// Partitions visited before yielding to the shard's other tasks.
-const PARTITIONS_PER_TURN: usize = 256;
+const PARTITIONS_PER_YIELD: usize = 256;
 /// Keeps an unresponsive coordinator from blocking the scrape.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -21,8 +21,8 @@ impl ShardState {
     pub(super) async fn stats(&self, offsets_max: usize) -> ShardStats {
         let image = self.image();
         let mut stats = ShardStats::default();
-        for (looked_at, id) in self.replicas.ids().into_iter().enumerate() {
-            if looked_at % PARTITIONS_PER_TURN == PARTITIONS_PER_TURN - 1 {
+        for (visited, id) in self.replicas.ids().into_iter().enumerate() {
+            if visited % PARTITIONS_PER_YIELD == PARTITIONS_PER_YIELD - 1 {
                 yield_now().await;
             }
             let (Some(PartitionSlot::Open(partition)), Some(topic)) =
@@ -43,14 +43,14 @@ impl ShardState {
     /// Adds the committed offsets of the first groups by name, up to `max` offsets in total.
     async fn add_committed(&self, max: usize, stats: &mut ShardStats) {
         let coordinators = self.coordinators.groups().all().into_iter();
-        let coordinators = coordinators.filter(|it| it.present().groups.get() > 0);
-        let mut answers: FuturesUnordered<_> = coordinators
+        let coordinators = coordinators.filter(|it| it.stats().groups.get() > 0);
+        let mut responses: FuturesUnordered<_> = coordinators
             // A coordinator that is loading or moving is skipped.
             .map(async |coordinator| timeout(TIMEOUT, coordinator.committed(max)).await)
             .collect();
         let mut groups = BTreeMap::new();
         let mut count = 0;
-        while let Some(response) = answers.next().await {
+        while let Some(response) = responses.next().await {
             let Ok(Ok(response)) = response else { continue };
             stats.committed_left_out += response.left_out;
             for (group, offsets) in response.groups {

@@ -7,11 +7,11 @@ use corelog_protocol::kafka::messages::{ApiVersionsRequest, ApiVersionsResponse}
 
 use super::call::{Call, Response};
 use super::features::{self, Feature};
-use crate::close::Close;
+use crate::close::CloseReason;
 
 const FIRST_WITH_FEATURES: i16 = 3;
 
-pub(super) fn answer(call: &Call) -> Result<Response, Close> {
+pub(super) fn handle(call: &Call) -> Result<Response, CloseReason> {
     let api_keys = KafkaApi::ALL.iter().map(|api| {
         let versions = api.advertised_versions();
         ApiVersion {
@@ -27,33 +27,33 @@ pub(super) fn answer(call: &Call) -> Result<Response, Close> {
     let image = call.server().router.image();
     if call.version >= FIRST_WITH_FEATURES {
         // Version 3 clients reject a feature whose minimum version is 0.
-        let is_told =
+        let is_advertised =
             |it: &&Feature| call.version > FIRST_WITH_FEATURES || *it.versions.start() > 0;
         let features = features::of(&image);
-        let supported = features.iter().filter(is_told);
+        let supported = features.iter().filter(is_advertised);
         response.supported_features = supported.map(Feature::supported).collect();
         response.finalized_features = features.iter().filter_map(Feature::finalized).collect();
         response.finalized_features_epoch = image.offset;
     }
     if !KafkaApi::ApiVersions.versions().contains(&call.version) {
         // KIP-511: respond in version 0, which every client can parse, so that it can retry.
-        response.error_code = call.code(ErrorCode::UnsupportedVersion);
+        response.error_code = call.record_error(ErrorCode::UnsupportedVersion);
         return Ok(call.reply_in(0, &response, Vec::new()));
     }
     let request: ApiVersionsRequest<'_> = call.decode()?;
     if call.version >= 3
         && !(is_a_name(request.client_software_name) && is_a_name(request.client_software_version))
     {
-        response = refused(call, ErrorCode::InvalidRequest);
+        response = error_response(call, ErrorCode::InvalidRequest);
     } else if is_meant_for_another(call, &request) {
-        response = refused(call, ErrorCode::RebootstrapRequired);
+        response = error_response(call, ErrorCode::RebootstrapRequired);
     }
     Ok(call.reply(&response))
 }
 
-fn refused(call: &Call, error: ErrorCode) -> ApiVersionsResponse<'static> {
+fn error_response(call: &Call, error: ErrorCode) -> ApiVersionsResponse<'static> {
     ApiVersionsResponse {
-        error_code: call.code(error),
+        error_code: call.record_error(error),
         ..Default::default()
     }
 }

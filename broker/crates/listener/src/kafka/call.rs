@@ -13,7 +13,7 @@ use corelog_replica::partition::FetchedData;
 use super::connection::Connection;
 use super::nodes::NodeMap;
 use super::server::Server;
-use crate::close::Close;
+use crate::close::CloseReason;
 use crate::flow::ReadInFlight;
 use crate::receive_budget::ReceiveCharge;
 
@@ -39,9 +39,9 @@ pub(super) enum Response {
     Reply(Reply),
     /// The request has no reply: a produce with acks=0.
     Nothing,
-    Close(Close),
+    Close(CloseReason),
     /// Send the response, then close the connection.
-    Last(Reply, Box<Close>),
+    Last(Reply, Box<CloseReason>),
 }
 
 /// A response, ready to be sent.
@@ -57,19 +57,19 @@ impl Call {
     /// # Errors
     /// The header is malformed, or the API or version is unsupported. As in Kafka, the connection
     /// is then closed.
-    pub(super) fn new(connection: &Rc<Connection>, request: Bytes) -> Result<Self, Close> {
-        let (header, body) = RequestHeader::decode(&request).map_err(Close::BadRequestHeader)?;
+    pub(super) fn new(connection: &Rc<Connection>, request: Bytes) -> Result<Self, CloseReason> {
+        let (header, body) = RequestHeader::decode(&request).map_err(CloseReason::BadRequestHeader)?;
         let Some(api) = KafkaApi::from_key(header.api_key) else {
-            return Err(Close::UnknownApi {
+            return Err(CloseReason::UnknownApi {
                 key: header.api_key,
                 version: header.api_version,
             });
         };
-        let is_spoken = api.versions().contains(&header.api_version);
+        let is_supported = api.versions().contains(&header.api_version);
         // A client cannot know the supported ApiVersions versions in advance, so it always gets a
         // response.
-        if !is_spoken && api != KafkaApi::ApiVersions {
-            return Err(Close::ApiVersion {
+        if !is_supported && api != KafkaApi::ApiVersions {
+            return Err(CloseReason::ApiVersion {
                 api,
                 version: header.api_version,
             });
@@ -123,8 +123,8 @@ impl Call {
     ///
     /// # Errors
     /// The body is malformed.
-    pub(super) fn decode<'a, M: KafkaMessage<'a>>(&'a self) -> Result<M, Close> {
-        M::decode(&self.body, self.version).map_err(|error| Close::BadRequest {
+    pub(super) fn decode<'a, M: KafkaMessage<'a>>(&'a self) -> Result<M, CloseReason> {
+        M::decode(&self.body, self.version).map_err(|error| CloseReason::BadRequest {
             api: self.api,
             version: self.version,
             error,
@@ -159,7 +159,7 @@ impl Call {
             .and_then(|()| writer.finish_frame());
         match written {
             Ok(pieces) => Response::Reply(Reply { pieces, records }),
-            Err(error) => Response::Close(Close::UnencodableResponse {
+            Err(error) => Response::Close(CloseReason::UnencodableResponse {
                 api: self.api,
                 error,
             }),
@@ -167,8 +167,8 @@ impl Call {
     }
 
     /// Counts the error in the metrics and returns its wire code.
-    pub(super) fn code(&self, error: ErrorCode) -> i16 {
-        self.server().note_error(error);
+    pub(super) fn record_error(&self, error: ErrorCode) -> i16 {
+        self.server().record_error(error);
         error.code()
     }
 }

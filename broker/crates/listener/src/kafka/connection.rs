@@ -21,7 +21,7 @@ use super::framing::KafkaFraming;
 use super::request;
 use super::sender::{Requests, send_replies};
 use super::server::Server;
-use crate::close::{Close, CloseMode};
+use crate::close::{CloseReason, CloseMode};
 use crate::flow::{FlowControl, InFlight};
 use crate::frame_buffer::FrameBuffer;
 use crate::kafka::fetch_session::FetchSessions;
@@ -63,7 +63,7 @@ impl ProtocolConnection for Connection {
         permit: ConnectionPermit,
         _: Origin,
     ) {
-        self.local_address.note(&socket);
+        self.local_address.record(&socket);
         let framing = KafkaFraming::new(self.server.options.kafka_request_max_bytes);
         let frames = FrameBuffer::new(bytes_read, framing);
         let (read_half, write_half) = socket.split();
@@ -73,16 +73,16 @@ impl ProtocolConnection for Connection {
         drop(permit);
     }
 
-    fn close(&self, reason: Close) {
+    fn close(&self, reason: CloseReason) {
         if !self.flow.is_closing() {
-            self.server.note_close(self.peer, &reason);
+            self.server.record_close(self.peer, &reason);
             self.flow.end(reason);
         }
     }
 
-    fn sweep(&self, memory_pressure: bool) {
+    fn close_if_timed_out(&self, memory_pressure: bool) {
         let timeouts = &self.server.timeouts;
-        if let Some(close) = self.flow.overdue(false, memory_pressure, timeouts) {
+        if let Some(close) = self.flow.expired_timeout(false, memory_pressure, timeouts) {
             self.close(close);
         }
     }
@@ -130,7 +130,7 @@ impl Connection {
         self: &Rc<Self>,
         receiver: &mut Receiver<KafkaFraming>,
         requests: &Requests,
-    ) -> Result<Option<(Call, InFlight)>, Close> {
+    ) -> Result<Option<(Call, InFlight)>, CloseReason> {
         let Some(frame) = receiver.next_frame().await? else {
             return Ok(None);
         };
@@ -142,7 +142,7 @@ impl Connection {
         }
         let admitted = receiver.admit(bytes).await;
         Ok(admitted.map(|(charge, mut in_flight)| {
-            in_flight.time(RequestKind::Kafka(call.api));
+            in_flight.start_timer(RequestKind::Kafka(call.api));
             call.charge(charge);
             (call, in_flight)
         }))

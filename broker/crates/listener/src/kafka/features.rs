@@ -13,7 +13,7 @@ use corelog_shard::Router;
 use corelog_types::ApiError;
 
 use super::call::{Call, Response};
-use crate::close::Close;
+use crate::close::CloseReason;
 use crate::topics::wrong_outcome;
 
 const FEATURE_LEVEL: &str = "corelog.version";
@@ -21,15 +21,15 @@ const FEATURE_LEVEL: &str = "corelog.version";
 pub(super) struct Feature {
     name: &'static str,
     pub(super) versions: RangeInclusive<i16>,
-    in_force: i16,
+    effective: i16,
 }
 
 /// Corelog's feature level, and the features of Kafka 4.4.
 pub(super) fn of(image: &MetadataImage) -> [Feature; 5] {
-    let feature = |name, versions, in_force| Feature {
+    let feature = |name, versions, effective| Feature {
         name,
         versions,
-        in_force,
+        effective,
     };
     let version = |level: u16| i16::try_from(level).unwrap_or(i16::MAX);
     let levels = version(FeatureLevels::OWN.lowest)..=version(FeatureLevels::OWN.highest);
@@ -58,16 +58,16 @@ impl Feature {
 
     /// A feature at level 0 is omitted.
     pub(super) fn finalized(&self) -> Option<FinalizedFeatureKey<'static>> {
-        (self.in_force > 0).then_some(FinalizedFeatureKey {
+        (self.effective > 0).then_some(FinalizedFeatureKey {
             name: self.name,
-            max_version_level: self.in_force,
-            min_version_level: self.in_force,
+            max_version_level: self.effective,
+            min_version_level: self.effective,
         })
     }
 }
 
 /// UpdateFeatures: all updates or none, as in Kafka 4.
-pub(super) async fn update(call: &Call) -> Result<Response, Close> {
+pub(super) async fn update(call: &Call) -> Result<Response, CloseReason> {
     let request: UpdateFeaturesRequest<'_> = call.decode()?;
     let rejection = execute(&call.server().router, &request).await.err();
     let done = request
@@ -80,7 +80,7 @@ pub(super) async fn update(call: &Call) -> Result<Response, Close> {
         error_message: None,
     });
     Ok(call.reply(&UpdateFeaturesResponse {
-        error_code: call.code(rejection.as_ref().map_or(ErrorCode::None, |it| it.code)),
+        error_code: call.record_error(rejection.as_ref().map_or(ErrorCode::None, |it| it.code)),
         error_message: rejection.as_ref().map(|it| &*it.message),
         results: results.collect(),
         ..Default::default()
@@ -113,17 +113,17 @@ async fn execute(router: &Router, request: &UpdateFeaturesRequest<'_>) -> Result
 /// Validates an update. Returns the requested feature level if it is an upgrade.
 fn raised_level(features: &[Feature], update: &FeatureUpdate<'_>) -> Result<Option<u16>, String> {
     let (name, version) = (update.feature, update.max_version_level);
-    let Some(Feature { in_force, .. }) = features.iter().find(|feature| feature.name == name)
+    let Some(Feature { effective, .. }) = features.iter().find(|feature| feature.name == name)
     else {
         return Err(format!("there is no feature {name}"));
     };
-    if version == *in_force {
+    if version == *effective {
         Ok(None)
-    } else if name == FEATURE_LEVEL && version > *in_force {
+    } else if name == FEATURE_LEVEL && version > *effective {
         Ok(Some(version.unsigned_abs()))
     } else {
         Err(format!(
-            "{name} is at version {in_force} and cannot be set to {version}: {FEATURE_LEVEL} can be raised, and \
+            "{name} is at version {effective} and cannot be set to {version}: {FEATURE_LEVEL} can be raised, and \
              the other features follow from it"
         ))
     }

@@ -20,14 +20,14 @@ use super::call::{Call, Response};
 use super::fetch_session::{CachedPartition, Fetch, SentOffsets};
 use super::list_offsets::isolation_level;
 use super::new_leaders;
-use crate::close::Close;
+use crate::close::CloseReason;
 use crate::flow::InFlight;
 use crate::partition_reads::{FetchParams, PartitionReads};
 
 /// From this version on topics are named by their ids.
 const FIRST_WITH_IDS: i16 = 13;
 
-pub(super) async fn answer(mut call: Call, in_flight: &mut InFlight) -> Result<Response, Close> {
+pub(super) async fn handle(mut call: Call, in_flight: &mut InFlight) -> Result<Response, CloseReason> {
     let (fetch, isolation, mut fetch_params, reader) = {
         let request: FetchRequest<'_> = call.decode()?;
         let isolation = isolation_level(&call, request.isolation_level)?;
@@ -48,7 +48,7 @@ pub(super) async fn answer(mut call: Call, in_flight: &mut InFlight) -> Result<R
             }
             Err(code) => {
                 return Ok(call.reply(&FetchResponse {
-                    error_code: call.code(code),
+                    error_code: call.record_error(code),
                     ..Default::default()
                 }));
             }
@@ -77,10 +77,10 @@ pub(super) async fn answer(mut call: Call, in_flight: &mut InFlight) -> Result<R
         &call.server().options,
     );
     in_flight.add_reply_bytes(reads.max_bytes());
-    let under_way = call.read_in_flight();
+    let read_guard = call.read_in_flight();
     let mut outcomes = reads.outcomes().await.into_iter();
-    drop(under_way);
-    let mut answered: Vec<_> = fetch
+    drop(read_guard);
+    let mut results: Vec<_> = fetch
         .partitions
         .iter()
         .zip(wanted)
@@ -95,17 +95,17 @@ pub(super) async fn answer(mut call: Call, in_flight: &mut InFlight) -> Result<R
             (data, records)
         })
         .collect();
-    let sent_offsets = answered
+    let sent_offsets = results
         .iter()
         .map(|(data, records)| (sent_offsets(data), !records.is_empty()));
     let mut sessions = call.connection.sessions.borrow_mut();
     sessions.sent_offsets(&fetch, sent_offsets);
     drop(sessions);
-    let records = answered.iter_mut();
+    let records = results.iter_mut();
     let records: Vec<_> = records
         .map(|(_, records)| std::mem::take(records))
         .collect();
-    Ok(reply(&call, &fetch, answered, records))
+    Ok(reply(&call, &fetch, results, records))
 }
 
 fn fetch_params(request: &FetchRequest<'_>) -> FetchParams {
@@ -176,11 +176,11 @@ fn partition_data(
     let outcome = match outcome {
         Ok(outcome) => outcome,
         Err(code) => {
-            data.error_code = call.code(code);
+            data.error_code = call.record_error(code);
             return (data, FetchedData::Empty);
         }
     };
-    data.error_code = call.code(outcome.error_code());
+    data.error_code = call.record_error(outcome.error_code());
     let Ok(fetched) = outcome.result else {
         return (data, FetchedData::Empty);
     };
@@ -222,14 +222,14 @@ fn sent_offsets(data: &PartitionData<'_>) -> Option<SentOffsets> {
 fn reply(
     call: &Call,
     fetch: &Fetch,
-    answered: Vec<(PartitionData<'static>, FetchedData)>,
+    results: Vec<(PartitionData<'static>, FetchedData)>,
     records: Vec<FetchedData>,
 ) -> Response {
     let mut response = FetchResponse {
         session_id: fetch.session_id,
         ..Default::default()
     };
-    for (asked, (data, _)) in fetch.partitions.iter().zip(answered) {
+    for (asked, (data, _)) in fetch.partitions.iter().zip(results) {
         let has_changed = matches!(data.records, Records::Apart(_))
             || data.diverging_epoch != EpochEndOffset::default()
             || data.preferred_read_replica >= 0
@@ -250,8 +250,8 @@ fn reply(
         }
     }
     let records = records.into_iter().filter(|records| !records.is_empty());
-    if new_leaders::is_due_in_fetch(call, &response) {
-        let image = call.server().router.roles_image();
+    if new_leaders::fetch_needs_hints(call, &response) {
+        let image = call.server().router.latest_image();
         let response = new_leaders::in_fetch(call, &image, response);
         return call.reply_with(&response, records.collect());
     }

@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn a_step_names_only_what_changed() {
+    fn an_incremental_fetch_lists_only_what_changed() {
         let mut sessions = begun();
         let fetch = step(&mut sessions, &request((77, 1), &[(1, 25), (3, 0)], &[0])).unwrap();
         assert!(fetch.is_incremental);
@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn partitions_that_brought_records_have_their_next_turn_last() {
+    fn partitions_that_returned_records_are_fetched_last_next_time() {
         let mut sessions = begun();
         let sent_offsets = Some(SentOffsets {
             high_watermark: 5,
@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fetch_without_a_session_leaves_the_one_that_there_is() {
+    fn a_sessionless_fetch_keeps_the_existing_session() {
         let mut sessions = begun();
         let alone = request((0, -1), &[(9, 5)], &[]);
         let fetch = sessions.begin(&alone, false, || 78).unwrap();
@@ -288,17 +288,17 @@ mod tests {
     }
 
     #[test]
-    fn a_step_that_does_not_follow_is_rejected() {
+    fn an_incremental_fetch_with_the_wrong_session_or_epoch_is_rejected() {
         let mut sessions = begun();
-        let refused = |sessions: &mut FetchSessions, id, epoch| {
+        let rejected = |sessions: &mut FetchSessions, id, epoch| {
             step(sessions, &request((id, epoch), &[], &[])).unwrap_err()
         };
         assert_eq!(
-            refused(&mut sessions, 77, 2),
+            rejected(&mut sessions, 77, 2),
             ErrorCode::InvalidFetchSessionEpoch
         );
         assert_eq!(
-            refused(&mut sessions, 78, 1),
+            rejected(&mut sessions, 78, 1),
             ErrorCode::FetchSessionIdNotFound
         );
         let by_id = sessions.begin(&request((77, 1), &[], &[]), true, || 1);

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::close::Close;
+use crate::close::CloseReason;
 use crate::frame_buffer::Framing;
 use crate::wrong_port::is_native;
 
@@ -25,20 +25,20 @@ impl Framing for KafkaFraming {
     /// A request: its header and its body.
     type Frame = Bytes;
 
-    fn frame_length(&mut self, bytes: &[u8]) -> Result<Option<usize>, Close> {
+    fn frame_length(&mut self, bytes: &[u8]) -> Result<Option<usize>, CloseReason> {
         let Some((head, _)) = bytes.split_first_chunk::<LENGTH_BYTES>() else {
             return Ok(None);
         };
         if is_native(bytes) {
-            return Err(Close::NativeClient);
+            return Err(CloseReason::NativeClient);
         }
         if let Some(protocol) = other_protocol(head) {
-            return Err(Close::OtherProtocol(protocol));
+            return Err(CloseReason::OtherProtocol(protocol));
         }
         let claimed = i32::from_be_bytes(*head);
         let length = usize::try_from(claimed).unwrap_or(usize::MAX);
         if length < MIN_REQUEST_BYTES || length > self.max_bytes {
-            return Err(Close::RequestLength {
+            return Err(CloseReason::RequestLength {
                 claimed,
                 max: self.max_bytes,
             });
@@ -68,7 +68,7 @@ fn other_protocol(head: &[u8; LENGTH_BYTES]) -> Option<&'static str> {
 mod tests {
     use super::*;
 
-    fn length(bytes: &[u8]) -> Result<Option<usize>, Close> {
+    fn length(bytes: &[u8]) -> Result<Option<usize>, CloseReason> {
         KafkaFraming::new(1000).frame_length(bytes)
     }
 
@@ -77,29 +77,29 @@ mod tests {
         assert!(matches!(length(&[0, 0, 0]), Ok(None)));
         assert!(matches!(length(&[0, 0, 0, 10]), Ok(Some(14))));
         assert!(matches!(length(&[0, 0, 3, 232]), Ok(Some(1004))));
-        for refused in [[0, 0, 3, 233], [0, 0, 0, 9], [0xff; 4], [0x7f; 4]] {
+        for rejected in [[0, 0, 3, 233], [0, 0, 0, 9], [0xff; 4], [0x7f; 4]] {
             assert!(matches!(
-                length(&refused),
-                Err(Close::RequestLength { max: 1000, .. })
+                length(&rejected),
+                Err(CloseReason::RequestLength { max: 1000, .. })
             ));
         }
     }
 
     #[test]
-    fn other_protocols_are_told_apart() {
+    fn other_protocols_are_detected() {
         for (head, name) in [
             (&[0x16, 3, 1, 2, 0][..], "TLS"),
             (b"GET /metrics", "HTTP"),
             (b"POST / HTTP/1.1", "HTTP"),
         ] {
             match length(head) {
-                Err(Close::OtherProtocol(what)) => assert!(what.starts_with(name), "{what}"),
+                Err(CloseReason::OtherProtocol(what)) => assert!(what.starts_with(name), "{what}"),
                 other => panic!("{other:?}"),
             }
         }
         // Native frames of 120 and 256 bytes. The second prefix is also a valid Kafka length.
         for native in [[120, 0, 0, 0, 0x6e, 0xc0], [0, 1, 0, 0, 0x6e, 0xc0]] {
-            assert!(matches!(length(&native), Err(Close::NativeClient)));
+            assert!(matches!(length(&native), Err(CloseReason::NativeClient)));
         }
     }
 }

@@ -13,7 +13,7 @@ use corelog_types::{ApiError, TopicPartition};
 use futures_util::{StreamExt, stream};
 
 use super::call::{Call, Response};
-use crate::close::Close;
+use crate::close::CloseReason;
 
 /// How many partitions of one request are queried concurrently. A timestamp lookup may read from
 /// disk.
@@ -38,15 +38,15 @@ const FIRST_WITH_PENDING_UPLOAD: i16 = 11;
 /// Older clients do not know OFFSET_NOT_AVAILABLE and treat it as fatal (KIP-207).
 const FIRST_WITH_OFFSET_NOT_AVAILABLE: i16 = 5;
 
-pub(super) async fn answer(call: &Call) -> Result<Response, Close> {
+pub(super) async fn handle(call: &Call) -> Result<Response, CloseReason> {
     let request: ListOffsetsRequest<'_> = call.decode()?;
     let isolation = isolation_level(call, request.isolation_level)?;
-    let (image, came) = (call.server().router.image(), now());
+    let (image, received_at) = (call.server().router.image(), now());
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in &request.topics {
         let found = image.topic(topic.name).map(|found| &**found);
         let partitions = stream::iter(&topic.partitions)
-            .map(|partition| list(call, found, isolation, partition, came))
+            .map(|partition| list(call, found, isolation, partition, received_at))
             .buffered(CONCURRENT_PARTITIONS);
         topics.push(ListOffsetsTopicResponse {
             name: topic.name,
@@ -63,9 +63,9 @@ pub(super) async fn answer(call: &Call) -> Result<Response, Close> {
 ///
 /// # Errors
 /// The level is unknown. Responses cannot express that, so the connection is closed.
-pub(super) fn isolation_level(call: &Call, level: i8) -> Result<IsolationLevel, Close> {
+pub(super) fn isolation_level(call: &Call, level: i8) -> Result<IsolationLevel, CloseReason> {
     let known = u8::try_from(level).ok().and_then(IsolationLevel::from_id);
-    known.ok_or_else(|| Close::InvalidRequest {
+    known.ok_or_else(|| CloseReason::InvalidRequest {
         api: call.api,
         what: format!("isolation level {level} is neither 0 nor 1"),
     })
@@ -76,10 +76,10 @@ async fn list(
     topic: Option<&TopicImage>,
     isolation: IsolationLevel,
     asked: &ListOffsetsPartition,
-    came: Instant,
+    received_at: Instant,
 ) -> ListOffsetsPartitionResponse {
     let outcome = match command(call.version, topic, isolation, asked) {
-        Ok(Some(command)) => call.server().router.list_offsets(command, came).await,
+        Ok(Some(command)) => call.server().router.list_offsets(command, received_at).await,
         Ok(None) => return nothing(asked, ErrorCode::None.code()),
         Err(rejection) => ListOffsetsOutcome::rejected(rejection, None),
     };
@@ -89,7 +89,7 @@ async fn list(
         }
         error => error,
     };
-    let mut response = nothing(asked, call.code(error));
+    let mut response = nothing(asked, call.record_error(error));
     if let Ok(listed) = outcome.result
         && let Some(offset) = listed.offset
     {

@@ -16,27 +16,27 @@ use corelog_protocol::{ErrorCode, PartitionIndex, TopicId};
 use super::call::{Call, Response};
 use super::nodes::NodeMap;
 use super::operations;
-use crate::close::Close;
+use crate::close::CloseReason;
 
 /// Before this version an empty list asks for all topics, as there was no null.
 const FIRST_WITH_NULL: i16 = 1;
 
-pub(super) async fn answer(call: &Call) -> Result<Response, Close> {
+pub(super) async fn handle(call: &Call) -> Result<Response, CloseReason> {
     let request: MetadataRequest<'_> = call.decode()?;
     let server = call.server();
     let asked = match request.topics {
         Some(topics) if topics.is_empty() && call.version < FIRST_WITH_NULL => None,
         asked => asked.map(each_once),
     };
-    let mut refused = BTreeMap::new();
+    let mut rejected = BTreeMap::new();
     if let Some(asked) = &asked
         && request.allow_auto_topic_creation
         && server.config.auto_create_topics_enable
     {
-        refused = create_missing(call, asked).await;
+        rejected = create_missing(call, asked).await;
     }
     if let Some(asked) = &asked {
-        reject_if_behind(call, asked, &mut refused).await;
+        reject_if_behind(call, asked, &mut rejected).await;
         // Wait for a failover in progress: librdkafka refreshes once when the leader's connection
         // closes, then not again for up to a second.
         let leads = |image: &MetadataImage, broker| {
@@ -63,7 +63,7 @@ pub(super) async fn answer(call: &Call) -> Result<Response, Close> {
             .iter()
             .map(|asked| match find(&image, asked) {
                 Some(topic) => describe(nodes, topic, &mut is_replaced),
-                None => missing(call, asked, &refused),
+                None => missing(call, asked, &rejected),
             })
             .collect(),
     };
@@ -99,9 +99,9 @@ pub(super) async fn answer(call: &Call) -> Result<Response, Close> {
     }
     Ok(match call.reply(&response) {
         Response::Reply(reply) if is_outdated => {
-            Response::Last(reply, Box::new(Close::OutdatedMetadata))
+            Response::Last(reply, Box::new(CloseReason::OutdatedMetadata))
         }
-        answer => answer,
+        response => response,
     })
 }
 
@@ -166,18 +166,18 @@ async fn create_missing(
 async fn reject_if_behind(
     call: &Call,
     asked: &[MetadataRequestTopic<'_>],
-    refused: &mut BTreeMap<String, ErrorCode>,
+    rejected: &mut BTreeMap<String, ErrorCode>,
 ) {
     let router = &call.server().router;
     let image = router.image();
     let names = asked.iter().filter_map(|topic| topic.name);
     let unknown: Vec<&str> = names
         .filter(|name| image.topic(name).is_none() && check_name(name).is_ok())
-        .filter(|name| !refused.contains_key(*name))
+        .filter(|name| !rejected.contains_key(*name))
         .collect();
     if !unknown.is_empty() && !router.catch_up_with_metadata().await {
         for name in unknown {
-            refused.insert(name.to_owned(), ErrorCode::LeaderNotAvailable);
+            rejected.insert(name.to_owned(), ErrorCode::LeaderNotAvailable);
         }
     }
 }
@@ -194,7 +194,7 @@ fn find<'a>(image: &'a MetadataImage, asked: &MetadataRequestTopic<'_>) -> Optio
 fn missing<'a>(
     call: &Call,
     asked: &MetadataRequestTopic<'a>,
-    refused: &BTreeMap<String, ErrorCode>,
+    rejected: &BTreeMap<String, ErrorCode>,
 ) -> MetadataResponseTopic<'a> {
     /// The first version with a nullable topic name, used for unknown topic ids.
     const FIRST_WITHOUT_NAME: i16 = 12;
@@ -205,13 +205,13 @@ fn missing<'a>(
                 Ok(()) => ErrorCode::UnknownTopicOrPartition,
                 Err(_) => ErrorCode::InvalidTopicException,
             };
-            (refused.get(name).copied().unwrap_or(unknown), Some(name))
+            (rejected.get(name).copied().unwrap_or(unknown), Some(name))
         }
         _ if call.version < FIRST_WITHOUT_NAME => (ErrorCode::UnknownTopicId, Some("")),
         _ => (ErrorCode::UnknownTopicId, None),
     };
     MetadataResponseTopic {
-        error_code: call.code(code),
+        error_code: call.record_error(code),
         name,
         topic_id: asked.topic_id,
         ..Default::default()

@@ -16,7 +16,7 @@ fn is_behind(error: i16) -> bool {
     error == ErrorCode::NotLeaderOrFollower.code() || error == ErrorCode::FencedLeaderEpoch.code()
 }
 
-pub(super) fn is_due_in_produce(call: &Call, response: &ProduceResponse<'_>) -> bool {
+pub(super) fn produce_needs_hints(call: &Call, response: &ProduceResponse<'_>) -> bool {
     let mut partitions = response
         .responses
         .iter()
@@ -24,7 +24,7 @@ pub(super) fn is_due_in_produce(call: &Call, response: &ProduceResponse<'_>) -> 
     call.version >= FIRST_PRODUCE && partitions.any(|it| is_behind(it.error_code))
 }
 
-pub(super) fn is_due_in_fetch(call: &Call, response: &FetchResponse<'_>) -> bool {
+pub(super) fn fetch_needs_hints(call: &Call, response: &FetchResponse<'_>) -> bool {
     let mut partitions = response.responses.iter().flat_map(|it| &it.partitions);
     call.version >= FIRST_FETCH && partitions.any(|it| is_behind(it.error_code))
 }

@@ -230,12 +230,12 @@ impl<'a> NodeMap<'a> {
 
     /// The host to advertise. A wildcard is replaced by the address that the client connected to if
     /// the broker is on this machine, else by its native or inter-broker host.
-    fn host(self, broker: &'a BrokerRegistration, told: &'a str) -> &'a str {
-        if !is_wildcard_address(told)
+    fn host(self, broker: &'a BrokerRegistration, advertised: &'a str) -> &'a str {
+        if !is_wildcard_address(advertised)
             || broker.id == self.own.broker
             || is_loopback(&broker.peer_host)
         {
-            return self.local_address.host(told);
+            return self.local_address.host(advertised);
         }
         match is_wildcard_address(&broker.host) {
             true => &broker.peer_host,

@@ -13,9 +13,9 @@ use corelog_runtime::now;
 use corelog_types::TopicPartition;
 
 use super::call::{Call, Response};
-use crate::close::Close;
+use crate::close::CloseReason;
 
-pub(super) async fn answer(call: &Call) -> Result<Response, Close> {
+pub(super) async fn handle(call: &Call) -> Result<Response, CloseReason> {
     let request: OffsetForLeaderEpochRequest<'_> = call.decode()?;
     let image = call.server().router.image();
     let mut topics = Vec::with_capacity(request.topics.len());
@@ -26,7 +26,7 @@ pub(super) async fn answer(call: &Call) -> Result<Response, Close> {
             let end = match end_of_epoch(call, found, asked).await {
                 Ok(end) => end,
                 Err(code) => EpochEndOffset {
-                    error_code: call.code(code),
+                    error_code: call.record_error(code),
                     ..Default::default()
                 },
             };

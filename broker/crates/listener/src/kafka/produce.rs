@@ -20,7 +20,7 @@ use futures_util::future::LocalBoxFuture;
 use super::call::{Call, Response};
 use super::deadlines::Deadlines;
 use super::{new_leaders, transactions};
-use crate::close::Close;
+use crate::close::CloseReason;
 use crate::transactions::check_acks;
 
 /// One partition's part of a produce.
@@ -39,21 +39,21 @@ struct Topic {
 /// Queues each partition's batches. Offsets are assigned in call order.
 pub(super) fn start(mut call: Call) -> LocalBoxFuture<'static, Response> {
     let (acks, topics) = match enqueue(&call) {
-        Ok(in_line) => in_line,
+        Ok(queued) => queued,
         Err(close) => return std::future::ready(Response::Close(close)).boxed_local(),
     };
     // Each partition keeps its own slice of the body.
     call.body = Bytes::new();
     match acks {
         Acks::None => watch_acks_zero(call, topics).boxed_local(),
-        _ => answer(call, topics).boxed_local(),
+        _ => respond(call, topics).boxed_local(),
     }
 }
 
-fn enqueue(call: &Call) -> Result<(Acks, Vec<Topic>), Close> {
+fn enqueue(call: &Call) -> Result<(Acks, Vec<Topic>), CloseReason> {
     let request: ProduceRequest<'_> = call.decode()?;
     let acks = i8::try_from(request.acks).ok().and_then(Acks::from_id);
-    let line = ProduceContext {
+    let context = ProduceContext {
         call,
         image: &call.server().router.image(),
         // An invalid `acks` still gets a response.
@@ -61,8 +61,8 @@ fn enqueue(call: &Call) -> Result<(Acks, Vec<Topic>), Close> {
         deadlines: Deadlines::new(corelog_runtime::now(), request.timeout_ms),
         sender: sender(call, &request, acks),
     };
-    let topics = request.topic_data.iter().map(|topic| line.take(topic));
-    Ok((line.acks, topics.collect()))
+    let topics = request.topic_data.iter().map(|topic| context.enqueue_topic(topic));
+    Ok((context.acks, topics.collect()))
 }
 
 /// The transactional sender, if the produce has one.
@@ -97,7 +97,7 @@ struct ProduceContext<'a> {
 }
 
 impl ProduceContext<'_> {
-    fn take(&self, topic: &TopicProduceData<'_>) -> Topic {
+    fn enqueue_topic(&self, topic: &TopicProduceData<'_>) -> Topic {
         /// Names topics by their ids.
         const FIRST_WITH_IDS: i16 = 13;
         let found = match self.call.version {
@@ -117,11 +117,11 @@ impl ProduceContext<'_> {
             id: topic.topic_id,
             partitions: partitions
                 .map(|partition| {
-                    let share = match self.enqueue(found, partition) {
+                    let produce = match self.enqueue(found, partition) {
                         Ok(pending) => PartitionProduce::Queued(pending),
                         Err(rejection) => PartitionProduce::Rejected(rejection),
                     };
-                    (partition.index, share)
+                    (partition.index, produce)
                 })
                 .collect(),
         }
@@ -171,16 +171,16 @@ impl PartitionProduce {
     }
 }
 
-async fn answer(call: Call, topics: Vec<Topic>) -> Response {
-    let mut answered = Vec::with_capacity(topics.len());
+async fn respond(call: Call, topics: Vec<Topic>) -> Response {
+    let mut completed = Vec::with_capacity(topics.len());
     for topic in topics {
         let mut outcomes = Vec::with_capacity(topic.partitions.len());
-        for (index, share) in topic.partitions {
-            outcomes.push((index, share.outcome().await));
+        for (index, produce) in topic.partitions {
+            outcomes.push((index, produce.outcome().await));
         }
-        answered.push((topic.name, topic.id, outcomes));
+        completed.push((topic.name, topic.id, outcomes));
     }
-    let responses = answered.iter().map(|(name, id, outcomes)| {
+    let responses = completed.iter().map(|(name, id, outcomes)| {
         let partitions = outcomes.iter();
         TopicProduceResponse {
             name,
@@ -194,8 +194,8 @@ async fn answer(call: Call, topics: Vec<Topic>) -> Response {
         responses: responses.collect(),
         ..Default::default()
     };
-    if new_leaders::is_due_in_produce(&call, &response) {
-        let image = call.server().router.roles_image();
+    if new_leaders::produce_needs_hints(&call, &response) {
+        let image = call.server().router.latest_image();
         return call.reply(&new_leaders::in_produce(&call, &image, response));
     }
     call.reply(&response)
@@ -208,7 +208,7 @@ fn partition_response<'a>(
 ) -> PartitionProduceResponse<'a> {
     let mut response = PartitionProduceResponse {
         index,
-        error_code: transactions::known_code(call, outcome.error_code()),
+        error_code: transactions::error_code_for_version(call, outcome.error_code()),
         base_offset: -1,
         ..Default::default()
     };
@@ -236,12 +236,12 @@ fn partition_response<'a>(
 
 /// Awaits an acks=0 produce. A failure can only be reported by closing the connection.
 async fn watch_acks_zero(call: Call, topics: Vec<Topic>) -> Response {
-    let mut answer = Response::Nothing;
-    for (_, share) in topics.into_iter().flat_map(|topic| topic.partitions) {
-        if let Err(rejection) = share.outcome().await.result {
-            call.code(rejection.code);
-            answer = Response::Close(Close::AcksZeroFailure(rejection));
+    let mut response = Response::Nothing;
+    for (_, produce) in topics.into_iter().flat_map(|topic| topic.partitions) {
+        if let Err(rejection) = produce.outcome().await.result {
+            call.record_error(rejection.code);
+            response = Response::Close(CloseReason::AcksZeroFailure(rejection));
         }
     }
-    answer
+    response
 }

@@ -10,34 +10,34 @@ use super::{
     admin, api_versions, features, fetch, groups, list_offsets, metadata, offset_for_leader_epoch,
     produce, sasl, transactions,
 };
-use crate::close::Close;
+use crate::close::CloseReason;
 use crate::flow::InFlight;
 
 /// Starts a request. A produce is queued on its partitions before this returns.
 pub(super) fn start(call: Call, mut in_flight: InFlight) -> LocalBoxFuture<'static, Finished> {
     if call.api == KafkaApi::Produce {
-        let answer = produce::start(call);
-        return answer
-            .map(|answer| Finished { answer, in_flight })
+        let response = produce::start(call);
+        return response
+            .map(|response| Finished { response, in_flight })
             .boxed_local();
     }
     let execute = async move {
-        let answer = execute(call, &mut in_flight).await;
+        let response = execute(call, &mut in_flight).await;
         Finished {
-            answer: answer.unwrap_or_else(Response::Close),
+            response: response.unwrap_or_else(Response::Close),
             in_flight,
         }
     };
     execute.boxed_local()
 }
 
-async fn execute(call: Call, in_flight: &mut InFlight) -> Result<Response, Close> {
+async fn execute(call: Call, in_flight: &mut InFlight) -> Result<Response, CloseReason> {
     match call.api {
-        KafkaApi::ApiVersions => api_versions::answer(&call),
-        KafkaApi::Metadata => metadata::answer(&call).await,
-        KafkaApi::Fetch => fetch::answer(call, in_flight).await,
-        KafkaApi::ListOffsets => list_offsets::answer(&call).await,
-        KafkaApi::OffsetForLeaderEpoch => offset_for_leader_epoch::answer(&call).await,
+        KafkaApi::ApiVersions => api_versions::handle(&call),
+        KafkaApi::Metadata => metadata::handle(&call).await,
+        KafkaApi::Fetch => fetch::handle(call, in_flight).await,
+        KafkaApi::ListOffsets => list_offsets::handle(&call).await,
+        KafkaApi::OffsetForLeaderEpoch => offset_for_leader_epoch::handle(&call).await,
         KafkaApi::InitProducerId => transactions::init_producer_id(&call).await,
         KafkaApi::AddPartitionsToTxn => transactions::add_partitions(&call).await,
         KafkaApi::AddOffsetsToTxn => transactions::add_offsets(&call).await,
@@ -89,7 +89,7 @@ async fn execute(call: Call, in_flight: &mut InFlight) -> Result<Response, Close
         KafkaApi::SaslAuthenticate => sasl::authenticate(&call),
         KafkaApi::Produce => unreachable!("produces are dispatched by `start`"),
         // The test `every_api_has_a_handler` fails if an API ends here.
-        _ => Err(Close::UnknownApi {
+        _ => Err(CloseReason::UnknownApi {
             key: call.api.key(),
             version: call.version,
         }),

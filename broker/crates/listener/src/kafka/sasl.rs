@@ -7,20 +7,20 @@ use corelog_protocol::kafka::messages::{
 };
 
 use super::call::{Call, Response};
-use crate::close::Close;
+use crate::close::CloseReason;
 
-pub(super) fn handshake(call: &Call) -> Result<Response, Close> {
+pub(super) fn handshake(call: &Call) -> Result<Response, CloseReason> {
     let _: SaslHandshakeRequest<'_> = call.decode()?;
     Ok(call.reply(&SaslHandshakeResponse {
-        error_code: call.code(ErrorCode::IllegalSaslState),
+        error_code: call.record_error(ErrorCode::IllegalSaslState),
         mechanisms: Vec::new(),
     }))
 }
 
-pub(super) fn authenticate(call: &Call) -> Result<Response, Close> {
+pub(super) fn authenticate(call: &Call) -> Result<Response, CloseReason> {
     let _: SaslAuthenticateRequest<'_> = call.decode()?;
     Ok(call.reply(&SaslAuthenticateResponse {
-        error_code: call.code(ErrorCode::IllegalSaslState),
+        error_code: call.record_error(ErrorCode::IllegalSaslState),
         error_message: Some(
             "SASL is not enabled: connect without SASL (security.protocol=PLAINTEXT)",
         ),

@@ -16,14 +16,14 @@ use futures_util::stream::FuturesOrdered;
 
 use super::call::{Reply, Response};
 use super::connection::Connection;
-use crate::close::{Close, CloseMode};
+use crate::close::{CloseReason, CloseMode};
 use crate::flow::InFlight;
 use crate::server::ProtocolConnection;
 use crate::vectored::{BATCH_BYTES, send_slices};
 
 /// A completed request.
 pub(super) struct Finished {
-    pub(super) answer: Response,
+    pub(super) response: Response,
     /// Released once the response is sent.
     pub(super) in_flight: InFlight,
 }
@@ -31,7 +31,7 @@ pub(super) struct Finished {
 /// A connection's in-flight requests, in arrival order.
 #[derive(Default)]
 pub(super) struct Requests {
-    under_way: RefCell<FuturesOrdered<LocalBoxFuture<'static, Finished>>>,
+    pending: RefCell<FuturesOrdered<LocalBoxFuture<'static, Finished>>>,
     others_than_produces: Cell<bool>,
 }
 
@@ -43,7 +43,7 @@ impl Requests {
             "only produces are pipelined"
         );
         self.others_than_produces.set(api != KafkaApi::Produce);
-        self.under_way.borrow_mut().push_back(request);
+        self.pending.borrow_mut().push_back(request);
     }
 
     /// Whether only produces are in flight. Any other request runs alone.
@@ -53,18 +53,18 @@ impl Requests {
 
     /// Drops all in-flight requests.
     pub(super) fn abandon(&self) {
-        let under_way = self.under_way.take();
-        drop(under_way);
+        let pending = self.pending.take();
+        drop(pending);
     }
 
     fn len(&self) -> usize {
-        self.under_way.borrow().len()
+        self.pending.borrow().len()
     }
 
     /// Polls for the oldest request's result. The queue is borrowed, so requests must not access
     /// it.
     fn poll_next(&self, context: &mut Context<'_>) -> Poll<Option<Finished>> {
-        Pin::new(&mut *self.under_way.borrow_mut()).poll_next(context)
+        Pin::new(&mut *self.pending.borrow_mut()).poll_next(context)
     }
 }
 
@@ -77,10 +77,10 @@ pub(super) async fn send_replies(
     let mut batch = Batch::default();
     while poll_fn(|context| batch.poll_fill(&connection, &requests, context)).await == Next::Send {
         let sent = send_slices(&connection.flow, &mut socket, &mut batch.slices()).await;
-        connection.flow.note_sending(false);
+        connection.flow.record_sending(false);
         batch.clear(&connection);
         if let Err(error) = sent {
-            connection.close(Close::SocketFailed(error));
+            connection.close(CloseReason::SocketFailed(error));
         }
     }
     batch.clear(&connection);
@@ -116,7 +116,7 @@ impl Batch {
             && !self.is_broken
             && let Poll::Ready(Some(finished)) = requests.poll_next(context)
         {
-            match finished.answer {
+            match finished.response {
                 Response::Reply(reply) => self.push(connection, reply, finished.in_flight),
                 Response::Nothing => {}
                 Response::Close(close) => {
@@ -149,7 +149,7 @@ impl Batch {
     fn push(&mut self, connection: &Connection, reply: Reply, in_flight: InFlight) {
         self.bytes += reply.len();
         if reply.holds_records() {
-            connection.flow.note_held();
+            connection.flow.record_held();
         }
         self.replies.push((reply, in_flight));
     }
@@ -168,8 +168,8 @@ impl Batch {
     fn clear(&mut self, connection: &Connection) {
         for (reply, _) in self.replies.drain(..) {
             match reply.holds_records() {
-                true => connection.flow.note_released(),
-                false => connection.flow.note_progress(),
+                true => connection.flow.record_released(),
+                false => connection.flow.record_progress(),
             }
         }
         self.bytes = 0;

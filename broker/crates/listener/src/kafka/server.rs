@@ -15,7 +15,7 @@ use super::connection::Connection;
 use super::nodes::Nodes;
 use crate::ReceiveBudget;
 use crate::options::ListenerOptions;
-use crate::server::{self, Origin, adopt, sweep};
+use crate::server::{self, Origin, adopt, enforce_timeouts};
 
 /// State shared by a shard's Kafka connections.
 pub(super) type Server = server::Server<Connection>;
@@ -49,7 +49,7 @@ impl KafkaListener {
         };
         let server = Rc::new(Server::new(router, options, config, receive_budget, shared));
         let tasks = [
-            corelog_runtime::spawn(sweep(Rc::clone(&server))),
+            corelog_runtime::spawn(enforce_timeouts(Rc::clone(&server))),
             corelog_runtime::spawn(adopt(Rc::clone(&server), ListenerKind::Kafka)),
         ];
         Self {
@@ -76,10 +76,10 @@ impl KafkaListener {
             .nodes
             .shards_of(node, server.router.shards())
             .collect();
-        let mut turn = shards.iter().copied().cycle();
+        let mut round_robin = shards.iter().copied().cycle();
         let on_accept = |socket| {
             if let Some((permit, rejection)) = server.admit(&limit) {
-                let shard = turn.next().expect("a node has shards");
+                let shard = round_robin.next().expect("a node has shards");
                 match rejection {
                     None if shard != server.router.shard_id() => {
                         corelog_runtime::spawn(migrate_connection(
@@ -115,11 +115,11 @@ async fn migrate_connection(
 ) {
     let router = &server.router;
     router.metrics().connections_handed_off.increment();
-    let handed_off = MigratedConnection {
-        listening: ListenerKind::Kafka,
+    let migrated = MigratedConnection {
+        listener_kind: ListenerKind::Kafka,
         socket,
         bytes_read: BytesMut::new(),
         permit,
     };
-    router.migrate_connection(shard, handed_off).await;
+    router.migrate_connection(shard, migrated).await;
 }

@@ -41,7 +41,7 @@ pub struct Acceptor {
 
 struct AcceptorState {
     peer_acceptor: PeerAcceptor,
-    room: PendingConnections,
+    pending_connections: PendingConnections,
     max_connections: usize,
     clients: OnceCell<Clients>,
     start: Progress,
@@ -64,7 +64,7 @@ impl Acceptor {
     ) -> Self {
         let state = Rc::new(AcceptorState {
             peer_acceptor,
-            room: PendingConnections::default(),
+            pending_connections: PendingConnections::default(),
             max_connections: options.max_connections,
             clients: OnceCell::new(),
             start,
@@ -111,23 +111,23 @@ impl AcceptorState {
                 return clients.serve(socket, BytesMut::new());
             }
             Some(_) => {
-                let place = self.room.enter(beyond_the_limit);
+                let slot = self.pending_connections.enter(beyond_the_limit);
                 let sort = async move {
-                    let max_wait = place.during(corelog_runtime::sleep(HANDSHAKE_TIMEOUT));
+                    let max_wait = slot.during(corelog_runtime::sleep(HANDSHAKE_TIMEOUT));
                     state.serve(state.peer_acceptor.sort(socket, max_wait).await);
                 };
                 corelog_runtime::spawn(sort).detach();
             }
             None => {
-                let places = STARTUP_BACKLOG.min(self.max_connections + beyond_the_limit);
-                let place = self.room.enter(places);
+                let slots = STARTUP_BACKLOG.min(self.max_connections + beyond_the_limit);
+                let slot = self.pending_connections.enter(slots);
                 let wait = async move {
                     let client = state.peer_acceptor.sort(socket, state.serving.wait()).await;
                     if let Some((socket, bytes_read)) = client {
                         state.serve_after_start(socket, bytes_read).await;
                     }
                 };
-                corelog_runtime::spawn(place.during(wait)).detach();
+                corelog_runtime::spawn(slot.during(wait)).detach();
             }
         }
         // Let an evicted connection close before accepting the next.
@@ -183,7 +183,7 @@ async fn reject(socket: AcceptedSocket, mut bytes: BytesMut, message: String) ->
         Encoder::new(limits).error_frame(request.api, request.correlation_id, &error, &mut frame);
     encoded.ok()?;
     let mut socket = socket.into_connection().ok()?;
-    let answered = async {
+    let exchange = async {
         socket.write_all(&frame).await.ok()?;
         // Closing a socket with unread bytes resets it, which may discard the response.
         loop {
@@ -193,7 +193,7 @@ async fn reject(socket: AcceptedSocket, mut bytes: BytesMut, message: String) ->
             }
         }
     };
-    corelog_runtime::timeout(HANDSHAKE_TIMEOUT, answered)
+    corelog_runtime::timeout(HANDSHAKE_TIMEOUT, exchange)
         .await
         .ok()?
 }

@@ -10,7 +10,7 @@ pub(super) const MESSAGE_VERSION: u16 = 1;
 /// Name and version of this software.
 const SOFTWARE: &str = concat!("corelog-broker/", env!("CARGO_PKG_VERSION"));
 
-pub(super) fn answer() -> ApiVersionsResponse {
+pub(super) fn handle() -> ApiVersionsResponse {
     ApiVersionsResponse {
         software: SOFTWARE.to_owned(),
         apis: ApiKey::ALL
@@ -32,7 +32,7 @@ mod tests {
 
     #[test]
     fn every_api_that_a_client_may_ask_for_is_listed_once() {
-        let listed: Vec<u16> = answer().apis.iter().map(|api| api.api).collect();
+        let listed: Vec<u16> = handle().apis.iter().map(|api| api.api).collect();
         assert_eq!(
             listed,
             [

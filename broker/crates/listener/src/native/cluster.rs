@@ -112,7 +112,7 @@ pub(super) async fn finalize_upgrade(
         validate_only: request.validate_only,
     };
     let (error, error_message) = match router.control(command).await {
-        Ok(Outcome::Finalize(result)) => told(result.err()),
+        Ok(Outcome::Finalize(result)) => code_and_message(result.err()),
         other => return Err(wrong_outcome(other)),
     };
     Ok(FinalizeUpgradeResponse {
@@ -149,7 +149,7 @@ pub(super) async fn alter_broker_configs(
         validate_only: false,
     };
     let (error, error_message) = match router.control(command).await {
-        Ok(Outcome::AlterSettings(results)) => told(results.into_iter().find_map(Result::err)),
+        Ok(Outcome::AlterSettings(results)) => code_and_message(results.into_iter().find_map(Result::err)),
         other => return Err(wrong_outcome(other)),
     };
     Ok(AlterBrokerConfigsResponse {
@@ -158,7 +158,7 @@ pub(super) async fn alter_broker_configs(
     })
 }
 
-fn told(error: Option<TopicError>) -> (ErrorCode, Option<String>) {
+fn code_and_message(error: Option<TopicError>) -> (ErrorCode, Option<String>) {
     error.map_or((ErrorCode::None, None), |it| (it.code, Some(it.message)))
 }
 

@@ -5,7 +5,7 @@
 //! connection's [`FlowControl`] limits requests and bytes in flight, and the shard's receive budget limits
 //! received bytes. At either limit the socket is not read.
 //!
-//! A connection closes once, with one [`Close`] reason. [`Connection::close`] stops the receiver
+//! A connection closes once, with one [`CloseReason`] reason. [`Connection::close`] stops the receiver
 //! and tells the sender what it may still send.
 
 use std::cell::{OnceCell, RefCell};
@@ -29,7 +29,7 @@ use super::request;
 use super::sender::{RequestSet, send_replies};
 use super::server::Server;
 use super::subscribe::Subscriptions;
-use crate::close::{Close, CloseMode};
+use crate::close::{CloseReason, CloseMode};
 use crate::flow::FlowControl;
 use crate::frame_buffer::FrameBuffer;
 use crate::local_address::LocalAddress;
@@ -64,7 +64,7 @@ impl ProtocolConnection for Connection {
             flow: server.new_flow(),
             client_id: OnceCell::new(),
             reader: OnceCell::new(),
-            outbox: Outbox::new(server.router.lending().limit()),
+            outbox: Outbox::new(server.router.fetch_memory().limit()),
             produce_order: RefCell::default(),
             fetch_order: RefCell::default(),
             subscriptions: Subscriptions::default(),
@@ -80,7 +80,7 @@ impl ProtocolConnection for Connection {
         permit: ConnectionPermit,
         origin: Origin,
     ) {
-        self.local_address.note(&socket);
+        self.local_address.record(&socket);
         let framing = NativeFraming::new(self.server.options.frame_limits);
         let frames = FrameBuffer::new(bytes_read, framing);
         let (read_half, mut write_half) = socket.split();
@@ -104,9 +104,9 @@ impl ProtocolConnection for Connection {
                         .await;
                     return;
                 }
-                Err(close) => self.close_at(close, header.api, header.correlation_id),
+                Err(close) => self.close_with_error(close, header.api, header.correlation_id),
             }
-        } else if let Some(Close::KafkaClient(request)) = self.flow.reason()
+        } else if let Some(CloseReason::KafkaClient(request)) = self.flow.reason()
             && let Some(rejection) = request.rejection()
         {
             // Best effort: the client may not be reading.
@@ -118,14 +118,14 @@ impl ProtocolConnection for Connection {
         drop(permit);
     }
 
-    fn close(&self, reason: Close) {
-        self.close_at(reason, 0, 0);
+    fn close(&self, reason: CloseReason) {
+        self.close_with_error(reason, 0, 0);
     }
 
-    fn sweep(&self, memory_pressure: bool) {
+    fn close_if_timed_out(&self, memory_pressure: bool) {
         let is_used = !self.subscriptions.is_empty();
         let timeouts = &self.server.timeouts;
-        if let Some(close) = self.flow.overdue(is_used, memory_pressure, timeouts) {
+        if let Some(close) = self.flow.expired_timeout(is_used, memory_pressure, timeouts) {
             self.close(close);
         }
     }
@@ -143,13 +143,13 @@ impl Connection {
         if let Some((socket, bytes_read)) = self.detach_socket(hello, receiver, write_half) {
             let router = &self.server.router;
             router.metrics().connections_handed_off.increment();
-            let handed_off = MigratedConnection {
-                listening: ListenerKind::Native,
+            let migrated = MigratedConnection {
+                listener_kind: ListenerKind::Native,
                 socket,
                 bytes_read,
                 permit,
             };
-            router.migrate_connection(shard, handed_off).await;
+            router.migrate_connection(shard, migrated).await;
         }
     }
 
@@ -167,7 +167,7 @@ impl Connection {
         match socket.into_accepted() {
             Ok(socket) => Some((socket, first.put_back(&frames.into_unread()))),
             Err(error) => {
-                self.close(Close::SocketFailed(error));
+                self.close(CloseReason::SocketFailed(error));
                 None
             }
         }
@@ -239,14 +239,14 @@ impl Connection {
 
     /// Starts closing the connection, unless it already is. The error frame refers to the offending
     /// request.
-    pub(super) fn close_at(&self, reason: Close, api: u16, correlation_id: u32) {
+    pub(super) fn close_with_error(&self, reason: CloseReason, api: u16, correlation_id: u32) {
         if self.flow.is_closing() {
             return;
         }
         // End subscriptions first: no push may follow the final frame.
         self.subscriptions.end_all();
         let final_frame = match &reason {
-            Close::Stopping => Some(Reply::Goodbye(GoodbyePush {
+            CloseReason::Stopping => Some(Reply::Goodbye(GoodbyePush {
                 reason: reason.to_string(),
             })),
             _ => reason.rejection().map(Reply::error),
@@ -255,22 +255,22 @@ impl Connection {
             self.outbox
                 .push(Outgoing::new((api, correlation_id), reply, None));
         }
-        self.server.note_close(self.peer, &reason);
+        self.server.record_close(self.peer, &reason);
         self.flow.end(reason);
     }
 
-    /// Counts a reply or push that holds records, from here until [`Connection::note_sent`].
-    pub(super) fn note_held(&self, outgoing: &Outgoing) {
+    /// Counts a reply or push that holds records, from here until [`Connection::record_sent`].
+    pub(super) fn record_held(&self, outgoing: &Outgoing) {
         if outgoing.holds_records {
-            self.flow.note_held();
+            self.flow.record_held();
         }
     }
 
-    pub(super) fn note_sent(&self, outgoing: &Outgoing) {
-        self.outbox.note_sent(outgoing);
+    pub(super) fn record_sent(&self, outgoing: &Outgoing) {
+        self.outbox.record_sent(outgoing);
         match outgoing.holds_records {
-            true => self.flow.note_released(),
-            false => self.flow.note_progress(),
+            true => self.flow.record_released(),
+            false => self.flow.record_progress(),
         }
     }
 }

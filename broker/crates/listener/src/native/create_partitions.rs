@@ -11,7 +11,7 @@ use crate::topics::wrong_outcome;
 
 /// # Errors
 /// The whole command failed.
-pub(super) async fn answer(
+pub(super) async fn handle(
     router: Router,
     request: CreatePartitionsRequest,
 ) -> Result<CreatePartitionsResponse, ApiError> {

@@ -11,7 +11,7 @@ use crate::topics;
 
 /// # Errors
 /// The whole command failed.
-pub(super) async fn answer(
+pub(super) async fn handle(
     router: Router,
     request: CreateTopicsRequest,
 ) -> Result<CreateTopicsResponse, ApiError> {

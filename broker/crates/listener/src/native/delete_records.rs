@@ -16,7 +16,7 @@ use crate::MAX_TIMEOUT;
 /// Partitions are handled concurrently, so that they share journal fsyncs.
 const CONCURRENT_PARTITIONS: usize = 256;
 
-pub(super) async fn answer(
+pub(super) async fn handle(
     server: Rc<Server>,
     request: DeleteRecordsRequest,
 ) -> DeleteRecordsResponse {
@@ -36,7 +36,7 @@ pub(super) async fn answer(
                 deadline,
             };
             let outcome = server.router.delete_records(command).await;
-            server.note_error(outcome.error_code());
+            server.record_error(outcome.error_code());
             partition_response(topic_partition, outcome)
         })
         .buffered(CONCURRENT_PARTITIONS)

@@ -17,7 +17,7 @@ const EXPLAINED_TIMES: usize = 8;
 
 /// # Errors
 /// The request names more resources than one reply can describe.
-pub(super) fn answer(
+pub(super) fn handle(
     router: &Router,
     config: &BrokerConfig,
     request: DescribeConfigsRequest,

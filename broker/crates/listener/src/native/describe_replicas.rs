@@ -15,7 +15,7 @@ use corelog_types::TopicPartition;
 
 use super::metadata::{find, missing};
 
-pub(super) async fn answer(router: Router, request: DescribeReplicasRequest) -> ReplicasWithDamage {
+pub(super) async fn handle(router: Router, request: DescribeReplicasRequest) -> ReplicasWithDamage {
     let image = router.image();
     let topics: Vec<Result<&TopicImage, TopicSelector>> = match request.topics {
         None => image.topics().map(|topic| Ok(&**topic)).collect(),

@@ -18,7 +18,7 @@ use crate::duplicates;
 /// How many of a topic's partitions are queried concurrently.
 const CONCURRENT_PARTITIONS: usize = 64;
 
-pub(super) async fn answer(
+pub(super) async fn handle(
     router: Router,
     request: DescribeTopicsRequest,
 ) -> DescribeTopicsResponse {

@@ -42,13 +42,13 @@ pub(super) fn start(
     );
     request.in_flight.add_reply_bytes(reads.max_bytes());
     let ticket = connection.fetch_order.borrow_mut().admit(partitions);
-    let under_way = connection.flow.read_in_flight();
+    let read_guard = connection.flow.read_in_flight();
     Ok(async move {
         let outcomes = reads.outcomes().await;
         for outcome in &outcomes {
-            server.note_error(outcome.error_code());
+            server.record_error(outcome.error_code());
         }
-        drop(under_way);
+        drop(read_guard);
         Response::Ordered(
             Order::Fetch,
             ticket,

@@ -6,7 +6,7 @@ use bytes::{Bytes, BytesMut};
 use corelog_protocol::native::{FRAME_HEADER_BYTES, FrameHeader, FrameLimits};
 use corelog_replica::partition::Batches;
 
-use crate::close::Close;
+use crate::close::CloseReason;
 use crate::frame_buffer::Framing;
 use crate::wrong_port::{KafkaRequestPrefix, is_native};
 
@@ -18,7 +18,7 @@ pub(super) struct Frame {
     pub(super) metadata: Bytes,
     pub(super) payload: Bytes,
     /// Each partition's batches, instead of `payload`, if a produce was read in parts.
-    pub(super) shares: Vec<Batches>,
+    pub(super) partition_batches: Vec<Batches>,
 }
 
 impl Frame {
@@ -70,11 +70,11 @@ impl NativeFraming {
 impl Framing for NativeFraming {
     type Frame = Frame;
 
-    fn frame_length(&mut self, bytes: &[u8]) -> Result<Option<usize>, Close> {
+    fn frame_length(&mut self, bytes: &[u8]) -> Result<Option<usize>, CloseReason> {
         if !is_native(bytes)
             && let Some(request) = KafkaRequestPrefix::read(bytes)
         {
-            return Err(Close::KafkaClient(request));
+            return Err(CloseReason::KafkaClient(request));
         }
         let Some((head, body)) = bytes.split_first_chunk::<FRAME_HEADER_BYTES>() else {
             return Ok(None);
@@ -100,7 +100,7 @@ impl Framing for NativeFraming {
             header,
             metadata,
             payload,
-            shares: Vec::new(),
+            partition_batches: Vec::new(),
         }
     }
 }
@@ -135,14 +135,14 @@ mod tests {
     fn receive(stream: &[u8], piece: usize) -> (Vec<Frame>, usize) {
         let mut reader = reader(&[]);
         let mut frames = Vec::new();
-        let mut most_room = 0;
+        let mut max_spare = 0;
         let mut rest = stream;
         while !rest.is_empty() {
             let buffer = reader.buffer_with_capacity();
-            let room = buffer.capacity() - buffer.len();
-            assert!(room > 0, "a read needs room");
-            most_room = most_room.max(room);
-            let count = piece.min(rest.len()).min(room);
+            let spare = buffer.capacity() - buffer.len();
+            assert!(spare > 0, "a read needs room");
+            max_spare = max_spare.max(spare);
+            let count = piece.min(rest.len()).min(spare);
             buffer.extend_from_slice(&rest[..count]);
             rest = &rest[count..];
             while let Some(frame) = reader.next_frame().unwrap() {
@@ -151,7 +151,7 @@ mod tests {
             reader.release_unused_memory();
         }
         assert_eq!(reader.unread(), 0, "the stream ends with a frame");
-        (frames, most_room)
+        (frames, max_spare)
     }
 
     #[test]
@@ -173,24 +173,24 @@ mod tests {
     }
 
     #[test]
-    fn a_promise_of_bytes_makes_room_for_64_kib_and_not_for_100_mib() {
+    fn a_claimed_length_of_100_mib_allocates_only_64_kib() {
         let mut reader = reader(&[]);
-        let liar = frame(1, 100 * 1024 * 1024);
+        let oversized = frame(1, 100 * 1024 * 1024);
         reader
             .buffer_with_capacity()
-            .extend_from_slice(&liar[..100]);
+            .extend_from_slice(&oversized[..100]);
         assert!(reader.next_frame().unwrap().is_none());
         assert_eq!(reader.frame_charge(), None);
         assert!(reader.buffer_with_capacity().capacity() <= 2 * READ_STEP);
     }
 
     #[test]
-    fn room_follows_the_bytes_that_arrived() {
+    fn buffer_capacity_grows_with_the_bytes_received() {
         let stream = frame(1, 8 * 1024 * 1024);
-        let (frames, most_room) = receive(&stream, 4096);
+        let (frames, max_spare) = receive(&stream, 4096);
         assert_eq!(frames.len(), 1);
         // The buffer at most doubles, apart from allocator rounding.
-        assert!(most_room <= 2 * stream.len(), "{most_room}");
+        assert!(max_spare <= 2 * stream.len(), "{max_spare}");
     }
 
     #[test]
@@ -210,9 +210,9 @@ mod tests {
     #[test]
     fn the_buffer_of_a_long_frame_grows_to_its_length_and_no_further() {
         let stream = frame(1, 8 << 20);
-        let (frames, most_room) = receive(&stream, 100_000);
+        let (frames, max_spare) = receive(&stream, 100_000);
         assert_eq!(frames.len(), 1);
-        assert_eq!(most_room, stream.len() / 2);
+        assert_eq!(max_spare, stream.len() / 2);
     }
 
     #[test]
@@ -247,7 +247,7 @@ mod tests {
         let mut reader = reader(&damaged[..80]);
         assert!(matches!(
             reader.next_frame(),
-            Err(Close::BadFrame(FrameError::Crc { .. }))
+            Err(CloseReason::BadFrame(FrameError::Crc { .. }))
         ));
     }
 

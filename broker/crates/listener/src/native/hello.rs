@@ -17,7 +17,7 @@ use super::framing::Frame;
 use super::outbox::{Outgoing, Reply};
 use super::request::reject;
 use super::server::Server;
-use crate::close::Close;
+use crate::close::CloseReason;
 use crate::server::Origin;
 
 /// The result of the handshake.
@@ -35,21 +35,21 @@ pub(super) fn handshake(
     connection: &Rc<Connection>,
     frame: &Frame,
     origin: Origin,
-) -> Result<Handshake, Close> {
+) -> Result<Handshake, CloseReason> {
     let header = &frame.header;
     if header.kind != FrameKind::Request {
-        return Err(Close::NotARequest(header.kind));
+        return Err(CloseReason::NotARequest(header.kind));
     }
     if header.api_key() != Some(ApiKey::Hello) {
-        return Err(Close::HelloExpected { api: header.api });
+        return Err(CloseReason::HelloExpected { api: header.api });
     }
     let server = &connection.server;
     let decoded = HelloFromRack::decode(&frame.metadata).map_err(reject);
-    let HelloFromRack { hello, rack } = decoded.map_err(Close::HelloRejected)?;
-    let hello = check(server, hello).map_err(Close::HelloRejected)?;
+    let HelloFromRack { hello, rack } = decoded.map_err(CloseReason::HelloRejected)?;
+    let hello = check(server, hello).map_err(CloseReason::HelloRejected)?;
     let serving = match origin {
         Origin::MigratedConnection => server.router.shard_id(),
-        Origin::Accepted => server.place(hello.shard),
+        Origin::Accepted => server.choose_shard(hello.shard),
     };
     if serving != server.router.shard_id() {
         return Ok(Handshake::MigrateConnection(serving));

@@ -7,7 +7,7 @@ use corelog_protocol::{ErrorCode, ProducerEpoch, ProducerId};
 
 use super::server::Server;
 
-pub(super) async fn answer(
+pub(super) async fn handle(
     server: Rc<Server>,
     request: InitProducerIdRequest,
 ) -> InitProducerIdResponse {
@@ -19,7 +19,7 @@ pub(super) async fn answer(
             producer_epoch,
         },
         Err(rejection) => {
-            server.note_error(rejection.code);
+            server.record_error(rejection.code);
             InitProducerIdResponse {
                 error: rejection.code,
                 error_message: Some(rejection.message.into_owned()),

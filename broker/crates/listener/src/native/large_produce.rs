@@ -10,7 +10,7 @@ use corelog_shard::Router;
 use corelog_types::TopicPartition;
 
 use super::framing::{Frame, NativeFraming};
-use crate::close::Close;
+use crate::close::CloseReason;
 use crate::frame_buffer::FrameBuffer;
 use crate::receiver::Receiver;
 
@@ -24,20 +24,20 @@ enum Arrived {
 pub(super) async fn receive(
     router: &Router,
     receiver: &mut Receiver<NativeFraming>,
-) -> Result<Option<Frame>, Close> {
-    let mut has_looked = false;
+) -> Result<Option<Frame>, CloseReason> {
+    let mut is_head_checked = false;
     let arrived = receiver.read_until(|frames| {
         if let Some(frame) = frames.next_frame()? {
             return Ok(Some(Arrived::Whole(frame)));
         }
-        let header = frames.framing().verified().filter(|_| !has_looked);
-        has_looked |= header.is_some();
-        let shares = header.and_then(|header| partitions_worth_reserving(header, frames));
-        Ok(shares.map(Arrived::Head))
+        let header = frames.framing().verified().filter(|_| !is_head_checked);
+        is_head_checked |= header.is_some();
+        let partition_batches = header.and_then(|header| partitions_worth_reserving(header, frames));
+        Ok(partition_batches.map(Arrived::Head))
     });
     let frame = match arrived.await? {
         Some(Arrived::Whole(frame)) => Some(frame),
-        Some(Arrived::Head(shares)) => receive_in_parts(router, receiver, &shares).await?,
+        Some(Arrived::Head(partition_batches)) => receive_in_parts(router, receiver, &partition_batches).await?,
         None => None,
     };
     let was_large = frame.as_ref().is_some_and(|it| is_large_produce(it.header));
@@ -62,7 +62,7 @@ fn partitions_worth_reserving(
     let begun = frames.begun_frame().filter(|_| is_large_produce(header))?;
     let metadata = &begun[FRAME_HEADER_BYTES..][..header.metadata_length as usize];
     let produce = ProduceRequest::decode(metadata).ok()?;
-    let lengths = produce.partitions().map(|share| share.length as usize);
+    let lengths = produce.partitions().map(|entry| entry.length as usize);
     let large = lengths.filter(|length| AppendReservation::LENGTHS.contains(length));
     let adds_up = produce.payload_length() == payload_length(header) as u64;
     (adds_up && 2 * large.count() >= produce.partition_count())
@@ -73,7 +73,7 @@ async fn receive_in_parts(
     router: &Router,
     receiver: &mut Receiver<NativeFraming>,
     announced: &[ProducePartition],
-) -> Result<Option<Frame>, Close> {
+) -> Result<Option<Frame>, CloseReason> {
     let header = receiver.frames().framing().end_frame();
     if receiver.begin_parts().await.is_none() {
         return Ok(None);
@@ -82,13 +82,13 @@ async fn receive_in_parts(
     let Some(head) = receive_bytes(receiver, head_length).await? else {
         return Ok(None);
     };
-    let mut shares = Vec::with_capacity(announced.len());
-    for share in announced {
+    let mut partition_batches = Vec::with_capacity(announced.len());
+    for entry in announced {
         let topic_partition = TopicPartition {
-            topic_id: share.topic_id,
-            partition: share.partition,
+            topic_id: entry.topic_id,
+            partition: entry.partition,
         };
-        let length = share.length as usize;
+        let length = entry.length as usize;
         let batches = match router.reservation(topic_partition, length) {
             Some(mut reservation) => {
                 let filled = receiver.fill(reservation.room()).await?;
@@ -101,20 +101,20 @@ async fn receive_in_parts(
         let Some(batches) = batches else {
             return Ok(None);
         };
-        shares.push(batches);
+        partition_batches.push(batches);
     }
     Ok(Some(Frame {
         header,
         metadata: head.slice(FRAME_HEADER_BYTES..),
         payload: Bytes::new(),
-        shares,
+        partition_batches,
     }))
 }
 
 async fn receive_bytes(
     receiver: &mut Receiver<NativeFraming>,
     length: usize,
-) -> Result<Option<Bytes>, Close> {
+) -> Result<Option<Bytes>, CloseReason> {
     let mut bytes = BytesMut::with_capacity(length);
     let filled = receiver.fill((&mut bytes).limit(length)).await?;
     Ok(filled.map(|()| bytes.freeze()))

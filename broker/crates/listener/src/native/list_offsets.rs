@@ -16,7 +16,7 @@ use super::server::Server;
 /// disk.
 const CONCURRENT_PARTITIONS: usize = 32;
 
-pub(super) async fn answer(server: Rc<Server>, request: ListOffsetsRequest) -> ListOffsetsResponse {
+pub(super) async fn handle(server: Rc<Server>, request: ListOffsetsRequest) -> ListOffsetsResponse {
     let (isolation, asked) = (request.isolation, now());
     let server = &*server;
     let partitions = stream::iter(request.partitions)
@@ -32,7 +32,7 @@ pub(super) async fn answer(server: Rc<Server>, request: ListOffsetsRequest) -> L
                 query: OffsetSpec::Listed(partition.query),
             };
             let outcome = server.router.list_offsets(command, asked).await;
-            server.note_error(outcome.error_code());
+            server.record_error(outcome.error_code());
             partition_response(topic_partition, outcome)
         })
         .buffered(CONCURRENT_PARTITIONS)

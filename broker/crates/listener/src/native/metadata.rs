@@ -10,7 +10,7 @@ use corelog_shard::Router;
 use crate::duplicates;
 use crate::local_address::LocalAddress;
 
-pub(super) fn answer(
+pub(super) fn handle(
     router: &Router,
     local_address: &LocalAddress,
     request: MetadataRequest,
@@ -60,7 +60,7 @@ pub(super) async fn respond_after_catching_up(
     request: MetadataRequest,
 ) -> MetadataResponse {
     let is_behind = !router.catch_up_with_metadata().await;
-    let mut response = answer(&router, &local_address, request);
+    let mut response = handle(&router, &local_address, request);
     for topic in &mut response.topics {
         if is_behind && topic.error == ErrorCode::UnknownTopicOrPartition {
             topic.error = ErrorCode::LeaderNotAvailable;

@@ -235,12 +235,12 @@ impl Outbox {
         self.queue.borrow_mut().push_back(outgoing);
     }
 
-    /// The next to be sent. Its bytes count as waiting until [`Outbox::note_sent`].
+    /// The next to be sent. Its bytes count as waiting until [`Outbox::record_sent`].
     pub(super) fn pop(&self) -> Option<Outgoing> {
         self.queue.borrow_mut().pop_front()
     }
 
-    pub(super) fn note_sent(&self, outgoing: &Outgoing) {
+    pub(super) fn record_sent(&self, outgoing: &Outgoing) {
         let sent = outgoing.push_bytes;
         if sent > 0 {
             self.push_bytes.set(self.push_bytes.get() - sent);

@@ -24,7 +24,7 @@ use super::request::{Order, Response, reject};
 use super::server::Server;
 use super::transactions;
 use crate::MAX_TIMEOUT;
-use crate::close::Close;
+use crate::close::CloseReason;
 use crate::transactions::check_acks;
 
 /// Queues each partition's batches. Offsets are assigned in call order.
@@ -43,14 +43,14 @@ pub(super) fn start(
     let deadline = corelog_runtime::now() + timeout;
     let router = &connection.server.router;
     let mut pending = Vec::with_capacity(produce.partition_count());
-    let mut enqueue = |share: ProducePartition, batches: Batches| {
+    let mut enqueue = |entry: ProducePartition, batches: Batches| {
         let topic_partition = TopicPartition {
-            topic_id: share.topic_id,
-            partition: share.partition,
+            topic_id: entry.topic_id,
+            partition: entry.partition,
         };
         let command = ProduceCommand {
             topic_partition,
-            leader_epoch: share.leader_epoch,
+            leader_epoch: entry.leader_epoch,
             acks,
             batches,
             deadline,
@@ -61,12 +61,12 @@ pub(super) fn start(
         }
         pending.push((topic_partition, produce));
     };
-    if request.shares.is_empty() {
-        let shares = produce.split_payload(&request.payload).map_err(reject)?;
-        shares.for_each(|(share, batches)| enqueue(share, batches.into()));
+    if request.partition_batches.is_empty() {
+        let partition_batches = produce.split_payload(&request.payload).map_err(reject)?;
+        partition_batches.for_each(|(entry, batches)| enqueue(entry, batches.into()));
     } else {
-        let shares = produce.partitions().zip(request.shares.drain(..));
-        shares.for_each(|(share, batches)| enqueue(share, batches));
+        let partition_batches = produce.partitions().zip(request.partition_batches.drain(..));
+        partition_batches.for_each(|(entry, batches)| enqueue(entry, batches));
     }
     let server = Rc::clone(&connection.server);
     if acks == Acks::None {
@@ -79,7 +79,7 @@ pub(super) fn start(
         let mut partitions = Vec::with_capacity(pending.len());
         for (topic_partition, produce) in pending {
             let response = partition_response(topic_partition, produce.await);
-            server.note_error(response.error);
+            server.record_error(response.error);
             partitions.push(response);
         }
         let reply = Reply::Produce(ProduceResponse { partitions });
@@ -92,14 +92,14 @@ async fn watch_acks_zero(
     server: Rc<Server>,
     pending: Vec<(TopicPartition, PendingProduce)>,
 ) -> Response {
-    let mut answer = Response::Nothing;
+    let mut response = Response::Nothing;
     for (_, produce) in pending {
         if let Err(rejection) = produce.await.result {
-            server.note_error(rejection.code);
-            answer = Response::Close(Close::AcksZeroFailure(rejection));
+            server.record_error(rejection.code);
+            response = Response::Close(CloseReason::AcksZeroFailure(rejection));
         }
     }
-    answer
+    response
 }
 
 fn partition_response(

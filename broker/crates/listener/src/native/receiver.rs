@@ -8,7 +8,7 @@ use corelog_telemetry::metrics::RequestKind;
 use super::connection::Connection;
 use super::framing::{Frame, NativeFraming};
 use super::large_produce;
-use crate::close::Close;
+use crate::close::CloseReason;
 use crate::flow::InFlight;
 use crate::receive_budget::ReceiveCharge;
 use crate::receiver::Receiver;
@@ -19,8 +19,8 @@ pub(super) struct Request {
     pub(super) header: FrameHeader,
     pub(super) metadata: Bytes,
     pub(super) payload: Bytes,
-    /// See [`Frame::shares`].
-    pub(super) shares: Vec<Batches>,
+    /// See [`Frame::partition_batches`].
+    pub(super) partition_batches: Vec<Batches>,
     /// Dropped when the payload has been consumed.
     pub(super) charge: Option<ReceiveCharge>,
     /// Dropped when the reply has been sent.
@@ -44,25 +44,25 @@ pub(super) async fn next_request(
 ) -> Option<Request> {
     let frame = next_frame(connection, receiver).await?;
     if frame.header.kind != FrameKind::Request {
-        let close = Close::NotARequest(frame.header.kind);
-        connection.close_at(close, frame.header.api, frame.header.correlation_id);
+        let close = CloseReason::NotARequest(frame.header.kind);
+        connection.close_with_error(close, frame.header.api, frame.header.correlation_id);
         return None;
     }
     let (charge, mut in_flight) = receiver.admit(frame.size()).await?;
     if let Some(api) = frame.header.api_key() {
-        in_flight.time(RequestKind::Native(api));
+        in_flight.start_timer(RequestKind::Native(api));
     }
     let Frame {
         header,
         metadata,
         payload,
-        shares,
+        partition_batches,
     } = frame;
     Some(Request {
         header,
         metadata,
         payload,
-        shares,
+        partition_batches,
         charge: Some(charge),
         in_flight,
     })

@@ -23,7 +23,7 @@ use super::{
     delete_topics, describe_configs, describe_replicas, describe_topics, fetch, groups,
     init_producer_id, list_offsets, metadata, produce, reassignments, subscribe, transactions,
 };
-use crate::close::Close;
+use crate::close::CloseReason;
 use crate::flow::InFlight;
 use crate::server::ProtocolConnection;
 
@@ -35,7 +35,7 @@ pub(super) enum Response {
     /// The request has no reply.
     Nothing,
     /// Produce with acks=0 that failed.
-    Close(Close),
+    Close(CloseReason),
 }
 
 /// Which `ReplyOrder` a ticket belongs to.
@@ -50,19 +50,19 @@ pub(super) struct Completion {
     api: u16,
     correlation_id: u32,
     in_flight: InFlight,
-    answer: Response,
+    response: Response,
 }
 
 impl Completion {
     /// Queues the reply, and those that it held back.
-    pub(super) fn settle(self, connection: &Connection) {
+    pub(super) fn enqueue_reply(self, connection: &Connection) {
         let outgoing = |reply| {
             let frame = (self.api, self.correlation_id);
             let outgoing = Outgoing::new(frame, reply, Some(self.in_flight));
-            connection.note_held(&outgoing);
+            connection.record_held(&outgoing);
             outgoing
         };
-        match self.answer {
+        match self.response {
             Response::Reply(reply) => connection.outbox.push(outgoing(reply)),
             Response::Ordered(order, ticket, reply) => {
                 let order = match order {
@@ -82,12 +82,12 @@ impl Completion {
 }
 
 impl Request {
-    fn complete(self, answer: Response) -> Completion {
+    fn complete(self, response: Response) -> Completion {
         Completion {
             api: self.header.api,
             correlation_id: self.header.correlation_id,
             in_flight: self.in_flight,
-            answer,
+            response,
         }
     }
 }
@@ -99,25 +99,25 @@ pub(super) fn start(
     connection: &Rc<Connection>,
     mut request: Request,
 ) -> Option<impl Future<Output = Completion> + use<>> {
-    let answer = match begin(connection, &mut request) {
-        Ok(Begun::InProgress(work)) => {
+    let response = match begin(connection, &mut request) {
+        Ok(Dispatched::InProgress(work)) => {
             // The future keeps its own slices of the bytes that it needs.
             request.metadata.clear();
             request.payload.clear();
-            return Some(work.map(move |answer| request.complete(answer)));
+            return Some(work.map(move |response| request.complete(response)));
         }
-        Ok(Begun::Done(answer)) => answer,
+        Ok(Dispatched::Done(response)) => response,
         Err(rejection) => {
-            connection.server.note_error(rejection.code);
+            connection.server.record_error(rejection.code);
             Response::Reply(Reply::error(rejection))
         }
     };
-    request.complete(answer).settle(connection);
+    request.complete(response).enqueue_reply(connection);
     connection.flow.sender.wake();
     None
 }
 
-enum Begun<F> {
+enum Dispatched<F> {
     Done(Response),
     InProgress(F),
 }
@@ -127,7 +127,7 @@ enum Begun<F> {
 fn begin(
     connection: &Rc<Connection>,
     request: &mut Request,
-) -> Result<Begun<impl Future<Output = Response> + use<>>, ApiError> {
+) -> Result<Dispatched<impl Future<Output = Response> + use<>>, ApiError> {
     let Some(api) = request.header.api_key() else {
         return Err(ApiError::new(
             ErrorCode::UnsupportedVersion,
@@ -155,181 +155,181 @@ fn begin(
     let boxed: LocalBoxFuture<'static, Response> = match api {
         ApiKey::Produce => {
             let work = produce::start(connection, request)?;
-            return Ok(Begun::InProgress(Either::Left(work)));
+            return Ok(Dispatched::InProgress(Either::Left(work)));
         }
         ApiKey::Fetch => fetch::start(connection, request)?.boxed_local(),
-        ApiKey::Subscribe => return subscribe::subscribe(connection, request).map(Begun::Done),
-        ApiKey::SubscribeCredit => return subscribe::credit(connection, request).map(Begun::Done),
-        ApiKey::Unsubscribe => return subscribe::unsubscribe(connection, request).map(Begun::Done),
+        ApiKey::Subscribe => return subscribe::subscribe(connection, request).map(Dispatched::Done),
+        ApiKey::SubscribeCredit => return subscribe::credit(connection, request).map(Dispatched::Done),
+        ApiKey::Unsubscribe => return subscribe::unsubscribe(connection, request).map(Dispatched::Done),
         ApiKey::ApiVersions => {
             decode::<ApiVersionsRequest>(request)?;
-            return Ok(Begun::Done(Response::Reply(Reply::ApiVersions(
-                api_versions::answer(),
+            return Ok(Dispatched::Done(Response::Reply(Reply::ApiVersions(
+                api_versions::handle(),
             ))));
         }
         ApiKey::Metadata => {
             let asked: MetadataRequest = decode(request)?;
             if !metadata::names_unknown_topic(&router, asked.topics.as_deref()) {
-                let metadata = metadata::answer(&router, &connection.local_address, asked);
-                return Ok(Begun::Done(Response::Reply(Reply::Metadata(metadata))));
+                let metadata = metadata::handle(&router, &connection.local_address, asked);
+                return Ok(Dispatched::Done(Response::Reply(Reply::Metadata(metadata))));
             }
             let local_address = connection.local_address.clone();
-            let answer = metadata::respond_after_catching_up(router, local_address, asked);
-            reply(answer, Reply::Metadata)
+            let response = metadata::respond_after_catching_up(router, local_address, asked);
+            reply(response, Reply::Metadata)
         }
         ApiKey::ListOffsets => {
-            let answer = list_offsets::answer(Rc::clone(server), decode(request)?);
-            reply(answer, Reply::ListOffsets)
+            let response = list_offsets::handle(Rc::clone(server), decode(request)?);
+            reply(response, Reply::ListOffsets)
         }
         ApiKey::DeleteRecords => {
-            let answer = delete_records::answer(Rc::clone(server), decode(request)?);
-            reply(answer, Reply::DeleteRecords)
+            let response = delete_records::handle(Rc::clone(server), decode(request)?);
+            reply(response, Reply::DeleteRecords)
         }
         ApiKey::InitProducerId => {
-            let answer = init_producer_id::answer(Rc::clone(server), decode(request)?);
-            reply(answer, Reply::InitProducerId)
+            let response = init_producer_id::handle(Rc::clone(server), decode(request)?);
+            reply(response, Reply::InitProducerId)
         }
         ApiKey::DescribeTopics => {
-            let answer = describe_topics::answer(router, decode(request)?);
-            reply(answer, Reply::DescribeTopics)
+            let response = describe_topics::handle(router, decode(request)?);
+            reply(response, Reply::DescribeTopics)
         }
         ApiKey::CreateTopics => {
-            let answer = create_topics::answer(router, decode(request)?);
-            change(server, answer, Reply::CreateTopics)
+            let response = create_topics::handle(router, decode(request)?);
+            change(server, response, Reply::CreateTopics)
         }
         ApiKey::DeleteTopics => {
-            let answer = delete_topics::answer(router, decode(request)?);
-            change(server, answer, Reply::DeleteTopics)
+            let response = delete_topics::handle(router, decode(request)?);
+            change(server, response, Reply::DeleteTopics)
         }
         ApiKey::AlterTopicConfigs => {
-            let answer = alter_topic_configs::answer(router, decode(request)?);
-            change(server, answer, Reply::AlterTopicConfigs)
+            let response = alter_topic_configs::handle(router, decode(request)?);
+            change(server, response, Reply::AlterTopicConfigs)
         }
         ApiKey::ConsumerGroupHeartbeat => {
             let sender = connection.group_member();
             let heartbeat: ConsumerGroupHeartbeatRequest = decode(request)?;
             // A closing connection does not wait for a long-polling heartbeat.
-            let under_way = (heartbeat.wait_ms > 0).then(|| connection.flow.read_in_flight());
-            let answer = groups::heartbeat(Rc::clone(server), sender, heartbeat);
-            let answer = answer.inspect(move |_| drop(under_way));
-            reply(answer, Reply::ConsumerGroupHeartbeat)
+            let read_guard = (heartbeat.wait_ms > 0).then(|| connection.flow.read_in_flight());
+            let response = groups::heartbeat(Rc::clone(server), sender, heartbeat);
+            let response = response.inspect(move |_| drop(read_guard));
+            reply(response, Reply::ConsumerGroupHeartbeat)
         }
         ApiKey::OffsetCommit => {
-            let answer = groups::commit(Rc::clone(server), decode(request)?);
-            reply(answer, Reply::OffsetCommit)
+            let response = groups::commit(Rc::clone(server), decode(request)?);
+            reply(response, Reply::OffsetCommit)
         }
         ApiKey::OffsetFetch => {
-            let answer = groups::fetch(Rc::clone(server), decode(request)?);
-            reply(answer, Reply::OffsetFetch)
+            let response = groups::fetch(Rc::clone(server), decode(request)?);
+            reply(response, Reply::OffsetFetch)
         }
         ApiKey::OffsetDelete => {
-            let answer = groups::delete_offsets(Rc::clone(server), decode(request)?);
-            reply(answer, Reply::OffsetDelete)
+            let response = groups::delete_offsets(Rc::clone(server), decode(request)?);
+            reply(response, Reply::OffsetDelete)
         }
         ApiKey::FindCoordinator => {
-            let answer = groups::find_coordinators(Rc::clone(server), decode(request)?);
-            reply(answer, Reply::FindCoordinator)
+            let response = groups::find_coordinators(Rc::clone(server), decode(request)?);
+            reply(response, Reply::FindCoordinator)
         }
         ApiKey::ListGroups => {
             decode::<ListGroupsRequest>(request)?;
             reply(groups::list(Rc::clone(server)), Reply::ListGroups)
         }
         ApiKey::DescribeGroups => {
-            let answer = groups::describe(Rc::clone(server), decode(request)?);
-            reply(answer, Reply::DescribeGroups)
+            let response = groups::describe(Rc::clone(server), decode(request)?);
+            reply(response, Reply::DescribeGroups)
         }
         ApiKey::DeleteGroups => {
-            let answer = groups::delete(Rc::clone(server), decode(request)?);
-            reply(answer, Reply::DeleteGroups)
+            let response = groups::delete(Rc::clone(server), decode(request)?);
+            reply(response, Reply::DeleteGroups)
         }
         ApiKey::CreatePartitions => {
-            let answer = create_partitions::answer(router, decode(request)?);
-            change(server, answer, Reply::CreatePartitions)
+            let response = create_partitions::handle(router, decode(request)?);
+            change(server, response, Reply::CreatePartitions)
         }
         ApiKey::DescribeConfigs => {
-            let described = describe_configs::answer(&router, &server.config, decode(request)?)?;
-            return Ok(Begun::Done(Response::Reply(Reply::DescribeConfigs(
+            let described = describe_configs::handle(&router, &server.config, decode(request)?)?;
+            return Ok(Dispatched::Done(Response::Reply(Reply::DescribeConfigs(
                 described,
             ))));
         }
         ApiKey::FindTransactionCoordinator => {
-            let answer = transactions::find_coordinators(Rc::clone(server), decode(request)?);
-            reply(answer, Reply::FindTransactionCoordinator)
+            let response = transactions::find_coordinators(Rc::clone(server), decode(request)?);
+            reply(response, Reply::FindTransactionCoordinator)
         }
         ApiKey::InitTransactions => {
-            let answer =
+            let response =
                 transactions::init(Rc::clone(server), connection.accepted, decode(request)?);
-            reply(answer, Reply::InitTransactions)
+            reply(response, Reply::InitTransactions)
         }
         ApiKey::EndTransaction => {
-            let answer =
+            let response =
                 transactions::end(Rc::clone(server), connection.accepted, decode(request)?);
-            reply(answer, Reply::EndTransaction)
+            reply(response, Reply::EndTransaction)
         }
         ApiKey::TransactionOffsetCommit => {
-            let answer = groups::commit_in_transaction(
+            let response = groups::commit_in_transaction(
                 Rc::clone(server),
                 connection.accepted,
                 decode(request)?,
             );
-            reply(answer, Reply::TransactionOffsetCommit)
+            reply(response, Reply::TransactionOffsetCommit)
         }
         ApiKey::StableOffsetFetch => {
-            let answer = groups::fetch_stable(Rc::clone(server), decode(request)?);
-            reply(answer, Reply::StableOffsetFetch)
+            let response = groups::fetch_stable(Rc::clone(server), decode(request)?);
+            reply(response, Reply::StableOffsetFetch)
         }
         ApiKey::ListTransactions => {
-            let answer = transactions::list(Rc::clone(server), decode(request)?);
-            reply(answer, Reply::ListTransactions)
+            let response = transactions::list(Rc::clone(server), decode(request)?);
+            reply(response, Reply::ListTransactions)
         }
         ApiKey::DescribeTransactions => {
-            let answer = transactions::describe(Rc::clone(server), decode(request)?);
-            reply(answer, Reply::DescribeTransactions)
+            let response = transactions::describe(Rc::clone(server), decode(request)?);
+            reply(response, Reply::DescribeTransactions)
         }
         ApiKey::DescribeProducers => {
-            let answer = transactions::describe_producers(Rc::clone(server), decode(request)?);
-            reply(answer, Reply::DescribeProducers)
+            let response = transactions::describe_producers(Rc::clone(server), decode(request)?);
+            reply(response, Reply::DescribeProducers)
         }
         ApiKey::AbortTransaction => {
-            let answer = transactions::abort(Rc::clone(server), decode(request)?);
-            reply(answer, Reply::AbortTransaction)
+            let response = transactions::abort(Rc::clone(server), decode(request)?);
+            reply(response, Reply::AbortTransaction)
         }
         ApiKey::DescribeCluster => {
             decode::<DescribeClusterRequest>(request)?;
-            let answer = cluster::describe(router, connection.local_address.clone());
-            change(server, answer, Reply::DescribeCluster)
+            let response = cluster::describe(router, connection.local_address.clone());
+            change(server, response, Reply::DescribeCluster)
         }
         ApiKey::ChangeVoter => {
-            let answer = cluster::change_voter(router, decode(request)?);
-            change(server, answer, Reply::ChangeVoter)
+            let response = cluster::change_voter(router, decode(request)?);
+            change(server, response, Reply::ChangeVoter)
         }
         ApiKey::RemoveBroker => {
-            let answer = cluster::remove_broker(router, decode(request)?);
-            change(server, answer, Reply::RemoveBroker)
+            let response = cluster::remove_broker(router, decode(request)?);
+            change(server, response, Reply::RemoveBroker)
         }
         ApiKey::DescribeReplicas => {
-            let answer = describe_replicas::answer(router, decode(request)?);
-            reply(answer, Reply::DescribeReplicas)
+            let response = describe_replicas::handle(router, decode(request)?);
+            reply(response, Reply::DescribeReplicas)
         }
         ApiKey::ElectLeaders => {
-            let answer = reassignments::elect_leaders(router, decode(request)?);
-            change(server, answer, Reply::ElectLeaders)
+            let response = reassignments::elect_leaders(router, decode(request)?);
+            change(server, response, Reply::ElectLeaders)
         }
         ApiKey::Reassign => {
-            let answer = reassignments::reassign(router, decode(request)?);
-            change(server, answer, Reply::Reassign)
+            let response = reassignments::reassign(router, decode(request)?);
+            change(server, response, Reply::Reassign)
         }
         ApiKey::DrainBroker => {
-            let answer = reassignments::drain(router, decode(request)?);
-            change(server, answer, Reply::DrainBroker)
+            let response = reassignments::drain(router, decode(request)?);
+            change(server, response, Reply::DrainBroker)
         }
         ApiKey::FinalizeUpgrade => {
-            let answer = cluster::finalize_upgrade(router, decode(request)?);
-            change(server, answer, Reply::FinalizeUpgrade)
+            let response = cluster::finalize_upgrade(router, decode(request)?);
+            change(server, response, Reply::FinalizeUpgrade)
         }
         ApiKey::AlterBrokerConfigs => {
-            let answer = cluster::alter_broker_configs(router, decode(request)?);
-            change(server, answer, Reply::AlterBrokerConfigs)
+            let response = cluster::alter_broker_configs(router, decode(request)?);
+            change(server, response, Reply::AlterBrokerConfigs)
         }
         ApiKey::Hello => {
             return Err(ApiError::new(
@@ -351,15 +351,15 @@ fn begin(
             ));
         }
     };
-    Ok(Begun::InProgress(Either::Right(boxed)))
+    Ok(Dispatched::InProgress(Either::Right(boxed)))
 }
 
 /// Wraps a handler that always returns its API's response.
 fn reply<T: 'static>(
-    answer: impl Future<Output = T> + 'static,
+    response: impl Future<Output = T> + 'static,
     reply: fn(T) -> Reply,
 ) -> LocalBoxFuture<'static, Response> {
-    answer
+    response
         .map(move |response| Response::Reply(reply(response)))
         .boxed_local()
 }
@@ -367,20 +367,20 @@ fn reply<T: 'static>(
 /// Wraps a controller request, which may fail as a whole with an error frame.
 fn change<T: 'static>(
     server: &Rc<Server>,
-    answer: impl Future<Output = Result<T, ApiError>> + 'static,
+    response: impl Future<Output = Result<T, ApiError>> + 'static,
     reply: fn(T) -> Reply,
 ) -> LocalBoxFuture<'static, Response> {
     let server = Rc::clone(server);
-    let answer = async move {
-        Response::Reply(match answer.await {
+    let response = async move {
+        Response::Reply(match response.await {
             Ok(response) => reply(response),
             Err(rejection) => {
-                server.note_error(rejection.code);
+                server.record_error(rejection.code);
                 Reply::error(rejection)
             }
         })
     };
-    answer.boxed_local()
+    response.boxed_local()
 }
 
 /// Reads a request's table.

@@ -23,7 +23,7 @@ use futures_util::stream::FuturesUnordered;
 use super::connection::Connection;
 use super::outbox::{Outgoing, Reply};
 use super::request::Completion;
-use crate::close::{Close, CloseMode};
+use crate::close::{CloseReason, CloseMode};
 use crate::server::ProtocolConnection;
 use crate::vectored::{BATCH_BYTES, MAX_SLICES, send_slices};
 
@@ -66,10 +66,10 @@ pub(super) async fn send_replies<F: Future<Output = Completion>>(
         batch.fill(&connection);
         let flow = &connection.flow;
         let sent = send_slices(flow, &mut socket, &mut batch.slices()).await;
-        flow.note_sending(false);
+        flow.record_sending(false);
         batch.clear(&connection);
         if let Err(error) = sent {
-            connection.close(Close::SocketFailed(error));
+            connection.close(CloseReason::SocketFailed(error));
         }
     }
     // An error only means that the peer has already disconnected.
@@ -90,7 +90,7 @@ fn poll_outbox<F: Future<Output = Completion>>(
 ) -> Poll<Next> {
     connection.flow.sender.park(context);
     while let Poll::Ready(Some(completion)) = requests.poll_next(context) {
-        completion.settle(connection);
+        completion.enqueue_reply(connection);
     }
     let close_mode = connection.flow.close_mode();
     if close_mode != Some(CloseMode::Abandon) && !connection.outbox.is_empty() {
@@ -170,7 +170,7 @@ impl Batch {
 
     fn clear(&mut self, connection: &Connection) {
         for outgoing in self.replies.drain(..) {
-            connection.note_sent(&outgoing);
+            connection.record_sent(&outgoing);
         }
         self.table_ends.clear();
         self.tables.clear();
@@ -229,7 +229,7 @@ mod tests {
         let mut outgoing = outbox.pop().expect("a push is queued");
         encode(&mut outgoing, &mut encoder, &mut BytesMut::new());
         assert!(matches!(outgoing.reply, Reply::Error(_)));
-        outbox.note_sent(&outgoing);
+        outbox.record_sent(&outgoing);
         assert!(outbox.wait_for_push_capacity().now_or_never().is_some());
     }
 }

@@ -15,7 +15,7 @@ use super::acceptor::Acceptor;
 use super::connection::Connection;
 use crate::ReceiveBudget;
 use crate::options::ListenerOptions;
-use crate::server::{self, adopt, sweep};
+use crate::server::{self, adopt, enforce_timeouts};
 
 /// State shared by a shard's native connections.
 pub(super) type Server = server::Server<Connection>;
@@ -49,7 +49,7 @@ impl NativeListener {
         };
         let server = Rc::new(Server::new(router, options, config, receive_budget, shared));
         let tasks = [
-            corelog_runtime::spawn(sweep(Rc::clone(&server))),
+            corelog_runtime::spawn(enforce_timeouts(Rc::clone(&server))),
             corelog_runtime::spawn(adopt(Rc::clone(&server), ListenerKind::Native)),
         ];
         Self {

@@ -297,7 +297,7 @@ impl Pusher {
             outcome,
         } = arrival;
         connection.outbox.wait_for_push_capacity().await;
-        let (mut goes_on, mut bytes) = (false, 0);
+        let (mut continues, mut bytes) = (false, 0);
         if let Ok(fetched) = &outcome.result
             && let Some(end) = batch_end(&fetched.data)
         {
@@ -314,7 +314,7 @@ impl Pusher {
             // With the client's initial epoch, reading past that epoch's end would look like
             // divergence.
             partition.last_fetched_epoch = end.leader_epoch;
-            goes_on = true;
+            continues = true;
         }
         self.credit.take(bytes);
         let (response, data) =
@@ -327,9 +327,9 @@ impl Pusher {
             Reply::Push(push, vec![data]),
             None,
         );
-        connection.note_held(&push);
+        connection.record_held(&push);
         connection.outbox.push(push);
         connection.flow.sender.wake();
-        goes_on.then_some(partition)
+        continues.then_some(partition)
     }
 }

@@ -7,14 +7,14 @@ use corelog_runtime::now;
 use super::CoordinatorContext;
 use crate::coordinator_log::{Entry, LoadError, replay};
 
-pub(super) async fn load(environment: &CoordinatorContext) -> Result<Coordinator, LoadError> {
+pub(super) async fn load(context: &CoordinatorContext) -> Result<Coordinator, LoadError> {
     let started = now();
-    let mut machine = Coordinator::new(environment.config.clone());
-    let (id, partition) = (environment.id, &environment.partition);
+    let mut machine = Coordinator::new(context.config.clone());
+    let (id, partition) = (context.id, &context.partition);
     let records = replay(id, partition, |entry| apply(entry, &mut machine)).await?;
     machine.loaded(now());
-    environment.metrics.group_loads.increment();
-    environment.present.groups.set(machine.groups());
+    context.metrics.group_loads.increment();
+    context.stats.groups.set(machine.groups());
     match records {
         // Debug level: every partition of a new topic is empty.
         0 => tracing::debug!(partition = %id, "there are no groups to be loaded"),

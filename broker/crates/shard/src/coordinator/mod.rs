@@ -48,7 +48,7 @@ use stale_connections::NewestConnections;
 pub(super) struct GroupCoordinator {
     event_queue: EventQueue<Request>,
     partition: Rc<Partition>,
-    present: Rc<CoordinatorStats>,
+    stats: Rc<CoordinatorStats>,
 }
 
 /// The task's dependencies, which survive reloads.
@@ -61,7 +61,7 @@ struct CoordinatorContext {
     partition: Rc<Partition>,
     config: CoordinatorConfig,
     metrics: Rc<ShardMetrics>,
-    present: Rc<CoordinatorStats>,
+    stats: Rc<CoordinatorStats>,
     connections: RefCell<NewestConnections>,
 }
 
@@ -74,8 +74,8 @@ impl GroupCoordinator {
         partition: Rc<Partition>,
         config: CoordinatorConfig,
     ) -> Self {
-        let present = Rc::new(CoordinatorStats::default());
-        let environment = CoordinatorContext {
+        let stats = Rc::new(CoordinatorStats::default());
+        let context = CoordinatorContext {
             shard: Rc::downgrade(shard),
             id,
             epoch,
@@ -83,12 +83,12 @@ impl GroupCoordinator {
             connections: RefCell::new(NewestConnections::new(config.connections_max_idle)),
             config,
             metrics: Rc::clone(&shard.metrics),
-            present: Rc::clone(&present),
+            stats: Rc::clone(&stats),
         };
         Self {
-            event_queue: EventQueue::start(|requests| serve::run(environment, requests)),
+            event_queue: EventQueue::start(|requests| serve::run(context, requests)),
             partition,
-            present,
+            stats,
         }
     }
 
@@ -119,8 +119,8 @@ impl GroupCoordinator {
             .await
     }
 
-    pub(super) fn present(&self) -> &CoordinatorStats {
-        &self.present
+    pub(super) fn stats(&self) -> &CoordinatorStats {
+        &self.stats
     }
 
     pub(super) async fn list(&self) -> Result<Vec<ListedGroup>, ApiError> {

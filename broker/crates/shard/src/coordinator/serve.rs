@@ -23,7 +23,7 @@ use super::parked::{ParkedHeartbeat, ParkedHeartbeats};
 use super::request::{DeferredResponse, Reply, Request};
 use super::transactions::TransactionAppends;
 use crate::coordinator_log::{
-    CoordinatorWriter, EventReceiver, Rejectable, ServeExit, unavailable, unwritable,
+    CoordinatorWriter, EventReceiver, Rejectable, ServeExit, unavailable, encode_error,
 };
 
 #[allow(
@@ -38,9 +38,9 @@ enum Event {
 }
 
 struct EventLoop<'a> {
-    environment: &'a CoordinatorContext,
+    context: &'a CoordinatorContext,
     machine: Coordinator,
-    coordinator_log: CoordinatorWriter<DeferredResponse>,
+    writer: CoordinatorWriter<DeferredResponse>,
     /// Transactional requests, which are processed last in each iteration.
     last: VecDeque<Request>,
     transactions: TransactionAppends,
@@ -55,16 +55,16 @@ struct EventLoop<'a> {
 }
 
 /// Runs until the coordinator is closed. Later requests fail with NOT_COORDINATOR.
-pub(super) async fn run(environment: CoordinatorContext, requests: EventReceiver<Request>) {
-    let environment = &environment;
+pub(super) async fn run(context: CoordinatorContext, requests: EventReceiver<Request>) {
+    let context = &context;
     let serve = async |machine, requests: &mut EventReceiver<Request>| {
         let serving = EventLoop {
-            environment,
+            context,
             machine,
-            coordinator_log: CoordinatorWriter::new(
-                environment.id,
-                environment.epoch,
-                Rc::clone(&environment.partition),
+            writer: CoordinatorWriter::new(
+                context.id,
+                context.epoch,
+                Rc::clone(&context.partition),
             ),
             last: VecDeque::new(),
             transactions: TransactionAppends::new(),
@@ -76,8 +76,8 @@ pub(super) async fn run(environment: CoordinatorContext, requests: EventReceiver
         };
         serving.serve(requests).await
     };
-    let load = async || load(environment).await;
-    requests.serve(environment.id, "groups", load, serve).await;
+    let load = async || load(context).await;
+    requests.serve(context.id, "groups", load, serve).await;
 }
 
 impl EventLoop<'_> {
@@ -86,7 +86,7 @@ impl EventLoop<'_> {
             let event = self.next(requests).await;
             self.requests_first = matches!(event, Event::Time);
             let decided = match event {
-                Event::Request(request) => self.turn(request, requests),
+                Event::Request(request) => self.run_iteration(request, requests),
                 Event::Time => self.tick(),
                 Event::Closed => return ServeExit::Closed,
             };
@@ -95,7 +95,7 @@ impl EventLoop<'_> {
                 Err(rejection) => Err(rejection),
             };
             if let Err(rejection) = recorded {
-                self.give_up(&rejection);
+                self.fail_pending(&rejection);
                 return ServeExit::NeedsReload;
             }
         }
@@ -111,12 +111,12 @@ impl EventLoop<'_> {
         let deadlines = [self.machine.next_deadline(), self.parked.next_end()];
         let deadline = deadlines.into_iter().flatten().min();
         let mut request = pin!(requests.next());
-        poll_fn(|context| {
-            let is_time = has_changed_groups || alarm.poll_until(context, deadline).is_ready();
+        poll_fn(|cx| {
+            let is_time = has_changed_groups || alarm.poll_until(cx, deadline).is_ready();
             if is_time && !requests_first {
                 return Poll::Ready(Event::Time);
             }
-            match request.as_mut().poll(context) {
+            match request.as_mut().poll(cx) {
                 Poll::Ready(request) => Poll::Ready(request.map_or(Event::Closed, Event::Request)),
                 Poll::Pending if is_time => Poll::Ready(Event::Time),
                 Poll::Pending => Poll::Pending,
@@ -127,7 +127,7 @@ impl EventLoop<'_> {
 
     /// Returns the current topic metadata, and informs the state machine of deleted topics.
     fn topics(&mut self) -> Result<Rc<Topics>, ApiError> {
-        let Some(topics) = self.environment.topics() else {
+        let Some(topics) = self.context.topics() else {
             return Err(unavailable("the shard is gone"));
         };
         if topics.version() != self.topics.version() {
@@ -140,7 +140,7 @@ impl EventLoop<'_> {
     }
 
     /// Processes `first` and the requests queued behind it, until the batch is full.
-    fn turn(
+    fn run_iteration(
         &mut self,
         first: Request,
         requests: &mut EventReceiver<Request>,
@@ -152,7 +152,7 @@ impl EventLoop<'_> {
                 true => self.last.push_back(request),
                 false => self.take(request, &topics)?,
             }
-            next = match self.coordinator_log.is_full() {
+            next = match self.writer.is_full() {
                 true => None,
                 false => requests.try_next(),
             };
@@ -172,11 +172,11 @@ impl EventLoop<'_> {
                 max_wait,
                 reply,
             } => {
-                self.environment.metrics.group_heartbeats.increment();
+                self.context.metrics.group_heartbeats.increment();
                 // A new heartbeat completes the member's parked one.
                 let before = self.parked.take(&group_id, &heartbeat.member_id);
                 if let Some(before) = before {
-                    self.coordinator_log.hold(before.into());
+                    self.writer.defer(before.into());
                 }
                 let until = now() + max_wait;
                 self.heartbeat(&group_id, heartbeat, until, reply, topics)?;
@@ -189,15 +189,15 @@ impl EventLoop<'_> {
             } => self.command(&group_id, command, reply, topics)?,
             Request::EndTransaction { marker, reply } => {
                 self.transactions
-                    .add_marker(marker, reply, &self.machine, self.environment)
+                    .add_marker(marker, reply, &self.machine, self.context)
             }
             Request::List { reply } => self
-                .coordinator_log
-                .hold(DeferredResponse::List(reply, self.machine.list())),
+                .writer
+                .defer(DeferredResponse::List(reply, self.machine.list())),
             Request::Committed { most, reply } => {
                 let committed = self.machine.all_committed(topics, most);
-                self.coordinator_log
-                    .hold(DeferredResponse::Committed(reply, committed));
+                self.writer
+                    .defer(DeferredResponse::Committed(reply, committed));
             }
         }
         Ok(())
@@ -214,26 +214,26 @@ impl EventLoop<'_> {
         if let Command::CommitInTransaction {
             producer, sender, ..
         } = &command
-            && let Err(rejection) = self.transactions.admit(*producer, sender, self.environment)
+            && let Err(rejection) = self.transactions.admit(*producer, sender, self.context)
         {
             let _ = reply.send(Err(rejection));
             return Ok(());
         }
         let (changes_membership, producer) = (command.changes_membership(), command.producer());
-        let decision = self.machine.handle(group_id, command, &moment(topics));
+        let decision = self.machine.handle(group_id, command, &request_context(topics));
         if changes_membership && !decision.records.is_empty() {
             self.parked.mark_changed(group_id);
         }
         let offsets = &decision.in_transaction;
         match (decision.result, producer) {
             (_, Some(producer)) if !offsets.is_empty() => {
-                count(offsets, Cause::Client, &self.environment.metrics);
+                count(offsets, Cause::Client, &self.context.metrics);
                 self.transactions.add_offsets(producer, offsets, reply)?;
             }
             (Ok(Response::Deferred(token)), _) => drop(self.waiting.insert(token, reply)),
             (result, _) => self
-                .coordinator_log
-                .hold(DeferredResponse::Command(reply, result)),
+                .writer
+                .defer(DeferredResponse::Command(reply, result)),
         }
         self.hold_released();
         self.stage(&decision.records, Cause::Client)
@@ -243,8 +243,8 @@ impl EventLoop<'_> {
     fn hold_released(&mut self) {
         for (token, result) in self.machine.take_released() {
             if let Some(reply) = self.waiting.remove(&token) {
-                self.coordinator_log
-                    .hold(DeferredResponse::Command(reply, result));
+                self.writer
+                    .defer(DeferredResponse::Command(reply, result));
             }
         }
     }
@@ -258,17 +258,17 @@ impl EventLoop<'_> {
         reply: Reply<Response>,
         topics: &Topics,
     ) -> Result<(), ApiError> {
-        let moment = moment(topics);
+        let context = request_context(topics);
         let command = Command::Heartbeat(heartbeat.clone());
-        let decision = self.machine.handle(group_id, command, &moment);
+        let decision = self.machine.handle(group_id, command, &context);
         self.hold_released();
         if !decision.records.is_empty() {
             self.parked.mark_changed(group_id);
         }
         match unchanged_response(&heartbeat, &decision) {
-            Some(response) if until > moment.now => {
+            Some(response) if until > context.now => {
                 // Parking it any longer would risk a session timeout.
-                let longest = moment.now + response.heartbeat_interval;
+                let longest = context.now + response.heartbeat_interval;
                 let parked = ParkedHeartbeat {
                     response: response.clone(),
                     heartbeat,
@@ -278,15 +278,15 @@ impl EventLoop<'_> {
                 self.parked.park(group_id, parked);
             }
             _ => self
-                .coordinator_log
-                .hold(DeferredResponse::Command(reply, decision.result)),
+                .writer
+                .defer(DeferredResponse::Command(reply, decision.result)),
         }
         self.stage(&decision.records, Cause::Client)
     }
 
     /// Reprocesses the parked heartbeats whose members have an update.
     fn complete_heartbeats(&mut self, topics: &Topics) -> Result<(), ApiError> {
-        while !self.coordinator_log.is_full() {
+        while !self.writer.is_full() {
             let machine = &self.machine;
             let has_update = |group: &GroupId, member: &_| machine.has_update(group, member);
             let Some((group_id, parked)) = self.parked.take_with_update(has_update) else {
@@ -308,11 +308,11 @@ impl EventLoop<'_> {
 
     fn tick(&mut self) -> Result<(), ApiError> {
         let topics = self.topics()?;
-        let moment = moment(&topics);
-        while let Some(ended) = self.parked.take_ended(moment.now) {
-            self.coordinator_log.hold(DeferredResponse::from(ended));
+        let context = request_context(&topics);
+        while let Some(ended) = self.parked.take_ended(context.now) {
+            self.writer.defer(DeferredResponse::from(ended));
         }
-        let records = self.machine.tick(&moment);
+        let records = self.machine.tick(&context);
         self.hold_released();
         for group_id in records.iter().filter_map(group_of) {
             self.parked.mark_changed(&group_id);
@@ -322,30 +322,30 @@ impl EventLoop<'_> {
     }
 
     fn stage(&mut self, records: &[GroupRecord], cause: Cause) -> Result<(), ApiError> {
-        count(records, cause, &self.environment.metrics);
+        count(records, cause, &self.context.metrics);
         for record in records {
-            let (key, value) = record.encode().map_err(unwritable)?;
-            self.coordinator_log.write(&key, value.as_deref())?;
+            let (key, value) = record.encode().map_err(encode_error)?;
+            self.writer.write(&key, value.as_deref())?;
         }
         Ok(())
     }
 
     /// Appends this iteration's records, and responds once they are durable.
     async fn record(&mut self) -> Result<(), ApiError> {
-        let present = &self.environment.present;
-        present.groups.set(self.machine.groups());
-        present.waiting_heartbeats.set(self.parked.len());
-        let batch = self.coordinator_log.submit();
-        let in_flight = self.transactions.submit(self.environment);
+        let stats = &self.context.stats;
+        stats.groups.set(self.machine.groups());
+        stats.waiting_heartbeats.set(self.parked.len());
+        let batch = self.writer.submit();
+        let in_flight = self.transactions.submit(self.context);
         in_flight.finish(batch, &mut self.machine).await?;
         // A marker may have removed the last state of a group.
-        present.groups.set(self.machine.groups());
+        stats.groups.set(self.machine.groups());
         Ok(())
     }
 
     /// Fails all pending requests, since their results may never become durable.
-    fn give_up(self, cause: &ApiError) {
-        let rejection = self.coordinator_log.give_up(cause);
+    fn fail_pending(self, cause: &ApiError) {
+        let rejection = self.writer.fail_pending(cause);
         self.transactions.reject(&rejection);
         for request in self.last {
             request.reject(&rejection);
@@ -369,15 +369,15 @@ fn unchanged_response<'a>(
 ) -> Option<&'a HeartbeatReply> {
     match &decision.result {
         Ok(Response::Heartbeat(reply)) => {
-            let goes_on = heartbeat.epoch == HeartbeatEpoch::At(reply.member_epoch);
-            let is_told = reply.assignment.is_some() || !decision.records.is_empty();
-            (goes_on && !is_told).then_some(reply)
+            let is_same_epoch = heartbeat.epoch == HeartbeatEpoch::At(reply.member_epoch);
+            let has_changes = reply.assignment.is_some() || !decision.records.is_empty();
+            (is_same_epoch && !has_changes).then_some(reply)
         }
         _ => None,
     }
 }
 
-fn moment(topics: &Topics) -> RequestContext<'_> {
+fn request_context(topics: &Topics) -> RequestContext<'_> {
     RequestContext {
         now: now(),
         unix_millis: unix_millis(),

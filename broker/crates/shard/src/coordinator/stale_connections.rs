@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn beyond_the_bound_the_longest_silent_is_forgotten() {
+    fn the_longest_idle_entry_is_evicted_at_the_limit() {
         let mut connections = NewestConnections::new(IDLE);
         let old = now();
         let new = old + SECOND;

@@ -193,7 +193,7 @@ fn check(model: &Model, number: usize, found: i64) {
 }
 
 #[test]
-fn no_power_cut_takes_a_commit_that_was_acknowledged_or_seen() {
+fn no_power_cut_loses_a_commit_that_was_acknowledged_or_read() {
     for seed in seeds(15) {
         println!("seed {seed}");
         let mut random = StdRng::seed_from_u64(seed);
@@ -202,13 +202,13 @@ fn no_power_cut_takes_a_commit_that_was_acknowledged_or_seen() {
         let storage = Storage::simulated(disk.clone());
         let model = Model::default();
         for _ in 0..4 {
-            let life = Duration::from_micros(random.random_range(1_000..200_000));
+            let uptime = Duration::from_micros(random.random_range(1_000..200_000));
             if random.random_ratio(1, 3) {
                 let nth = random.random_range(1..200);
                 disk.fail_nth(Operation::SyncData, nth, Fault::Device);
             }
             let (storage, model) = (storage.clone(), Rc::clone(&model));
-            simulator.run_until(life, async move {
+            simulator.run_until(uptime, async move {
                 let Some(broker) = Broker::start(storage).await else {
                     return;
                 };
@@ -258,7 +258,7 @@ fn a_commit_that_meets_a_full_disk_is_rejected_and_forgotten() {
             assert!(acknowledged < 5_000, "the disk never fills up");
         };
         assert_eq!(rejected.code, ErrorCode::CoordinatorNotAvailable);
-        let refused_at = now();
+        let rejected_at = now();
         // The coordinator reloads without the rejected commit.
         let known = loop {
             match committed(&router, 0).await {
@@ -266,7 +266,7 @@ fn a_commit_that_meets_a_full_disk_is_rejected_and_forgotten() {
                 Err(rejection) => assert_eq!(rejection.code, ErrorCode::CoordinatorNotAvailable),
             }
             sleep(Duration::from_millis(10)).await;
-            assert!(now() - refused_at < Duration::from_secs(1));
+            assert!(now() - rejected_at < Duration::from_secs(1));
         };
         assert_eq!(known, acknowledged);
         disk.set_capacity(None);
@@ -276,14 +276,14 @@ fn a_commit_that_meets_a_full_disk_is_rejected_and_forgotten() {
 }
 
 #[test]
-fn a_partition_that_could_not_be_opened_is_once_there_is_room() {
+fn a_failed_open_is_retried_once_the_disk_has_space() {
     let mut simulator = Simulator::new(8);
     let disk = simulator.disk();
     let storage = Storage::simulated(disk.clone());
     simulator.run(async move {
         disk.set_fault_hook(|operation, path| {
-            let is_refused = operation == Operation::CreateDirectory && path != Path::new("data");
-            (is_refused && path.starts_with("data")).then_some(Fault::NoSpace)
+            let should_fail = operation == Operation::CreateDirectory && path != Path::new("data");
+            (should_fail && path.starts_with("data")).then_some(Fault::NoSpace)
         });
         let broker = Broker::start(storage).await.unwrap();
         let router = broker.router();
@@ -298,7 +298,7 @@ fn a_partition_that_could_not_be_opened_is_once_there_is_room() {
 }
 
 #[test]
-fn the_offsets_of_the_first_groups_are_told_and_the_others_counted() {
+fn the_offsets_of_the_first_groups_are_reported_and_the_others_counted() {
     let mut simulator = Simulator::new(9);
     let storage = Storage::simulated(simulator.disk());
     simulator.run(async move {
@@ -309,9 +309,9 @@ fn the_offsets_of_the_first_groups_are_told_and_the_others_counted() {
         // They are spread over two coordinators.
         for most in [0, 1, 3, GROUPS] {
             let stats = broker.shard.0.stats(most).await;
-            let told = stats.committed.iter().map(|it| it.group.clone());
+            let reported = stats.committed.iter().map(|it| it.group.clone());
             let first: Vec<_> = (0..most).map(|number| group(number).to_string()).collect();
-            assert_eq!(told.collect::<Vec<_>>(), first);
+            assert_eq!(reported.collect::<Vec<_>>(), first);
             // With a limit of zero the coordinators are not queried.
             let left_out = if most == 0 { 0 } else { GROUPS - most };
             assert_eq!(stats.committed_left_out, left_out);

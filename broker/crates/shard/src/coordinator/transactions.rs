@@ -19,7 +19,7 @@ use corelog_types::{ApiError, Marker, ProducerIdAndEpoch, Protocol, Sender};
 
 use super::CoordinatorContext;
 use super::request::Reply;
-use crate::coordinator_log::{Batch, append_of, not_recorded, unwritable};
+use crate::coordinator_log::{Batch, append_of, not_recorded, encode_error};
 
 /// The current iteration's transactional offsets and markers, in order.
 pub(super) struct TransactionAppends {
@@ -52,9 +52,9 @@ impl TransactionAppends {
         &self,
         producer: ProducerIdAndEpoch,
         sender: &Sender,
-        environment: &CoordinatorContext,
+        context: &CoordinatorContext,
     ) -> Result<(), ApiError> {
-        if self.ending.contains(&producer.id) || !environment.partition.is_verified(producer) {
+        if self.ending.contains(&producer.id) || !context.partition.is_verified(producer) {
             // The retry is verified again, and gets the transaction coordinator's result.
             return Err(ApiError::new(
                 ErrorCode::CoordinatorLoadInProgress,
@@ -63,7 +63,7 @@ impl TransactionAppends {
         }
         match sender.protocol {
             Protocol::V1 => {
-                let mut connections = environment.connections.borrow_mut();
+                let mut connections = context.connections.borrow_mut();
                 connections.admit(producer, sender.connected, now())
             }
             Protocol::V2 => Ok(()),
@@ -80,7 +80,7 @@ impl TransactionAppends {
     ) -> Result<(), ApiError> {
         assert!(!records.is_empty(), "a commit has at least one record");
         for record in records {
-            let (key, value) = record.encode().map_err(unwritable)?;
+            let (key, value) = record.encode().map_err(encode_error)?;
             self.batch.add(&key, value.as_deref())?;
         }
         let batch = self.batch.take().expect("there was a record");
@@ -94,14 +94,14 @@ impl TransactionAppends {
         marker: Marker,
         reply: Reply<()>,
         machine: &Coordinator,
-        environment: &CoordinatorContext,
+        context: &CoordinatorContext,
     ) {
         // The transaction's offsets may still be in flight, and the next one has the same epoch.
         if marker.outcome == TransactionOutcome::Abort
             && marker.epoch_after == marker.producer.epoch
             && !machine.has_offsets_of(marker.producer)
         {
-            let mut connections = environment.connections.borrow_mut();
+            let mut connections = context.connections.borrow_mut();
             connections.fence_older_connections(marker.producer, now());
         }
         self.ending.insert(marker.producer.id);
@@ -109,13 +109,13 @@ impl TransactionAppends {
     }
 
     /// Submits the appends to the partition, in order.
-    pub(super) fn submit(&mut self, environment: &CoordinatorContext) -> InFlightAppends {
+    pub(super) fn submit(&mut self, context: &CoordinatorContext) -> InFlightAppends {
         self.ending.clear();
-        let partition = &environment.partition;
+        let partition = &context.partition;
         let steps = self.steps.drain(..).map(|step| {
             let append = match &step {
                 TransactionAppend::Offsets(batch, _) => {
-                    let append = append_of(environment.id, Some(environment.epoch), batch.clone());
+                    let append = append_of(context.id, Some(context.epoch), batch.clone());
                     partition.produce_as_coordinator(append)
                 }
                 TransactionAppend::Marker(marker, _) => partition.end_transaction(*marker),

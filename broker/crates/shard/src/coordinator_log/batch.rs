@@ -7,7 +7,7 @@ use corelog_protocol::{Compression, Timestamp};
 use corelog_runtime::unix_millis;
 use corelog_types::ApiError;
 
-use super::unwritable;
+use super::encode_error;
 
 /// Initial buffer capacity, enough for a typical batch.
 const USUAL_BYTES: usize = 4 << 10;
@@ -38,7 +38,7 @@ impl Batch {
             self.timestamp = Timestamp::new(unix_millis());
         }
         let appended = self.builder.append(self.timestamp, Some(key), value, &[]);
-        appended.map(drop).map_err(unwritable)
+        appended.map(drop).map_err(encode_error)
     }
 
     /// Finishes the batch and starts a new one. Returns `None` if it is empty.

@@ -69,13 +69,13 @@ impl ShardState {
         &self,
         name: &str,
         key: &str,
-        spread: KeyPartitioning,
+        partitioning: KeyPartitioning,
     ) -> Result<CoordinatorLocation, ApiError> {
         let image = self.image();
         let Some(topic) = image.topic(name) else {
             return Err(unavailable(&format!("topic {name} is not there yet")));
         };
-        let partition = partition_of(key, topic.partitions.len(), spread);
+        let partition = partition_of(key, topic.partitions.len(), partitioning);
         let coordinator_log = TopicPartition {
             topic_id: topic.id,
             partition,
@@ -93,7 +93,7 @@ impl ShardState {
     /// The error for a request routed to a partition that has no coordinator on this shard.
     pub(crate) fn no_coordinator(&self, coordinator_log: TopicPartition) -> ApiError {
         match self.replicas.get(coordinator_log) {
-            Some(PartitionSlot::Unusable(rejection)) => ApiError::new(
+            Some(PartitionSlot::Offline(rejection)) => ApiError::new(
                 ErrorCode::CoordinatorNotAvailable,
                 format!(
                     "the coordinator's records cannot be read: {}",
@@ -141,11 +141,11 @@ impl Router {
     }
 }
 
-fn partition_of(key: &str, partitions: usize, spread: KeyPartitioning) -> PartitionIndex {
+fn partition_of(key: &str, partitions: usize, partitioning: KeyPartitioning) -> PartitionIndex {
     let hash = key.encode_utf16().fold(0_i32, |hash, unit| {
         hash.wrapping_mul(31).wrapping_add(i32::from(unit))
     });
-    let hash = match spread {
+    let hash = match partitioning {
         KeyPartitioning::Absolute => hash.checked_abs().unwrap_or(0),
         KeyPartitioning::Masked => hash & i32::MAX,
     };
@@ -159,7 +159,7 @@ mod tests {
 
     /// Covers Kafka 4.4's mapping, and the masked one that older data directories use.
     #[test]
-    fn a_key_lies_where_kafka_would_put_it() {
+    fn a_key_maps_to_the_same_partition_as_in_kafka() {
         let partition = |key: &str| partition_of(key, 50, KeyPartitioning::Absolute).get();
         // The hash is -344717035.
         let negative = "of-protocol-consumer";

@@ -81,13 +81,13 @@ impl<H: Deferred> CoordinatorWriter<H> {
     }
 
     /// Adds a record to the batch. After an error the batch holds a partial change, and the caller
-    /// must call `give_up`.
+    /// must call `fail_pending`.
     pub(super) fn write(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), ApiError> {
         self.batch.add(key, value)
     }
 
     /// Defers a response until the batch is durable.
-    pub(super) fn hold(&mut self, response: H) {
+    pub(super) fn defer(&mut self, response: H) {
         self.held.push(response);
     }
 
@@ -95,7 +95,7 @@ impl<H: Deferred> CoordinatorWriter<H> {
     /// releases the responses once the batch is durable, or immediately if it is empty. The caller
     /// must process no requests until then.
     ///
-    /// On error the deferred responses are failed, and the caller must call `give_up`.
+    /// On error the deferred responses are failed, and the caller must call `fail_pending`.
     pub(super) fn submit(&mut self) -> impl Future<Output = Result<(), ApiError>> + use<H> {
         let held = std::mem::take(&mut self.held);
         let batch = self.batch.take();
@@ -115,7 +115,7 @@ impl<H: Deferred> CoordinatorWriter<H> {
 
     /// Fails the deferred responses, whose results may never become durable. Returns the error to
     /// use for all other pending requests.
-    pub(super) fn give_up(self, cause: &ApiError) -> ApiError {
+    pub(super) fn fail_pending(self, cause: &ApiError) -> ApiError {
         if self.partition.leads_in() == Some(self.epoch) {
             tracing::warn!(
                 partition = %self.id,
@@ -173,7 +173,7 @@ pub(super) fn unavailable(reason: &str) -> ApiError {
 }
 
 /// The error for a record that cannot be encoded.
-pub(super) fn unwritable(error: impl std::fmt::Display) -> ApiError {
+pub(super) fn encode_error(error: impl std::fmt::Display) -> ApiError {
     ApiError::new(
         ErrorCode::UnknownServerError,
         format!("the change cannot be recorded: {error}"),

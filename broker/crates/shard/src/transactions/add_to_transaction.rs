@@ -18,24 +18,24 @@ use crate::state::ShardState;
 /// coordinator record.
 pub(crate) async fn serve_verifications(router: Router) {
     loop {
-        let mut together: BTreeMap<(TransactionalId, ProducerIdAndEpoch), Vec<Verification>> =
+        let mut by_transaction: BTreeMap<(TransactionalId, ProducerIdAndEpoch), Vec<Verification>> =
             BTreeMap::new();
         for request in router.shard.coordinators.verification_queue().take().await {
             match request.sender.protocol {
                 Protocol::V1 => spawn(verify(router.clone(), request)).detach(),
                 Protocol::V2 => {
                     let id = request.sender.transactional_id.clone();
-                    let verification_queue = together.entry((id, request.producer)).or_default();
-                    verification_queue.push(request);
+                    let requests = by_transaction.entry((id, request.producer)).or_default();
+                    requests.push(request);
                 }
             }
         }
-        for ((id, producer), verification_queue) in together {
+        for ((id, producer), requests) in by_transaction {
             spawn(add_to_transaction(
                 router.clone(),
                 id,
                 producer,
-                verification_queue,
+                requests,
             ))
             .detach();
         }
@@ -46,27 +46,27 @@ pub(crate) async fn serve_verifications(router: Router) {
 async fn verify(router: Router, request: Verification) {
     let id = request.sender.transactional_id.clone();
     let operation = CoordinatorOperation::Verify(request.topic_partition);
-    let answer = router
-        .ask_coordinator(id, request.producer, operation)
+    let response = router
+        .call_coordinator(id, request.producer, operation)
         .await;
-    request.answer(&answer);
+    request.answer(&response);
 }
 
 async fn add_to_transaction(
     router: Router,
     id: TransactionalId,
     producer: ProducerIdAndEpoch,
-    verification_queue: Vec<Verification>,
+    requests: Vec<Verification>,
 ) {
     let operation = CoordinatorOperation::AddPartitions(
-        verification_queue
+        requests
             .iter()
             .map(|it| it.topic_partition)
             .collect(),
     );
-    let answer = router.ask_coordinator(id, producer, operation).await;
-    for request in verification_queue {
-        request.answer(&answer);
+    let response = router.call_coordinator(id, producer, operation).await;
+    for request in requests {
+        request.answer(&response);
     }
 }
 

@@ -23,7 +23,7 @@ use corelog_types::{
 use futures_util::future::{Either, select};
 use serde::{Deserialize, Serialize};
 
-use super::rounds::{MarkerRound, state_of};
+use super::rounds::{MarkerRound, partition_image};
 use crate::Router;
 use crate::coordinator_log::unavailable;
 
@@ -134,7 +134,7 @@ impl CoordinatorOperation {
 
 impl Router {
     /// Sends an operation to a transactional id's coordinator, on any broker.
-    pub(super) async fn ask_coordinator(
+    pub(super) async fn call_coordinator(
         &self,
         id: TransactionalId,
         producer: ProducerIdAndEpoch,
@@ -154,10 +154,10 @@ impl Router {
             operation,
         };
         // Boxed, so that the remote call does not enlarge every verification's future.
-        let answer =
+        let response =
             Box::pin(self.call_leader(location.route(), &[call.coordinator_log], &call)).await;
-        let answer = answer.map_err(|error| unreachable_broker(location.route(), &error))?;
-        answer.map_err(ApiError::from)
+        let response = response.map_err(|error| unreachable_broker(location.route(), &error))?;
+        response.map_err(ApiError::from)
     }
 
     /// Calls the leader of `partitions`. Stops waiting once the metadata shows that it leads none
@@ -169,25 +169,25 @@ impl Router {
         call: &C,
     ) -> Result<C::Answer, LinkError> {
         let is_replaced = |image: &MetadataImage| {
-            let mut states = partitions.iter().map(|id| state_of(*id, image));
+            let mut states = partitions.iter().map(|id| partition_image(*id, image));
             states.all(|state| state.is_some_and(|it| it.leader != Some(to.broker)))
         };
-        let answer = pin!(self.shard.call(to, call, CALL_TIMEOUT));
+        let response = pin!(self.shard.call(to, call, CALL_TIMEOUT));
         let replaced = pin!(self.wait_for_image(is_replaced));
-        match select(answer, replaced).await {
-            Either::Left((answer, _)) => answer,
+        match select(response, replaced).await {
+            Either::Left((response, _)) => response,
             Either::Right(_) => Err(LinkError::Closed("it is no longer the leader".to_owned())),
         }
     }
 
     /// Calls another broker, mapping transport failures to a retriable error.
-    pub(super) async fn ask_another_broker<C: Call>(
+    pub(super) async fn call_remote_broker<C: Call>(
         &self,
         to: RouteHint,
         call: &C,
     ) -> Result<C::Answer, ApiError> {
-        let answer = self.shard.call(to, call, CALL_TIMEOUT).await;
-        answer.map_err(|error| unreachable_broker(to, &error))
+        let response = self.shard.call(to, call, CALL_TIMEOUT).await;
+        response.map_err(|error| unreachable_broker(to, &error))
     }
 }
 
@@ -200,24 +200,24 @@ pub(crate) async fn handle_call(router: Router, request: Request) -> Reply {
     let shard = &router.shard;
     match request.kind {
         CoordinatorRequest::KIND => {
-            let answer = async |call: CoordinatorRequest| {
+            let handler = async |call: CoordinatorRequest| {
                 let command = call.operation.command(call.producer);
-                let answer = shard.coordinate_transaction(call.coordinator_log, call.id, command);
-                answer.await.map(drop).map_err(RemoteError::from)
+                let response = shard.coordinate_transaction(call.coordinator_log, call.id, command);
+                response.await.map(drop).map_err(RemoteError::from)
             };
-            request.answer(answer).await
+            request.answer(handler).await
         }
         WriteMarkers::KIND => {
-            let answer = async |call: WriteMarkers| {
+            let handler = async |call: WriteMarkers| {
                 let rounds = &shard.coordinators.transactions().rounds;
                 let _writing = rounds.admit(call.coordinator_log, call.round, &shard.image())?;
                 let written = shard.write_markers(call.markers).await.into_iter();
                 Ok(written.map(|it| it.map_err(RemoteError::from)).collect())
             };
-            request.answer(answer).await
+            request.answer(handler).await
         }
         ListOpenTransactions::KIND => {
-            let answer = async |call: ListOpenTransactions| {
+            let handler = async |call: ListOpenTransactions| {
                 let mut listing = shard.list_transactions(Scope::Open).await;
                 let ids = &mut listing.ids;
                 ids.retain_mut(|it| std::mem::take(&mut it.partitions).contains(&call.partition));
@@ -226,7 +226,7 @@ pub(crate) async fn handle_call(router: Router, request: Request) -> Reply {
                     coordinator_logs: listing.coordinator_logs,
                 }
             };
-            request.answer(answer).await
+            request.answer(handler).await
         }
         _ => request.unknown(),
     }
@@ -251,7 +251,7 @@ mod tests {
 
     /// A failure here means that brokers of different versions can no longer interoperate.
     #[test]
-    fn calls_and_answers_keep_their_names() {
+    fn calls_and_responses_keep_their_wire_names() {
         let partition = json!({"topic_id": [1, 2], "partition": 3});
         let producer = json!({"id": 4, "epoch": 5});
         for operation in [

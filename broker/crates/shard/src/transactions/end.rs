@@ -17,29 +17,29 @@ use crate::state::ShardState;
 impl Router {
     /// Writes markers on one shard of this broker, with a single message. The results are in the
     /// same order; `Ok` means that no crash can reopen the transaction in that partition.
-    pub(crate) async fn end_transactions(
+    pub(crate) async fn write_txn_markers(
         &self,
         shard: ShardId,
         markers: Vec<(TopicPartition, Marker)>,
     ) -> Vec<Result<(), ApiError>> {
-        self.end_transactions_in(None, shard, markers).await
+        self.write_txn_markers_local(None, shard, markers).await
     }
 
-    /// Like [`Router::end_transactions`]. `round` fences the markers if their coordinator can move
+    /// Like [`Router::write_txn_markers`]. `round` fences the markers if their coordinator can move
     /// to another broker.
-    pub(super) async fn end_transactions_in(
+    pub(super) async fn write_txn_markers_local(
         &self,
         round: Option<(TopicPartition, MarkerRound)>,
         shard: ShardId,
         markers: Vec<(TopicPartition, Marker)>,
     ) -> Vec<Result<(), ApiError>> {
         if shard == self.shard_id() {
-            return self.shard.write_markers_in(round, markers).await;
+            return self.shard.write_fenced_markers(round, markers).await;
         }
         let count = markers.len();
         // Unbounded, because produces that wait for these markers may hold all the regular slots.
         let forwarder = self.shard.mesh.forwarders().unbounded(shard);
-        let response = forwarder.send(|reply| ShardMessage::EndTransactions {
+        let response = forwarder.send(|reply| ShardMessage::WriteTxnMarkers {
             round,
             markers,
             reply,
@@ -50,10 +50,10 @@ impl Router {
         })
     }
 
-    /// Like [`Router::end_transactions`], for a shard of another broker. A marker may still be
+    /// Like [`Router::write_txn_markers`], for a shard of another broker. A marker may still be
     /// written there after this has failed, but never after its retry: see
     /// [`rounds`](super::rounds).
-    pub(super) async fn end_transactions_at(
+    pub(super) async fn write_txn_markers_remote(
         &self,
         to: RouteHint,
         (coordinator_log, epoch): (TopicPartition, LeaderEpoch),
@@ -66,7 +66,7 @@ impl Router {
         let rounds = &self.shard.coordinators.transactions().rounds;
         let call = WriteMarkers {
             coordinator_log,
-            round: rounds.present(epoch),
+            round: rounds.current(epoch),
             markers,
         };
         let partitions: Vec<_> = call.markers.iter().map(|(id, _)| *id).collect();
@@ -85,7 +85,7 @@ impl Router {
 }
 
 impl ShardState {
-    pub(crate) async fn write_markers_in(
+    pub(crate) async fn write_fenced_markers(
         &self,
         round: Option<(TopicPartition, MarkerRound)>,
         markers: Vec<(TopicPartition, Marker)>,

@@ -38,7 +38,7 @@ impl Router {
                 None => self.abort_hanging(partition, producer, since).await,
                 Some(owner) if owner.state == TransactionState::Ongoing => {
                     let id = owner.transactional_id.clone();
-                    self.ask_coordinator(id, producer, CoordinatorOperation::Abort)
+                    self.call_coordinator(id, producer, CoordinatorOperation::Abort)
                         .await
                 }
                 Some(owner) => Err(ApiError::new(
@@ -96,7 +96,7 @@ impl Router {
             leader_epoch: None,
         };
         let shard = shard_of(partition.topic_id, partition.partition, self.shards());
-        let written = self.end_transactions(shard, vec![(partition, marker)]);
+        let written = self.write_txn_markers(shard, vec![(partition, marker)]);
         written.await.into_iter().collect::<Result<(), _>>()?;
         self.metrics().transactions_hanging_aborted.increment();
         let image = self.image();

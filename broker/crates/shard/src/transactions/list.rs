@@ -19,7 +19,7 @@ use crate::router::Router;
 use crate::state::ShardState;
 
 /// Ids filtered before yielding, since a client's pattern may be slow.
-const IDS_PER_TURN: u64 = 256;
+const IDS_PER_YIELD: u64 = 256;
 
 /// The merged responses of several coordinators.
 #[derive(Debug, Default)]
@@ -91,7 +91,7 @@ impl Router {
         let others = leaders.filter(|it| it.broker != self.broker_id());
         let others: BTreeSet<_> = others.map(|it| (it.broker, it.shard)).collect();
         let call = ListOpenTransactions { partition };
-        let ask = |(broker, shard)| self.ask_another_broker(RouteHint { broker, shard }, &call);
+        let ask = |(broker, shard)| self.call_remote_broker(RouteHint { broker, shard }, &call);
         for response in join_all(others.into_iter().map(ask)).await {
             match response {
                 Ok(open) => {
@@ -121,7 +121,7 @@ impl Router {
         scope: Scope,
         passes: impl Fn(&Description) -> bool,
     ) -> TransactionListing {
-        let _turn = self.shard.coordinators.transactions().listing.acquire(1).await;
+        let _guard = self.shard.coordinators.transactions().listing.acquire(1).await;
         let mut listing = TransactionListing::default();
         for shard in (0..self.shards()).map(ShardId::new) {
             let TransactionListing {
@@ -132,7 +132,7 @@ impl Router {
             listing.coordinator_logs.extend(coordinator_logs);
             listing.gap = listing.gap.or(gap);
             for (number, it) in (1..).zip(ids) {
-                if number % IDS_PER_TURN == 0 {
+                if number % IDS_PER_YIELD == 0 {
                     yield_now().await;
                 }
                 if passes(&it) {
@@ -148,7 +148,7 @@ impl Router {
             return self.shard.list_transactions(scope).await;
         }
         let forwarder = self.shard.mesh.forwarders().request(shard);
-        forwarder.room().await;
+        forwarder.wait_for_capacity().await;
         let response = forwarder.send(|reply| ShardMessage::ListTransactions { scope, reply });
         response.await.unwrap_or_else(|| TransactionListing {
             gap: Some(stopping()),

@@ -8,39 +8,39 @@ use corelog_protocol::kafka::{TransactionRecord, TransactionValue};
 use corelog_runtime::now;
 use corelog_types::{ApiError, TransactionalId};
 
-use super::serve::Machine;
-use super::{CoordinatorContext, moment};
+use super::serve::StateMachine;
+use super::{CoordinatorContext, request_context};
 use crate::coordinator_log::{Entry, LoadError, replay};
 
 /// `has_served` is true for a reload after a failed append in the same leader epoch.
 pub(super) async fn load(
-    environment: &CoordinatorContext,
+    context: &CoordinatorContext,
     has_served: bool,
-) -> Result<Machine, LoadError> {
+) -> Result<StateMachine, LoadError> {
     let started = now();
-    let id = environment.id;
+    let id = context.id;
     let mut values = BTreeMap::new();
-    let records = replay(id, &environment.partition, |entry| {
+    let records = replay(id, &context.partition, |entry| {
         apply(entry, &mut values)
     })
     .await?;
 
     let gone = || ApiError::new(ErrorCode::NotCoordinator, "the partition is gone");
-    let shard = environment.shard.upgrade();
+    let shard = context.shard.upgrade();
     let shard = shard.ok_or_else(|| LoadError::Read(gone()))?;
     let image = shard.image();
-    let coordinators = shard.most_transaction_coordinators(&image);
+    let coordinators = shard.max_transaction_coordinators(&image);
     let load = LoadedState {
         config: shard.coordinators.transactions().config.per_coordinator(coordinators),
-        epoch: environment.epoch,
+        epoch: context.epoch,
         values,
-        is_reload: has_served || environment.follows_another,
+        is_reload: has_served || context.has_predecessor,
         available_since: match has_served {
             true => now(),
             false => shard.coordinators.transactions().shard_started,
         },
     };
-    let machine = Machine::new(load, moment(&image));
+    let machine = StateMachine::new(load, request_context(&image));
     shard.metrics.transaction_loads.increment();
     // Every partition of a new topic is empty, which is not worth logging.
     if records > 0 {

@@ -18,7 +18,7 @@ use corelog_types::{ApiError, Marker, TopicPartition, TransactionalId};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 
-use super::rounds::state_of;
+use super::rounds::partition_image;
 use crate::Router;
 use crate::state::ShardState;
 
@@ -39,7 +39,7 @@ pub(super) struct MarkerSender {
     coordinator_log: (TopicPartition, LeaderEpoch),
     in_flight: FuturesUnordered<Task<Vec<Attempt>>>,
     /// Failed markers, by retry time.
-    rejected: BTreeMap<Instant, Vec<PendingMarker>>,
+    retries: BTreeMap<Instant, Vec<PendingMarker>>,
     /// Written markers not yet reported to the state machine.
     written: VecDeque<(TransactionalId, TopicPartition)>,
 }
@@ -73,7 +73,7 @@ impl MarkerSender {
         Self {
             coordinator_log,
             in_flight: FuturesUnordered::new(),
-            rejected: BTreeMap::new(),
+            retries: BTreeMap::new(),
             written: VecDeque::new(),
         }
     }
@@ -83,9 +83,9 @@ impl MarkerSender {
         let image = router.image();
         let mut together = BTreeMap::<Destination, Vec<PendingMarker>>::new();
         let mut add = |mut pending: PendingMarker| {
-            let state = state_of(pending.partition, &image);
-            let can_move = state.filter(|it| it.replicas.len() > 1);
-            pending.marker.leader_epoch = can_move.map(|it| it.leader_epoch);
+            let state = partition_image(pending.partition, &image);
+            let is_replicated = state.filter(|it| it.replicas.len() > 1);
+            pending.marker.leader_epoch = is_replicated.map(|it| it.leader_epoch);
             let to = destination(pending.partition, &image, &router.shard);
             together.entry(to).or_default().push(pending);
         };
@@ -100,7 +100,7 @@ impl MarkerSender {
                 });
             }
         }
-        while let Some(due) = self.rejected.first_entry().filter(|it| *it.key() <= now()) {
+        while let Some(due) = self.retries.first_entry().filter(|it| *it.key() <= now()) {
             due.remove().into_iter().for_each(&mut add);
         }
         for (to, mut pending_markers) in together {
@@ -118,7 +118,7 @@ impl MarkerSender {
 
     /// When the next retry is due.
     pub(super) fn next_retry(&self) -> Option<Instant> {
-        self.rejected.first_key_value().map(|(due, _)| *due)
+        self.retries.first_key_value().map(|(due, _)| *due)
     }
 
     /// Collects completed attempts. Ready if any marker has been written.
@@ -128,7 +128,7 @@ impl MarkerSender {
             for (pending, result) in attempts {
                 match result {
                     Ok(()) => self.written.push_back((pending.id, pending.partition)),
-                    Err(rejection) => self.postpone(pending, &rejection, now),
+                    Err(rejection) => self.schedule_retry(pending, &rejection, now),
                 }
             }
         }
@@ -143,11 +143,11 @@ impl MarkerSender {
     }
 
     /// Waits until no attempt is in flight on this broker.
-    pub(super) async fn settle(mut self) {
+    pub(super) async fn drain(mut self) {
         while self.in_flight.next().await.is_some() {}
     }
 
-    fn postpone(&mut self, mut pending: PendingMarker, rejection: &ApiError, now: Instant) {
+    fn schedule_retry(&mut self, mut pending: PendingMarker, rejection: &ApiError, now: Instant) {
         let pause = pending.pause;
         pending.pause = (pause * 2).min(MAX_BACKOFF);
         // Warn once, and only if the failure persists for a few seconds.
@@ -176,7 +176,7 @@ impl MarkerSender {
             _ => pause,
         };
         pending.waited = pending.waited.map(|it| it + pause);
-        self.rejected.entry(now + pause).or_default().push(pending);
+        self.retries.entry(now + pause).or_default().push(pending);
     }
 }
 
@@ -204,14 +204,14 @@ async fn attempt(
     let results = match to {
         Destination::Local(shard) => {
             let (id, epoch) = coordinator_log;
-            let can_move = state_of(id, &router.image()).is_some_and(|it| it.replicas.len() > 1);
-            let round = can_move.then(|| (id, router.shard.coordinators.transactions().rounds.present(epoch)));
-            Ok(router.end_transactions_in(round, shard, markers).await)
+            let is_replicated = partition_image(id, &router.image()).is_some_and(|it| it.replicas.len() > 1);
+            let round = is_replicated.then(|| (id, router.shard.coordinators.transactions().rounds.current(epoch)));
+            Ok(router.write_txn_markers_local(round, shard, markers).await)
         }
         Destination::Remote(broker, shard) => {
             let to = RouteHint { broker, shard };
             // Boxed, so that the remote call does not enlarge every attempt's future.
-            Box::pin(router.end_transactions_at(to, coordinator_log, markers)).await
+            Box::pin(router.write_txn_markers_remote(to, coordinator_log, markers)).await
         }
         Destination::Unavailable => Err(ApiError::new(
             ErrorCode::LeaderNotAvailable,

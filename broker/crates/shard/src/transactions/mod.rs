@@ -62,7 +62,7 @@ use serve::Request;
 pub(super) struct TransactionCoordinators {
     config: TransactionConfig,
     registry: Coordinators<TransactionCoordinator>,
-    has_ended_one: Cell<bool>,
+    has_stopped_any: Cell<bool>,
     shard_started: Instant,
     /// Allows one listing at a time, because each copies the ids of whole shards.
     listing: Semaphore,
@@ -91,7 +91,7 @@ pub(super) struct CoordinatorStats {
 struct TransactionCoordinator {
     event_queue: EventQueue<Request>,
     partition: Rc<Partition>,
-    present: Rc<Cell<CoordinatorStats>>,
+    stats: Rc<Cell<CoordinatorStats>>,
 }
 
 /// The task's dependencies, which survive reloads.
@@ -103,9 +103,9 @@ struct CoordinatorContext {
     epoch: LeaderEpoch,
     /// This shard has stopped a coordinator since startup, and commands sent to it may still be in
     /// flight.
-    follows_another: bool,
+    has_predecessor: bool,
     partition: Rc<Partition>,
-    present: Rc<Cell<CoordinatorStats>>,
+    stats: Rc<Cell<CoordinatorStats>>,
 }
 
 impl TransactionCoordinators {
@@ -113,7 +113,7 @@ impl TransactionCoordinators {
         Self {
             config,
             registry: Coordinators::new(),
-            has_ended_one: Cell::new(false),
+            has_stopped_any: Cell::new(false),
             shard_started: now(),
             listing: Semaphore::new(1),
             rounds: MarkerRounds::default(),
@@ -126,10 +126,10 @@ impl TransactionCoordinators {
         self.registry.topic_id() == Some(topic)
     }
 
-    pub(super) fn present(&self) -> CoordinatorStats {
+    pub(super) fn stats(&self) -> CoordinatorStats {
         self.registry
             .fold(CoordinatorStats::default(), |all, coordinator| {
-                let one = coordinator.present.get();
+                let one = coordinator.stats.get();
                 CoordinatorStats {
                     ids: all.ids + one.ids,
                     open: all.open + one.open,
@@ -143,7 +143,7 @@ impl TransactionCoordinators {
     pub(super) async fn end(&self, id: TopicPartition) {
         let coordinator = self.registry.remove(id);
         if let Some(coordinator) = coordinator {
-            self.has_ended_one.set(true);
+            self.has_stopped_any.set(true);
             coordinator.event_queue.close().await;
         }
     }
@@ -180,20 +180,20 @@ impl ShardState {
                 continue;
             };
             self.coordinators.transactions().registry.start_if_absent(id, || {
-                let present = Rc::default();
-                let environment = CoordinatorContext {
+                let stats = Rc::default();
+                let context = CoordinatorContext {
                     shard: Rc::downgrade(self),
                     id,
                     epoch,
-                    follows_another: self.coordinators.transactions().has_ended_one.get(),
+                    has_predecessor: self.coordinators.transactions().has_stopped_any.get(),
                     partition: Rc::clone(&partition),
-                    present: Rc::clone(&present),
+                    stats: Rc::clone(&stats),
                 };
-                let event_queue = EventQueue::start(|requests| serve::run(environment, requests));
+                let event_queue = EventQueue::start(|requests| serve::run(context, requests));
                 TransactionCoordinator {
                     event_queue,
                     partition,
-                    present,
+                    stats,
                 }
             });
         }
@@ -218,10 +218,10 @@ impl ShardState {
 
     /// The number of coordinators on this shard if its broker led every `__transaction_state`
     /// partition.
-    fn most_transaction_coordinators(&self, image: &MetadataImage) -> usize {
+    fn max_transaction_coordinators(&self, image: &MetadataImage) -> usize {
         image.topic(TRANSACTIONS_TOPIC).map_or(1, |topic| {
             let even = topic.partitions.len().div_ceil(usize::from(self.shards()));
-            even.max(self.owner().partitions(topic).count())
+            even.max(self.ownership().partitions(topic).count())
         })
     }
 
@@ -229,7 +229,7 @@ impl ShardState {
     /// ones.
     fn transaction_log_partitions(&self, image: &MetadataImage) -> Vec<TopicPartition> {
         let topic = image.topic(TRANSACTIONS_TOPIC).filter(|it| it.internal);
-        let owned = topic.into_iter().flat_map(|it| self.owner().partitions(it));
+        let owned = topic.into_iter().flat_map(|it| self.ownership().partitions(it));
         let here = owned.filter(|it| it.state().leader.is_none_or(|it| it == self.broker_id()));
         here.map(|owned| owned.id).collect()
     }
@@ -332,7 +332,7 @@ impl Router {
     }
 }
 
-fn moment(image: &MetadataImage) -> RequestContext<'_> {
+fn request_context(image: &MetadataImage) -> RequestContext<'_> {
     RequestContext {
         now: now(),
         unix_millis: unix_millis(),

@@ -49,7 +49,7 @@ struct ReceivedRounds {
 
 impl MarkerRounds {
     /// The current round for a coordinator in `epoch`.
-    pub(super) fn present(&self, epoch: LeaderEpoch) -> MarkerRound {
+    pub(super) fn current(&self, epoch: LeaderEpoch) -> MarkerRound {
         let number = self.number.get();
         MarkerRound { epoch, number }
     }
@@ -69,7 +69,7 @@ impl MarkerRounds {
         let reject = |code, text| Err(ApiError::new(code, text));
         // A lagging image is harmless: it is never older than any coordinator epoch that this
         // broker saw before a restart.
-        match state_of(coordinator_log, image).map(|it| it.leader_epoch) {
+        match partition_image(coordinator_log, image).map(|it| it.leader_epoch) {
             Some(epoch) if epoch <= round.epoch => self.admit_in_order(coordinator_log, round),
             Some(_) => reject(
                 ErrorCode::TransactionCoordinatorFenced,
@@ -110,7 +110,7 @@ impl MarkerRounds {
     }
 }
 
-pub(super) fn state_of(id: TopicPartition, image: &MetadataImage) -> Option<&PartitionImage> {
+pub(super) fn partition_image(id: TopicPartition, image: &MetadataImage) -> Option<&PartitionImage> {
     image.topic_by_id(id.topic_id)?.partition(id.partition)
 }
 

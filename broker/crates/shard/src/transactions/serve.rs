@@ -20,10 +20,10 @@ use futures_util::future::{Either, select};
 
 use super::load::load;
 use super::markers::MarkerSender;
-use super::{CoordinatorContext, CoordinatorStats, moment};
+use super::{CoordinatorContext, CoordinatorStats, request_context};
 use crate::Router;
 use crate::coordinator_log::{
-    CoordinatorWriter, Deferred, EventReceiver, Rejectable, ServeExit, unwritable,
+    CoordinatorWriter, Deferred, EventReceiver, Rejectable, ServeExit, encode_error,
 };
 use crate::state::ShardState;
 
@@ -32,7 +32,7 @@ const PRODUCER_ID_BACKOFF: Duration = Duration::from_secs(1);
 
 type Reply<T> = oneshot::Sender<Result<T, ApiError>>;
 
-pub(super) type Machine = Coordinator<Reply<Response>>;
+pub(super) type StateMachine = Coordinator<Reply<Response>>;
 
 /// A request to the coordinator's task.
 pub(super) enum Request {
@@ -57,65 +57,65 @@ enum Event {
 }
 
 struct EventLoop<'a> {
-    environment: &'a CoordinatorContext,
-    machine: Machine,
-    coordinator_log: CoordinatorWriter<DeferredResponse>,
+    context: &'a CoordinatorContext,
+    machine: StateMachine,
+    writer: CoordinatorWriter<DeferredResponse>,
     markers: MarkerSender,
     /// The request in flight for a producer id, after the shard's block ran out.
-    asking_for_id: Option<Task<Option<ProducerId>>>,
+    producer_id_request: Option<Task<Option<ProducerId>>>,
     alarm: Alarm,
 }
 
 /// Runs until the coordinator is closed.
-pub(super) async fn run(environment: CoordinatorContext, requests: EventReceiver<Request>) {
+pub(super) async fn run(context: CoordinatorContext, requests: EventReceiver<Request>) {
     let has_served = std::cell::Cell::new(false);
-    let load = async || load(&environment, has_served.get()).await;
+    let load = async || load(&context, has_served.get()).await;
     let serve = async |machine, requests: &mut EventReceiver<Request>| {
         has_served.set(true);
-        let (shard, coordinator_log) = (
-            environment.shard.upgrade(),
-            (environment.id, environment.epoch),
+        let (shard, partition_and_epoch) = (
+            context.shard.upgrade(),
+            (context.id, context.epoch),
         );
-        let Some(markers) = shard.map(|shard| MarkerSender::new(coordinator_log, &shard)) else {
+        let Some(markers) = shard.map(|shard| MarkerSender::new(partition_and_epoch, &shard)) else {
             return ServeExit::Closed;
         };
         let serving = EventLoop {
-            environment: &environment,
+            context: &context,
             machine,
-            coordinator_log: CoordinatorWriter::new(
-                environment.id,
-                environment.epoch,
-                Rc::clone(&environment.partition),
+            writer: CoordinatorWriter::new(
+                context.id,
+                context.epoch,
+                Rc::clone(&context.partition),
             ),
             markers,
-            asking_for_id: None,
+            producer_id_request: None,
             alarm: Alarm::default(),
         };
         serving.serve(requests).await
     };
     let what = "transactional ids";
-    requests.serve(environment.id, what, load, serve).await;
+    requests.serve(context.id, what, load, serve).await;
 }
 
 impl EventLoop<'_> {
     async fn serve(mut self, requests: &mut EventReceiver<Request>) -> ServeExit {
         // Decisions found by the load are already durable. Send their markers now, since the next
         // append may fail.
-        if let Some(shard) = self.environment.shard.upgrade() {
+        if let Some(shard) = self.context.shard.upgrade() {
             self.markers
                 .send(self.machine.take_decided_transactions(), &Router { shard });
         }
         let mut event = Event::Progress;
         loop {
-            let Some(shard) = self.environment.shard.upgrade() else {
+            let Some(shard) = self.context.shard.upgrade() else {
                 return ServeExit::Closed;
             };
             if matches!(event, Event::Closed) {
                 self.close().await;
                 return ServeExit::Closed;
             }
-            if let Err(rejection) = self.turn(event, requests, Router { shard }).await {
-                return self.give_up(&rejection, requests).await;
+            if let Err(rejection) = self.run_iteration(event, requests, Router { shard }).await {
+                return self.fail_pending(&rejection, requests).await;
             }
             event = self.next(requests).await;
         }
@@ -123,16 +123,16 @@ impl EventLoop<'_> {
 
     async fn next(&mut self, requests: &mut EventReceiver<Request>) -> Event {
         let mut request = pin!(requests.next());
-        poll_fn(|context| {
+        poll_fn(|cx| {
             // Always collect written markers, whichever event starts the iteration.
-            let written = self.markers.poll_written(context);
-            if let Some(asking) = &mut self.asking_for_id
-                && let Poll::Ready(id) = Pin::new(asking).poll(context)
+            let written = self.markers.poll_written(cx);
+            if let Some(asking) = &mut self.producer_id_request
+                && let Poll::Ready(id) = Pin::new(asking).poll(cx)
             {
-                self.asking_for_id = None;
+                self.producer_id_request = None;
                 return Poll::Ready(Event::ProducerId(id));
             }
-            if let Poll::Ready(request) = request.as_mut().poll(context) {
+            if let Poll::Ready(request) = request.as_mut().poll(cx) {
                 return Poll::Ready(request.map_or(Event::Closed, Event::Request));
             }
             if written.is_ready() {
@@ -140,14 +140,14 @@ impl EventLoop<'_> {
             }
             let deadlines = [self.machine.next_deadline(), self.markers.next_retry()];
             let deadline = deadlines.into_iter().flatten().min();
-            let alarm = self.alarm.poll_until(context, deadline);
+            let alarm = self.alarm.poll_until(cx, deadline);
             alarm.map(|()| Event::Progress)
         })
         .await
     }
 
     /// Runs one iteration. Returns once its records are durable and its responses are sent.
-    async fn turn(
+    async fn run_iteration(
         &mut self,
         event: Event,
         requests: &mut EventReceiver<Request>,
@@ -155,8 +155,8 @@ impl EventLoop<'_> {
     ) -> Result<(), ApiError> {
         self.decide(event, requests, &router.shard);
         for (reply, result) in self.machine.take_responses() {
-            self.coordinator_log
-                .hold(DeferredResponse::Command(reply, result));
+            self.writer
+                .defer(DeferredResponse::Command(reply, result));
         }
         let records = self.machine.take_records(now());
         self.write(&records)?;
@@ -166,10 +166,10 @@ impl EventLoop<'_> {
             // Let the markers overtake the append, as they would on a slow disk.
             sleep(Duration::from_millis(1)).await;
         }
-        self.coordinator_log.submit().await?;
+        self.writer.submit().await?;
         self.markers
             .send(self.machine.take_decided_transactions(), &router);
-        self.count(&router.shard);
+        self.update_metrics(&router.shard);
         Ok(())
     }
 
@@ -180,52 +180,52 @@ impl EventLoop<'_> {
         shard: &Rc<ShardState>,
     ) {
         let image = shard.image();
-        let moment = moment(&image);
+        let context = request_context(&image);
         // Markers first, so that requests waiting for them run before new ones.
         while !self.machine.is_full()
             && let Some((id, partition)) = self.markers.take_written()
         {
-            self.machine.marker_written(&id, partition, moment);
+            self.machine.marker_written(&id, partition, context);
         }
-        self.machine.tick(moment);
+        self.machine.tick(context);
         match event {
-            Event::Request(request) => self.take(request, moment),
-            Event::ProducerId(Some(id)) => self.machine.supply_producer_id(id, moment),
+            Event::Request(request) => self.handle_request(request, context),
+            Event::ProducerId(Some(id)) => self.machine.supply_producer_id(id, context),
             Event::ProducerId(None) | Event::Progress | Event::Closed => {}
         }
         while !self.machine.is_full() {
             if self.machine.wants_producer_id()
                 && let Some(id) = shard.coordinators.producer_ids().take()
             {
-                self.machine.supply_producer_id(id, moment);
+                self.machine.supply_producer_id(id, context);
             } else if let Some(request) = requests.try_next() {
-                self.take(request, moment);
+                self.handle_request(request, context);
             } else {
                 break;
             }
         }
-        if self.machine.wants_producer_id() && self.asking_for_id.is_none() {
-            self.asking_for_id = Some(spawn(ask_for_producer_id(Rc::clone(shard))));
+        if self.machine.wants_producer_id() && self.producer_id_request.is_none() {
+            self.producer_id_request = Some(spawn(request_producer_id(Rc::clone(shard))));
         }
     }
 
-    fn take(&mut self, request: Request, moment: RequestContext<'_>) {
+    fn handle_request(&mut self, request: Request, context: RequestContext<'_>) {
         match request {
-            Request::Command(id, command, reply) => self.machine.handle(id, command, reply, moment),
+            Request::Command(id, command, reply) => self.machine.handle(id, command, reply, context),
             Request::List(scope, reply) => self
-                .coordinator_log
-                .hold(DeferredResponse::List(reply, self.machine.list(scope))),
+                .writer
+                .defer(DeferredResponse::List(reply, self.machine.list(scope))),
         }
     }
 
     fn write(&mut self, records: &[TransactionRecord]) -> Result<(), ApiError> {
         records.iter().try_for_each(|record| {
-            let (key, value) = record.encode().map_err(unwritable)?;
-            self.coordinator_log.write(&key, value.as_deref())
+            let (key, value) = record.encode().map_err(encode_error)?;
+            self.writer.write(&key, value.as_deref())
         })
     }
 
-    fn count(&mut self, shard: &ShardState) {
+    fn update_metrics(&mut self, shard: &ShardState) {
         let TransactionStats {
             commits,
             aborts,
@@ -243,7 +243,7 @@ impl EventLoop<'_> {
         metrics.transactions_aborted.add(aborts);
         metrics.transactions_timed_out.add(timeouts);
         metrics.transactions_fenced.add(fenced);
-        self.environment.present.set(CoordinatorStats {
+        self.context.stats.set(CoordinatorStats {
             ids: self.machine.ids() as u64,
             open: self.machine.open_transactions() as u64,
             ending_since: self.machine.ending_since(),
@@ -255,13 +255,13 @@ impl EventLoop<'_> {
         let records = self.machine.take_last_records(now());
         if self.write(&records).is_ok() {
             // Best effort: on failure the markers are merely resent.
-            let _ = self.coordinator_log.submit().await;
+            let _ = self.writer.submit().await;
         }
     }
 
     /// Fails all pending requests, and delays the reload until no marker is in flight.
-    async fn give_up(self, cause: &ApiError, requests: &mut EventReceiver<Request>) -> ServeExit {
-        let rejection = self.coordinator_log.give_up(cause);
+    async fn fail_pending(self, cause: &ApiError, requests: &mut EventReceiver<Request>) -> ServeExit {
+        let rejection = self.writer.fail_pending(cause);
         for reply in self.machine.into_replies() {
             let _ = reply.send(Err(rejection.clone()));
         }
@@ -270,14 +270,14 @@ impl EventLoop<'_> {
                 request.reject(&rejection);
             }
         };
-        match select(pin!(self.markers.settle()), pin!(reject_all)).await {
+        match select(pin!(self.markers.drain()), pin!(reject_all)).await {
             Either::Left(_) => ServeExit::NeedsReload,
             Either::Right(_) => ServeExit::Closed,
         }
     }
 }
 
-async fn ask_for_producer_id(shard: Rc<ShardState>) -> Option<ProducerId> {
+async fn request_producer_id(shard: Rc<ShardState>) -> Option<ProducerId> {
     match shard.next_producer_id().await {
         Ok(id) => Some(id),
         Err(rejection) => {

@@ -81,24 +81,24 @@ struct Broker {
 }
 
 impl Broker {
-    /// `life` counts restarts. Each run gets its own block of producer ids.
-    async fn start(disk: &SimulatedDisk, life: i64) -> Self {
-        Self::start_with(disk, life, &STATE, TransactionConfig::default()).await
+    /// `restarts` counts restarts. Each run gets its own block of producer ids.
+    async fn start(disk: &SimulatedDisk, restarts: i64) -> Self {
+        Self::start_with(disk, restarts, &STATE, TransactionConfig::default()).await
     }
 
     async fn start_with(
         disk: &SimulatedDisk,
-        life: i64,
+        restarts: i64,
         state: &OneTopic,
         transactions: TransactionConfig,
     ) -> Self {
         let image = image_with(&state.image());
-        Self::start_as(disk, life, BROKER, image, transactions).await
+        Self::start_as(disk, restarts, BROKER, image, transactions).await
     }
 
     async fn start_as(
         disk: &SimulatedDisk,
-        life: i64,
+        restarts: i64,
         broker_id: BrokerId,
         image: MetadataImage,
         transactions: TransactionConfig,
@@ -149,7 +149,7 @@ impl Broker {
             transactions,
         });
         shard.0.coordinators.producer_ids().set_block(ProducerIdBlock {
-            first: ProducerId::new(life * 1000),
+            first: ProducerId::new(restarts * 1000),
             left: 1000,
         });
         let image = Arc::new(image);
@@ -268,7 +268,7 @@ impl Broker {
         committed
     }
 
-    fn records_in_ledger(&self) -> i64 {
+    fn records_in_coordinator_log(&self) -> i64 {
         let coordinator_log = local(&self.shard.0, COORDINATOR_LOG).unwrap();
         coordinator_log.marks().high_watermark.get()
     }
@@ -307,10 +307,10 @@ fn simulate(test: impl AsyncFnOnce(SimulatedDisk)) {
 }
 
 /// Makes creating a partition's directory fail, so that it is unusable.
-fn keep_closed(disk: &SimulatedDisk, folder: &'static str) {
+fn keep_closed(disk: &SimulatedDisk, directory: &'static str) {
     disk.set_fault_hook(move |operation, path| {
-        let is_refused = path.starts_with(Path::new("data").join(folder));
-        (is_refused && operation == Operation::CreateDirectory).then_some(Fault::NoSpace)
+        let should_fail = path.starts_with(Path::new("data").join(directory));
+        (should_fail && operation == Operation::CreateDirectory).then_some(Fault::NoSpace)
     });
 }
 
@@ -321,21 +321,21 @@ fn run_through_power_cuts(seed: u64) {
     let mut random = StdRng::seed_from_u64(seed);
     let mut simulator = Simulator::new(seed);
     let disk = simulator.disk();
-    let told = RefCell::new(BTreeMap::new());
-    for life in 0..4 {
+    let acknowledged = RefCell::new(BTreeMap::new());
+    for restarts in 0..4 {
         let work = async |broker: &Broker, id: &str| {
             let mut producer = broker.init(id).await.unwrap();
             for number in 0.. {
-                let key = format!("{id}-{life}-{number}");
+                let key = format!("{id}-{restarts}-{number}");
                 let outcome = [Commit, Commit, Abort][number % 3];
                 broker.write(id, producer, &key).await;
                 producer = broker.end(id, producer, outcome).await.unwrap();
-                told.borrow_mut().insert(key, outcome);
+                acknowledged.borrow_mut().insert(key, outcome);
             }
         };
         let time = Duration::from_micros(random.random_range(1_000..150_000));
         simulator.run_until(time, async {
-            let broker = Broker::start(&disk, life).await;
+            let broker = Broker::start(&disk, restarts).await;
             join_all(IDS.map(|id| work(&broker, id))).await;
         });
         match random.random() {
@@ -350,14 +350,14 @@ fn run_through_power_cuts(seed: u64) {
         }
         let committed = broker.committed(BOTH[0]).await;
         assert_eq!(committed, broker.committed(BOTH[1]).await, "torn");
-        for (key, outcome) in told.take() {
+        for (key, outcome) in acknowledged.take() {
             assert_eq!(committed.contains(&key), outcome == Commit, "{key}");
         }
     });
 }
 
 #[test]
-fn no_power_cut_tears_a_transaction_or_changes_what_its_producer_was_told() {
+fn no_power_cut_tears_a_transaction_or_changes_its_acknowledged_outcome() {
     seeds(8).for_each(run_through_power_cuts);
 }
 
@@ -371,16 +371,16 @@ fn the_next_transaction_is_not_rejected_and_costs_two_records() {
             assert_eq!(broker.gauge("transactions_open"), 1);
             producer = broker.end("a", producer, Commit).await.unwrap();
         }
-        assert_eq!(broker.records_in_ledger(), 1 + 10 * 2);
+        assert_eq!(broker.records_in_coordinator_log(), 1 + 10 * 2);
         sleep(Duration::from_secs(1)).await;
-        assert_eq!(broker.records_in_ledger(), 1 + 10 * 2 + 1);
+        assert_eq!(broker.records_in_coordinator_log(), 1 + 10 * 2 + 1);
         assert_eq!(broker.router.metrics().transactions_committed.get(), 10);
         assert_eq!(broker.gauge("transactions_open"), 0);
     });
 }
 
 #[test]
-fn commands_that_come_together_share_a_flush() {
+fn concurrent_commands_share_an_fsync() {
     simulate(async |disk| {
         let broker = Broker::start(&disk, 0).await;
         broker.init("first").await.unwrap();
@@ -496,7 +496,7 @@ fn ids_that_expire_on_a_full_disk_hold_up_neither_the_coordinator_nor_its_marker
 }
 
 #[test]
-fn listings_of_one_shard_take_turns() {
+fn listings_of_one_shard_run_one_at_a_time() {
     simulate(async |disk| {
         let broker = Broker::start(&disk, 0).await;
         // Enough ids that a listing yields midway.

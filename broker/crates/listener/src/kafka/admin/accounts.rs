@@ -7,18 +7,18 @@ use corelog_protocol::kafka::messages::{
     DescribeUserScramCredentialsResponse,
 };
 
-use crate::close::Close;
+use crate::close::CloseReason;
 use crate::kafka::call::{Call, Response};
 
 /// The most users per request.
 const NAMES_MAX: usize = 2000;
 
-pub(in crate::kafka) fn describe_users(call: &Call) -> Result<Response, Close> {
+pub(in crate::kafka) fn describe_users(call: &Call) -> Result<Response, CloseReason> {
     let request: DescribeUserScramCredentialsRequest<'_> = call.decode()?;
     let users = request.users.unwrap_or_default();
     if users.len() > NAMES_MAX {
         return Ok(call.reply(&DescribeUserScramCredentialsResponse {
-            error_code: call.code(ErrorCode::InvalidRequest),
+            error_code: call.record_error(ErrorCode::InvalidRequest),
             error_message: Some("too many users in one request: split it"),
             ..Default::default()
         }));
@@ -26,7 +26,7 @@ pub(in crate::kafka) fn describe_users(call: &Call) -> Result<Response, Close> {
     let users = users.iter();
     let results = users.map(|user| DescribeUserScramCredentialsResult {
         user: user.name,
-        error_code: call.code(ErrorCode::ResourceNotFound),
+        error_code: call.record_error(ErrorCode::ResourceNotFound),
         error_message: Some("there is no such user: this broker has no accounts"),
         ..Default::default()
     });
@@ -36,7 +36,7 @@ pub(in crate::kafka) fn describe_users(call: &Call) -> Result<Response, Close> {
     }))
 }
 
-pub(in crate::kafka) fn describe_quotas(call: &Call) -> Result<Response, Close> {
+pub(in crate::kafka) fn describe_quotas(call: &Call) -> Result<Response, CloseReason> {
     let _: DescribeClientQuotasRequest<'_> = call.decode()?;
     Ok(call.reply(&DescribeClientQuotasResponse {
         entries: Some(Vec::new()),

@@ -8,41 +8,41 @@ use corelog_protocol::kafka::messages::{
     DescribeAclsRequest, DescribeAclsResponse,
 };
 
-use crate::close::Close;
+use crate::close::CloseReason;
 use crate::kafka::call::{Call, Response};
 
 const WHY: Option<&str> = Some("this broker has no accounts: everybody may do everything");
 
-pub(in crate::kafka) fn describe(call: &Call) -> Result<Response, Close> {
+pub(in crate::kafka) fn describe(call: &Call) -> Result<Response, CloseReason> {
     let _: DescribeAclsRequest<'_> = call.decode()?;
     Ok(call.reply(&DescribeAclsResponse {
-        error_code: call.code(ErrorCode::SecurityDisabled),
+        error_code: call.record_error(ErrorCode::SecurityDisabled),
         error_message: WHY,
         ..Default::default()
     }))
 }
 
-pub(in crate::kafka) fn create(call: &Call) -> Result<Response, Close> {
+pub(in crate::kafka) fn create(call: &Call) -> Result<Response, CloseReason> {
     let request: CreateAclsRequest<'_> = call.decode()?;
-    let refused = |_| AclCreationResult {
-        error_code: call.code(ErrorCode::SecurityDisabled),
+    let rejected = |_| AclCreationResult {
+        error_code: call.record_error(ErrorCode::SecurityDisabled),
         error_message: WHY,
     };
     Ok(call.reply(&CreateAclsResponse {
-        results: request.creations.iter().map(refused).collect(),
+        results: request.creations.iter().map(rejected).collect(),
         ..Default::default()
     }))
 }
 
-pub(in crate::kafka) fn delete(call: &Call) -> Result<Response, Close> {
+pub(in crate::kafka) fn delete(call: &Call) -> Result<Response, CloseReason> {
     let request: DeleteAclsRequest<'_> = call.decode()?;
-    let refused = |_| DeleteAclsFilterResult {
-        error_code: call.code(ErrorCode::SecurityDisabled),
+    let rejected = |_| DeleteAclsFilterResult {
+        error_code: call.record_error(ErrorCode::SecurityDisabled),
         error_message: WHY,
         ..Default::default()
     };
     Ok(call.reply(&DeleteAclsResponse {
-        filter_results: request.filters.iter().map(refused).collect(),
+        filter_results: request.filters.iter().map(rejected).collect(),
         ..Default::default()
     }))
 }

@@ -15,7 +15,7 @@ use corelog_types::ApiError;
 
 use super::rejection;
 use super::settings::{self, Resource};
-use crate::close::Close;
+use crate::close::CloseReason;
 use crate::kafka::call::{Call, Response};
 use crate::kafka::nodes::NodeMap;
 use crate::topics::wrong_outcome;
@@ -33,7 +33,7 @@ enum Alteration {
     Levels(Vec<ConfigChange>),
 }
 
-pub(in crate::kafka) async fn replace(call: &Call) -> Result<Response, Close> {
+pub(in crate::kafka) async fn replace(call: &Call) -> Result<Response, CloseReason> {
     use alter_configs::AlterConfigsResourceResponse;
     let request: AlterConfigsRequest<'_> = call.decode()?;
     let image = call.server().router.image();
@@ -70,7 +70,7 @@ pub(in crate::kafka) async fn replace(call: &Call) -> Result<Response, Close> {
     }))
 }
 
-pub(in crate::kafka) async fn incrementally(call: &Call) -> Result<Response, Close> {
+pub(in crate::kafka) async fn incrementally(call: &Call) -> Result<Response, CloseReason> {
     use incremental_alter_configs::AlterConfigsResourceResponse;
     let request: IncrementalAlterConfigsRequest<'_> = call.decode()?;
     let image = call.server().router.image();
@@ -80,7 +80,7 @@ pub(in crate::kafka) async fn incrementally(call: &Call) -> Result<Response, Clo
             .configs
             .iter()
             .any(|it| matches!(it.config_operation, APPEND | SUBTRACT));
-        let in_force = match asked {
+        let effective = match asked {
             _ if !changes_lists => Vec::new(),
             Resource::Topic(name) => {
                 let topic = settings::find(&image, name)?;
@@ -92,7 +92,7 @@ pub(in crate::kafka) async fn incrementally(call: &Call) -> Result<Response, Clo
         let changes = resource
             .configs
             .iter()
-            .map(|config| change(&in_force, config));
+            .map(|config| change(&effective, config));
         let changes = changes.collect::<Result<_, _>>()?;
         Ok(alteration(call.nodes(&image), asked, changes))
     });
@@ -136,40 +136,40 @@ async fn alter(
 ) -> Vec<Option<ApiError>> {
     let mut results = vec![None; alterations.len()];
     let (mut topics, mut owners) = (Vec::new(), Vec::new());
-    for (place, alteration) in alterations.into_iter().enumerate() {
+    for (position, alteration) in alterations.into_iter().enumerate() {
         match alteration {
-            Ok(Alteration::Topic(alter)) => topics.push((place, alter)),
-            Ok(Alteration::Settings(alter)) => owners.push((place, alter)),
+            Ok(Alteration::Topic(alter)) => topics.push((position, alter)),
+            Ok(Alteration::Settings(alter)) => owners.push((position, alter)),
             Ok(Alteration::Levels(levels)) => {
-                results[place] = set_levels(&levels, validate_only).err()
+                results[position] = set_levels(&levels, validate_only).err()
             }
-            Err(rejection) => results[place] = Some(rejection),
+            Err(rejection) => results[position] = Some(rejection),
         }
     }
-    let (places, topics): (Vec<usize>, Vec<AlterTopic>) = topics.into_iter().unzip();
+    let (positions, topics): (Vec<usize>, Vec<AlterTopic>) = topics.into_iter().unzip();
     if !topics.is_empty() {
         let command = Command::AlterTopicConfigs {
             topics,
             validate_only,
         };
-        execute(call, command, &places, &mut results).await;
+        execute(call, command, &positions, &mut results).await;
     }
-    let (places, owners): (Vec<usize>, Vec<AlterSettings>) = owners.into_iter().unzip();
+    let (positions, owners): (Vec<usize>, Vec<AlterSettings>) = owners.into_iter().unzip();
     if !owners.is_empty() {
         let command = Command::AlterSettings {
             owners,
             validate_only,
         };
-        execute(call, command, &places, &mut results).await;
+        execute(call, command, &positions, &mut results).await;
     }
     results
 }
 
-/// Sends the command to the controller and stores its errors in `results` at the indexes `places`.
+/// Sends the command to the controller and stores its errors in `results` at the indexes `positions`.
 async fn execute(
     call: &Call,
     command: Command,
-    places: &[usize],
+    positions: &[usize],
     results: &mut [Option<ApiError>],
 ) {
     let errors: Vec<Option<TopicError>> = match call.server().router.control(command).await {
@@ -177,14 +177,14 @@ async fn execute(
         Ok(Outcome::AlterSettings(outcomes)) => outcomes.into_iter().map(Result::err).collect(),
         other => {
             let rejection = wrong_outcome(other);
-            places
+            positions
                 .iter()
-                .for_each(|place| results[*place] = Some(rejection.clone()));
+                .for_each(|position| results[*position] = Some(rejection.clone()));
             return;
         }
     };
-    for (place, error) in places.iter().zip(errors) {
-        results[*place] = error.map(rejection);
+    for (position, error) in positions.iter().zip(errors) {
+        results[*position] = error.map(rejection);
     }
 }
 
@@ -204,7 +204,7 @@ fn set_levels(levels: &[ConfigChange], validate_only: bool) -> Result<(), ApiErr
 
 fn code(call: &Call, rejection: &Option<ApiError>) -> i16 {
     let code = rejection.as_ref().map_or(ErrorCode::None, |it| it.code);
-    call.code(code)
+    call.record_error(code)
 }
 
 fn message(rejection: &Option<ApiError>) -> Option<&str> {
@@ -212,7 +212,7 @@ fn message(rejection: &Option<ApiError>) -> Option<&str> {
 }
 
 fn change(
-    in_force: &[ConfigDescription],
+    effective: &[ConfigDescription],
     config: &incremental_alter_configs::AlterableConfig<'_>,
 ) -> Result<ConfigChange, ApiError> {
     let name = config.name;
@@ -221,7 +221,7 @@ fn change(
         SET => Ok(set(name, value()?)),
         DELETE => Ok(unset_setting(name)),
         APPEND => {
-            let (mut list, given) = (list(in_force, name)?, value()?);
+            let (mut list, given) = (list(effective, name)?, value()?);
             for item in items(given) {
                 if !list.contains(&item) {
                     list.push(item);
@@ -230,7 +230,7 @@ fn change(
             Ok(set(name, &list.join(",")))
         }
         SUBTRACT => {
-            let (mut list, given) = (list(in_force, name)?, value()?);
+            let (mut list, given) = (list(effective, name)?, value()?);
             list.retain(|item| items(given).all(|it| it != *item));
             Ok(set(name, &list.join(",")))
         }
@@ -245,8 +245,8 @@ fn change(
 }
 
 /// The values of a setting that is a list.
-fn list<'a>(in_force: &'a [ConfigDescription], name: &str) -> Result<Vec<&'a str>, ApiError> {
-    let setting = in_force.iter().find(|it| it.name == name);
+fn list<'a>(effective: &'a [ConfigDescription], name: &str) -> Result<Vec<&'a str>, ApiError> {
+    let setting = effective.iter().find(|it| it.name == name);
     match setting {
         Some(setting) if setting.value_type() == ValueType::List => {
             Ok(items(&setting.value).collect())

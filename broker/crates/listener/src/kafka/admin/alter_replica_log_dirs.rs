@@ -8,17 +8,17 @@ use corelog_protocol::kafka::messages::alter_replica_log_dirs::{
 use corelog_protocol::kafka::messages::{AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse};
 use corelog_protocol::{ErrorCode, PartitionIndex};
 
-use crate::close::Close;
+use crate::close::CloseReason;
 use crate::kafka::call::{Call, Response};
 
-pub(in crate::kafka) fn answer(call: &Call) -> Result<Response, Close> {
+pub(in crate::kafka) fn handle(call: &Call) -> Result<Response, CloseReason> {
     let request: AlterReplicaLogDirsRequest<'_> = call.decode()?;
     let server = call.server();
     let image = server.router.image();
     let mut results: BTreeMap<&str, Vec<AlterReplicaLogDirPartitionResult>> = BTreeMap::new();
-    for folder in &request.dirs {
-        let is_ours = server.config.data_dir.to_string_lossy() == folder.path;
-        for asked in &folder.topics {
+    for log_dir in &request.dirs {
+        let is_ours = server.config.data_dir.to_string_lossy() == log_dir.path;
+        for asked in &log_dir.topics {
             let topic = image.topic(asked.name);
             let result = |partition: &i32| {
                 let index = PartitionIndex::from_sentinel(*partition);
@@ -33,7 +33,7 @@ pub(in crate::kafka) fn answer(call: &Call) -> Result<Response, Close> {
                 };
                 AlterReplicaLogDirPartitionResult {
                     partition_index: *partition,
-                    error_code: call.code(error),
+                    error_code: call.record_error(error),
                 }
             };
             let of_topic = results.entry(asked.name).or_default();

@@ -5,7 +5,7 @@ use corelog_metadata::{MetadataImage, TRANSACTIONS_TOPIC};
 
 use crate::kafka::call::Call;
 
-const OF: &[&str] = &["As Kafka calls it; follows from Corelog's own settings."];
+const DOCUMENTATION: &[&str] = &["As Kafka calls it; follows from Corelog's own settings."];
 const ALWAYS: &[&str] = &["Always so here."];
 
 /// Derives Kafka's configs from the broker's own `settings`.
@@ -13,14 +13,14 @@ pub(super) fn describe(call: &Call, settings: &[ConfigDescription]) -> Vec<Confi
     let server = call.server();
     let (config, image) = (&*server.config, server.router.image());
     let node = call.nodes(&image).of_broker(config.broker_id).next();
-    let told = node.map(|node| format!("PLAINTEXT://{}:{}", node.host, node.port));
+    let advertised = node.map(|node| format!("PLAINTEXT://{}:{}", node.host, node.port));
     let listens = config.kafka_listen.as_ref();
     let listens = listens.map(|listens| format!("PLAINTEXT://{listens}"));
     let data_dir = config.data_dir.display().to_string();
     let find = |ours: &str| settings.iter().find(|it| it.name == ours);
     // A derived config reports the source of the setting that it is derived from.
     let view = |name, ours: &str, value: String, allowed| {
-        let mut shown = ConfigDescription::new(name, value, allowed, OF);
+        let mut shown = ConfigDescription::new(name, value, allowed, DOCUMENTATION);
         shown.source = find(ours).map_or(shown.source, |ours| ours.source);
         shown
     };
@@ -39,7 +39,7 @@ pub(super) fn describe(call: &Call, settings: &[ConfigDescription]) -> Vec<Confi
         text(
             "advertised.listeners",
             "kafka.listen",
-            told.unwrap_or_default(),
+            advertised.unwrap_or_default(),
         ),
         text("listeners", "kafka.listen", listens.unwrap_or_default()),
         text("log.dir", "data.dir", data_dir.clone()),

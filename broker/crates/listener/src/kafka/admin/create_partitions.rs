@@ -10,11 +10,11 @@ use corelog_types::ApiError;
 
 use super::assignment::brokers_of;
 use super::execute_valid;
-use crate::close::Close;
+use crate::close::CloseReason;
 use crate::kafka::call::{Call, Response};
 use crate::topics::wrong_outcome;
 
-pub(in crate::kafka) async fn answer(call: &Call) -> Result<Response, Close> {
+pub(in crate::kafka) async fn handle(call: &Call) -> Result<Response, CloseReason> {
     let request: CreatePartitionsRequest<'_> = call.decode()?;
     let items = request.topics.iter().map(|topic| more(call, topic));
     let router = &call.server().router;
@@ -34,7 +34,7 @@ pub(in crate::kafka) async fn answer(call: &Call) -> Result<Response, Close> {
         let rejection = result.as_ref().err();
         CreatePartitionsTopicResult {
             name: topic.name,
-            error_code: rejection.map_or(ErrorCode::None.code(), |it| call.code(it.code)),
+            error_code: rejection.map_or(ErrorCode::None.code(), |it| call.record_error(it.code)),
             error_message: rejection.map(|it| &*it.message),
         }
     });

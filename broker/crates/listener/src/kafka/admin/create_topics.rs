@@ -13,7 +13,7 @@ use corelog_types::ApiError;
 
 use super::assignment::brokers_of;
 use super::{execute_valid, settings};
-use crate::close::Close;
+use crate::close::CloseReason;
 use crate::kafka::call::{Call, Response};
 use crate::kafka::nodes::NodeMap;
 use crate::topics;
@@ -21,7 +21,7 @@ use crate::topics;
 /// Use the broker's default, or the count implied by the assignments.
 const UNSET: i32 = -1;
 
-pub(in crate::kafka) async fn answer(call: &Call) -> Result<Response, Close> {
+pub(in crate::kafka) async fn handle(call: &Call) -> Result<Response, CloseReason> {
     let request: CreateTopicsRequest<'_> = call.decode()?;
     let server = call.server();
     let image = server.router.image();
@@ -31,15 +31,15 @@ pub(in crate::kafka) async fn answer(call: &Call) -> Result<Response, Close> {
         topics::create(&server.router, topics, request.validate_only).await
     });
     let results = results.await;
-    let mut told = HashSet::new();
+    let mut seen = HashSet::new();
     let topics = request.topics.iter().zip(&results);
     // A duplicate name gets a single error entry.
-    let topics = topics.filter(|(asked, _)| told.insert(asked.name));
+    let topics = topics.filter(|(asked, _)| seen.insert(asked.name));
     let topics = topics.map(|(asked, result)| match result {
         Ok(created) => described(asked.name, created),
         Err(rejection) => CreatableTopicResult {
             name: asked.name,
-            error_code: call.code(rejection.code),
+            error_code: call.record_error(rejection.code),
             error_message: Some(&rejection.message),
             configs: Some(Vec::new()),
             ..Default::default()

@@ -11,7 +11,7 @@ use corelog_replica::partition::DeleteRecordsCommand;
 use corelog_types::TopicPartition;
 use futures_util::{StreamExt, stream};
 
-use crate::close::Close;
+use crate::close::CloseReason;
 use crate::kafka::call::{Call, Response};
 use crate::kafka::deadlines::Deadlines;
 
@@ -20,7 +20,7 @@ const CONCURRENT_PARTITIONS: usize = 256;
 /// Delete up to the high watermark.
 const HIGH_WATERMARK: i64 = -1;
 
-pub(in crate::kafka) async fn answer(call: &Call) -> Result<Response, Close> {
+pub(in crate::kafka) async fn handle(call: &Call) -> Result<Response, CloseReason> {
     let request: DeleteRecordsRequest<'_> = call.decode()?;
     let deadlines = Deadlines::new(corelog_runtime::now(), request.timeout_ms);
     let image = call.server().router.image();
@@ -37,7 +37,7 @@ pub(in crate::kafka) async fn answer(call: &Call) -> Result<Response, Close> {
                 DeleteRecordsPartitionResult {
                     partition_index: partition.partition_index,
                     low_watermark,
-                    error_code: call.code(code),
+                    error_code: call.record_error(code),
                 }
             })
             .buffered(CONCURRENT_PARTITIONS);

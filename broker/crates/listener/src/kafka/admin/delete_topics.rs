@@ -7,11 +7,11 @@ use corelog_protocol::{ErrorCode, TopicId};
 use corelog_types::ApiError;
 
 use super::execute_valid;
-use crate::close::Close;
+use crate::close::CloseReason;
 use crate::kafka::call::{Call, Response};
 use crate::topics::wrong_outcome;
 
-pub(in crate::kafka) async fn answer(call: &Call) -> Result<Response, Close> {
+pub(in crate::kafka) async fn handle(call: &Call) -> Result<Response, CloseReason> {
     let request: DeleteTopicsRequest<'_> = call.decode()?;
     let named = request.topic_names.iter().map(|name| DeleteTopicState {
         name: Some(name),
@@ -39,7 +39,7 @@ pub(in crate::kafka) async fn answer(call: &Call) -> Result<Response, Close> {
             Err(rejection) => DeletableTopicResult {
                 name: asked.name,
                 topic_id: asked.topic_id,
-                error_code: call.code(rejection.code),
+                error_code: call.record_error(rejection.code),
                 error_message: Some(&rejection.message),
             },
         });

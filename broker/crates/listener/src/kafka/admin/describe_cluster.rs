@@ -4,7 +4,7 @@ use corelog_protocol::ErrorCode;
 use corelog_protocol::kafka::messages::describe_cluster::DescribeClusterBroker;
 use corelog_protocol::kafka::messages::{DescribeClusterRequest, DescribeClusterResponse};
 
-use crate::close::Close;
+use crate::close::CloseReason;
 use crate::kafka::call::{Call, Response};
 use crate::kafka::operations;
 
@@ -12,7 +12,7 @@ use crate::kafka::operations;
 const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
 
-pub(in crate::kafka) fn answer(call: &Call) -> Result<Response, Close> {
+pub(in crate::kafka) fn handle(call: &Call) -> Result<Response, CloseReason> {
     let request: DescribeClusterRequest = call.decode()?;
     let (error, message) = match request.endpoint_type {
         BROKERS => (ErrorCode::None, None),
@@ -27,7 +27,7 @@ pub(in crate::kafka) fn answer(call: &Call) -> Result<Response, Close> {
     };
     if error.is_error() {
         return Ok(call.reply(&DescribeClusterResponse {
-            error_code: call.code(error),
+            error_code: call.record_error(error),
             error_message: message,
             endpoint_type: BROKERS,
             ..Default::default()
@@ -35,10 +35,10 @@ pub(in crate::kafka) fn answer(call: &Call) -> Result<Response, Close> {
     }
     let image = call.server().router.image();
     let nodes = call.nodes(&image);
-    let told = nodes
+    let advertised = nodes
         .all()
         .filter(|node| !node.is_fenced || request.include_fenced_brokers);
-    let brokers = told.map(|node| DescribeClusterBroker {
+    let brokers = advertised.map(|node| DescribeClusterBroker {
         broker_id: node.id,
         host: node.host,
         port: node.port.into(),

@@ -16,7 +16,7 @@ use corelog_types::ApiError;
 
 use super::broker_names;
 use super::settings::{self, Resource};
-use crate::close::Close;
+use crate::close::CloseReason;
 use crate::kafka::call::{Call, Response};
 
 /// The most resources per request. With documentation, that is a response of about 20 MB.
@@ -35,7 +35,7 @@ enum Described {
     Levels(Vec<(String, &'static str)>),
 }
 
-pub(in crate::kafka) async fn answer(call: &Call) -> Result<Response, Close> {
+pub(in crate::kafka) async fn handle(call: &Call) -> Result<Response, CloseReason> {
     let request: DescribeConfigsRequest<'_> = call.decode()?;
     let mut described = Vec::with_capacity(request.resources.len());
     for (number, resource) in request.resources.iter().enumerate() {
@@ -61,7 +61,7 @@ pub(in crate::kafka) async fn answer(call: &Call) -> Result<Response, Close> {
             Err(rejection) => (Vec::new(), Some(rejection)),
         };
         DescribeConfigsResult {
-            error_code: rejection.map_or(ErrorCode::None.code(), |it| call.code(it.code)),
+            error_code: rejection.map_or(ErrorCode::None.code(), |it| call.record_error(it.code)),
             error_message: rejection.map(|it| &*it.message),
             resource_type: resource.resource_type,
             resource_name: resource.resource_name,

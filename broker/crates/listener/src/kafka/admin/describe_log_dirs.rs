@@ -11,10 +11,10 @@ use corelog_protocol::kafka::messages::{DescribeLogDirsRequest, DescribeLogDirsR
 use corelog_shard::ReplicaLogs;
 use corelog_types::TopicPartition;
 
-use crate::close::Close;
+use crate::close::CloseReason;
 use crate::kafka::call::{Call, Response};
 
-pub(in crate::kafka) async fn answer(call: &Call) -> Result<Response, Close> {
+pub(in crate::kafka) async fn handle(call: &Call) -> Result<Response, CloseReason> {
     let request: DescribeLogDirsRequest<'_> = call.decode()?;
     let server = call.server();
     let image = server.router.image();

@@ -11,10 +11,10 @@ use corelog_protocol::{ErrorCode, Offset, PartitionIndex, Sequence};
 use corelog_replica::partition::{ProducerDescription, ReadFrom};
 use corelog_types::{ApiError, TopicPartition};
 
-use crate::close::Close;
+use crate::close::CloseReason;
 use crate::kafka::call::{Call, Response};
 
-pub(in crate::kafka) async fn answer(call: &Call) -> Result<Response, Close> {
+pub(in crate::kafka) async fn handle(call: &Call) -> Result<Response, CloseReason> {
     let request: DescribeProducersRequest<'_> = call.decode()?;
     let image = call.server().router.image();
     let mut described = Vec::new();
@@ -88,7 +88,7 @@ fn response<'a>(
     });
     PartitionResponse {
         partition_index: partition,
-        error_code: rejection.map_or(ErrorCode::None.code(), |it| call.code(it.code)),
+        error_code: rejection.map_or(ErrorCode::None.code(), |it| call.record_error(it.code)),
         error_message: rejection.map(|it| &*it.message),
         active_producers: active.collect(),
     }

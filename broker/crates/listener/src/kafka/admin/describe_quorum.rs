@@ -8,7 +8,7 @@ use corelog_protocol::kafka::messages::{DescribeQuorumRequest, DescribeQuorumRes
 use corelog_protocol::{ErrorCode, TopicId};
 use corelog_runtime::unix_millis;
 
-use crate::close::Close;
+use crate::close::CloseReason;
 use crate::duplicates;
 use crate::kafka::call::{Call, Response};
 use crate::kafka::nodes::NodeMap;
@@ -16,7 +16,7 @@ use crate::kafka::nodes::NodeMap;
 /// Kafka's name for the log of the metadata.
 const METADATA_TOPIC: &str = "__cluster_metadata";
 
-pub(in crate::kafka) async fn answer(call: &Call) -> Result<Response, Close> {
+pub(in crate::kafka) async fn handle(call: &Call) -> Result<Response, CloseReason> {
     let mut request: DescribeQuorumRequest<'_> = call.decode()?;
     duplicates::limit(&mut request.topics, |topic| topic.topic_name);
     for topic in &mut request.topics {
@@ -27,7 +27,7 @@ pub(in crate::kafka) async fn answer(call: &Call) -> Result<Response, Close> {
         Ok(view) => view,
         Err(error) => {
             return Ok(call.reply(&DescribeQuorumResponse {
-                error_code: call.code(error.code()),
+                error_code: call.record_error(error.code()),
                 error_message: Some(&error.to_string()),
                 ..Default::default()
             }));
@@ -47,7 +47,7 @@ pub(in crate::kafka) async fn answer(call: &Call) -> Result<Response, Close> {
         };
         PartitionData {
             partition_index: index,
-            error_code: call.code(error),
+            error_code: call.record_error(error),
             error_message: Some(message),
             ..Default::default()
         }

@@ -12,14 +12,14 @@ use corelog_protocol::kafka::messages::{
 };
 use corelog_protocol::{ErrorCode, PartitionIndex};
 
-use crate::close::Close;
+use crate::close::CloseReason;
 use crate::kafka::call::{Call, Response};
 use crate::kafka::operations;
 
 /// `max.request.partition.size.limit` of Kafka.
 const PARTITIONS_MAX: usize = 2000;
 
-pub(in crate::kafka) fn answer(call: &Call) -> Result<Response, Close> {
+pub(in crate::kafka) fn handle(call: &Call) -> Result<Response, CloseReason> {
     let request: DescribeTopicPartitionsRequest<'_> = call.decode()?;
     let image = call.server().router.image();
     let all = || image.topics().map(|topic| &*topic.name).collect();
@@ -30,7 +30,7 @@ pub(in crate::kafka) fn answer(call: &Call) -> Result<Response, Close> {
     let mut first = 0;
     if let Some(cursor) = &request.cursor {
         if cursor.partition_index < 0 {
-            return Err(Close::InvalidRequest {
+            return Err(CloseReason::InvalidRequest {
                 api: call.api,
                 what: format!("the cursor's partition is {}", cursor.partition_index),
             });
@@ -41,7 +41,7 @@ pub(in crate::kafka) fn answer(call: &Call) -> Result<Response, Close> {
         }
     }
     let limit = usize::try_from(request.response_partition_limit).unwrap_or(0);
-    let mut room = limit.clamp(1, PARTITIONS_MAX);
+    let mut remaining = limit.clamp(1, PARTITIONS_MAX);
     let mut topics = Vec::new();
     let mut next_cursor = None;
     for name in names {
@@ -49,16 +49,16 @@ pub(in crate::kafka) fn answer(call: &Call) -> Result<Response, Close> {
             topics.push(missing(call, name));
             continue;
         };
-        if room == 0 {
+        if remaining == 0 {
             next_cursor = Some((name, 0));
             break;
         }
-        let partitions = topic.indexed_partitions().skip(first).take(room);
+        let partitions = topic.indexed_partitions().skip(first).take(remaining);
         let partitions: Vec<_> = partitions
             .map(|it| describe(call, &image, topic, it))
             .collect();
         let end = first + partitions.len();
-        room -= partitions.len();
+        remaining -= partitions.len();
         first = 0;
         topics.push(DescribeTopicPartitionsResponseTopic {
             name: Some(name),
@@ -91,7 +91,7 @@ fn missing<'a>(call: &Call, name: &'a str) -> DescribeTopicPartitionsResponseTop
         Err(_) => ErrorCode::InvalidTopicException,
     };
     DescribeTopicPartitionsResponseTopic {
-        error_code: call.code(code),
+        error_code: call.record_error(code),
         topic_authorized_operations: operations::of_topic(true),
         name: Some(name),
         ..Default::default()

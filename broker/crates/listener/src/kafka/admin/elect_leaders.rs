@@ -18,7 +18,7 @@ use corelog_types::ApiError;
 
 use super::{execute_valid, named_partition, rejection};
 use crate::MAX_TIMEOUT;
-use crate::close::Close;
+use crate::close::CloseReason;
 use crate::kafka::call::{Call, Response};
 use crate::topics::wrong_outcome;
 
@@ -29,7 +29,7 @@ const UNCLEAN: i8 = 1;
 /// A topic name, and the election result for each partition.
 type Decided<'a> = (Cow<'a, str>, Vec<(i32, Result<BrokerId, ApiError>)>);
 
-pub(in crate::kafka) async fn answer(call: &Call) -> Result<Response, Close> {
+pub(in crate::kafka) async fn handle(call: &Call) -> Result<Response, CloseReason> {
     let request: ElectLeadersRequest<'_> = call.decode()?;
     let deadline = corelog_runtime::now() + max_wait(request.timeout_ms);
     let router = &call.server().router;
@@ -41,7 +41,7 @@ pub(in crate::kafka) async fn answer(call: &Call) -> Result<Response, Close> {
         Ok(decided) => decided,
         Err(rejection) => {
             return Ok(call.reply(&ElectLeadersResponse {
-                error_code: call.code(rejection.code),
+                error_code: call.record_error(rejection.code),
                 ..Default::default()
             }));
         }
@@ -52,7 +52,7 @@ pub(in crate::kafka) async fn answer(call: &Call) -> Result<Response, Close> {
             let rejection = result.as_ref().err();
             PartitionResult {
                 partition_id: *partition_id,
-                error_code: call.code(rejection.map_or(ErrorCode::None, |it| it.code)),
+                error_code: call.record_error(rejection.map_or(ErrorCode::None, |it| it.code)),
                 error_message: rejection.map(|it| &*it.message),
             }
         });

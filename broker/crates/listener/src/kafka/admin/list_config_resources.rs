@@ -6,12 +6,12 @@ use corelog_protocol::kafka::messages::list_config_resources::ConfigResource;
 use corelog_protocol::kafka::messages::{ListConfigResourcesRequest, ListConfigResourcesResponse};
 
 use super::settings::{BROKER, CLIENT_METRICS, GROUP, LOGGERS, TOPIC};
-use crate::close::Close;
+use crate::close::CloseReason;
 use crate::kafka::call::{Call, Response};
 
 const ALL: &[i8] = &[TOPIC, BROKER, LOGGERS, CLIENT_METRICS, GROUP];
 
-pub(in crate::kafka) fn answer(call: &Call) -> Result<Response, Close> {
+pub(in crate::kafka) fn handle(call: &Call) -> Result<Response, CloseReason> {
     let request: ListConfigResourcesRequest = call.decode()?;
     let image = call.server().router.image();
     let nodes = call.nodes(&image);
@@ -27,7 +27,7 @@ pub(in crate::kafka) fn answer(call: &Call) -> Result<Response, Close> {
     };
     if !kinds.iter().all(|kind| ALL.contains(kind)) {
         return Ok(call.reply(&ListConfigResourcesResponse {
-            error_code: call.code(ErrorCode::UnsupportedVersion),
+            error_code: call.record_error(ErrorCode::UnsupportedVersion),
             ..Default::default()
         }));
     }

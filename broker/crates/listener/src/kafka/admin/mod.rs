@@ -30,23 +30,23 @@ pub(super) mod voters;
 pub(super) use alter_configs::{
     incrementally as alter_configs_incrementally, replace as alter_configs,
 };
-pub(super) use alter_replica_log_dirs::answer as alter_replica_log_dirs;
-pub(super) use create_partitions::answer as create_partitions;
-pub(super) use create_topics::answer as create_topics;
-pub(super) use delete_records::answer as delete_records;
-pub(super) use delete_topics::answer as delete_topics;
-pub(super) use describe_cluster::answer as describe_cluster;
-pub(super) use describe_configs::answer as describe_configs;
-pub(super) use describe_log_dirs::answer as describe_log_dirs;
-pub(super) use describe_producers::answer as describe_producers;
-pub(super) use describe_quorum::answer as describe_quorum;
-pub(super) use describe_topic_partitions::answer as describe_topic_partitions;
-pub(super) use elect_leaders::answer as elect_leaders;
-pub(super) use list_config_resources::answer as list_config_resources;
+pub(super) use alter_replica_log_dirs::handle as alter_replica_log_dirs;
+pub(super) use create_partitions::handle as create_partitions;
+pub(super) use create_topics::handle as create_topics;
+pub(super) use delete_records::handle as delete_records;
+pub(super) use delete_topics::handle as delete_topics;
+pub(super) use describe_cluster::handle as describe_cluster;
+pub(super) use describe_configs::handle as describe_configs;
+pub(super) use describe_log_dirs::handle as describe_log_dirs;
+pub(super) use describe_producers::handle as describe_producers;
+pub(super) use describe_quorum::handle as describe_quorum;
+pub(super) use describe_topic_partitions::handle as describe_topic_partitions;
+pub(super) use elect_leaders::handle as elect_leaders;
+pub(super) use list_config_resources::handle as list_config_resources;
 pub(super) use reassignments::{
     alter as alter_partition_reassignments, list as list_partition_reassignments,
 };
-pub(super) use unregister_broker::answer as unregister_broker;
+pub(super) use unregister_broker::handle as unregister_broker;
 
 use std::collections::BTreeSet;
 
@@ -60,29 +60,29 @@ async fn execute_valid<W, T>(
     items: Vec<Result<W, ApiError>>,
     execute: impl AsyncFnOnce(Vec<W>) -> Result<Vec<Result<T, TopicError>>, ApiError>,
 ) -> Vec<Result<T, ApiError>> {
-    let mut sensible = Vec::with_capacity(items.len());
-    let places: Vec<Result<(), ApiError>> = items
+    let mut valid_items = Vec::with_capacity(items.len());
+    let checks: Vec<Result<(), ApiError>> = items
         .into_iter()
-        .map(|item| item.map(|item| sensible.push(item)))
+        .map(|item| item.map(|item| valid_items.push(item)))
         .collect();
-    if sensible.is_empty() {
-        return places
+    if valid_items.is_empty() {
+        return checks
             .into_iter()
             .filter_map(|it| Some(Err(it.err()?)))
             .collect();
     }
-    let mut outcomes = match execute(sensible).await {
+    let mut outcomes = match execute(valid_items).await {
         Ok(outcomes) => Ok(outcomes.into_iter()),
         Err(rejection) => Err(rejection),
     };
-    let places = places.into_iter().filter_map(|place| {
-        Some(match (place, &mut outcomes) {
+    let checks = checks.into_iter().filter_map(|check| {
+        Some(match (check, &mut outcomes) {
             (Err(rejection), _) => Err(rejection),
             (Ok(()), Err(rejection)) => Err(rejection.clone()),
             (Ok(()), Ok(outcomes)) => outcomes.next()?.map_err(rejection),
         })
     });
-    places.collect()
+    checks.collect()
 }
 
 /// Checks that a partition exists and is not in `named` yet, which bounds what is sent to the

@@ -18,13 +18,13 @@ use corelog_protocol::{ErrorCode, PartitionIndex};
 
 use super::assignment::brokers_of;
 use super::{execute_valid, named_partition};
-use crate::close::Close;
+use crate::close::CloseReason;
 use crate::kafka::call::{Call, Response};
 use crate::kafka::nodes::NodeMap;
 use crate::topics::wrong_outcome;
 
 /// Lists ongoing reassignments. Unknown topics and partitions are ignored.
-pub(in crate::kafka) fn list(call: &Call) -> Result<Response, Close> {
+pub(in crate::kafka) fn list(call: &Call) -> Result<Response, CloseReason> {
     let request: ListPartitionReassignmentsRequest<'_> = call.decode()?;
     let image = call.server().router.image();
     let mut asked: BTreeMap<&str, BTreeSet<i32>> = BTreeMap::new();
@@ -70,7 +70,7 @@ fn ongoing(
     }
 }
 
-pub(in crate::kafka) async fn alter(call: &Call) -> Result<Response, Close> {
+pub(in crate::kafka) async fn alter(call: &Call) -> Result<Response, CloseReason> {
     let request: AlterPartitionReassignmentsRequest<'_> = call.decode()?;
     let router = &call.server().router;
     let image = router.image();
@@ -107,7 +107,7 @@ pub(in crate::kafka) async fn alter(call: &Call) -> Result<Response, Close> {
         let partitions = topic.partitions.iter().zip(&mut rejections);
         let partitions = partitions.map(|(partition, rejection)| ReassignablePartitionResponse {
             partition_index: partition.partition_index,
-            error_code: call.code(rejection.map_or(ErrorCode::None, |it| it.code)),
+            error_code: call.record_error(rejection.map_or(ErrorCode::None, |it| it.code)),
             error_message: rejection.map(|it| &*it.message),
         });
         ReassignableTopicResponse {

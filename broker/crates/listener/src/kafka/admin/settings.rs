@@ -115,11 +115,11 @@ pub(super) fn of_broker(
     let Some(defaults) = image.cluster_defaults() else {
         return server.config.describe_changed(shards, all, own);
     };
-    let in_force = BrokerConfig {
+    let effective = BrokerConfig {
         topic_defaults: TopicConfig::default().with_changed(defaults),
         ..BrokerConfig::clone(&server.config)
     };
-    in_force.describe_changed(shards, all, own)
+    effective.describe_changed(shards, all, own)
 }
 
 /// Sets the source of topic configs that are inherited from dynamic broker configs.

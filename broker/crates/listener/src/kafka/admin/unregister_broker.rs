@@ -7,15 +7,15 @@ use corelog_protocol::kafka::messages::{UnregisterBrokerRequest, UnregisterBroke
 use corelog_types::ApiError;
 
 use super::rejection;
-use crate::close::Close;
+use crate::close::CloseReason;
 use crate::kafka::call::{Call, Response};
 use crate::topics::wrong_outcome;
 
-pub(in crate::kafka) async fn answer(call: &Call) -> Result<Response, Close> {
+pub(in crate::kafka) async fn handle(call: &Call) -> Result<Response, CloseReason> {
     let request: UnregisterBrokerRequest = call.decode()?;
     let rejection = unregister(call, request.broker_id).await.err();
     Ok(call.reply(&UnregisterBrokerResponse {
-        error_code: call.code(rejection.as_ref().map_or(ErrorCode::None, |it| it.code)),
+        error_code: call.record_error(rejection.as_ref().map_or(ErrorCode::None, |it| it.code)),
         error_message: rejection.as_ref().map(|it| &*it.message),
         ..Default::default()
     }))

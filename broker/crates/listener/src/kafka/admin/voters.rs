@@ -11,26 +11,26 @@ use corelog_protocol::kafka::messages::{
 use corelog_protocol::{ErrorCode, TopicId};
 use corelog_types::ApiError;
 
-use crate::close::Close;
+use crate::close::CloseReason;
 use crate::kafka::call::{Call, Response};
 
-pub(in crate::kafka) async fn add(call: &Call) -> Result<Response, Close> {
+pub(in crate::kafka) async fn add(call: &Call) -> Result<Response, CloseReason> {
     let request: AddRaftVoterRequest<'_> = call.decode()?;
     let voter = (request.voter_id, request.voter_directory_id);
     let rejection = change(call, request.cluster_id, voter, true).await.err();
     Ok(call.reply(&AddRaftVoterResponse {
-        error_code: call.code(rejection.as_ref().map_or(ErrorCode::None, |it| it.code)),
+        error_code: call.record_error(rejection.as_ref().map_or(ErrorCode::None, |it| it.code)),
         error_message: rejection.as_ref().map(|it| &*it.message),
         ..Default::default()
     }))
 }
 
-pub(in crate::kafka) async fn remove(call: &Call) -> Result<Response, Close> {
+pub(in crate::kafka) async fn remove(call: &Call) -> Result<Response, CloseReason> {
     let request: RemoveRaftVoterRequest<'_> = call.decode()?;
     let voter = (request.voter_id, request.voter_directory_id);
     let rejection = change(call, request.cluster_id, voter, false).await.err();
     Ok(call.reply(&RemoveRaftVoterResponse {
-        error_code: call.code(rejection.as_ref().map_or(ErrorCode::None, |it| it.code)),
+        error_code: call.record_error(rejection.as_ref().map_or(ErrorCode::None, |it| it.code)),
         error_message: rejection.as_ref().map(|it| &*it.message),
         ..Default::default()
     }))

@@ -13,19 +13,19 @@ use corelog_protocol::kafka::messages::{
 use corelog_types::ApiError;
 use futures_util::{StreamExt, stream};
 
-use crate::close::Close;
+use crate::close::CloseReason;
 use crate::duplicates;
 use crate::groups::{self, CONCURRENT_GROUPS};
 use crate::kafka::call::{Call, Response};
 use crate::kafka::operations;
 
-pub(in crate::kafka) async fn list(call: &Call) -> Result<Response, Close> {
+pub(in crate::kafka) async fn list(call: &Call) -> Result<Response, CloseReason> {
     let request: ListGroupsRequest<'_> = call.decode()?;
     let listed = match call.server().router.list_groups().await {
         Ok(listed) => listed,
         Err(rejection) => {
             return Ok(call.reply(&ListGroupsResponse {
-                error_code: call.code(rejection.code),
+                error_code: call.record_error(rejection.code),
                 ..Default::default()
             }));
         }
@@ -60,12 +60,12 @@ fn kind_name(kind: GroupKind) -> &'static str {
 }
 
 /// Only groups of the classic protocol are described here, as in Kafka; the others by ConsumerGroupDescribe.
-pub(in crate::kafka) async fn describe(call: &Call) -> Result<Response, Close> {
+pub(in crate::kafka) async fn describe(call: &Call) -> Result<Response, CloseReason> {
     let mut request: DescribeGroupsRequest<'_> = call.decode()?;
     duplicates::limit(&mut request.groups, |group| *group);
     let router = &call.server().router;
     let described: Vec<_> = stream::iter(&request.groups)
-        .map(|group| groups::ask(router, group, Command::Describe))
+        .map(|group| groups::call_coordinator(router, group, Command::Describe))
         .buffered(CONCURRENT_GROUPS)
         .collect()
         .await;
@@ -84,11 +84,11 @@ pub(in crate::kafka) async fn describe(call: &Call) -> Result<Response, Close> {
         .collect();
     let groups = request.groups.iter().zip(&described).zip(&states);
     let groups = groups.map(|((group, described), state)| {
-        let mut answer = described_group(call, group, described);
-        answer.group_state = state;
-        let is_asked = request.include_authorized_operations && answer.error_code == 0;
-        answer.authorized_operations = operations::of_group(is_asked);
-        answer
+        let mut response = described_group(call, group, described);
+        response.group_state = state;
+        let is_asked = request.include_authorized_operations && response.error_code == 0;
+        response.authorized_operations = operations::of_group(is_asked);
+        response
     });
     Ok(call.reply(&DescribeGroupsResponse {
         groups: groups.collect(),
@@ -133,7 +133,7 @@ fn described_group<'a>(
             };
             return DescribedGroup {
                 group_id: group,
-                error_code: call.code(error),
+                error_code: call.record_error(error),
                 error_message: Some(&rejection.message),
                 ..Default::default()
             };
@@ -158,7 +158,7 @@ fn described_group<'a>(
     }
 }
 
-pub(in crate::kafka) async fn delete(call: &Call) -> Result<Response, Close> {
+pub(in crate::kafka) async fn delete(call: &Call) -> Result<Response, CloseReason> {
     let request: DeleteGroupsRequest<'_> = call.decode()?;
     let router = &call.server().router;
     let results: Vec<_> = stream::iter(&request.groups_names)
@@ -171,7 +171,7 @@ pub(in crate::kafka) async fn delete(call: &Call) -> Result<Response, Close> {
         let rejection = result.as_ref().err();
         DeletableGroupResult {
             group_id: group,
-            error_code: call.code(rejection.map_or(ErrorCode::None, |it| it.code)),
+            error_code: call.record_error(rejection.map_or(ErrorCode::None, |it| it.code)),
             error_message: rejection.map(|it| &*it.message),
         }
     });

@@ -18,24 +18,24 @@ use corelog_protocol::{ErrorCode, PartitionIndex};
 use corelog_types::{ApiError, GroupId};
 use futures_util::{StreamExt, stream};
 
-use super::{ask, client_host, new_uuid};
-use crate::close::Close;
+use super::{call_coordinator, client_host, new_uuid};
+use crate::close::CloseReason;
 use crate::duplicates;
 use crate::groups::{self, CONCURRENT_GROUPS, check_text, group_id, member_id};
 use crate::kafka::call::{Call, Response};
 use crate::kafka::operations;
 
-pub(in crate::kafka) async fn heartbeat(call: &Call) -> Result<Response, Close> {
+pub(in crate::kafka) async fn heartbeat(call: &Call) -> Result<Response, CloseReason> {
     let request: ConsumerGroupHeartbeatRequest<'_> = call.decode()?;
-    let answered = match parse_request(call, &request) {
-        Ok((group, heartbeat)) => ask(call, group, Command::Heartbeat(heartbeat)).await,
+    let result = match parse_request(call, &request) {
+        Ok((group, heartbeat)) => call_coordinator(call, group, Command::Heartbeat(heartbeat)).await,
         Err(rejection) => Err(rejection),
     };
-    Ok(match &answered {
+    Ok(match &result {
         Ok(coordinator::Response::Heartbeat(reply)) => call.reply(&response_to(reply)),
         Ok(other) => unreachable!("unexpected response: {other:?}"),
         Err(rejection) => call.reply(&ConsumerGroupHeartbeatResponse {
-            error_code: call.code(rejection.code),
+            error_code: call.record_error(rejection.code),
             error_message: Some(&rejection.message),
             ..Default::default()
         }),
@@ -56,8 +56,8 @@ fn parse_request(
     check_text("client id", &call.client_id)?;
     let epoch = HeartbeatEpoch::from_wire(request.member_epoch)
         .map_err(|error| ApiError::new(error.code(), error.to_string()))?;
-    let draws_id = request.member_id.is_empty() && request.member_epoch == JOIN;
-    let id = match draws_id && call.version < FIRST_WITH_OWN_ID {
+    let generates_id = request.member_id.is_empty() && request.member_epoch == JOIN;
+    let id = match generates_id && call.version < FIRST_WITH_OWN_ID {
         true => member_id(&new_uuid().to_string())?,
         false => member_id(request.member_id)?,
     };
@@ -135,7 +135,7 @@ fn by_topic(
     topics.into_iter()
 }
 
-pub(in crate::kafka) async fn describe(call: &Call) -> Result<Response, Close> {
+pub(in crate::kafka) async fn describe(call: &Call) -> Result<Response, CloseReason> {
     let mut request: ConsumerGroupDescribeRequest<'_> = call.decode()?;
     duplicates::limit(&mut request.group_ids, |group| *group);
     let router = &call.server().router;
@@ -143,7 +143,7 @@ pub(in crate::kafka) async fn describe(call: &Call) -> Result<Response, Close> {
         .map(async |group| {
             // A consumer group's id cannot be empty.
             group_id(group)?;
-            groups::ask(router, group, Command::Describe).await
+            groups::call_coordinator(router, group, Command::Describe).await
         })
         .buffered(CONCURRENT_GROUPS)
         .collect()
@@ -192,7 +192,7 @@ pub(in crate::kafka) async fn describe(call: &Call) -> Result<Response, Close> {
                 ..nothing
             },
             Err(rejection) => DescribedGroup {
-                error_code: call.code(rejection.code),
+                error_code: call.record_error(rejection.code),
                 error_message: Some(&rejection.message),
                 ..nothing
             },

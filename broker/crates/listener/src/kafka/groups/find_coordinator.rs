@@ -5,7 +5,7 @@ use corelog_protocol::kafka::messages::{FindCoordinatorRequest, FindCoordinatorR
 use corelog_protocol::{BrokerId, ErrorCode};
 use corelog_types::{ApiError, TopicPartition, TransactionalId};
 
-use crate::close::Close;
+use crate::close::CloseReason;
 use crate::groups::group_id_or_none;
 use crate::kafka::call::{Call, Response};
 use crate::kafka::nodes::{Node, NodeMap};
@@ -17,7 +17,7 @@ const TRANSACTION: i8 = 1;
 /// From this version on one request names several keys.
 const FIRST_WITH_MANY: i16 = 4;
 
-pub(in crate::kafka) async fn answer(call: &Call) -> Result<Response, Close> {
+pub(in crate::kafka) async fn handle(call: &Call) -> Result<Response, CloseReason> {
     let request: FindCoordinatorRequest<'_> = call.decode()?;
     let keys = match call.version {
         FIRST_WITH_MANY.. => &request.coordinator_keys[..],
@@ -29,14 +29,14 @@ pub(in crate::kafka) async fn answer(call: &Call) -> Result<Response, Close> {
     }
     let image = call.server().router.image();
     let nodes = call.nodes(&image);
-    let found: Vec<_> = found.into_iter().map(|place| node(nodes, place?)).collect();
+    let found: Vec<_> = found.into_iter().map(|location| node(nodes, location?)).collect();
     let mut coordinators = keys.iter().zip(&found).map(|(key, found)| match found {
         Ok(node) => Coordinator {
             key,
             node_id: node.id,
             host: node.host,
             port: node.port.into(),
-            error_code: call.code(ErrorCode::None),
+            error_code: call.record_error(ErrorCode::None),
             error_message: None,
         },
         Err(rejection) => Coordinator {
@@ -44,7 +44,7 @@ pub(in crate::kafka) async fn answer(call: &Call) -> Result<Response, Close> {
             node_id: -1,
             host: "",
             port: -1,
-            error_code: call.code(rejection.code),
+            error_code: call.record_error(rejection.code),
             error_message: Some(&rejection.message),
         },
     });
@@ -74,7 +74,7 @@ async fn find(
     key: &str,
 ) -> Result<(BrokerId, TopicPartition), ApiError> {
     let router = &call.server().router;
-    let place = match key_type {
+    let location = match key_type {
         GROUP => router.coordinator(&group_id_or_none(key)?).await?,
         TRANSACTION => {
             let id = TransactionalId::try_from(key)?;
@@ -87,7 +87,7 @@ async fn find(
             ));
         }
     };
-    Ok((place.broker, place.partition))
+    Ok((location.broker, location.partition))
 }
 
 fn node(

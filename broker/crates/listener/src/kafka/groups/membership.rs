@@ -14,12 +14,12 @@ use corelog_protocol::kafka::messages::{
 };
 use corelog_types::{ApiError, GroupId, MemberId};
 
-use super::{ask, client_host, new_uuid, optional_member};
-use crate::close::Close;
+use super::{call_coordinator, client_host, new_uuid, optional_member};
+use crate::close::CloseReason;
 use crate::groups::{check_text, group_id, member_id};
 use crate::kafka::call::{Call, Response};
 
-pub(in crate::kafka) async fn join(mut call: Call) -> Result<Response, Close> {
+pub(in crate::kafka) async fn join(mut call: Call) -> Result<Response, CloseReason> {
     /// The first version with MEMBER_ID_REQUIRED (KIP-394).
     const FIRST_WITH_ID_FIRST: i16 = 4;
     /// The first version in which an absent protocol name is null instead of empty.
@@ -36,10 +36,10 @@ pub(in crate::kafka) async fn join(mut call: Call) -> Result<Response, Close> {
     drop(request);
     // The request may be parked for a whole rebalance timeout.
     call.release_copied_body();
-    let answered = match parsed {
+    let result = match parsed {
         Ok((group, join)) => {
             let _waits = call.read_in_flight();
-            ask(&call, group, Command::Join(join, new_uuid())).await
+            call_coordinator(&call, group, Command::Join(join, new_uuid())).await
         }
         Err(rejection) => Err(rejection),
     };
@@ -47,21 +47,21 @@ pub(in crate::kafka) async fn join(mut call: Call) -> Result<Response, Close> {
         FIRST_WITH_NULL_PROTOCOL.. => None,
         _ => Some(""),
     };
-    let refused = |error, member_id| {
+    let error_response = |error, member_id| {
         call.reply(&JoinGroupResponse {
-            error_code: call.code(error),
+            error_code: call.record_error(error),
             protocol_name: nothing,
             member_id,
             ..Default::default()
         })
     };
-    let joined = match &answered {
+    let joined = match &result {
         Ok(coordinator::Response::Joined(joined)) => joined,
         Ok(coordinator::Response::MemberIdRequired(id)) => {
-            return Ok(refused(ErrorCode::MemberIdRequired, id.as_str()));
+            return Ok(error_response(ErrorCode::MemberIdRequired, id.as_str()));
         }
         Ok(other) => unreachable!("unexpected response: {other:?}"),
-        Err(rejection) => return Ok(refused(rejection.code, &asked_as)),
+        Err(rejection) => return Ok(error_response(rejection.code, &asked_as)),
     };
     let members = joined.members.iter().map(|member| JoinGroupResponseMember {
         member_id: member.member_id.as_str(),
@@ -114,19 +114,19 @@ fn millis(millis: i32) -> Duration {
     Duration::from_millis(u64::try_from(millis).unwrap_or(0))
 }
 
-pub(in crate::kafka) async fn sync(mut call: Call) -> Result<Response, Close> {
+pub(in crate::kafka) async fn sync(mut call: Call) -> Result<Response, CloseReason> {
     let request: SyncGroupRequest<'_> = call.decode()?;
     let parsed = parse_sync(&request);
     drop(request);
     call.release_copied_body();
-    let answered = match parsed {
+    let result = match parsed {
         Ok((group, sync)) => {
             let _waits = call.read_in_flight();
-            ask(&call, group, Command::Sync(sync)).await
+            call_coordinator(&call, group, Command::Sync(sync)).await
         }
         Err(rejection) => Err(rejection),
     };
-    Ok(match &answered {
+    Ok(match &result {
         Ok(coordinator::Response::Synced(synced)) => call.reply(&SyncGroupResponse {
             protocol_type: synced.protocol_type.as_deref(),
             protocol_name: synced.protocol.as_deref(),
@@ -135,7 +135,7 @@ pub(in crate::kafka) async fn sync(mut call: Call) -> Result<Response, Close> {
         }),
         Ok(other) => unreachable!("unexpected response: {other:?}"),
         Err(rejection) => call.reply(&SyncGroupResponse {
-            error_code: call.code(rejection.code),
+            error_code: call.record_error(rejection.code),
             ..Default::default()
         }),
     })
@@ -159,7 +159,7 @@ fn parse_sync(request: &SyncGroupRequest<'_>) -> Result<(GroupId, classic::SyncR
     Ok((group_id(request.group_id)?, sync))
 }
 
-pub(in crate::kafka) async fn heartbeat(call: &Call) -> Result<Response, Close> {
+pub(in crate::kafka) async fn heartbeat(call: &Call) -> Result<Response, CloseReason> {
     let request: HeartbeatRequest<'_> = call.decode()?;
     let parsed = group_id(request.group_id).and_then(|group| {
         let heartbeat = classic::HeartbeatRequest {
@@ -169,21 +169,21 @@ pub(in crate::kafka) async fn heartbeat(call: &Call) -> Result<Response, Close> 
         };
         Ok((group, Command::ClassicHeartbeat(heartbeat)))
     });
-    let answered = match parsed {
-        Ok((group, command)) => ask(call, group, command).await,
+    let result = match parsed {
+        Ok((group, command)) => call_coordinator(call, group, command).await,
         Err(rejection) => Err(rejection),
     };
-    let error = match answered {
+    let error = match result {
         Ok(_) => ErrorCode::None,
         Err(rejection) => rejection.code,
     };
     Ok(call.reply(&HeartbeatResponse {
-        error_code: call.code(error),
+        error_code: call.record_error(error),
         ..Default::default()
     }))
 }
 
-pub(in crate::kafka) async fn leave(call: &Call) -> Result<Response, Close> {
+pub(in crate::kafka) async fn leave(call: &Call) -> Result<Response, CloseReason> {
     /// The first version with a batch of members, each with its own result.
     const FIRST_WITH_MANY: i16 = 3;
     let request: LeaveGroupRequest<'_> = call.decode()?;
@@ -208,16 +208,16 @@ pub(in crate::kafka) async fn leave(call: &Call) -> Result<Response, Close> {
         };
         Ok((group, Command::Leave(classic::LeaveRequest { members })))
     });
-    let answered = match parsed {
-        Ok((group, command)) => ask(call, group, command).await,
+    let result = match parsed {
+        Ok((group, command)) => call_coordinator(call, group, command).await,
         Err(rejection) => Err(rejection),
     };
-    let left = match &answered {
+    let left = match &result {
         Ok(coordinator::Response::Left(left)) => left,
         Ok(other) => unreachable!("unexpected response: {other:?}"),
         Err(rejection) => {
             return Ok(call.reply(&LeaveGroupResponse {
-                error_code: call.code(rejection.code),
+                error_code: call.record_error(rejection.code),
                 ..Default::default()
             }));
         }
@@ -229,14 +229,14 @@ pub(in crate::kafka) async fn leave(call: &Call) -> Result<Response, Close> {
     if call.version < FIRST_WITH_MANY {
         let error = left.first().map_or(ErrorCode::None, code);
         return Ok(call.reply(&LeaveGroupResponse {
-            error_code: call.code(error),
+            error_code: call.record_error(error),
             ..Default::default()
         }));
     }
     let members = left.iter().map(|left| MemberResponse {
         member_id: left.member_id.as_ref().map_or("", MemberId::as_str),
         group_instance_id: left.instance_id.as_deref(),
-        error_code: call.code(code(left)),
+        error_code: call.record_error(code(left)),
     });
     Ok(call.reply(&LeaveGroupResponse {
         members: members.collect(),

@@ -12,9 +12,9 @@ mod offsets;
 
 pub(super) use admin::{delete, describe, list};
 pub(super) use consumer::{describe as describe_consumer, heartbeat as consumer_heartbeat};
-pub(super) use find_coordinator::answer as find_coordinator;
+pub(super) use find_coordinator::handle as find_coordinator;
 pub(super) use membership::{heartbeat, join, leave, sync};
-pub(super) use offset_commit::{ValidatedOffsets, answer as commit};
+pub(super) use offset_commit::{ValidatedOffsets, handle as commit};
 pub(super) use offsets::{delete as delete_offsets, fetch};
 
 use std::time::Duration;
@@ -30,7 +30,7 @@ use super::call::Call;
 const NO_EPOCH: i32 = -1;
 
 /// Sends a command to the group's coordinator.
-async fn ask(call: &Call, group: GroupId, command: Command) -> Result<Response, ApiError> {
+async fn call_coordinator(call: &Call, group: GroupId, command: Command) -> Result<Response, ApiError> {
     let router = &call.server().router;
     router.group(group, command, Duration::ZERO).await.result
 }

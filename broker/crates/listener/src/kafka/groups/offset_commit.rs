@@ -15,8 +15,8 @@ use corelog_protocol::kafka::messages::{OffsetCommitRequest, OffsetCommitRespons
 use corelog_protocol::{ErrorCode, LeaderEpoch, PartitionIndex, TopicId};
 use corelog_types::ApiError;
 
-use super::{ask, claim};
-use crate::close::Close;
+use super::{call_coordinator, claim};
+use crate::close::CloseReason;
 use crate::groups::{check_commit_bytes, check_named_once, commit_of, group_id_or_none};
 use crate::kafka::call::{Call, Response};
 
@@ -25,7 +25,7 @@ const FIRST_WITH_GROUP_NOT_FOUND: i16 = 9;
 /// From this version on topics are named by their ids.
 const FIRST_WITH_IDS: i16 = 10;
 
-pub(in crate::kafka) async fn answer(call: &Call) -> Result<Response, Close> {
+pub(in crate::kafka) async fn handle(call: &Call) -> Result<Response, CloseReason> {
     let request: OffsetCommitRequest<'_> = call.decode()?;
     let (offered, own_errors) =
         ValidatedOffsets::check(call, &request.topics, call.version >= FIRST_WITH_IDS);
@@ -54,7 +54,7 @@ pub(in crate::kafka) async fn answer(call: &Call) -> Result<Response, Close> {
             let partitions = topic.partitions.iter().zip(own_errors);
             let partitions = partitions.map(|(partition, own)| OffsetCommitResponsePartition {
                 partition_index: partition.partition_index,
-                error_code: call.code(own.unwrap_or(whole)),
+                error_code: call.record_error(own.unwrap_or(whole)),
             });
             OffsetCommitResponseTopic {
                 name: topic.name,
@@ -113,7 +113,7 @@ impl ValidatedOffsets {
         let group = group_id_or_none(group)?;
         if !commits.is_empty() {
             check_commit_bytes(&group, &commits)?;
-            ask(call, group, command(commits)?).await?;
+            call_coordinator(call, group, command(commits)?).await?;
         }
         Ok(())
     }

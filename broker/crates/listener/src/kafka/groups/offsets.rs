@@ -16,8 +16,8 @@ use corelog_protocol::{ErrorCode, LeaderEpoch, PartitionIndex, TopicId};
 use corelog_types::{ApiError, GroupId};
 use futures_util::{StreamExt, stream};
 
-use super::{NO_EPOCH, ask, claim};
-use crate::close::Close;
+use super::{NO_EPOCH, call_coordinator, claim};
+use crate::close::CloseReason;
 use crate::duplicates;
 use crate::groups::{CONCURRENT_GROUPS, check_deletion, check_named_once, group_id_or_none};
 use crate::kafka::call::{Call, Response};
@@ -46,7 +46,7 @@ struct FetchedOffset {
     metadata: String,
 }
 
-pub(in crate::kafka) async fn fetch(call: &Call) -> Result<Response, Close> {
+pub(in crate::kafka) async fn fetch(call: &Call) -> Result<Response, CloseReason> {
     /// From this version on one request is about several groups.
     const FIRST_WITH_MANY: i16 = 8;
     let mut request: OffsetFetchRequest<'_> = call.decode()?;
@@ -118,7 +118,7 @@ pub(in crate::kafka) async fn fetch(call: &Call) -> Result<Response, Close> {
                             committed_offset: it.offset,
                             committed_leader_epoch: it.leader_epoch,
                             metadata: Some(&it.metadata),
-                            error_code: call.code(match is_unknown(name) {
+                            error_code: call.record_error(match is_unknown(name) {
                                 true => ErrorCode::UnknownTopicId,
                                 false => it.error,
                             }),
@@ -126,7 +126,7 @@ pub(in crate::kafka) async fn fetch(call: &Call) -> Result<Response, Close> {
                         .collect(),
                 })
                 .collect(),
-            error_code: call.code(error),
+            error_code: call.record_error(error),
         }
     });
     Ok(call.reply(&OffsetFetchResponse {
@@ -170,7 +170,7 @@ async fn fetch_of_group(call: &Call, asked: &GroupQuery<'_>) -> Fetched {
         ))
     });
     let (group, command) = command.map_err(|rejection| rejection.code)?;
-    match ask(call, group, command).await {
+    match call_coordinator(call, group, command).await {
         Ok(coordinator::Response::Offsets(found)) => Ok(match &asked.topics {
             None => found.into_iter().map(all_of_topic).collect(),
             Some(topics) => topics
@@ -243,14 +243,14 @@ fn reply_of_one(call: &Call, asked: &GroupQuery<'_>, fetched: &Fetched) -> Respo
         committed_offset: it.offset,
         committed_leader_epoch: it.leader_epoch,
         metadata: None,
-        error_code: call.code(it.error),
+        error_code: call.record_error(it.error),
     };
-    let refused: Vec<(String, Vec<FetchedOffset>)>;
+    let rejected: Vec<(String, Vec<FetchedOffset>)>;
     let (topics, error) = match fetched {
         Ok(topics) => (topics, ErrorCode::None),
         Err(code) => {
             let asked = asked.topics.iter().flatten();
-            refused = asked
+            rejected = asked
                 .map(|(name, partitions)| {
                     let offsets = partitions.iter().map(|&partition| FetchedOffset {
                         error: *code,
@@ -259,7 +259,7 @@ fn reply_of_one(call: &Call, asked: &GroupQuery<'_>, fetched: &Fetched) -> Respo
                     ((*name).to_owned(), offsets.collect())
                 })
                 .collect();
-            (&refused, *code)
+            (&rejected, *code)
         }
     };
     let topics = topics
@@ -276,15 +276,15 @@ fn reply_of_one(call: &Call, asked: &GroupQuery<'_>, fetched: &Fetched) -> Respo
         });
     call.reply(&OffsetFetchResponse {
         topics: topics.collect(),
-        error_code: call.code(error),
+        error_code: call.record_error(error),
         ..Default::default()
     })
 }
 
-pub(in crate::kafka) async fn delete(call: &Call) -> Result<Response, Close> {
+pub(in crate::kafka) async fn delete(call: &Call) -> Result<Response, CloseReason> {
     let request: OffsetDeleteRequest<'_> = call.decode()?;
     let outcome = match parse_deletion(&request) {
-        Ok((group, command)) => ask(call, group, command).await,
+        Ok((group, command)) => call_coordinator(call, group, command).await,
         Err(rejection) => Err(rejection),
     };
     let deleted = match outcome {
@@ -292,7 +292,7 @@ pub(in crate::kafka) async fn delete(call: &Call) -> Result<Response, Close> {
         Ok(other) => unreachable!("unexpected response: {other:?}"),
         Err(rejection) => {
             return Ok(call.reply(&OffsetDeleteResponse {
-                error_code: call.code(rejection.code),
+                error_code: call.record_error(rejection.code),
                 ..Default::default()
             }));
         }
@@ -315,7 +315,7 @@ pub(in crate::kafka) async fn delete(call: &Call) -> Result<Response, Close> {
                     };
                     OffsetDeleteResponsePartition {
                         partition_index: partition.partition_index,
-                        error_code: call.code(error),
+                        error_code: call.record_error(error),
                     }
                 })
                 .collect(),

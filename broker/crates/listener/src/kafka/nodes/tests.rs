@@ -116,9 +116,9 @@ fn a_replica_is_offline_if_its_broker_is_fenced_or_does_not_speak_kafkas_protoco
     assert_eq!(nodes.controller(), 2);
     for (id, leader, offline) in [(1, None, vec![1]), (2, Some(2), vec![]), (3, None, vec![3])] {
         let partition = PartitionImage::on(&[BrokerId::new(id)]);
-        let told = nodes.of_partition(TOPIC, PartitionIndex::ZERO, &partition);
+        let advertised = nodes.of_partition(TOPIC, PartitionIndex::ZERO, &partition);
         assert_eq!(
-            (told.leader, told.replicas, told.offline),
+            (advertised.leader, advertised.replicas, advertised.offline),
             (leader, vec![id], offline)
         );
     }

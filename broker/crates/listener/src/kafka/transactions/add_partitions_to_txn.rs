@@ -10,12 +10,12 @@ use corelog_protocol::kafka::messages::add_partitions_to_txn::{
 use corelog_protocol::kafka::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
 use corelog_types::{ApiError, TopicPartition};
 
-use super::{add_to_transaction, error_of, identity, known_code, partition, reply_or_disconnect};
-use crate::close::Close;
+use super::{add_to_transaction, error_of, producer_id_and_epoch, error_code_for_version, partition, reply_or_disconnect};
+use crate::close::CloseReason;
 use crate::kafka::call::{Call, Response};
 
 /// Adds all partitions or none. The response has only per-partition error codes.
-pub(in crate::kafka) async fn answer(call: &Call) -> Result<Response, Close> {
+pub(in crate::kafka) async fn handle(call: &Call) -> Result<Response, CloseReason> {
     let request: AddPartitionsToTxnRequest<'_> = call.decode()?;
     let image = call.server().router.image();
     let named = request.topics.iter().flat_map(|topic| {
@@ -32,7 +32,7 @@ pub(in crate::kafka) async fn answer(call: &Call) -> Result<Response, Close> {
             let own = writable(&image, topic.name, partition_index).err();
             AddPartitionsToTxnPartitionResult {
                 partition_index,
-                partition_error_code: known_code(call, own.unwrap_or(whole)),
+                partition_error_code: error_code_for_version(call, own.unwrap_or(whole)),
             }
         });
         AddPartitionsToTxnTopicResult {
@@ -60,7 +60,7 @@ async fn add(
     request: &AddPartitionsToTxnRequest<'_>,
     partitions: BTreeSet<TopicPartition>,
 ) -> Result<(), ApiError> {
-    let producer = identity(request.producer_id, request.producer_epoch)?;
+    let producer = producer_id_and_epoch(request.producer_id, request.producer_epoch)?;
     let partitions = partitions.into_iter().collect();
     add_to_transaction(call, request.transactional_id, producer, partitions).await
 }

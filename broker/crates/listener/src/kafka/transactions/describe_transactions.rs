@@ -10,11 +10,11 @@ use corelog_protocol::kafka::messages::{
 };
 use futures_util::{StreamExt, stream};
 
-use crate::close::Close;
+use crate::close::CloseReason;
 use crate::kafka::call::{Call, Response};
 use crate::transactions::{CONCURRENT_IDS, DESCRIBED_MAX, by_topic, describe};
 
-pub(in crate::kafka) async fn answer(call: &Call) -> Result<Response, Close> {
+pub(in crate::kafka) async fn handle(call: &Call) -> Result<Response, CloseReason> {
     let request: DescribeTransactionsRequest<'_> = call.decode()?;
     let router = &call.server().router;
     // The response has no top-level error, so excess ids are dropped. Duplicates are too: one id
@@ -31,7 +31,7 @@ pub(in crate::kafka) async fn answer(call: &Call) -> Result<Response, Close> {
     let states = described.iter().map(|(id, described)| match described {
         Ok(description) => state(&image, description),
         Err(rejection) => TransactionState {
-            error_code: call.code(rejection.code),
+            error_code: call.record_error(rejection.code),
             transactional_id: id,
             ..Default::default()
         },

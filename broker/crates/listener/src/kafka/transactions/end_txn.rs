@@ -6,17 +6,17 @@ use corelog_protocol::TransactionOutcome;
 use corelog_protocol::kafka::messages::{EndTxnRequest, EndTxnResponse};
 use corelog_types::{ApiError, ProducerIdAndEpoch};
 
-use super::{error_of, identity, known_code, protocol, reply_or_disconnect};
-use crate::close::Close;
+use super::{error_of, producer_id_and_epoch, error_code_for_version, protocol, reply_or_disconnect};
+use crate::close::CloseReason;
 use crate::kafka::call::{Call, Response};
-use crate::transactions::{ask, producer_of};
+use crate::transactions::{call_coordinator, producer_of};
 
-pub(in crate::kafka) async fn answer(call: &Call) -> Result<Response, Close> {
+pub(in crate::kafka) async fn handle(call: &Call) -> Result<Response, CloseReason> {
     let request: EndTxnRequest<'_> = call.decode()?;
     let ended = end(call, &request).await;
     let error = error_of(&ended);
     let mut response = EndTxnResponse {
-        error_code: known_code(call, error),
+        error_code: error_code_for_version(call, error),
         ..Default::default()
     };
     if let Ok(next) = ended {
@@ -29,7 +29,7 @@ pub(in crate::kafka) async fn answer(call: &Call) -> Result<Response, Close> {
 /// Returns the producer id and epoch for the next transaction.
 async fn end(call: &Call, request: &EndTxnRequest<'_>) -> Result<ProducerIdAndEpoch, ApiError> {
     let command = Command::End {
-        producer: identity(request.producer_id, request.producer_epoch)?,
+        producer: producer_id_and_epoch(request.producer_id, request.producer_epoch)?,
         outcome: match request.committed {
             true => TransactionOutcome::Commit,
             false => TransactionOutcome::Abort,
@@ -37,6 +37,6 @@ async fn end(call: &Call, request: &EndTxnRequest<'_>) -> Result<ProducerIdAndEp
         protocol: protocol(call),
         connected: call.connection.accepted,
     };
-    let answer = ask(&call.server().router, request.transactional_id, command).await;
-    answer.map(producer_of)
+    let response = call_coordinator(&call.server().router, request.transactional_id, command).await;
+    response.map(producer_of)
 }

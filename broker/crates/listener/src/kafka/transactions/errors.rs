@@ -8,8 +8,8 @@ use corelog_protocol::kafka::KafkaApi;
 use crate::kafka::call::Call;
 
 /// Maps the error for the request's version, counts it, and returns its wire code.
-pub(in crate::kafka) fn known_code(call: &Call, error: ErrorCode) -> i16 {
-    call.code(in_version(call.api, call.version, error))
+pub(in crate::kafka) fn error_code_for_version(call: &Call, error: ErrorCode) -> i16 {
+    call.record_error(in_version(call.api, call.version, error))
 }
 
 fn in_version(api: KafkaApi, version: i16, error: ErrorCode) -> ErrorCode {
@@ -54,13 +54,13 @@ mod tests {
     use super::*;
 
     /// The first version that gets `error` itself. Asserts that older ones get `instead`.
-    fn first_to_know(api: KafkaApi, error: ErrorCode, instead: ErrorCode) -> Option<i16> {
-        let told = |version| in_version(api, version, error);
-        let first = api.versions().find(|version| told(*version) == error);
+    fn first_version_with(api: KafkaApi, error: ErrorCode, instead: ErrorCode) -> Option<i16> {
+        let mapped = |version| in_version(api, version, error);
+        let first = api.versions().find(|version| mapped(*version) == error);
         for version in api.versions() {
             let knows = first.is_some_and(|first| version >= first);
             let expected = if knows { error } else { instead };
-            assert_eq!(told(version), expected, "{} {version}", api.name());
+            assert_eq!(mapped(version), expected, "{} {version}", api.name());
         }
         first
     }
@@ -76,12 +76,12 @@ mod tests {
             (KafkaApi::Produce, None),
         ] {
             let (error, instead) = (ErrorCode::ProducerFenced, ErrorCode::InvalidProducerEpoch);
-            assert_eq!(first_to_know(api, error, instead), first, "{}", api.name());
+            assert_eq!(first_version_with(api, error, instead), first, "{}", api.name());
         }
     }
 
     #[test]
-    fn a_transaction_that_can_only_be_aborted_is_told_of_in_three_ways() {
+    fn transaction_abortable_maps_to_three_codes_by_version() {
         let abortable = ErrorCode::TransactionAbortable;
         for (api, knows, when_newer) in [
             (KafkaApi::EndTxn, 4, ErrorCode::ProducerFenced),
@@ -92,14 +92,14 @@ mod tests {
             ),
             (KafkaApi::Produce, 11, ErrorCode::InvalidProducerEpoch),
         ] {
-            let told = [knows - 1, knows, knows + 1].map(|it| in_version(api, it, abortable));
-            assert_eq!(told, [ErrorCode::InvalidTxnState, abortable, when_newer]);
+            let mapped = [knows - 1, knows, knows + 1].map(|it| in_version(api, it, abortable));
+            assert_eq!(mapped, [ErrorCode::InvalidTxnState, abortable, when_newer]);
         }
     }
 
     #[test]
     fn a_batch_whose_coordinator_is_busy_is_sent_again() {
-        let first = |error| first_to_know(KafkaApi::Produce, error, ErrorCode::NotEnoughReplicas);
+        let first = |error| first_version_with(KafkaApi::Produce, error, ErrorCode::NotEnoughReplicas);
         assert_eq!(first(ErrorCode::ConcurrentTransactions), Some(12));
         assert_eq!(first(ErrorCode::CoordinatorLoadInProgress), None);
         assert_eq!(first(ErrorCode::NotCoordinator), None);
@@ -110,7 +110,7 @@ mod tests {
         for error in [ErrorCode::GroupIdNotFound, ErrorCode::StaleMemberEpoch] {
             let instead = ErrorCode::IllegalGeneration;
             assert_eq!(
-                first_to_know(KafkaApi::TxnOffsetCommit, error, instead),
+                first_version_with(KafkaApi::TxnOffsetCommit, error, instead),
                 Some(6)
             );
         }

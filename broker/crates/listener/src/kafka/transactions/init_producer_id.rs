@@ -6,12 +6,12 @@ use corelog_protocol::kafka::messages::{InitProducerIdRequest, InitProducerIdRes
 use corelog_protocol::{ErrorCode, ProducerEpoch, ProducerId};
 use corelog_types::{ApiError, ProducerIdAndEpoch};
 
-use super::known_code;
-use crate::close::Close;
+use super::error_code_for_version;
+use crate::close::CloseReason;
 use crate::kafka::call::{Call, Response};
-use crate::transactions::{ask, producer_of};
+use crate::transactions::{call_coordinator, producer_of};
 
-pub(in crate::kafka) async fn answer(call: &Call) -> Result<Response, Close> {
+pub(in crate::kafka) async fn handle(call: &Call) -> Result<Response, CloseReason> {
     let request: InitProducerIdRequest<'_> = call.decode()?;
     let response = match init(call, &request).await {
         Ok(producer) => InitProducerIdResponse {
@@ -20,7 +20,7 @@ pub(in crate::kafka) async fn answer(call: &Call) -> Result<Response, Close> {
             ..Default::default()
         },
         Err(rejection) => InitProducerIdResponse {
-            error_code: known_code(call, rejection.code),
+            error_code: error_code_for_version(call, rejection.code),
             producer_epoch: -1,
             ..Default::default()
         },
@@ -44,8 +44,8 @@ async fn init(
         timeout_ms: request.transaction_timeout_ms,
         connected: call.connection.accepted,
     };
-    let answer = ask(router, transactional_id, command).await;
-    answer.map(producer_of)
+    let response = call_coordinator(router, transactional_id, command).await;
+    response.map(producer_of)
 }
 
 /// The id and epoch that the producer has, if it has them.

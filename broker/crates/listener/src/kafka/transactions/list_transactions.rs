@@ -6,20 +6,20 @@ use corelog_protocol::kafka::messages::list_transactions::TransactionState as Li
 use corelog_protocol::kafka::messages::{ListTransactionsRequest, ListTransactionsResponse};
 use corelog_types::ApiError;
 
-use crate::close::Close;
+use crate::close::CloseReason;
 use crate::kafka::call::{Call, Response};
 use crate::transactions::{Filter, list};
 
 /// Transient Kafka states that are valid filters but never occur here.
-const PASSING_STATES: [&str; 2] = ["Dead", "PrepareEpochFence"];
+const TRANSIENT_STATES: [&str; 2] = ["Dead", "PrepareEpochFence"];
 
-pub(in crate::kafka) async fn answer(call: &Call) -> Result<Response, Close> {
+pub(in crate::kafka) async fn handle(call: &Call) -> Result<Response, CloseReason> {
     let request: ListTransactionsRequest<'_> = call.decode()?;
     let found = match of_node(call, &request).await {
         Ok(found) => found,
         Err(rejection) => {
             return Ok(call.reply(&ListTransactionsResponse {
-                error_code: call.code(rejection.code),
+                error_code: call.record_error(rejection.code),
                 ..Default::default()
             }));
         }
@@ -31,7 +31,7 @@ pub(in crate::kafka) async fn answer(call: &Call) -> Result<Response, Close> {
     });
     let mut unknown = request.state_filters;
     unknown.retain(|name| {
-        !PASSING_STATES.contains(name) && !TransactionState::ALL.iter().any(|it| it.name() == *name)
+        !TRANSIENT_STATES.contains(name) && !TransactionState::ALL.iter().any(|it| it.name() == *name)
     });
     Ok(call.reply(&ListTransactionsResponse {
         unknown_state_filters: unknown,
@@ -56,8 +56,8 @@ async fn of_node(
     let asked = nodes.of(router.shard_id());
     let mut found = Vec::new();
     for it in list(router, &filter).await? {
-        let place = router.transaction_coordinator(&it.transactional_id).await?;
-        if place.broker == router.broker_id() && nodes.of(place.shard) == asked {
+        let location = router.transaction_coordinator(&it.transactional_id).await?;
+        if location.broker == router.broker_id() && nodes.of(location.shard) == asked {
             found.push(it);
         }
     }

@@ -13,15 +13,15 @@ mod list_transactions;
 mod txn_offset_commit;
 mod write_txn_markers;
 
-pub(super) use add_offsets_to_txn::answer as add_offsets;
-pub(super) use add_partitions_to_txn::answer as add_partitions;
-pub(super) use describe_transactions::answer as describe;
-pub(super) use end_txn::answer as end;
-pub(super) use errors::known_code;
-pub(super) use init_producer_id::answer as init_producer_id;
-pub(super) use list_transactions::answer as list;
-pub(super) use txn_offset_commit::answer as commit_offsets;
-pub(super) use write_txn_markers::answer as write_markers;
+pub(super) use add_offsets_to_txn::handle as add_offsets;
+pub(super) use add_partitions_to_txn::handle as add_partitions;
+pub(super) use describe_transactions::handle as describe;
+pub(super) use end_txn::handle as end;
+pub(super) use errors::error_code_for_version;
+pub(super) use init_producer_id::handle as init_producer_id;
+pub(super) use list_transactions::handle as list;
+pub(super) use txn_offset_commit::handle as commit_offsets;
+pub(super) use write_txn_markers::handle as write_markers;
 
 use corelog_coordinator::transaction::Command;
 use corelog_metadata::MetadataImage;
@@ -32,8 +32,8 @@ use corelog_types::{
 };
 
 use super::call::{Call, Response};
-use crate::close::Close;
-use crate::transactions::ask;
+use crate::close::CloseReason;
+use crate::transactions::call_coordinator;
 
 /// The transaction protocol implied by the request's version.
 fn protocol(call: &Call) -> Protocol {
@@ -58,7 +58,7 @@ pub(super) fn sender(call: &Call, transactional_id: &str) -> Result<Sender, ApiE
 ///
 /// # Errors
 /// Either is negative. The code is the one that the coordinator returns for an unknown id or epoch.
-fn identity(id: i64, epoch: i16) -> Result<ProducerIdAndEpoch, ApiError> {
+fn producer_id_and_epoch(id: i64, epoch: i16) -> Result<ProducerIdAndEpoch, ApiError> {
     let never_given = |code, what: String| {
         ApiError::new(
             code,
@@ -96,7 +96,7 @@ async fn add_to_transaction(
         protocol: protocol(call),
         connected: call.connection.accepted,
     };
-    ask(&call.server().router, transactional_id, command).await?;
+    call_coordinator(&call.server().router, transactional_id, command).await?;
     Ok(())
 }
 
@@ -116,8 +116,8 @@ fn reply_or_disconnect<'a>(
 ) -> Response {
     match (call.reply(response), error, protocol(call)) {
         (Response::Reply(reply), ErrorCode::NotCoordinator, Protocol::V1) => {
-            Response::Last(reply, Box::new(Close::StaleConnection { api: call.api }))
+            Response::Last(reply, Box::new(CloseReason::StaleConnection { api: call.api }))
         }
-        (answer, ..) => answer,
+        (response, ..) => response,
     }
 }

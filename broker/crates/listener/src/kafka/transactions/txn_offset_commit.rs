@@ -10,15 +10,15 @@ use corelog_protocol::kafka::messages::txn_offset_commit::{
 };
 use corelog_protocol::kafka::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 
-use super::{error_of, identity, known_code, reply_or_disconnect, sender};
-use crate::close::Close;
+use super::{error_of, producer_id_and_epoch, error_code_for_version, reply_or_disconnect, sender};
+use crate::close::CloseReason;
 use crate::kafka::call::{Call, Response};
 use crate::kafka::groups::{ValidatedOffsets, claim};
 
 /// From this version on topics are named by their ids (KIP-1319).
 const FIRST_WITH_IDS: i16 = 6;
 
-pub(in crate::kafka) async fn answer(call: &Call) -> Result<Response, Close> {
+pub(in crate::kafka) async fn handle(call: &Call) -> Result<Response, CloseReason> {
     let request: TxnOffsetCommitRequest<'_> = call.decode()?;
     let topics: Vec<_> = request.topics.iter().map(as_in_offset_commit).collect();
     let (offered, own_errors) =
@@ -31,7 +31,7 @@ pub(in crate::kafka) async fn answer(call: &Call) -> Result<Response, Close> {
                 request.generation_id_or_member_epoch,
             )?,
             commits,
-            producer: identity(request.producer_id, request.producer_epoch)?,
+            producer: producer_id_and_epoch(request.producer_id, request.producer_epoch)?,
             sender: sender(call, request.transactional_id)?,
         })
     };
@@ -40,7 +40,7 @@ pub(in crate::kafka) async fn answer(call: &Call) -> Result<Response, Close> {
         let partitions = topic.partitions.iter().zip(own_errors);
         let partitions = partitions.map(|(partition, own)| TxnOffsetCommitResponsePartition {
             partition_index: partition.partition_index,
-            error_code: known_code(call, own.unwrap_or(whole)),
+            error_code: error_code_for_version(call, own.unwrap_or(whole)),
         });
         TxnOffsetCommitResponseTopic {
             name: topic.name,

@@ -10,14 +10,14 @@ use corelog_protocol::kafka::messages::write_txn_markers::{
 };
 use corelog_protocol::kafka::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 
-use super::{error_of, identity, partition};
-use crate::close::Close;
+use super::{error_of, producer_id_and_epoch, partition};
+use crate::close::CloseReason;
 use crate::kafka::call::{Call, Response};
 
 /// The most markers per request. Each one queries a partition and every coordinator.
 const MARKERS_MAX: usize = 2000;
 
-pub(in crate::kafka) async fn answer(call: &Call) -> Result<Response, Close> {
+pub(in crate::kafka) async fn handle(call: &Call) -> Result<Response, CloseReason> {
     let request: WriteTxnMarkersRequest<'_> = call.decode()?;
     let mut asked = 0;
     let mut markers = Vec::with_capacity(request.markers.len());
@@ -33,7 +33,7 @@ pub(in crate::kafka) async fn answer(call: &Call) -> Result<Response, Close> {
                 };
                 partitions.push(WritableTxnMarkerPartitionResult {
                     partition_index,
-                    error_code: call.code(error),
+                    error_code: call.record_error(error),
                 });
             }
             topics.push(WritableTxnMarkerTopicResult {
@@ -58,7 +58,7 @@ async fn abort(call: &Call, marker: &WritableTxnMarker<'_>, topic: &str, index: 
     let Some(partition) = partition(&router.image(), topic, index) else {
         return ErrorCode::UnknownTopicOrPartition;
     };
-    let Ok(producer) = identity(marker.producer_id, marker.producer_epoch) else {
+    let Ok(producer) = producer_id_and_epoch(marker.producer_id, marker.producer_epoch) else {
         return ErrorCode::InvalidProducerEpoch;
     };
     match error_of(&router.abort_transaction(partition, producer).await) {

@@ -28,20 +28,20 @@ pub(in crate::native) async fn find_coordinators(
 ) -> FindCoordinatorResponse {
     let mut coordinators = Vec::with_capacity(request.groups.len());
     for group in request.groups {
-        let place = match group_id(&group) {
+        let location = match group_id(&group) {
             Ok(group_id) => server.router.coordinator(&group_id).await,
             Err(rejection) => Err(rejection),
         };
-        coordinators.push(match place {
-            Ok(place) => Coordinator {
+        coordinators.push(match location {
+            Ok(location) => Coordinator {
                 group,
                 error: ErrorCode::None,
                 error_message: None,
-                broker: place.broker,
-                shard: place.shard,
+                broker: location.broker,
+                shard: location.shard,
             },
             Err(rejection) => {
-                server.note_error(rejection.code);
+                server.record_error(rejection.code);
                 let (error, error_message) = error_parts(rejection);
                 Coordinator {
                     group,
@@ -64,7 +64,7 @@ pub(in crate::native) async fn list(server: Rc<Server>) -> ListGroupsResponse {
             groups: groups.into_iter().map(listed).collect(),
         },
         Err(rejection) => {
-            server.note_error(rejection.code);
+            server.record_error(rejection.code);
             let (error, error_message) = error_parts(rejection);
             ListGroupsResponse {
                 error,
@@ -119,7 +119,7 @@ pub(in crate::native) async fn describe(
     let groups: Vec<String> = groups.filter(|group| named.insert(group.clone())).collect();
     let groups = stream::iter(groups)
         .map(|group| async move {
-            match ask(server, &group, Command::Describe).await {
+            match call_coordinator(server, &group, Command::Describe).await {
                 Ok(Response::Described(description)) => {
                     described(group, description, &server.router.image())
                 }
@@ -136,12 +136,12 @@ pub(in crate::native) async fn describe(
     DescribeGroupsResponse { groups }
 }
 
-async fn ask(server: &Server, group: &str, command: Command) -> Result<Response, ApiError> {
-    let answered = groups::ask(&server.router, group, command).await;
-    if let Err(rejection) = &answered {
-        server.note_error(rejection.code);
+async fn call_coordinator(server: &Server, group: &str, command: Command) -> Result<Response, ApiError> {
+    let result = groups::call_coordinator(&server.router, group, command).await;
+    if let Err(rejection) = &result {
+        server.record_error(rejection.code);
     }
-    answered
+    result
 }
 
 fn described(group: String, description: Description, image: &MetadataImage) -> GroupDescription {
@@ -248,7 +248,7 @@ pub(in crate::native) async fn delete(
             let (error, error_message) = match groups::delete(&server.router, &group).await {
                 Ok(()) => (ErrorCode::None, None),
                 Err(rejection) => {
-                    server.note_error(rejection.code);
+                    server.record_error(rejection.code);
                     error_parts(rejection)
                 }
             };

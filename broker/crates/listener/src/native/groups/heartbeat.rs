@@ -37,10 +37,10 @@ pub(in crate::native) async fn heartbeat(
         Err(rejection) => (Err(rejection), None),
     };
     let mut response = match result {
-        Ok(Response::Heartbeat(reply)) => answered(reply),
+        Ok(Response::Heartbeat(reply)) => to_response(reply),
         Ok(other) => unreachable!("unexpected response: {other:?}"),
         Err(rejection) => {
-            server.note_error(rejection.code);
+            server.record_error(rejection.code);
             let (error, message) = error_parts(rejection);
             ConsumerGroupHeartbeatResponse::refused(error, message)
         }
@@ -87,7 +87,7 @@ fn parse_request(
     Ok((group_id(&request.group)?, heartbeat))
 }
 
-fn answered(reply: HeartbeatReply) -> ConsumerGroupHeartbeatResponse {
+fn to_response(reply: HeartbeatReply) -> ConsumerGroupHeartbeatResponse {
     ConsumerGroupHeartbeatResponse {
         error: corelog_protocol::ErrorCode::None,
         error_message: None,

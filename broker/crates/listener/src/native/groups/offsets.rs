@@ -63,23 +63,23 @@ async fn commit_as(
     request: OffsetCommitRequest,
     command: impl FnOnce(MemberIdentity, Vec<Commit>) -> Result<Command, ApiError>,
 ) -> OffsetCommitResponse {
-    let refused = |rejection: ApiError| {
-        server.note_error(rejection.code);
+    let error_response = |rejection: ApiError| {
+        server.record_error(rejection.code);
         let (error, message) = error_parts(rejection);
         OffsetCommitResponse::refused(error, message)
     };
-    let who =
+    let validated =
         group_id(&request.group).and_then(|group| Ok((group, claim(request.member.as_ref())?)));
-    let (group, by) = match who {
-        Ok(who) => who,
-        Err(rejection) => return refused(rejection),
+    let (group, by) = match validated {
+        Ok(validated) => validated,
+        Err(rejection) => return error_response(rejection),
     };
     let partitions = request.topics.iter().map(|topic| {
         let partitions = topic.partitions.iter();
         (topic.topic_id, partitions.map(|it| it.partition))
     });
     if let Err(rejection) = check_named_once(partitions) {
-        return refused(rejection);
+        return error_response(rejection);
     }
     let image = server.router.image();
     let mut commits = Vec::new();
@@ -96,7 +96,7 @@ async fn commit_as(
                     (ErrorCode::None, None)
                 }
                 Err(rejection) => {
-                    server.note_error(rejection.code);
+                    server.record_error(rejection.code);
                     error_parts(rejection)
                 }
             };
@@ -122,7 +122,7 @@ async fn commit_as(
     let fits = groups::check_commit_bytes(&group, &commits);
     let command = match fits.and_then(|()| command(by, commits)) {
         Ok(command) => command,
-        Err(rejection) => return refused(rejection),
+        Err(rejection) => return error_response(rejection),
     };
     let outcome = server.router.group(group, command, Duration::ZERO).await;
     let mut response = match outcome.result {
@@ -132,7 +132,7 @@ async fn commit_as(
             topics,
             hint: None,
         },
-        Err(rejection) => refused(rejection),
+        Err(rejection) => error_response(rejection),
     };
     response.hint = outcome.hint;
     response
@@ -181,21 +181,21 @@ async fn fetch_offsets(
     request: OffsetFetchRequest,
     require_stable: bool,
 ) -> OffsetFetchResponse {
-    let refused = |rejection: ApiError| {
-        server.note_error(rejection.code);
+    let error_response = |rejection: ApiError| {
+        server.record_error(rejection.code);
         let (error, message) = error_parts(rejection);
         OffsetFetchResponse::refused(error, message)
     };
-    let who =
+    let validated =
         group_id(&request.group).and_then(|group| Ok((group, claim(request.member.as_ref())?)));
-    let (group, by) = match who {
-        Ok(who) => who,
-        Err(rejection) => return refused(rejection),
+    let (group, by) = match validated {
+        Ok(validated) => validated,
+        Err(rejection) => return error_response(rejection),
     };
     let asked = request.topics.iter().flatten();
     let partitions = asked.map(|topic| (topic.topic_id, topic.partitions.iter().copied()));
     if let Err(rejection) = check_named_once(partitions) {
-        return refused(rejection);
+        return error_response(rejection);
     }
     let image = server.router.image();
     let asked = request
@@ -219,7 +219,7 @@ async fn fetch_offsets(
             hint: None,
         },
         Ok(other) => unreachable!("unexpected response: {other:?}"),
-        Err(rejection) => refused(rejection),
+        Err(rejection) => error_response(rejection),
     };
     response.hint = outcome.hint;
     response
@@ -315,14 +315,14 @@ pub(in crate::native) async fn delete_offsets(
     server: Rc<Server>,
     request: OffsetDeleteRequest,
 ) -> OffsetDeleteResponse {
-    let refused = |rejection: ApiError| {
-        server.note_error(rejection.code);
+    let error_response = |rejection: ApiError| {
+        server.record_error(rejection.code);
         let (error, message) = error_parts(rejection);
         OffsetDeleteResponse::refused(error, message)
     };
     let (group, command) = match parse_deletion(&request) {
         Ok(parsed) => parsed,
-        Err(rejection) => return refused(rejection),
+        Err(rejection) => return error_response(rejection),
     };
     let outcome = server.router.group(group, command, Duration::ZERO).await;
     let mut response = match outcome.result {
@@ -333,7 +333,7 @@ pub(in crate::native) async fn delete_offsets(
             hint: None,
         },
         Ok(other) => unreachable!("unexpected response: {other:?}"),
-        Err(rejection) => refused(rejection),
+        Err(rejection) => error_response(rejection),
     };
     response.hint = outcome.hint;
     response

@@ -67,7 +67,7 @@ async fn response_to(client: &mut Connection) -> Option<ErrorCode> {
 }
 
 #[test]
-fn nodes_are_served_throughout_and_clients_while_there_is_room() {
+fn brokers_are_always_served_and_clients_up_to_the_connection_limit() {
     let mut simulator = Simulator::new(1);
     let storage = Storage::simulated(simulator.disk());
     simulator.run(async {
@@ -81,14 +81,14 @@ fn nodes_are_served_throughout_and_clients_while_there_is_room() {
         let _metadata_thread = spawn(async move {
             let peers = Peers::new(&BrokerConfig::default());
             while let Some(incoming) = endpoints.metadata.next().await {
-                let answer = |request: Request| request.answer::<Ping>(async |Ping| ());
-                spawn(corelog_peer::serve(peers.clone(), incoming, answer)).detach();
+                let handler = |request: Request| request.answer::<Ping>(async |Ping| ());
+                spawn(corelog_peer::serve(peers.clone(), incoming, handler)).detach();
             }
         });
 
         start.wait("waiting for a controller".to_owned());
-        let refused = response_to(&mut client().await).await;
-        assert!(refused.unwrap().is_retriable());
+        let rejected = response_to(&mut client().await).await;
+        assert!(rejected.unwrap().is_retriable());
 
         start.begin("reading the journals", 0);
         let mut early = client().await;

@@ -34,7 +34,7 @@ const PIPELINE: usize = 4;
 type SharedModel = Rc<RefCell<Model>>;
 
 #[test]
-fn nothing_promised_is_lost_and_nothing_hangs_on_a_bad_network() {
+fn nothing_acknowledged_is_lost_and_nothing_hangs_on_a_bad_network() {
     let (mut acknowledged, mut read) = (0, 0);
     let seeds = seeds(15);
     let count = seeds.len();
@@ -54,13 +54,13 @@ fn nothing_promised_is_lost_and_nothing_hangs_on_a_bad_network() {
 
 #[test]
 fn a_seed_replays_exactly() {
-    let way = |seed| {
+    let trace = |seed| {
         let (simulator, model) = run_seed(seed);
         let acknowledged = model.borrow().acknowledged;
         (simulator.trace(), simulator.steps(), acknowledged)
     };
-    assert_eq!(way(3), way(3));
-    assert_ne!(way(3).0, way(4).0);
+    assert_eq!(trace(3), trace(3));
+    assert_ne!(trace(3).0, trace(4).0);
 }
 
 fn run_seed(seed: u64) -> (Simulator, SharedModel) {
@@ -70,7 +70,7 @@ fn run_seed(seed: u64) -> (Simulator, SharedModel) {
     let storage = Storage::simulated(simulator.disk());
     for round in 0..random.random_range(1..4) {
         let context = format!("seed {seed}, round {round}");
-        simulator.network().set_weather(weather(&mut random));
+        simulator.network().set_weather(random_faults(&mut random));
         let time = Duration::from_millis(random.random_range(50..4000));
         let clients = random.random();
         simulator.run_until(time, async {
@@ -78,7 +78,7 @@ fn run_seed(seed: u64) -> (Simulator, SharedModel) {
             let _clients = spawn_clients(clients, &model, &Rc::default());
             loop {
                 sleep(Duration::from_millis(100)).await;
-                assert!(broker.lent() <= broker.fetch_memory_limit(), "{context}");
+                assert!(broker.fetch_memory_in_use() <= broker.fetch_memory_limit(), "{context}");
             }
         });
         match random.random_range(0..3) {
@@ -90,7 +90,7 @@ fn run_seed(seed: u64) -> (Simulator, SharedModel) {
     let clients = random.random();
     let time = Duration::from_millis(random.random_range(50..4000));
     let network = simulator.network();
-    network.set_weather(weather(&mut random));
+    network.set_weather(random_faults(&mut random));
     simulator.run(async {
         // Shut down while clients are active.
         let broker = Broker::start(storage.clone()).await;
@@ -110,7 +110,7 @@ fn run_seed(seed: u64) -> (Simulator, SharedModel) {
     (simulator, model)
 }
 
-fn weather(random: &mut StdRng) -> NetworkFaults {
+fn random_faults(random: &mut StdRng) -> NetworkFaults {
     NetworkFaults {
         delay: Duration::from_micros(random.random_range(1..20_000)),
         window: random.random_range(1..64 << 10),
@@ -165,9 +165,9 @@ fn spawn_clients(
 /// Pipelined produces; each reply must be that of the oldest produce to its partition.
 async fn produce(model: &SharedModel, over: &Cell<bool>, random: &mut StdRng) -> io::Result<()> {
     let mut client = Client::connect().await?;
-    let mut under_way: VecDeque<(u32, i32, Vec<String>)> = VecDeque::new();
+    let mut pending: VecDeque<(u32, i32, Vec<String>)> = VecDeque::new();
     while !over.get() {
-        while under_way.len() < random.random_range(1..=PIPELINE) {
+        while pending.len() < random.random_range(1..=PIPELINE) {
             let padding = match random.random_range(0..8) {
                 0 => random.random_range(0..100_000),
                 _ => random.random_range(0..2_000),
@@ -177,32 +177,32 @@ async fn produce(model: &SharedModel, over: &Cell<bool>, random: &mut StdRng) ->
                 .collect();
             let partition = random.random_range(0..PARTITIONS);
             let id = client.send_produce(partition, &batch(&values)).await?;
-            under_way.push_back((id, partition, values));
+            pending.push_back((id, partition, values));
         }
         let frame = client.receive().await?;
         assert_eq!(frame.header.kind, FrameKind::Response);
         let id = frame.header.correlation_id;
-        let index = under_way.iter().position(|it| it.0 == id);
-        let (_, partition, values) = under_way
+        let index = pending.iter().position(|it| it.0 == id);
+        let (_, partition, values) = pending
             .remove(index.expect("a reply to nothing that was asked"))
             .unwrap();
-        let is_oldest = under_way.iter().all(|it| it.1 != partition || it.0 > id);
+        let is_oldest = pending.iter().all(|it| it.1 != partition || it.0 > id);
         assert!(is_oldest, "a reply overtook another of its partition");
         let response = ProduceResponse::decode(&frame.metadata).unwrap();
         assert_eq!(response.partitions.len(), 1);
-        let answer = &response.partitions[0];
-        assert_eq!(answer.partition.get(), partition);
-        match answer.error {
+        let entry = &response.partitions[0];
+        assert_eq!(entry.partition.get(), partition);
+        match entry.error {
             ErrorCode::None => {
                 let mut model = model.borrow_mut();
-                for (offset, value) in (answer.base_offset.get()..).zip(&values) {
+                for (offset, value) in (entry.base_offset.get()..).zip(&values) {
                     model.promise(partition, offset, value);
                 }
                 model.acknowledged += 1;
             }
             // After a timeout or shutdown, the record may or may not be written.
             ErrorCode::RequestTimedOut | ErrorCode::NotLeaderOrFollower => {}
-            error => panic!("{error:?}: {:?}", answer.error_message),
+            error => panic!("{error:?}: {:?}", entry.error_message),
         }
     }
     Ok(())
@@ -215,7 +215,7 @@ async fn fetch(model: &SharedModel, over: &Cell<bool>, random: &mut StdRng) -> i
     while !over.get() {
         let wait = Duration::from_millis(random.random_range(0..500));
         let (records, high_watermark) = client.fetch(partition, offset, wait).await?;
-        note_read(model, partition, &mut offset, records, high_watermark);
+        record_read(model, partition, &mut offset, records, high_watermark);
         if random.random_range(0..20) == 0 {
             sleep(Duration::from_millis(random.random_range(0..3000))).await;
         }
@@ -241,14 +241,14 @@ async fn subscribe(model: &SharedModel, over: &Cell<bool>, random: &mut StdRng) 
         assert_eq!(frame.header.correlation_id, id);
         assert_eq!(frame.header.kind, FrameKind::Push);
         let push = FetchResponse::decode(&frame.metadata).unwrap();
-        let answer = &push.partitions[0];
-        if answer.error != ErrorCode::None {
+        let entry = &push.partitions[0];
+        if entry.error != ErrorCode::None {
             return Ok(());
         }
         let bytes = frame.payload.len() as u64;
-        let high_watermark = answer.high_watermark.get();
+        let high_watermark = entry.high_watermark.get();
         let records = records(&frame.payload);
-        note_read(model, partition, &mut offset, records, high_watermark);
+        record_read(model, partition, &mut offset, records, high_watermark);
         if random.random_range(0..4) == 0 {
             // Stop reading while credit remains.
             let until = now() + Duration::from_millis(random.random_range(0..5000));
@@ -266,7 +266,7 @@ async fn subscribe(model: &SharedModel, over: &Cell<bool>, random: &mut StdRng) 
 }
 
 /// Checks that consumed offsets are contiguous and below the high watermark.
-fn note_read(
+fn record_read(
     model: &SharedModel,
     partition: i32,
     offset: &mut i64,

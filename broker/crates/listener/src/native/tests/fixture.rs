@@ -108,7 +108,7 @@ impl Broker {
         }
     }
 
-    pub(super) fn lent(&self) -> usize {
+    pub(super) fn fetch_memory_in_use(&self) -> usize {
         self.log.lending().lent()
     }
 
@@ -131,7 +131,7 @@ impl Broker {
         assert_eq!(metrics.connections.get(), 0, "{context}");
         assert_eq!(metrics.subscriptions.get(), 0, "{context}");
         let requests_gone = async {
-            while metrics.receive_bytes.get() > 0 || self.lent() > 0 {
+            while metrics.receive_bytes.get() > 0 || self.fetch_memory_in_use() > 0 {
                 sleep(Duration::from_millis(1)).await;
             }
         };
@@ -145,12 +145,12 @@ impl Broker {
         self.shard.end();
         let pool = self.pool.clone();
         drop(self);
-        let memory_back = async {
+        let memory_released = async {
             while pool.in_use() > 0 {
                 sleep(Duration::from_millis(1)).await;
             }
         };
-        timeout(TIMEOUT, memory_back)
+        timeout(TIMEOUT, memory_released)
             .await
             .unwrap_or_else(|_| panic!("{context}: {} bytes never come back", pool.in_use()));
     }

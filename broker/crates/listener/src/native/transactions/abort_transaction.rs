@@ -8,7 +8,7 @@ use corelog_types::{ProducerIdAndEpoch, TopicPartition};
 use super::parts;
 use crate::native::server::Server;
 
-pub(in crate::native) async fn answer(
+pub(in crate::native) async fn handle(
     server: Rc<Server>,
     request: AbortTransactionRequest,
 ) -> AbortTransactionResponse {

@@ -13,7 +13,7 @@ use corelog_types::{ApiError, TopicPartition};
 use super::parts;
 use crate::native::server::Server;
 
-pub(in crate::native) async fn answer(
+pub(in crate::native) async fn handle(
     server: Rc<Server>,
     request: DescribeProducersRequest,
 ) -> DescribeProducersResponse {

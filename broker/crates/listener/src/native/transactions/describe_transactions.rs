@@ -17,7 +17,7 @@ use super::parts;
 use crate::native::server::Server;
 use crate::transactions::{CONCURRENT_IDS, DESCRIBED_MAX, by_topic, describe, is_open};
 
-pub(in crate::native) async fn answer(
+pub(in crate::native) async fn handle(
     server: Rc<Server>,
     request: DescribeTransactionsRequest,
 ) -> DescribeTransactionsResponse {
@@ -25,8 +25,8 @@ pub(in crate::native) async fn answer(
     let asked = request.transactional_ids.iter();
     // Describe each id only once: it may have thousands of partitions.
     let asked = asked.map(|id| (id, seen.len() < DESCRIBED_MAX && seen.insert(id)));
-    let transactions = stream::iter(asked).map(async |(id, is_told)| {
-        let outcome = match is_told {
+    let transactions = stream::iter(asked).map(async |(id, is_described)| {
+        let outcome = match is_described {
             true => describe(&server.router, id).await,
             false => Err(ApiError::new(
                 ErrorCode::InvalidRequest,

@@ -11,23 +11,23 @@ use corelog_types::TransactionalId;
 use super::parts;
 use crate::native::server::Server;
 
-pub(in crate::native) async fn answer(
+pub(in crate::native) async fn handle(
     server: Rc<Server>,
     request: FindTransactionCoordinatorRequest,
 ) -> FindTransactionCoordinatorResponse {
     let mut coordinators = Vec::with_capacity(request.transactional_ids.len());
     for transactional_id in request.transactional_ids {
-        let place = match TransactionalId::try_from(&*transactional_id) {
+        let location = match TransactionalId::try_from(&*transactional_id) {
             Ok(id) => server.router.transaction_coordinator(&id).await,
             Err(rejection) => Err(rejection),
         };
-        let (place, error, error_message) = parts(&server, place);
+        let (location, error, error_message) = parts(&server, location);
         coordinators.push(TransactionCoordinator {
             transactional_id,
             error,
             error_message,
-            broker: place.map_or(BrokerId::ZERO, |it| it.broker),
-            shard: place.map_or(ShardId::default(), |it| it.shard),
+            broker: location.map_or(BrokerId::ZERO, |it| it.broker),
+            shard: location.map_or(ShardId::default(), |it| it.shard),
         });
     }
     FindTransactionCoordinatorResponse { coordinators }

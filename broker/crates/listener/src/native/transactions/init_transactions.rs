@@ -8,10 +8,10 @@ use corelog_protocol::{ProducerEpoch, ProducerId};
 use corelog_runtime::Instant;
 use corelog_types::ProducerIdAndEpoch;
 
-use super::{next_identity, parts};
+use super::{next_producer_epoch, parts};
 use crate::native::server::Server;
 
-pub(in crate::native) async fn answer(
+pub(in crate::native) async fn handle(
     server: Rc<Server>,
     connected: Instant,
     request: InitTransactionsRequest,
@@ -23,7 +23,7 @@ pub(in crate::native) async fn answer(
         timeout_ms: i32::try_from(request.timeout_ms).unwrap_or(i32::MAX),
         connected,
     };
-    let (outcome, hint) = next_identity(&server, &request.transactional_id, command).await;
+    let (outcome, hint) = next_producer_epoch(&server, &request.transactional_id, command).await;
     let (producer, error, error_message) = parts(&server, outcome);
     InitTransactionsResponse {
         error,

@@ -10,7 +10,7 @@ use super::parts;
 use crate::native::server::Server;
 use crate::transactions::{Filter, is_open, list};
 
-pub(in crate::native) async fn answer(
+pub(in crate::native) async fn handle(
     server: Rc<Server>,
     request: ListTransactionsRequest,
 ) -> ListTransactionsResponse {

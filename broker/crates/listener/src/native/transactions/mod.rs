@@ -11,13 +11,13 @@ mod find_coordinator;
 mod init_transactions;
 mod list_transactions;
 
-pub(super) use abort_transaction::answer as abort;
-pub(super) use describe_producers::answer as describe_producers;
-pub(super) use describe_transactions::answer as describe;
-pub(super) use end_transaction::answer as end;
-pub(super) use find_coordinator::answer as find_coordinators;
-pub(super) use init_transactions::answer as init;
-pub(super) use list_transactions::answer as list;
+pub(super) use abort_transaction::handle as abort;
+pub(super) use describe_producers::handle as describe_producers;
+pub(super) use describe_transactions::handle as describe;
+pub(super) use end_transaction::handle as end;
+pub(super) use find_coordinator::handle as find_coordinators;
+pub(super) use init_transactions::handle as init;
+pub(super) use list_transactions::handle as list;
 
 use corelog_coordinator::transaction::Command;
 use corelog_protocol::{ErrorCode, RouteHint};
@@ -39,7 +39,7 @@ pub(super) fn sender(transactional_id: &str, connected: Instant) -> Result<Sende
 
 /// Sends a command to the coordinator. Returns the producer's new id and epoch, and a routing hint
 /// if the coordinator is elsewhere.
-async fn next_identity(
+async fn next_producer_epoch(
     server: &Server,
     transactional_id: &str,
     command: Command,
@@ -61,7 +61,7 @@ fn parts<T>(
     match outcome {
         Ok(value) => (Some(value), ErrorCode::None, None),
         Err(rejection) => {
-            server.note_error(rejection.code);
+            server.record_error(rejection.code);
             (None, rejection.code, Some(rejection.message.into_owned()))
         }
     }

@@ -64,11 +64,11 @@ fn simulate(test: impl AsyncFnOnce(Broker, SimulatedDisk)) {
 }
 
 #[test]
-fn a_fenced_broker_keeps_its_records_and_loads_them_anew() {
+fn a_fenced_broker_keeps_its_records_and_reloads_them() {
     simulate(async |broker, _| {
         let router = broker.router();
         broker.apply(&[changed(None, &[BROKER])]).await;
-        assert_eq!(broker.shard.0.coordinators.groups().present(), (0, 0));
+        assert_eq!(broker.shard.0.coordinators.groups().stats(), (0, 0));
         assert_eq!(
             committed(&router, 0).await.unwrap_err().code,
             ErrorCode::CoordinatorNotAvailable
@@ -95,7 +95,7 @@ fn a_fenced_broker_keeps_its_records_and_loads_them_anew() {
 }
 
 #[test]
-fn a_shard_leads_only_while_its_own_start_is_registered() {
+fn a_shard_leads_only_while_its_incarnation_is_registered() {
     let registered = |incarnation| {
         let registration = BrokerRegistration::new(BROKER, "simulated", 1, 1);
         MetadataRecord::BrokerRegistered(BrokerRegistration {
@@ -162,7 +162,7 @@ fn groups_are_not_loaded_before_the_log_end_is_committed() {
 fn files_go_with_the_replica_and_clients_to_the_leaders_shard() {
     simulate(async |broker, disk| {
         let storage = Storage::simulated(disk);
-        let folder = format!("data/{OFFSETS_TOPIC}-0");
+        let directory = format!("data/{OFFSETS_TOPIC}-0");
         let shard = shard_of(OFFSETS, FIRST.partition, 7);
         broker.apply(&[other_registers()]).await;
         for (replicas, has_files) in [(&[BROKER, OTHER][..], true), (&[OTHER], false)] {
@@ -176,7 +176,7 @@ fn files_go_with_the_replica_and_clients_to_the_leaders_shard() {
                     shard
                 })
             );
-            assert_eq!(storage.exists(Path::new(&folder)).await.unwrap(), has_files);
+            assert_eq!(storage.exists(Path::new(&directory)).await.unwrap(), has_files);
         }
     });
 }

@@ -13,8 +13,8 @@ async fn start(storage: Storage) -> Router {
     let verification_queue = Rc::clone(router.shard.coordinators.verification_queue());
     spawn(async move {
         loop {
-            for question in verification_queue.take().await {
-                question.answer(&Ok(()));
+            for verification in verification_queue.take().await {
+                verification.answer(&Ok(()));
             }
         }
     })
@@ -70,14 +70,14 @@ async fn end(router: &Router, id: usize, outcome: TransactionOutcome) {
         leader_epoch: None,
     };
     let partition = router.coordinator(&group(0)).await.unwrap().partition;
-    let written = router.end_transactions(SHARD, vec![(partition, marker)]);
+    let written = router.write_txn_markers(SHARD, vec![(partition, marker)]);
     assert_eq!(written.await, [Ok(())]);
 }
 
 /// The power fails with a transaction open and another group's commit after it. Loading only up to
 /// the last stable offset would lose both.
 #[test]
-fn an_open_transaction_and_what_stands_behind_it_survive_a_power_cut() {
+fn an_open_transaction_and_later_commits_survive_a_power_cut() {
     let mut simulator = Simulator::new(1);
     let storage = Storage::simulated(simulator.disk());
     // It shares the partition with group 0.
@@ -110,7 +110,7 @@ fn an_open_transaction_and_what_stands_behind_it_survive_a_power_cut() {
 /// The two commits are appended as separate batches. If those were not in processing order, a
 /// restart would change the group's offset.
 #[test]
-fn a_plain_commit_in_the_turn_of_a_transaction_s_is_loaded_as_it_was_decided() {
+fn plain_and_transactional_commits_of_one_iteration_reload_in_order() {
     let mut simulator = Simulator::new(2);
     let storage = Storage::simulated(simulator.disk());
     let disk = storage.clone();
@@ -129,7 +129,7 @@ fn a_plain_commit_in_the_turn_of_a_transaction_s_is_loaded_as_it_was_decided() {
 }
 
 #[test]
-fn offsets_that_stand_in_line_behind_the_marker_open_no_transaction() {
+fn offsets_queued_after_the_marker_open_no_transaction() {
     let mut simulator = Simulator::new(3);
     let storage = Storage::simulated(simulator.disk());
     simulator.run(async move {
@@ -150,7 +150,7 @@ fn offsets_that_stand_in_line_behind_the_marker_open_no_transaction() {
 /// A producer abandons a connection with a commit of offset 5 in flight, retries it, and commits 9
 /// in its next transaction. Then the first request arrives.
 #[test]
-fn offsets_over_a_connection_that_was_given_up_do_not_take_the_group_back() {
+fn a_commit_on_an_abandoned_connection_does_not_rewind_the_group() {
     let mut simulator = Simulator::new(4);
     let storage = Storage::simulated(simulator.disk());
     simulator.run(async move {
@@ -171,7 +171,7 @@ fn offsets_over_a_connection_that_was_given_up_do_not_take_the_group_back() {
 
 /// A producer gives up on its commit of offset 9 and aborts. The commit arrives in its next transaction.
 #[test]
-fn offsets_that_an_aborted_transaction_never_brought_do_not_join_the_next() {
+fn late_offsets_of_an_aborted_transaction_do_not_join_the_next() {
     let mut simulator = Simulator::new(6);
     let storage = Storage::simulated(simulator.disk());
     simulator.run(async move {
@@ -194,7 +194,7 @@ fn offsets_that_an_aborted_transaction_never_brought_do_not_join_the_next() {
 }
 
 #[test]
-fn offsets_and_markers_of_many_producers_share_their_flushes() {
+fn offsets_and_markers_of_many_producers_share_fsyncs() {
     const EACH: usize = 32;
     let mut simulator = Simulator::new(5);
     let disk = simulator.disk();

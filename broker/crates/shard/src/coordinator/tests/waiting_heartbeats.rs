@@ -33,7 +33,7 @@ impl Member {
             router: router.clone(),
             name,
         };
-        let joined = member.say(HeartbeatEpoch::Join, Some(Partitions::new()));
+        let joined = member.send_heartbeat(HeartbeatEpoch::Join, Some(Partitions::new()));
         let reply = joined.await.unwrap();
         let assigned = reply.assignment.unwrap();
         assert_eq!(assigned.len(), partitions);
@@ -71,7 +71,7 @@ impl Member {
         }
     }
 
-    async fn say(
+    async fn send_heartbeat(
         &self,
         epoch: HeartbeatEpoch,
         owned: Option<Partitions>,
@@ -107,7 +107,7 @@ fn run<F: Future<Output = ()> + 'static>(test: impl FnOnce(Router) -> F + 'stati
 }
 
 #[test]
-fn a_rebalance_reaches_those_who_wait_when_it_is_decided() {
+fn a_rebalance_completes_parked_heartbeats_immediately() {
     run(|router| async move {
         let (a, both) = Member::join(&router, "a", 2).await;
         let waiting = a.wait(1, INTERVAL);
@@ -115,25 +115,25 @@ fn a_rebalance_reaches_those_who_wait_when_it_is_decided() {
         let began = now();
         let (b, nothing) = Member::join(&router, "b", 0).await;
         assert!(nothing.is_empty());
-        let (told, at) = waiting.await;
-        let kept = told.assignment.unwrap();
+        let (response, at) = waiting.await;
+        let kept = response.assignment.unwrap();
         assert_eq!(kept.len(), 1);
         assert!(at - began < SOON);
         // B gets the partitions as soon as A confirms their revocation.
         let waiting = b.wait(2, INTERVAL);
         sleep(SOON).await;
         let began = now();
-        a.say(HeartbeatEpoch::At(1), Some(kept.clone()))
+        a.send_heartbeat(HeartbeatEpoch::At(1), Some(kept.clone()))
             .await
             .unwrap();
-        let (told, at) = waiting.await;
-        assert_eq!(told.assignment, Some(&both - &kept));
+        let (response, at) = waiting.await;
+        assert_eq!(response.assignment, Some(&both - &kept));
         assert!(at - began < SOON);
     });
 }
 
 #[test]
-fn a_heartbeat_with_nothing_to_hear_waits_as_long_as_it_says_and_no_longer_than_the_interval() {
+fn an_idle_heartbeat_is_parked_for_its_max_wait_capped_by_the_interval() {
     run(|router| async move {
         let (a, _) = Member::join(&router, "a", 2).await;
         for (max_wait, waited) in [
@@ -142,35 +142,35 @@ fn a_heartbeat_with_nothing_to_hear_waits_as_long_as_it_says_and_no_longer_than_
             (Duration::from_secs(600), INTERVAL),
         ] {
             let began = now();
-            let (told, at) = a.wait(1, max_wait).await;
-            assert_eq!((told.member_epoch, told.assignment), (1, None));
+            let (response, at) = a.wait(1, max_wait).await;
+            assert_eq!((response.member_epoch, response.assignment), (1, None));
             assert!(at - began >= waited && at - began < waited + SOON);
         }
     });
 }
 
 #[test]
-fn a_member_that_says_something_ends_its_own_wait() {
+fn a_new_heartbeat_completes_the_members_parked_one() {
     run(|router| async move {
         let (a, both) = Member::join(&router, "a", 2).await;
         let waiting = a.wait(1, INTERVAL);
         sleep(SOON).await;
         let began = now();
-        a.say(HeartbeatEpoch::At(1), Some(both)).await.unwrap();
-        let (told, at) = waiting.await;
-        assert_eq!(told.assignment, None);
+        a.send_heartbeat(HeartbeatEpoch::At(1), Some(both)).await.unwrap();
+        let (response, at) = waiting.await;
+        assert_eq!(response.assignment, None);
         assert!(at - began < SOON);
     });
 }
 
 #[test]
-fn what_a_dead_member_held_goes_on_when_its_session_is_over() {
+fn a_dead_members_partitions_are_reassigned_when_its_session_expires() {
     run(|router| async move {
         let (a, both) = Member::join(&router, "a", 2).await;
         let (b, _) = Member::join(&router, "b", 0).await;
-        let told = a.say(HeartbeatEpoch::At(1), None).await.unwrap();
-        let kept = told.assignment.unwrap();
-        a.say(HeartbeatEpoch::At(1), Some(kept)).await.unwrap();
+        let response = a.send_heartbeat(HeartbeatEpoch::At(1), None).await.unwrap();
+        let kept = response.assignment.unwrap();
+        a.send_heartbeat(HeartbeatEpoch::At(1), Some(kept)).await.unwrap();
         let died = now();
         // A's parked heartbeat is on a closed connection, and must not renew its session.
         let left_behind = a.wait(2, INTERVAL);
@@ -178,9 +178,9 @@ fn what_a_dead_member_held_goes_on_when_its_session_is_over() {
         drop(left_behind);
         let mut epoch = 2;
         let taken = loop {
-            let (told, at) = b.wait(epoch, INTERVAL).await;
-            epoch = told.member_epoch;
-            if told.assignment == Some(both.clone()) {
+            let (response, at) = b.wait(epoch, INTERVAL).await;
+            epoch = response.member_epoch;
+            if response.assignment == Some(both.clone()) {
                 break at;
             }
             assert!(at - died < 2 * SESSION, "nobody gets the partition");
@@ -188,13 +188,13 @@ fn what_a_dead_member_held_goes_on_when_its_session_is_over() {
         assert!(taken - died >= SESSION - SOON);
         assert!(taken - died < SESSION + SOON, "{:?}", taken - died);
         assert_eq!(both, [partition(0), partition(1)].into());
-        let gone = a.say(HeartbeatEpoch::At(2), None).await.unwrap_err();
+        let gone = a.send_heartbeat(HeartbeatEpoch::At(2), None).await.unwrap_err();
         assert_eq!(gone.code, ErrorCode::UnknownMemberId);
     });
 }
 
 #[test]
-fn a_member_that_falls_silent_is_put_out_though_commits_never_cease() {
+fn a_silent_member_expires_despite_continuous_commits() {
     run(|router| async move {
         let (a, _) = Member::join(&router, "a", 2).await;
         let joined = now();
@@ -210,7 +210,7 @@ fn a_member_that_falls_silent_is_put_out_though_commits_never_cease() {
             })
             .collect();
         sleep_until(joined + SESSION + Duration::from_secs(1)).await;
-        let gone = a.say(HeartbeatEpoch::At(1), None).await.unwrap_err();
+        let gone = a.send_heartbeat(HeartbeatEpoch::At(1), None).await.unwrap_err();
         assert_eq!(gone.code, ErrorCode::UnknownMemberId);
         drop(busy);
     });

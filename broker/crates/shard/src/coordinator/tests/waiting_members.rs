@@ -48,7 +48,7 @@ fn join(router: &Router, member_id: Option<&MemberId>) -> Task<Result<Joined, Ap
     spawn(async move {
         match ask(&router, Command::Join(request, Uuid::new_v4())).await? {
             Response::Joined(joined) => Ok(joined),
-            other => panic!("a member joins, and is told {other:?}"),
+            other => panic!("unexpected JoinGroup response: {other:?}"),
         }
     })
 }
@@ -67,16 +67,16 @@ fn sync(
         protocol_type: None,
         protocol: None,
         assignments: shares
-            .map(|&(member_id, share)| Assignment {
+            .map(|&(member_id, assignment)| Assignment {
                 member_id: member_id.clone(),
-                assignment: Bytes::from_static(share.as_bytes()),
+                assignment: Bytes::from_static(assignment.as_bytes()),
             })
             .collect(),
     };
     spawn(async move {
         match ask(&router, Command::Sync(request)).await? {
             Response::Synced(synced) => Ok(synced),
-            other => panic!("a member asks for its share, and is told {other:?}"),
+            other => panic!("unexpected SyncGroup response: {other:?}"),
         }
     })
 }
@@ -105,7 +105,7 @@ async fn two(router: &Router) -> [Joined; 2] {
 }
 
 #[test]
-fn who_stopped_listening_is_waited_for_no_longer_than_its_session() {
+fn a_disconnected_member_is_awaited_no_longer_than_its_session() {
     let mut simulator = Simulator::new(12);
     let storage = Storage::simulated(simulator.disk());
     simulator.run(async move {
@@ -113,9 +113,9 @@ fn who_stopped_listening_is_waited_for_no_longer_than_its_session() {
         let router = broker.router();
         let joining = join(&router, None);
         let alone = joining.await.unwrap();
-        let share = [(&alone.member_id, "all")];
+        let assignments = [(&alone.member_id, "all")];
         assert_eq!(
-            sync(&router, &alone, &share).await.unwrap().assignment,
+            sync(&router, &alone, &assignments).await.unwrap().assignment,
             "all"
         );
         let gone = join(&router, None);
@@ -129,9 +129,9 @@ fn who_stopped_listening_is_waited_for_no_longer_than_its_session() {
         let leader = join(&router, Some(&alone.member_id)).await.unwrap();
         assert_eq!((leader.generation, leader.members.len()), (2, 2));
         let began = now();
-        let share = [(&leader.member_id, "half")];
+        let assignments = [(&leader.member_id, "half")];
         assert_eq!(
-            sync(&router, &leader, &share).await.unwrap().assignment,
+            sync(&router, &leader, &assignments).await.unwrap().assignment,
             "half"
         );
         while heartbeat(&router, &leader).await.is_ok() {
@@ -144,7 +144,7 @@ fn who_stopped_listening_is_waited_for_no_longer_than_its_session() {
 }
 
 #[test]
-fn members_who_wait_are_sent_away_when_a_change_is_not_recorded_and_meet_again() {
+fn waiting_members_are_rejected_after_a_failed_append_and_rejoin() {
     let mut simulator = Simulator::new(13);
     let disk = simulator.disk();
     let storage = Storage::simulated(disk.clone());
@@ -152,7 +152,7 @@ fn members_who_wait_are_sent_away_when_a_change_is_not_recorded_and_meet_again()
         let broker = Broker::start(storage).await.unwrap();
         let router = broker.router();
         let [leader, follower] = two(&router).await;
-        let share = sync(&router, &follower, &[]);
+        let syncing = sync(&router, &follower, &[]);
         sleep(SOON).await;
         let used: u64 = disk.files().iter().map(|(_, len)| len).sum();
         disk.set_capacity(Some(used));
@@ -164,8 +164,8 @@ fn members_who_wait_are_sent_away_when_a_change_is_not_recorded_and_meet_again()
                 assert!(offset < 5_000, "the disk never fills up");
             }
         }
-        let sent_away = share.await.unwrap_err();
-        assert_eq!(sent_away.code, ErrorCode::CoordinatorNotAvailable);
+        let rejection = syncing.await.unwrap_err();
+        assert_eq!(rejection.code, ErrorCode::CoordinatorNotAvailable);
         disk.set_capacity(None);
         sleep(ROUND).await;
         // The generation was never persisted, because it had no assignments.
@@ -187,8 +187,8 @@ fn members_who_wait_are_sent_away_when_a_change_is_not_recorded_and_meet_again()
 }
 
 #[test]
-fn members_who_wait_are_sent_elsewhere_when_the_coordinator_closes() {
-    async fn sent_away<T: 'static>(
+fn waiting_members_are_redirected_when_the_coordinator_closes() {
+    async fn error_on_close<T: 'static>(
         broker: &Broker,
         waiting: Task<Result<T, ApiError>>,
     ) -> Option<ErrorCode> {
@@ -196,16 +196,16 @@ fn members_who_wait_are_sent_elsewhere_when_the_coordinator_closes() {
         broker.shard.close_logs().await.unwrap();
         waiting.await.err().map(|rejection| rejection.code)
     }
-    for waits_for_its_share in [true, false] {
+    for waits_for_assignment in [true, false] {
         let mut simulator = Simulator::new(14);
         let storage = Storage::simulated(simulator.disk());
         simulator.run(async move {
             let broker = Broker::start(storage).await.unwrap();
             let router = broker.router();
             let [_, follower] = two(&router).await;
-            let code = match waits_for_its_share {
-                true => sent_away(&broker, sync(&router, &follower, &[])).await,
-                false => sent_away(&broker, join(&router, None)).await,
+            let code = match waits_for_assignment {
+                true => error_on_close(&broker, sync(&router, &follower, &[])).await,
+                false => error_on_close(&broker, join(&router, None)).await,
             };
             assert_eq!(code, Some(ErrorCode::NotCoordinator));
         });

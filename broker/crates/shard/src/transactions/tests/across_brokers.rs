@@ -143,11 +143,11 @@ impl Node {
     }
 }
 
-fn with_two_brokers(seed: u64, story: impl AsyncFnOnce(&World, Node, Node)) {
+fn with_two_brokers(seed: u64, scenario: impl AsyncFnOnce(&World, Node, Node)) {
     World::run(seed, async |world| {
         let near = Node::start(world.add_machine(), BROKER).await;
         let far = Node::start(world.add_machine(), OTHER).await;
-        story(&world, near, far).await;
+        scenario(&world, near, far).await;
     });
 }
 
@@ -174,7 +174,7 @@ fn a_transaction_spans_brokers_and_a_client_is_sent_to_its_coordinator() {
 }
 
 #[test]
-fn a_batch_needs_its_coordinator_and_is_sent_again_while_that_is_away() {
+fn a_batch_is_retried_while_its_coordinator_is_unavailable() {
     with_two_brokers(1, async |world, near, far| {
         let by = (near.init().await, Protocol::V1);
         assert_eq!(

@@ -25,7 +25,7 @@ impl Broker {
 }
 
 #[test]
-fn an_open_transaction_is_loaded_anew_when_its_broker_leads_again() {
+fn an_open_transaction_is_reloaded_when_its_broker_leads_again() {
     let mut simulator = Simulator::new(1);
     let disk = simulator.disk();
     simulator.run(async {
@@ -33,7 +33,7 @@ fn an_open_transaction_is_loaded_anew_when_its_broker_leads_again() {
         let producer = broker.init("id").await.unwrap();
         broker.write("id", producer, "a").await;
         broker.elect(None).await;
-        assert_eq!(broker.shard.0.coordinators.transactions().present().open, 0);
+        assert_eq!(broker.shard.0.coordinators.transactions().stats().open, 0);
         let rejection = broker.add_to_transaction("id", producer).await.unwrap_err();
         assert_eq!(rejection.code, ErrorCode::CoordinatorNotAvailable);
         broker.elect(Some(BROKER)).await;

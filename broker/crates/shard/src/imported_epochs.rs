@@ -29,9 +29,9 @@ type ByTopic = BTreeMap<TopicId, Vec<(PartitionIndex, LeaderEpoch)>>;
 
 /// Partitions whose log is ahead of their leader epoch, with the log's latest epoch.
 #[derive(Default)]
-pub(super) struct ForeignEpochs(RefCell<ByTopic>);
+pub(super) struct ImportedEpochs(RefCell<ByTopic>);
 
-impl ForeignEpochs {
+impl ImportedEpochs {
     /// Called after a role change. Records the partition if it leads and its log has a higher
     /// epoch.
     pub(super) fn note(&self, id: TopicPartition, partition: &Partition) {
@@ -60,7 +60,7 @@ impl ForeignEpochs {
 impl ShardState {
     /// Asks the controller to raise the epochs of the recorded partitions.
     pub(super) fn raise_leader_epochs(self: &Rc<Self>) {
-        let topics = self.replicas.foreign_epochs().0.take();
+        let topics = self.replicas.imported_epochs().0.take();
         if !topics.is_empty() {
             spawn(raise(Rc::downgrade(self), topics)).detach();
         }
@@ -69,21 +69,21 @@ impl ShardState {
 
 /// Retries until it succeeds, since clients may be blocked until then.
 async fn raise(shard: Weak<ShardState>, topics: ByTopic) {
-    let (mut is_told, mut pause) = (false, BACKOFF);
+    let (mut has_warned, mut backoff) = (false, BACKOFF);
     while let Some(shard) = shard.upgrade() {
         let command = Command::RaiseLeaderEpochs {
             topics: topics.clone(),
         };
         match shard.control(command).await {
             Ok(_) | Err(ControllerError::Stopping) => return,
-            Err(error) if !is_told => {
+            Err(error) if !has_warned => {
                 tracing::warn!(%error, "cannot raise leader epochs above those of imported records; retrying");
-                is_told = true;
+                has_warned = true;
             }
             Err(_) => {}
         }
         drop(shard);
-        sleep(pause).await;
-        pause = MAX_BACKOFF.min(pause * 2);
+        sleep(backoff).await;
+        backoff = MAX_BACKOFF.min(backoff * 2);
     }
 }
