@@ -34,7 +34,7 @@ pub use receive_budget::ReceiveBudget;
 /// The cap on request timeouts.
 const MAX_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 
-/// The simulations do little but allocate.
+/// Allocation dominates the run time of the simulated tests.
 #[cfg(test)]
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

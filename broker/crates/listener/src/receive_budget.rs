@@ -232,7 +232,7 @@ mod tests {
     #[test]
     fn one_frame_at_a_time_may_be_larger_than_the_budget() {
         let budget = ReceiveBudget::new(LIMIT, Rc::default());
-        let first = reserve_now(&budget, 2 * LIMIT).expect("nothing else is lent");
+        let first = reserve_now(&budget, 2 * LIMIT).expect("nothing else is reserved");
         assert_eq!(budget.in_use.get(), 2 * LIMIT);
         let mut second = budget.begin();
         let mut second = pin!(second.reserve(2 * LIMIT));

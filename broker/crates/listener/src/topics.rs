@@ -47,6 +47,6 @@ fn internal_topic_error(name: &str) -> TopicError {
 pub(super) fn wrong_outcome(outcome: Result<Outcome, ControllerError>) -> ApiError {
     match outcome {
         Err(error) => ApiError::new(error.code(), error.to_string()),
-        Ok(outcome) => unreachable!("the controller answers a command with its kind: {outcome:?}"),
+        Ok(outcome) => unreachable!("the controller's response does not match the command: {outcome:?}"),
     }
 }

@@ -288,7 +288,7 @@ mod tests {
         assert!(matches!(expired_timeout(1 + 5, true), Some(CloseReason::HeldMemory(_))));
         assert!(expired_timeout(1 + 5, false).is_none());
         watch.set_holding(Some(3));
-        assert!(expired_timeout(1 + 5, true).is_none(), "some of them got on");
+        assert!(expired_timeout(1 + 5, true).is_none(), "some of the records were sent");
         watch.set_holding(None);
         assert!(expired_timeout(99, true).is_none());
     }

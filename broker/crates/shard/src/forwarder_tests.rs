@@ -85,7 +85,7 @@ fn no_more_requests_are_in_flight_than_there_are_slots() {
             receive(&there).await;
         }
         yield_now().await;
-        assert!(there.try_recv().is_none(), "the fourth waits for a place");
+        assert!(there.try_recv().is_none(), "the fourth waits for a slot");
         drop(asked);
         forwarder.wait_for_capacity().await;
         assert_eq!(receive(&there).await.0, 3);

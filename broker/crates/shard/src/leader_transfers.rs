@@ -1,8 +1,8 @@
 //! Drives leader transfers. While the metadata image names a successor for a partition, its leader
 //! keeps trying to transfer the leadership; see `TransferGuard`.
 //!
-//! Each such partition has a task. Offers that become ready together go to the controller in one
-//! command.
+//! Each such partition has a task. Once the successor has the whole log, the task makes an *offer*:
+//! it asks the controller to complete the transfer. Concurrent offers share one command.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;

@@ -184,7 +184,7 @@ impl Shard {
     }
 }
 
-/// The simulations do little but allocate.
+/// Allocation dominates the run time of the simulated tests.
 #[cfg(test)]
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

@@ -7,9 +7,9 @@ use corelog_protocol::LeaderEpoch;
 use corelog_types::TopicPartition;
 
 pub enum ObservedEvent {
-    /// A shard acts on this image.
+    /// A shard starts to apply this image.
     Applied(Arc<MetadataImage>),
-    /// A shard gives a partition a role: it leads in this epoch, or does not lead.
+    /// A replica became the leader in this epoch, or with `None` a follower.
     Role(TopicPartition, Option<LeaderEpoch>),
 }
 

@@ -14,7 +14,7 @@ use super::forwarder::{Forwarded, Forwarder};
 
 /// Resolves to one partition's response. The produce's order was fixed when
 /// [`super::Router::produce`] returned; dropping this does not cancel it.
-#[must_use = "a connection has to answer, or at least to mind `room`"]
+#[must_use = "the connection must respond, or at least honour `backpressure`"]
 pub struct PendingProduce(State);
 
 enum State {
@@ -44,8 +44,8 @@ impl PendingProduce {
     }
 
     /// Returns `Some` if the partition's mailbox or the forwarder is full. The connection must then
-    /// read no further request until [`Backpressure::wait_for_capacity`] resolves. This pushes back on the producer
-    /// and bounds the memory of queued requests.
+    /// read no further request until [`Backpressure::wait_for_capacity`] resolves. This pushes back
+    /// on the producer and bounds the memory of queued requests.
     #[inline]
     pub fn backpressure(&self) -> Option<Backpressure> {
         match &self.0 {

@@ -121,7 +121,7 @@ impl ShardState {
         let ids = self.coordinators.producer_ids();
         let block = match self.control(Command::AllocateProducerIds).await {
             Ok(Outcome::AllocateProducerIds(block)) => block,
-            Ok(other) => unreachable!("the controller answers a command with its kind: {other:?}"),
+            Ok(other) => unreachable!("the controller's response does not match the command: {other:?}"),
             Err(error) => {
                 let rejection = no_block(&error);
                 ids.failures

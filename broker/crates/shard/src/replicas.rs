@@ -91,7 +91,7 @@ impl Replicas {
         self.slots.borrow().len()
     }
 
-    /// The number of unusable partitions.
+    /// The number of offline partitions.
     pub(super) fn offline(&self) -> usize {
         self.offline.borrow().len()
     }

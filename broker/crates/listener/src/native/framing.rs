@@ -140,7 +140,7 @@ mod tests {
         while !rest.is_empty() {
             let buffer = reader.buffer_with_capacity();
             let spare = buffer.capacity() - buffer.len();
-            assert!(spare > 0, "a read needs room");
+            assert!(spare > 0, "a read needs spare capacity");
             max_spare = max_spare.max(spare);
             let count = piece.min(rest.len()).min(spare);
             buffer.extend_from_slice(&rest[..count]);

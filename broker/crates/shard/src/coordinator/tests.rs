@@ -106,7 +106,7 @@ fn group(number: usize) -> GroupId {
 
 async fn commit(router: &Router, number: usize, offset: i64) -> Result<(), ApiError> {
     let commit = Commit {
-        // The only topic there is.
+        // The fixture has no other topic.
         topic: OFFSETS_TOPIC.to_owned(),
         topic_id: OFFSETS,
         partition: PartitionIndex::ZERO,
@@ -139,7 +139,7 @@ async fn committed(router: &Router, number: usize) -> Result<i64, ApiError> {
         .await
         .result?;
     let Response::Offsets(topics) = response else {
-        panic!("offsets were asked for, and it says {response:?}");
+        panic!("unexpected response to OffsetFetch: {response:?}");
     };
     let found = topics
         .first()

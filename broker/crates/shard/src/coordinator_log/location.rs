@@ -135,7 +135,7 @@ impl Router {
                 Some(Err(error)) => Err(reject(error.message)),
                 _ => Ok(()),
             },
-            Ok(outcome) => unreachable!("topics were created, and it says {outcome:?}"),
+            Ok(outcome) => unreachable!("unexpected response to CreateTopics: {outcome:?}"),
             Err(error) => Err(reject(error.to_string())),
         }
     }

@@ -222,7 +222,7 @@ async fn attempt(
     assert_eq!(
         results.len(),
         pending_markers.len(),
-        "each marker has an answer"
+        "each marker has a result"
     );
     pending_markers.into_iter().zip(results).collect()
 }

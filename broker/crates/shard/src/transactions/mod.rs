@@ -225,7 +225,7 @@ impl ShardState {
         })
     }
 
-    /// This shard's `__transaction_state` partitions that no other broker leads, including unusable
+    /// This shard's `__transaction_state` partitions that no other broker leads, including offline
     /// ones.
     fn transaction_log_partitions(&self, image: &MetadataImage) -> Vec<TopicPartition> {
         let topic = image.topic(TRANSACTIONS_TOPIC).filter(|it| it.internal);

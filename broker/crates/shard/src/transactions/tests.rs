@@ -81,7 +81,7 @@ struct Broker {
 }
 
 impl Broker {
-    /// `restarts` counts restarts. Each run gets its own block of producer ids.
+    /// Each run gets its own block of producer ids.
     async fn start(disk: &SimulatedDisk, restarts: i64) -> Self {
         Self::start_with(disk, restarts, &STATE, TransactionConfig::default()).await
     }
@@ -306,7 +306,7 @@ fn simulate(test: impl AsyncFnOnce(SimulatedDisk)) {
     simulator.run(test(disk));
 }
 
-/// Makes creating a partition's directory fail, so that it is unusable.
+/// Makes creating a partition's directory fail, so that it is offline.
 fn keep_closed(disk: &SimulatedDisk, directory: &'static str) {
     disk.set_fault_hook(move |operation, path| {
         let should_fail = path.starts_with(Path::new("data").join(directory));

@@ -17,7 +17,7 @@ use corelog_runtime::{Connection, timeout, unix_millis};
 
 use super::fixture::{TOPIC, address};
 
-/// How long the client waits for anything before it takes the connection for dead.
+/// After this long without progress, the client treats the connection as dead.
 const TIMEOUT: Duration = Duration::from_secs(4);
 
 pub(super) struct Client {
@@ -96,7 +96,7 @@ impl Client {
         self.send(&request, batch).await
     }
 
-    /// What a partition has from `offset` on, and its high watermark.
+    /// Fetches a partition's records from `offset`, and its high watermark.
     pub(super) async fn fetch(
         &mut self,
         partition: i32,
@@ -119,7 +119,7 @@ impl Client {
         let response = response.partitions.remove(0);
         match response.error {
             ErrorCode::None => {}
-            // It is stopping.
+            // The broker is shutting down.
             ErrorCode::NotLeaderOrFollower => return Err(io::ErrorKind::ConnectionAborted.into()),
             error => panic!("{error:?}: {:?}", response.error_message),
         }

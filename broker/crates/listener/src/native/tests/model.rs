@@ -1,9 +1,9 @@
-//! What the clients of a simulated broker know of it.
+//! The clients' model of a simulated broker's logs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// All that was sent, and all that the broker has promised to keep: what it acknowledged, and what it
-/// showed to a reader.
+/// Every value produced, and the records that the broker must keep: those that it acknowledged or
+/// returned to a consumer.
 #[derive(Default)]
 pub(super) struct Model {
     sent: BTreeSet<String>,
@@ -21,7 +21,7 @@ impl Model {
         value
     }
 
-    /// The broker says that this value is at this offset.
+    /// Records that the broker acknowledged or returned this value at this offset.
     pub(super) fn promise(&mut self, partition: i32, offset: i64, value: &str) {
         assert!(
             self.sent.contains(value),
@@ -32,7 +32,7 @@ impl Model {
         assert_eq!(known, value, "partition {partition}, offset {offset}");
     }
 
-    /// A partition's records from its start: every promise is kept, nothing is there twice.
+    /// Checks a partition's whole log for lost, changed or duplicated records.
     pub(super) fn check(&mut self, partition: i32, records: &[(i64, String)], context: &str) {
         let mut values = BTreeSet::new();
         for (index, (offset, value)) in records.iter().enumerate() {

@@ -131,7 +131,8 @@ fn a_demoted_coordinator_confirms_nothing() {
     });
 }
 
-/// Its last commit is in its log and above its high watermark. The leader in between may have acknowledged it.
+/// The last commit is above the new leader's high watermark, but the previous leader may have
+/// acknowledged it.
 #[test]
 fn groups_are_not_loaded_before_the_log_end_is_committed() {
     simulate(async |broker, _| {

@@ -19,7 +19,7 @@ const SESSION: Duration = Duration::from_secs(45);
 /// Longer than a coordinator write takes to become durable.
 const SOON: Duration = Duration::from_millis(100);
 
-/// A member of the group; it reads the only topic there is.
+/// A member of the group; it subscribes to the fixture's only topic.
 #[derive(Clone)]
 struct Member {
     router: Router,

@@ -8,7 +8,7 @@ use super::*;
 const MINUTE: Duration = Duration::from_secs(60);
 
 impl Broker {
-    /// Opens a transaction in both partitions that no coordinator has heard of.
+    /// Opens a transaction in both partitions that is unknown to every coordinator.
     async fn hang(&self, producer_id: i64) -> ProducerIdAndEpoch {
         let producer = ProducerIdAndEpoch {
             id: ProducerId::new(producer_id),
