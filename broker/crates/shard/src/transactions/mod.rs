@@ -9,7 +9,7 @@
 //! | `load` | rebuilds the state machine from the log |
 //! | `serve` | the event loop |
 //! | `markers` | sends and retries a coordinator's markers |
-//! | `end` | writes markers on the partitions' shards |
+//! | `write_markers` | writes markers on the partitions' shards |
 //! | `add_to_transaction` | verification requests from partitions |
 //! | `calls` | RPCs between brokers |
 //! | `rounds` | fences delayed markers |
@@ -19,7 +19,6 @@
 
 mod add_to_transaction;
 mod calls;
-mod end;
 mod hanging;
 mod id_limit_log;
 mod list;
@@ -29,6 +28,7 @@ mod rounds;
 mod serve;
 #[cfg(test)]
 mod tests;
+mod write_markers;
 
 use std::cell::Cell;
 use std::rc::{Rc, Weak};
