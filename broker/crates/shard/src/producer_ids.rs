@@ -116,7 +116,7 @@ impl ShardState {
         }
     }
 
-    /// Fetches the next block. The caller must hold `guard`, and `next` must be empty.
+    /// Fetches the next block. The caller must hold `request_lock`, and `next` must be empty.
     async fn fetch_producer_ids(&self) -> Result<(), ApiError> {
         let ids = self.coordinators.producer_ids();
         let block = match self.control(Command::AllocateProducerIds).await {

@@ -22,7 +22,7 @@ use super::leader_transfers::LeaderTransfers;
 pub(super) enum PartitionSlot {
     Open(Rc<Partition>),
     /// The partition belongs to this shard, but its files are suspect or cannot be opened. All
-    /// requests fail with this error.
+    /// requests fail with this error. The metric `partitions_unusable` counts these.
     Offline(ApiError),
 }
 
