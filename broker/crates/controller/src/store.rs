@@ -14,7 +14,6 @@
 mod empty;
 mod entry;
 mod error;
-mod fields;
 mod folder;
 mod format1;
 mod item;

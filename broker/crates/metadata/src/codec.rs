@@ -1,14 +1,17 @@
 //! Encodes and decodes metadata records. `broker/docs/metadata_log.md` shows the format.
 
 mod partitions;
+mod reader;
 mod registration;
 
+use corelog_types::{Field, put_count};
+
 use self::partitions::{
-    read_changes, read_leader_epoch, read_partition_index, read_partitions, version_of_changes,
+    read_changes, read_partitions, version_of_changes,
     version_of_partitions, write_changes, write_partitions,
 };
+use self::reader::Reader;
 use self::registration::{read_registration, write_registration};
-use super::fields::{Reader, Writer};
 use super::{FeatureLevels, MetadataRecord, SettingsOwner};
 
 /// Bytes before a record's body: length, CRC, kind, version.
@@ -103,7 +106,7 @@ impl Kind {
 pub fn encode_record(record: &MetadataRecord, out: &mut Vec<u8>) {
     let start = out.len();
     out.extend_from_slice(&[0; HEADER_BYTES]);
-    let kind = write_body(record, &mut Writer::new(out));
+    let kind = write_body(record, out);
     let version = match record {
         MetadataRecord::BrokerRegistered(broker) => registration::version(broker),
         MetadataRecord::TopicCreated { partitions, .. }
@@ -123,8 +126,8 @@ pub fn encode_record(record: &MetadataRecord, out: &mut Vec<u8>) {
 /// Decodes the record at the start of `bytes`, and also returns the remaining bytes.
 pub fn decode_record(bytes: &[u8]) -> Result<(MetadataRecord, &[u8]), RecordError> {
     let mut header = Reader::new(bytes);
-    let length = header.u32("length")?;
-    let found = header.u32("checksum")?;
+    let length = header.get::<u32>("length")?;
+    let found = header.get::<u32>("checksum")?;
     // Borrows the body, so a corrupt length causes no allocation.
     let checked = header.bytes("body", 2 + length as usize)?;
     let computed = record_crc(length, checked);
@@ -132,8 +135,8 @@ pub fn decode_record(bytes: &[u8]) -> Result<(MetadataRecord, &[u8]), RecordErro
         return Err(RecordError::Crc { found, computed });
     }
     let mut body = Reader::new(checked);
-    let kind = Kind::from_number(body.u8("kind")?)?;
-    let version = body.u8("version")?;
+    let kind = Kind::from_number(body.get::<u8>("kind")?)?;
+    let version = body.get::<u8>("version")?;
     if !(1..=kind.newest_version()).contains(&version) {
         return Err(RecordError::Version { found: version });
     }
@@ -149,14 +152,14 @@ fn record_crc(length: u32, checked: &[u8]) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c(&length.to_le_bytes()), checked)
 }
 
-fn write_body(record: &MetadataRecord, out: &mut Writer<'_>) -> Kind {
+fn write_body(record: &MetadataRecord, out: &mut Vec<u8>) -> Kind {
     match record {
         MetadataRecord::ClusterFormed { cluster_id } => {
-            out.text(cluster_id);
+            cluster_id.put(out);
             Kind::ClusterFormed
         }
         MetadataRecord::ControllerStarted { epoch } => {
-            out.i32(*epoch);
+            epoch.put(out);
             Kind::ControllerStarted
         }
         MetadataRecord::BrokerRegistered(broker) => {
@@ -170,34 +173,34 @@ fn write_body(record: &MetadataRecord, out: &mut Writer<'_>) -> Kind {
             configs,
             partitions,
         } => {
-            out.topic_id(*id);
-            out.u8((*internal).into());
-            out.text(name);
-            out.configs(configs);
+            id.put(out);
+            internal.put(out);
+            name.put(out);
+            configs.put(out);
             write_partitions(partitions, out);
             Kind::TopicCreated
         }
         MetadataRecord::TopicDeleted { id } => {
-            out.topic_id(*id);
+            id.put(out);
             Kind::TopicDeleted
         }
         MetadataRecord::TopicConfigChanged { id, configs } => {
-            out.topic_id(*id);
-            out.configs(configs);
+            id.put(out);
+            configs.put(out);
             Kind::TopicConfigChanged
         }
         MetadataRecord::DeletedTopicsForgotten { through_offset } => {
-            out.i64(*through_offset);
+            through_offset.put(out);
             Kind::DeletedTopicsForgotten
         }
         MetadataRecord::TopicTombstone { id, deleted_at } => {
-            out.topic_id(*id);
-            out.i64(*deleted_at);
+            id.put(out);
+            deleted_at.put(out);
             Kind::TopicTombstone
         }
         MetadataRecord::KafkaGroupPartitioning => Kind::KafkaGroupPartitioning,
         MetadataRecord::ProducerIdsAllocated { next } => {
-            out.i64(next.get());
+            next.put(out);
             Kind::ProducerIdsAllocated
         }
         MetadataRecord::PartitionsAdded {
@@ -205,45 +208,45 @@ fn write_body(record: &MetadataRecord, out: &mut Writer<'_>) -> Kind {
             first,
             partitions,
         } => {
-            out.topic_id(*id);
-            out.i32(first.get());
+            id.put(out);
+            first.put(out);
             write_partitions(partitions, out);
             Kind::PartitionsAdded
         }
         MetadataRecord::LeaderEpochsRaised { id, epochs } => {
-            out.topic_id(*id);
-            out.count(epochs.len());
+            id.put(out);
+            put_count(epochs.len(), out);
             for (partition, epoch) in epochs {
-                out.i32(partition.get());
-                out.i32(epoch.get());
+                partition.put(out);
+                epoch.put(out);
             }
             Kind::LeaderEpochsRaised
         }
         MetadataRecord::SettingsChanged { owner, settings } => {
             write_owner(owner, out);
-            out.configs(settings);
+            settings.put(out);
             Kind::SettingsChanged
         }
         MetadataRecord::BrokerChanged { id, fenced } => {
-            out.i32(id.get());
-            out.u8((*fenced).into());
+            id.put(out);
+            fenced.put(out);
             Kind::BrokerChanged
         }
         MetadataRecord::BrokerRemoved { id } => {
-            out.i32(id.get());
+            id.put(out);
             Kind::BrokerRemoved
         }
         MetadataRecord::PartitionsChanged { id, changes } => {
-            out.topic_id(*id);
+            id.put(out);
             write_changes(changes, out);
             Kind::PartitionsChanged
         }
         MetadataRecord::ClusterDefaultsChanged { settings } => {
-            out.configs(settings);
+            settings.put(out);
             Kind::ClusterDefaultsChanged
         }
         MetadataRecord::FeatureLevelRaised { level } => {
-            out.u16(*level);
+            level.put(out);
             Kind::FeatureLevelRaised
         }
         MetadataRecord::BrokerDrained {
@@ -251,38 +254,38 @@ fn write_body(record: &MetadataRecord, out: &mut Writer<'_>) -> Kind {
             draining,
             stopping,
         } => {
-            out.i32(id.get());
-            out.u8((*draining).into());
-            out.u8((*stopping).into());
+            id.put(out);
+            draining.put(out);
+            stopping.put(out);
             Kind::BrokerDrained
         }
     }
 }
 
-fn write_owner(owner: &SettingsOwner, out: &mut Writer<'_>) {
+fn write_owner(owner: &SettingsOwner, out: &mut Vec<u8>) {
     match owner {
-        SettingsOwner::AllBrokers => out.u8(0),
+        SettingsOwner::AllBrokers => out.push(0),
         SettingsOwner::Broker(id) => {
-            out.u8(1);
-            out.i32(id.get());
+            out.push(1);
+            id.put(out);
         }
         SettingsOwner::Group(name) => {
-            out.u8(2);
-            out.text(name);
+            out.push(2);
+            name.put(out);
         }
         SettingsOwner::ClientMetrics(name) => {
-            out.u8(3);
-            out.text(name);
+            out.push(3);
+            name.put(out);
         }
     }
 }
 
 fn read_owner(body: &mut Reader<'_>) -> Result<SettingsOwner, RecordError> {
-    Ok(match body.u8("kind of owner")? {
+    Ok(match body.get::<u8>("kind of owner")? {
         0 => SettingsOwner::AllBrokers,
-        1 => SettingsOwner::Broker(body.broker("broker id")?),
-        2 => SettingsOwner::Group(body.text("group")?),
-        3 => SettingsOwner::ClientMetrics(body.text("name of client metrics")?),
+        1 => SettingsOwner::Broker(body.get("broker id")?),
+        2 => SettingsOwner::Group(body.get("group")?),
+        3 => SettingsOwner::ClientMetrics(body.get("name of client metrics")?),
         found => {
             return Err(RecordError::OutOfRange {
                 what: "kind of owner",
@@ -299,18 +302,18 @@ fn read_body(
 ) -> Result<MetadataRecord, RecordError> {
     Ok(match kind {
         Kind::ClusterFormed => MetadataRecord::ClusterFormed {
-            cluster_id: body.text("cluster id")?,
+            cluster_id: body.get("cluster id")?,
         },
         Kind::ControllerStarted => MetadataRecord::ControllerStarted {
-            epoch: body.i32("controller epoch")?,
+            epoch: body.get::<i32>("controller epoch")?,
         },
         Kind::BrokerRegistered => {
             MetadataRecord::BrokerRegistered(read_registration(version, body)?)
         }
         Kind::TopicCreated => {
-            let id = body.topic_id()?;
-            let internal = body.flag("internal flag")?;
-            let name = body.text("topic name")?;
+            let id = body.get("topic id")?;
+            let internal = body.get("internal flag")?;
+            let name = body.get("topic name")?;
             MetadataRecord::TopicCreated {
                 id,
                 name,
@@ -320,38 +323,38 @@ fn read_body(
             }
         }
         Kind::TopicDeleted => MetadataRecord::TopicDeleted {
-            id: body.topic_id()?,
+            id: body.get("topic id")?,
         },
         Kind::TopicConfigChanged => MetadataRecord::TopicConfigChanged {
-            id: body.topic_id()?,
+            id: body.get("topic id")?,
             configs: body.configs()?,
         },
         Kind::DeletedTopicsForgotten => MetadataRecord::DeletedTopicsForgotten {
-            through_offset: body.i64("offset")?,
+            through_offset: body.get::<i64>("offset")?,
         },
         Kind::TopicTombstone => MetadataRecord::TopicTombstone {
-            id: body.topic_id()?,
-            deleted_at: body.i64("offset")?,
+            id: body.get("topic id")?,
+            deleted_at: body.get::<i64>("offset")?,
         },
         Kind::KafkaGroupPartitioning => MetadataRecord::KafkaGroupPartitioning,
         Kind::ProducerIdsAllocated => MetadataRecord::ProducerIdsAllocated {
-            next: body.producer_id()?,
+            next: body.get("producer id")?,
         },
         Kind::PartitionsAdded => {
-            let id = body.topic_id()?;
+            let id = body.get("topic id")?;
             MetadataRecord::PartitionsAdded {
                 id,
-                first: read_partition_index("first partition", body)?,
+                first: body.get("first partition")?,
                 partitions: read_partitions(version, body)?,
             }
         }
         Kind::LeaderEpochsRaised => {
-            let id = body.topic_id()?;
+            let id = body.get("topic id")?;
             let count = body.count("number of partitions", 8)?;
             let mut epochs = Vec::with_capacity(count);
             for _ in 0..count {
-                let partition = read_partition_index("partition", body)?;
-                epochs.push((partition, read_leader_epoch(body)?));
+                let partition = body.get("partition")?;
+                epochs.push((partition, body.get("leader epoch")?));
             }
             MetadataRecord::LeaderEpochsRaised { id, epochs }
         }
@@ -360,20 +363,20 @@ fn read_body(
             settings: body.configs()?,
         },
         Kind::BrokerChanged => MetadataRecord::BrokerChanged {
-            id: body.broker("broker id")?,
-            fenced: body.flag("fenced flag")?,
+            id: body.get("broker id")?,
+            fenced: body.get("fenced flag")?,
         },
         Kind::BrokerRemoved => MetadataRecord::BrokerRemoved {
-            id: body.broker("broker id")?,
+            id: body.get("broker id")?,
         },
         Kind::PartitionsChanged => MetadataRecord::PartitionsChanged {
-            id: body.topic_id()?,
+            id: body.get("topic id")?,
             changes: read_changes(version, body)?,
         },
         Kind::ClusterDefaultsChanged => MetadataRecord::ClusterDefaultsChanged {
             settings: body.configs()?,
         },
-        Kind::FeatureLevelRaised => match body.u16("feature level")? {
+        Kind::FeatureLevelRaised => match body.get::<u16>("feature level")? {
             level if FeatureLevels::OWN.contain(level) => {
                 MetadataRecord::FeatureLevelRaised { level }
             }
@@ -385,9 +388,9 @@ fn read_body(
             }
         },
         Kind::BrokerDrained => MetadataRecord::BrokerDrained {
-            id: body.broker("broker id")?,
-            draining: body.flag("draining flag")?,
-            stopping: body.flag("stopping flag")?,
+            id: body.get("broker id")?,
+            draining: body.get("draining flag")?,
+            stopping: body.get("stopping flag")?,
         },
     })
 }

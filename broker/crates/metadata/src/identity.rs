@@ -4,11 +4,14 @@ use std::fmt;
 
 use corelog_protocol::Durability;
 use corelog_runtime::random_u64;
+use corelog_types::impl_field;
 use serde::{Deserialize, Serialize};
 
 /// Identifies a data directory for its lifetime. A replacement disk gets a new id.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct DirectoryId([u8; 16]);
+
+impl_field!(DirectoryId(_));
 
 impl DirectoryId {
     /// Used for version 1 registrations, which have none. Never generated.
@@ -47,6 +50,8 @@ impl fmt::Debug for DirectoryId {
 /// registration.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct Incarnation(u64);
+
+impl_field!(Incarnation(_));
 
 impl Incarnation {
     /// Used for version 1 registrations, which have none. Never generated.

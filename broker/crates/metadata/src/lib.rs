@@ -11,7 +11,6 @@ mod codec;
 pub mod command;
 mod defaults;
 mod features;
-mod fields;
 mod identity;
 mod image;
 mod log_summary;

@@ -4,6 +4,7 @@ use std::fmt;
 
 use bytes::Bytes;
 use corelog_metadata::{MetadataRecord, encode_record};
+use corelog_types::impl_field;
 use serde::{Deserialize, Serialize};
 
 use super::{Members, MetadataError, NodeNumber};
@@ -20,6 +21,8 @@ pub struct EntryId {
     pub index: u64,
 }
 
+impl_field!(EntryId: index, term, leader);
+
 impl fmt::Display for EntryId {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(formatter, "{} of term {}", self.index, self.term)
@@ -34,6 +37,8 @@ pub(crate) struct Vote {
     /// A majority granted the vote: `node` leads the term.
     pub is_committed: bool,
 }
+
+impl_field!(Vote: term, node, is_committed);
 
 /// A log entry. It is applied atomically.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]

@@ -1,9 +1,8 @@
 //! The items that make up a log write, and their encoding.
 
 use bytes::Bytes;
-use corelog_types::FieldReader;
+use corelog_types::{Field, FieldError, FieldReader, get_bytes, put_bytes};
 
-use super::fields::{Field, get_bytes, put_bytes};
 use super::{Entry, EntryId, EntryKind, Members, Vote};
 
 const RECORDS: u8 = 0;
@@ -64,13 +63,13 @@ impl Field for Item {
         }
     }
 
-    fn get(reader: &mut FieldReader<'_>) -> Option<Self> {
-        Some(match reader.u8()? {
+    fn get(reader: &mut FieldReader<'_>) -> Result<Self, FieldError> {
+        Ok(match u8::get(reader)? {
             RECORDS => Self::Entry(Entry {
                 id: EntryId::get(reader)?,
                 kind: EntryKind::Records {
-                    first_offset: reader.i64()?,
-                    count: reader.u32()?,
+                    first_offset: i64::get(reader)?,
+                    count: u32::get(reader)?,
                     bytes: Bytes::copy_from_slice(get_bytes(reader)?),
                 },
             }),
@@ -84,8 +83,8 @@ impl Field for Item {
             }),
             VOTE => Self::Vote(Vote::get(reader)?),
             COMMITTED => Self::Committed(EntryId::get(reader)?),
-            TRUNCATE => Self::Truncate(reader.u64()?),
-            _ => return None,
+            TRUNCATE => Self::Truncate(u64::get(reader)?),
+            kind => return Err(FieldError::out_of_range(kind)),
         })
     }
 }

@@ -4,10 +4,9 @@
 use std::io;
 
 use corelog_runtime::{BLOCK, BufferPool, File, MAX_IO, is_full};
-use corelog_types::FieldReader;
+use corelog_types::{Field, FieldReader, impl_field};
 
 use super::MetadataError;
-use super::fields::{Field, in_order};
 use super::item::Item;
 use super::log_state::RaftLogState;
 use super::snapshot::LogStart;
@@ -45,7 +44,7 @@ struct Header {
     items_crc: u32,
 }
 
-in_order!(Header: length, log_number, position, items_crc);
+impl_field!(Header: length, log_number, position, items_crc);
 
 impl LogFile {
     pub(super) fn new(file: File, at: LogStart) -> Self {
@@ -105,7 +104,7 @@ impl LogFile {
             while !reader.rest().is_empty() {
                 let item = Item::get(reader);
                 log_state
-                    .take(item.ok_or_else(|| self.unreadable("it holds something unknown"))?)?;
+                    .take(item.map_err(|_| self.unreadable("it holds something unknown"))?)?;
             }
             self.position += (HEADER_BYTES + bytes.len()).next_multiple_of(BLOCK) as u64;
         }
@@ -186,7 +185,7 @@ impl LogFile {
     /// this log.
     fn header(&self, bytes: &[u8], position: u64) -> Option<Header> {
         let (head, crc) = bytes.get(..HEADER_BYTES)?.split_last_chunk()?;
-        let header = Header::get(&mut FieldReader::new(head.strip_prefix(&MAGIC)?))?;
+        let header = Header::get(&mut FieldReader::new(head.strip_prefix(&MAGIC)?)).ok()?;
         let is_intact = u32::from_le_bytes(*crc) == crc32c::crc32c(head);
         let is_here = (header.log_number, header.position) == (self.number, position);
         (is_intact && is_here).then_some(header)

@@ -5,6 +5,7 @@ use std::fmt;
 
 use corelog_metadata::DirectoryId;
 use corelog_protocol::BrokerId;
+use corelog_types::impl_field;
 use serde::{Deserialize, Serialize};
 
 /// The Raft node id, which identifies one copy of the metadata. Assigned through the log and never
@@ -14,6 +15,8 @@ use serde::{Deserialize, Serialize};
 )]
 #[serde(transparent)]
 pub struct NodeNumber(pub u64);
+
+impl_field!(NodeNumber(_));
 
 impl NodeNumber {
     /// Never assigned.
@@ -41,6 +44,8 @@ pub struct Member {
     pub wants_vote: bool,
 }
 
+impl_field!(Member: broker, directory, wants_vote);
+
 /// The membership at one log index.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Members {
@@ -51,6 +56,8 @@ pub struct Members {
     /// Greater than every number assigned so far.
     pub next_number: NodeNumber,
 }
+
+impl_field!(Members: next_number, voters, nodes);
 
 impl Members {
     /// A cluster of one.

@@ -3,9 +3,8 @@
 
 use corelog_metadata::{BrokerDefaults, DirectoryId};
 use corelog_protocol::BrokerId;
-use corelog_types::FieldReader;
+use corelog_types::{Field, FieldReader, get_bytes, impl_field, put_bytes};
 
-use super::fields::{Field, get_bytes, in_order, put_bytes};
 use super::item::Item;
 use super::log_state::RaftLogState;
 use super::{MetadataError, NodeNumber, SnapshotError, State};
@@ -36,14 +35,14 @@ pub struct StoreIdentity {
     pub(super) copy: DirectoryId,
 }
 
-in_order!(StoreIdentity: cluster_id, broker, folder, copy);
+impl_field!(StoreIdentity: cluster_id, broker, folder, copy);
 
 impl StoreIdentity {
     /// Reads the identity from an intact snapshot of the current version.
     pub fn read(bytes: &[u8]) -> Option<Self> {
         let (header, body) = bytes.split_first_chunk()?;
         let is_intact = version(bytes).ok()? == VERSION && is_intact(header, body);
-        is_intact.then(|| Field::get(&mut FieldReader::new(body)))?
+        is_intact.then(|| Field::get(&mut FieldReader::new(body)).ok())?
     }
 }
 
@@ -55,7 +54,7 @@ pub(super) struct LogStart {
     pub(super) position: u64,
 }
 
-in_order!(LogStart: number, position);
+impl_field!(LogStart: number, position);
 
 impl LogStart {
     pub(super) fn of_empty(number: u64) -> Self {
@@ -138,8 +137,8 @@ fn is_intact(header: &[u8; HEADER_BYTES], body: &[u8]) -> bool {
 
 fn split(body: &[u8]) -> Option<(StoreIdentity, NodeNumber, &[u8], Vec<Item>)> {
     let reader = &mut FieldReader::new(body);
-    let (identity, node) = (Field::get(reader)?, Field::get(reader)?);
-    let (state, items) = (get_bytes(reader)?, Field::get(reader)?);
+    let (identity, node) = (Field::get(reader).ok()?, Field::get(reader).ok()?);
+    let (state, items) = (get_bytes(reader).ok()?, Field::get(reader).ok()?);
     let parts = (identity, node, state, items);
     reader.rest().is_empty().then_some(parts)
 }

@@ -3,10 +3,9 @@
 use std::sync::Arc;
 
 use corelog_metadata::{BrokerDefaults, MetadataImage, MetadataRecord, decode_record};
-use corelog_types::FieldReader;
+use corelog_types::{Field, FieldReader, put_count};
 
 use super::entry::encode_records;
-use super::fields::{Field, put_count};
 use super::snapshot::VERSION;
 use super::{Entry, EntryId, EntryKind, Members, MetadataError, SnapshotError};
 
@@ -88,7 +87,7 @@ impl State {
     /// Reads what [`State::encode`] wrote.
     pub(crate) fn decode(bytes: &[u8], defaults: BrokerDefaults) -> Result<Self, SnapshotError> {
         fn get<T: Field>(reader: &mut FieldReader<'_>) -> Result<T, SnapshotError> {
-            T::get(reader).ok_or(SnapshotError::Contents)
+            T::get(reader).map_err(|_| SnapshotError::Contents)
         }
         let reader = &mut FieldReader::new(bytes);
         if get::<u32>(reader)? != crc32c::crc32c(reader.rest()) {

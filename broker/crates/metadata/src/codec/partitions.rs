@@ -2,10 +2,11 @@
 //! is written only when those fields are in use. Version N therefore never appears below feature
 //! level N.
 
-use corelog_protocol::{BrokerId, LeaderEpoch, Offset, PartitionIndex};
+use corelog_protocol::{BrokerId, LeaderEpoch, Offset};
+use corelog_types::{Field, put_count, put_list};
 
 use super::RecordError;
-use crate::fields::{Reader, Writer};
+use super::reader::Reader;
 use crate::{LogReport, LogSummary, PartitionChange, PartitionImage};
 
 /// Bits that say which fields a change holds.
@@ -59,32 +60,32 @@ pub(super) fn version_of_changes(changes: &[PartitionChange]) -> u8 {
     }
 }
 
-pub(super) fn write_partitions(partitions: &[PartitionImage], out: &mut Writer<'_>) {
+pub(super) fn write_partitions(partitions: &[PartitionImage], out: &mut Vec<u8>) {
     let version = version_of_partitions(partitions);
-    out.count(partitions.len());
+    put_count(partitions.len(), out);
     for partition in partitions {
-        out.i32(BrokerId::to_sentinel(partition.leader));
-        out.i32(partition.leader_epoch.get());
-        out.i32(partition.partition_epoch);
-        out.brokers(&partition.replicas);
-        out.brokers(&partition.in_sync_replicas);
+        BrokerId::to_sentinel(partition.leader).put(out);
+        partition.leader_epoch.put(out);
+        partition.partition_epoch.put(out);
+        put_list(&partition.replicas, out);
+        put_list(&partition.in_sync_replicas, out);
         if version == 1 {
             continue;
         }
-        out.brokers(&partition.eligible);
-        out.brokers(&partition.adding);
-        out.brokers(&partition.removing);
-        out.i32(BrokerId::to_sentinel(partition.last_known_leader));
-        out.i32(BrokerId::to_sentinel(partition.successor));
-        out.i32(LeaderEpoch::to_sentinel(partition.recovering_since));
-        out.u8(partition.is_leader_transferred.into());
+        put_list(&partition.eligible, out);
+        put_list(&partition.adding, out);
+        put_list(&partition.removing, out);
+        BrokerId::to_sentinel(partition.last_known_leader).put(out);
+        BrokerId::to_sentinel(partition.successor).put(out);
+        LeaderEpoch::to_sentinel(partition.recovering_since).put(out);
+        partition.is_leader_transferred.put(out);
         if version == 2 {
             continue;
         }
-        out.brokers(&partition.unverified);
-        out.brokers(&partition.last_known_eligible);
+        put_list(&partition.unverified, out);
+        put_list(&partition.last_known_eligible, out);
         write_reports(&partition.log_ends, out);
-        out.i32(LeaderEpoch::to_sentinel(partition.compared_since));
+        LeaderEpoch::to_sentinel(partition.compared_since).put(out);
     }
 }
 
@@ -101,32 +102,11 @@ pub(super) fn read_partitions(
     Ok(partitions)
 }
 
-pub(super) fn read_partition_index(
-    what: &'static str,
-    body: &mut Reader<'_>,
-) -> Result<PartitionIndex, RecordError> {
-    let index = body.i32(what)?;
-    let out_of_range = |_| RecordError::OutOfRange {
-        what,
-        found: index.into(),
-    };
-    PartitionIndex::try_from(index).map_err(out_of_range)
-}
-
-pub(super) fn read_leader_epoch(body: &mut Reader<'_>) -> Result<LeaderEpoch, RecordError> {
-    let epoch = body.i32("leader epoch")?;
-    let out_of_range = |_| RecordError::OutOfRange {
-        what: "leader epoch",
-        found: epoch.into(),
-    };
-    LeaderEpoch::try_from(epoch).map_err(out_of_range)
-}
-
 fn read_partition(version: u8, body: &mut Reader<'_>) -> Result<PartitionImage, RecordError> {
     let mut partition = PartitionImage {
-        leader: BrokerId::from_sentinel(body.i32("leader")?),
-        leader_epoch: read_leader_epoch(body)?,
-        partition_epoch: body.i32("partition epoch")?,
+        leader: BrokerId::from_sentinel(body.get::<i32>("leader")?),
+        leader_epoch: body.get("leader epoch")?,
+        partition_epoch: body.get::<i32>("partition epoch")?,
         replicas: body.brokers("replicas")?,
         in_sync_replicas: body.brokers("in-sync replicas")?,
         ..PartitionImage::on(&[])
@@ -137,32 +117,32 @@ fn read_partition(version: u8, body: &mut Reader<'_>) -> Result<PartitionImage, 
     partition.eligible = body.brokers("eligible replicas")?;
     partition.adding = body.brokers("replicas to be added")?;
     partition.removing = body.brokers("replicas to be removed")?;
-    partition.last_known_leader = BrokerId::from_sentinel(body.i32("last known leader")?);
-    partition.successor = BrokerId::from_sentinel(body.i32("successor")?);
-    partition.recovering_since = LeaderEpoch::from_sentinel(body.i32("epoch of the recovery")?);
-    partition.is_leader_transferred = body.flag("flag for a hand-over")?;
+    partition.last_known_leader = BrokerId::from_sentinel(body.get::<i32>("last known leader")?);
+    partition.successor = BrokerId::from_sentinel(body.get::<i32>("successor")?);
+    partition.recovering_since = LeaderEpoch::from_sentinel(body.get::<i32>("epoch of the recovery")?);
+    partition.is_leader_transferred = body.get("flag for a hand-over")?;
     if version == 2 {
         return Ok(partition);
     }
     partition.unverified = body.brokers("unverified replicas")?;
     partition.last_known_eligible = body.brokers("last known eligible replicas")?;
     partition.log_ends = read_reports(body)?;
-    partition.compared_since = LeaderEpoch::from_sentinel(body.i32("epoch of the comparison")?);
+    partition.compared_since = LeaderEpoch::from_sentinel(body.get::<i32>("epoch of the comparison")?);
     Ok(partition)
 }
 
-fn write_reports(reports: &[LogReport], out: &mut Writer<'_>) {
-    out.count(reports.len());
+fn write_reports(reports: &[LogReport], out: &mut Vec<u8>) {
+    put_count(reports.len(), out);
     for report in reports {
-        out.i32(report.broker.get());
-        out.u8(report.log.is_some().into());
+        report.broker.put(out);
+        report.log.is_some().put(out);
         let Some(log) = &report.log else { continue };
-        out.i64(log.log_start_offset.get());
-        out.i64(log.log_end_offset.get());
-        out.count(log.epochs.len());
+        log.log_start_offset.put(out);
+        log.log_end_offset.put(out);
+        put_count(log.epochs.len(), out);
         for (epoch, start) in &log.epochs {
-            out.i32(epoch.get());
-            out.i64(start.get());
+            epoch.put(out);
+            start.put(out);
         }
     }
 }
@@ -170,8 +150,8 @@ fn write_reports(reports: &[LogReport], out: &mut Writer<'_>) {
 fn read_reports(body: &mut Reader<'_>) -> Result<Vec<LogReport>, RecordError> {
     let count = body.count("number of log reports", 5)?;
     let reports = (0..count).map(|_| {
-        let broker = body.broker("broker of a log report")?;
-        let has_log = body.flag("flag for a usable log")?;
+        let broker = body.get("broker of a log report")?;
+        let has_log: bool = body.get("flag for a usable log")?;
         let log = has_log.then(|| read_summary(body)).transpose()?;
         Ok(LogReport { broker, log })
     });
@@ -179,23 +159,18 @@ fn read_reports(body: &mut Reader<'_>) -> Result<Vec<LogReport>, RecordError> {
 }
 
 fn read_summary(body: &mut Reader<'_>) -> Result<LogSummary, RecordError> {
-    let log_start_offset = read_offset("log start offset", body)?;
-    let log_end_offset = read_offset("log end offset", body)?;
+    let log_start_offset = body.get("log start offset")?;
+    let log_end_offset = body.get("log end offset")?;
     let count = body.count("number of leader epochs", 12)?;
     let epochs = (0..count).map(|_| {
-        let epoch = read_leader_epoch(body)?;
-        Ok((epoch, read_offset("start offset of an epoch", body)?))
+        let epoch: LeaderEpoch = body.get("leader epoch")?;
+        Ok((epoch, body.get::<Offset>("start offset of an epoch")?))
     });
     Ok(LogSummary {
         log_start_offset,
         log_end_offset,
         epochs: epochs.collect::<Result<_, RecordError>>()?,
     })
-}
-
-fn read_offset(what: &'static str, body: &mut Reader<'_>) -> Result<Offset, RecordError> {
-    let found = body.i64(what)?;
-    Offset::try_from(found).map_err(|_| RecordError::OutOfRange { what, found })
 }
 
 fn fields(change: &PartitionChange) -> u16 {
@@ -219,14 +194,14 @@ fn fields(change: &PartitionChange) -> u16 {
     there.map(|(bit, _)| bit).sum()
 }
 
-pub(super) fn write_changes(changes: &[PartitionChange], out: &mut Writer<'_>) {
+pub(super) fn write_changes(changes: &[PartitionChange], out: &mut Vec<u8>) {
     let version = version_of_changes(changes);
-    out.count(changes.len());
+    put_count(changes.len(), out);
     for change in changes {
-        out.i32(change.partition.get());
-        out.bytes(&fields(change).to_le_bytes()[..version.min(2).into()]);
+        change.partition.put(out);
+        out.extend_from_slice(&fields(change).to_le_bytes()[..version.min(2).into()]);
         if let Some(leader) = change.leader {
-            out.i32(BrokerId::to_sentinel(leader));
+            BrokerId::to_sentinel(leader).put(out);
         }
         let lists = [
             &change.replicas,
@@ -236,22 +211,22 @@ pub(super) fn write_changes(changes: &[PartitionChange], out: &mut Writer<'_>) {
             &change.removing,
         ];
         for brokers in lists.into_iter().flatten() {
-            out.brokers(brokers);
+            put_list(brokers, out);
         }
         for broker in change.last_known_leader.into_iter().chain(change.successor) {
-            out.i32(BrokerId::to_sentinel(broker));
+            BrokerId::to_sentinel(broker).put(out);
         }
         if let Some(is_recovering) = change.is_recovering {
-            out.u8(is_recovering.into());
+            is_recovering.put(out);
         }
         for brokers in change.unverified.iter().chain(&change.last_known_eligible) {
-            out.brokers(brokers);
+            put_list(brokers, out);
         }
         if let Some(reports) = &change.log_ends {
             write_reports(reports, out);
         }
         if let Some(is_compared) = change.is_compared {
-            out.u8(is_compared.into());
+            is_compared.put(out);
         }
     }
 }
@@ -265,11 +240,11 @@ pub(super) fn read_changes(
 }
 
 fn read_change(version: u8, body: &mut Reader<'_>) -> Result<PartitionChange, RecordError> {
-    let partition = read_partition_index("partition", body)?;
+    let partition = body.get("partition")?;
     let (fields, known) = match version {
-        1 => (body.u8("list of fields")?.into(), FIELDS_OF_VERSION_1),
-        2 => (body.u16("list of fields")?, FIELDS_OF_VERSION_2),
-        _ => (body.u16("list of fields")?, FIELDS_OF_VERSION_3),
+        1 => (body.get::<u8>("list of fields")?.into(), FIELDS_OF_VERSION_1),
+        2 => (body.get::<u16>("list of fields")?, FIELDS_OF_VERSION_2),
+        _ => (body.get::<u16>("list of fields")?, FIELDS_OF_VERSION_3),
     };
     if fields & !known != 0 {
         return Err(RecordError::OutOfRange {
@@ -280,7 +255,7 @@ fn read_change(version: u8, body: &mut Reader<'_>) -> Result<PartitionChange, Re
     let has = |bit| fields & bit != 0;
     let list = |body: &mut Reader<'_>, bit, what| has(bit).then(|| body.brokers(what)).transpose();
     let broker = |body: &mut Reader<'_>, bit, what| {
-        let read = has(bit).then(|| body.i32(what).map(BrokerId::from_sentinel));
+        let read = has(bit).then(|| body.get::<i32>(what).map(BrokerId::from_sentinel));
         read.transpose()
     };
     Ok(PartitionChange {
@@ -293,11 +268,11 @@ fn read_change(version: u8, body: &mut Reader<'_>) -> Result<PartitionChange, Re
         removing: list(body, REMOVING, "replicas to be removed")?,
         last_known_leader: broker(body, LAST_KNOWN_LEADER, "last known leader")?,
         successor: broker(body, SUCCESSOR, "successor")?,
-        is_recovering: (has(RECOVERING).then(|| body.flag("flag for a recovery"))).transpose()?,
+        is_recovering: (has(RECOVERING).then(|| body.get("flag for a recovery"))).transpose()?,
         is_leader_transferred: has(LEADER_TRANSFERRED),
         unverified: list(body, UNVERIFIED, "unverified replicas")?,
         last_known_eligible: list(body, LAST_KNOWN_ELIGIBLE, "last known eligible replicas")?,
         log_ends: has(LOG_ENDS).then(|| read_reports(body)).transpose()?,
-        is_compared: (has(COMPARED).then(|| body.flag("flag for a comparison"))).transpose()?,
+        is_compared: (has(COMPARED).then(|| body.get("flag for a comparison"))).transpose()?,
     })
 }
