@@ -1,6 +1,7 @@
 //! Behaviour of a real broker process, one file per behaviour.
 //!
 //! One binary, so that the broker is linked once and not once per file.
+#![expect(clippy::disallowed_methods, reason = "these brokers run in real time")]
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod adding_partitions;

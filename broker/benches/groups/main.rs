@@ -11,6 +11,8 @@
 //!   after one dies (beyond its session timeout), and for how long members waited for records of a
 //!   partition that they kept.
 
+#![expect(clippy::disallowed_methods, reason = "measures real time")]
+
 mod commits;
 mod pipeline;
 mod rebalance;

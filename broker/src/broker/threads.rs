@@ -115,6 +115,7 @@ impl Threads {
 
 /// Blocks until `work` is done, which is polled every [`POLL_INTERVAL`] at least. The calling thread may belong to
 /// any runtime, or to none.
+#[expect(clippy::disallowed_methods, reason = "blocks a real thread")]
 fn wait<T>(work: impl Future<Output = T>, interval: Duration, report: impl Fn()) -> T {
     let waker = Waker::from(Arc::new(Unpark(thread::current())));
     let (mut work, mut reported) = (pin!(work), Instant::now());

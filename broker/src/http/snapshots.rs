@@ -52,6 +52,7 @@ pub(super) struct ShardSnapshots {
 }
 
 impl StatsCollector {
+    #[expect(clippy::disallowed_methods, reason = "HTTP is not simulated")]
     pub(super) fn new(
         shards: usize,
         series_max: usize,

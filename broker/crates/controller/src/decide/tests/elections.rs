@@ -317,6 +317,7 @@ fn a_broker_that_is_left_alone_leads_what_it_holds_whole() {
 /// One topic has ten thousand partitions, and the leader of a third of them fails. Guards against a
 /// topic copy or a record per partition.
 #[test]
+#[expect(clippy::disallowed_methods, reason = "prints the real duration")]
 fn a_failover_of_thousands_of_leaders_is_one_record_of_few_bytes() {
     let mut fixture = Fixture::of(3);
     let round = [[1, 2, 3], [2, 3, 1], [3, 1, 2]].map(|it| PartitionImage::on(&it.map(id)));
