@@ -22,7 +22,7 @@ mod document;
 mod internal_topics;
 mod layers;
 mod listen_address;
-mod meant;
+mod suggestion;
 mod process_roles;
 mod secret;
 mod table;

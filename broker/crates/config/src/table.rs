@@ -3,7 +3,7 @@
 use std::fmt;
 
 use super::Allowed;
-use super::meant::meant;
+use super::suggestion::meant;
 
 /// One row of the table behind the settings `C`.
 pub struct Key<C: 'static> {

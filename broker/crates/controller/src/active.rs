@@ -10,7 +10,7 @@ use corelog_peer::{Call, Reply, Request};
 use corelog_protocol::{BrokerId, ErrorCode};
 use corelog_runtime::{now, timeout};
 
-use super::batch::ControllerEvent;
+use super::event_loop::ControllerEvent;
 use super::bootstrap::VOTERS;
 use super::calls::{
     ChangeVoters, Execute, ExecuteResponse, Heartbeat, Join, LeaseHeartbeat, Register, ViewCluster,

@@ -21,7 +21,7 @@ use corelog_types::LEASE_DURATION;
 use futures_util::future::select;
 
 use super::active::not_a_member_message;
-use super::batch::ControllerEvent;
+use super::event_loop::ControllerEvent;
 use super::calls::{Confirmation, Heartbeat, HeartbeatResponse, LeaseHeartbeat};
 use super::canary::{Canary, is_planted};
 use super::decide::end_single_replica_recoveries;

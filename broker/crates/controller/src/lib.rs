@@ -11,7 +11,7 @@
 //! | `store`, `quorum` | the metadata log on disk, and its replication |
 //! | `node`, `catch_up` | startup: joining the quorum and catching up |
 //! | `member` | the handle that forwards requests to the active controller |
-//! | `active`, `batch` | the active controller's request handlers and event loop |
+//! | `active`, `event_loop` | the active controller's request handlers and event loop |
 //! | `heartbeats`, `confirmations` | heartbeats, and the responses that renew leader leases |
 //! | `shutdown` | controlled shutdown |
 //!
@@ -20,7 +20,7 @@
 
 mod active;
 mod applied;
-mod batch;
+mod event_loop;
 mod bootstrap;
 #[cfg(test)]
 mod call_fixtures;

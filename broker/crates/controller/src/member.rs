@@ -23,7 +23,7 @@ use futures_util::future::{Either, LocalBoxFuture, select};
 
 use super::active::not_a_member_message;
 use super::applied::AppliedOffsets;
-use super::batch::{BATCH_EVENTS_MAX, ControllerEvent, EventLoop, EventResult, QueuedEvent};
+use super::event_loop::{BATCH_EVENTS_MAX, ControllerEvent, EventLoop, EventResult, QueuedEvent};
 use super::calls::{
     ChangeVoters, Execute, ExecuteResponse, HeartbeatResponse, Register, ViewCluster,
 };

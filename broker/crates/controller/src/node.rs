@@ -16,7 +16,7 @@ use corelog_protocol::{BrokerId, ErrorCode};
 use corelog_runtime::{Event, Instant, Progress, Storage, now, sleep, spawn, timeout};
 use futures_util::future::{LocalBoxFuture, join_all};
 
-use super::batch::random_id;
+use super::event_loop::random_id;
 use super::bootstrap::{BootstrapStep, ProbedNode, next_step, next_step_to_rejoin, wants_vote};
 use super::calls::{ClusterInfo, Heartbeat, Identify, Join, LeaseHeartbeat, NodeInfo};
 use super::decide::brokers::RegistrationError;

@@ -6,7 +6,7 @@
 //! |---|---|
 //! | `engine` | openraft's async runtime |
 //! | `log`, `machine` | openraft's log storage and state machine |
-//! | `links`, `answers` | outgoing and incoming RPCs |
+//! | `links`, `handlers` | outgoing and incoming RPCs |
 //! | `changes`, `members` | the leader's proposals, and the membership rules |
 //! | `maintenance` | background tasks |
 //! | `restart` | protection against a voter whose disk was rolled back |
@@ -16,7 +16,7 @@
 //!
 //! Out of scope: the meaning of records, node addresses, and how an empty node finds its cluster.
 
-mod answers;
+mod handlers;
 mod api;
 mod calls;
 mod changes;

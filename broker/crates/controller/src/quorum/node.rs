@@ -15,7 +15,7 @@ use openraft::rt::WatchReceiver;
 use openraft::type_config::alias::WatchReceiverOf;
 use openraft::{Config, RaftMetrics, ServerState, SnapshotPolicy, StepDownPolicy};
 
-use super::answers::Inbox;
+use super::handlers::Inbox;
 use super::disk::Disk;
 use super::links::Links;
 use super::log::{Log, Tail};

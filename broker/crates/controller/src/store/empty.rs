@@ -9,7 +9,7 @@ use corelog_metadata::{
 };
 use corelog_runtime::Storage;
 
-use super::folder::{create_log, quarantine, remove_other_logs, replace_snapshot};
+use super::files::{create_log, quarantine, remove_other_logs, replace_snapshot};
 use super::item::Item;
 use super::log_file::LogFile;
 use super::log_state::RaftLogState;

@@ -10,7 +10,7 @@ use corelog_metadata::{BrokerDefaults, MetadataImage};
 use corelog_runtime::{File, OpenMode, Storage};
 
 use super::MetadataError;
-use super::folder::{SNAPSHOT, open_log};
+use super::files::{SNAPSHOT, open_log};
 use super::snapshot::{LogStart, Snapshot};
 
 /// Returns the image after replay, the log file, and the end of its last complete entry.

@@ -7,7 +7,7 @@ use corelog_metadata::{BrokerDefaults, cluster_id};
 use corelog_runtime::{OpenMode, Storage};
 
 use super::empty::{BOOTSTRAP_ENTRY, single_voter_snapshot};
-use super::folder::{self, METADATA_DIR, SNAPSHOT};
+use super::files::{self, METADATA_DIR, SNAPSHOT};
 use super::log_file::LogFile;
 use super::snapshot::{self, Snapshot, StoreIdentity};
 use super::{EmptyStore, Member, MetadataError, MetadataStore, NodeNumber, format1};
@@ -39,7 +39,7 @@ impl MetadataStore {
         storage.sync_dir(Path::new("")).await?;
         let mut empty = EmptyStore::new(storage.clone(), this, defaults.clone(), snapshot_interval);
         if !storage.exists(Path::new(SNAPSHOT)).await? {
-            folder::reject_used_directory(&storage).await?;
+            files::reject_used_directory(&storage).await?;
             return Ok(Opened::Empty(Box::new(empty)));
         }
         // A crashed process may have renamed the snapshot without an fsync of the directory. The
@@ -57,7 +57,7 @@ impl MetadataStore {
             return Err(MetadataError::OtherFolder { broker });
         }
         named.adopt(&storage, &identity.cluster_id).await?;
-        folder::remove_other_logs(&storage, found.log.number()).await?;
+        files::remove_other_logs(&storage, found.log.number()).await?;
         found.log.finish_recovery().await?;
         if found.is_format_1 {
             format1::rewrite(&storage, &found.snapshot).await?;
@@ -80,7 +80,7 @@ impl LoadedStore {
         defaults: BrokerDefaults,
         mode: OpenMode,
     ) -> Result<Self, MetadataError> {
-        let bytes = folder::read_snapshot(storage).await?;
+        let bytes = files::read_snapshot(storage).await?;
         let is_format_1 = snapshot::version(&bytes)? == 1;
         let (snapshot, log) = if is_format_1 {
             let (image, file, end) = format1::read(storage, &bytes, defaults, mode).await?;
@@ -89,7 +89,7 @@ impl LoadedStore {
             (snapshot, LogFile::new(file, end))
         } else {
             let mut snapshot = snapshot::decode(&bytes, defaults)?;
-            let file = folder::open_log(storage, snapshot.log.number, mode).await?;
+            let file = files::open_log(storage, snapshot.log.number, mode).await?;
             let mut log = LogFile::new(file, snapshot.log);
             log.replay(&mut snapshot.log_state).await?;
             (snapshot, log)

@@ -1,5 +1,5 @@
 //! A log's replication state: leader epochs, the high watermark, and how far compaction has dropped
-//! tombstones (`broker/docs/decisions/0022-what-a-log-keeps-for-its-replica.md`).
+//! tombstones (`broker/docs/decisions/0022-replication-state-costs-an-append-no-io.md`).
 
 use std::path::PathBuf;
 

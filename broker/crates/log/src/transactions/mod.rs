@@ -7,7 +7,7 @@
 //! Aborted transactions are indexed by the segment that holds their marker. Unlike other indexes,
 //! this one is required for correctness: without it, `read_committed` would return aborted records.
 //! So checkpoints summarize each index, and one that does not match is rebuilt
-//! (`broker/docs/decisions/0021-lists-of-aborted-transactions-are-no-cache.md`).
+//! (`broker/docs/decisions/0021-the-transaction-index-is-not-a-cache.md`).
 
 mod aborted;
 mod checkpointed;

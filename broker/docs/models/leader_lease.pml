@@ -1,7 +1,7 @@
 /* Certainty of leaders (decision 26), for the model checker Spin:
  *
- *     spin -run certainty.pml                      errors: 0
- *     spin -DNO_QUIET -run certainty.pml           errors: 1, as with each of the rules that can be left out below
+ *     spin -run leader_lease.pml                      errors: 0
+ *     spin -DNO_QUIET -run leader_lease.pml           errors: 1, as with each of the rules that can be left out below
  *
  * Three brokers are the voters, and the in-sync replicas of one partition. Each entry of the metadata log is a leader
  * epoch. Any broker may stand still for any time, and the controller may elect anybody at any time.
