@@ -170,13 +170,13 @@ mod tests {
     fn any_key_can_be_set_and_a_bad_one_is_named() {
         let config = configuration(&["--set", "num.partitions=8"], &[]).unwrap();
         assert_eq!(config.num_partitions, 8);
-        let refused = configuration(&["--set", "num.partitions=0"], &[]).unwrap_err();
+        let rejected = configuration(&["--set", "num.partitions=0"], &[]).unwrap_err();
         assert_eq!(
-            refused.to_string(),
+            rejected.to_string(),
             "command line: `num.partitions` cannot be `0`: it must be an integer from 1 to 10000"
         );
-        let refused = configuration(&["--config", "/nowhere/c.toml"], &[]).unwrap_err();
-        assert!(refused.to_string().contains("`/nowhere/c.toml`"));
+        let rejected = configuration(&["--config", "/nowhere/c.toml"], &[]).unwrap_err();
+        assert!(rejected.to_string().contains("`/nowhere/c.toml`"));
     }
 
     #[test]

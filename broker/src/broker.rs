@@ -71,7 +71,7 @@ use corelog_shard::{ShardMessage, metadata_mesh_index};
 use corelog_telemetry::metrics::{ClusterSnapshot, FollowerLags, ShardSnapshot, ShardStats};
 
 use crate::data_dir::{DataDir, DataDirError, Ports, read_properties};
-use crate::http::{Control, StatsSource};
+use crate::http::{HttpServer, StatsSource};
 use node::NodeParts;
 #[doc(inline)]
 pub use resources::ResourceError;
@@ -102,7 +102,7 @@ pub struct Addresses {
 
 struct Running {
     threads: Threads,
-    http: Control,
+    http: HttpServer,
     data_dir: DataDir,
 }
 
@@ -195,7 +195,7 @@ impl Broker {
             metadata_mesh_index: metadata_mesh_index(shards),
         };
         let series_max = config.metrics_series_max;
-        let http = Control::start(http, shards.into(), series_max, progress.clone(), ask);
+        let http = HttpServer::start(http, shards.into(), series_max, progress.clone(), ask);
         let http = http.map_err(StartError::Control)?;
         tracing::info!(
             "starting: http://{}/health shows the progress",
@@ -296,12 +296,12 @@ struct MeshStatsSource {
 impl MeshStatsSource {
     fn ask<T: Send>(
         &self,
-        seat: usize,
-        question: impl FnOnce(remote::ReplySender<T>) -> ShardMessage,
+        mesh_index: usize,
+        request: impl FnOnce(remote::ReplySender<T>) -> ShardMessage,
     ) -> Option<remote::ReplyReceiver<T>> {
-        let (reply, answer) = remote::channel();
-        let asked = self.mesh.try_send(seat, question(reply));
-        asked.is_ok().then_some(answer)
+        let (reply, response) = remote::channel();
+        let asked = self.mesh.try_send(mesh_index, request(reply));
+        asked.is_ok().then_some(response)
     }
 }
 
@@ -315,8 +315,8 @@ impl StatsSource for MeshStatsSource {
         shard: ShardId,
         offsets_max: usize,
     ) -> Option<remote::ReplyReceiver<ShardStats>> {
-        let question = |reply| ShardMessage::Stats { offsets_max, reply };
-        self.ask(shard.get().into(), question)
+        let request = |reply| ShardMessage::Stats { offsets_max, reply };
+        self.ask(shard.get().into(), request)
     }
 
     fn lags(&self, shard: ShardId) -> Option<remote::ReplyReceiver<FollowerLags>> {
@@ -326,8 +326,8 @@ impl StatsSource for MeshStatsSource {
     }
 
     fn cluster(&self) -> Option<remote::ReplyReceiver<ClusterSnapshot>> {
-        let question = |reply| ShardMessage::ClusterSnapshot { reply };
-        self.ask(self.metadata_mesh_index, question)
+        let request = |reply| ShardMessage::ClusterSnapshot { reply };
+        self.ask(self.metadata_mesh_index, request)
     }
 }
 

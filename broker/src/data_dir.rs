@@ -152,15 +152,15 @@ impl FolderLock {
     ///
     /// # Errors
     /// [`DataDirError::InUse`] while a broker runs there.
-    pub fn take(folder: &Path) -> Result<FolderLock, DataDirError> {
+    pub fn take(dir: &Path) -> Result<FolderLock, DataDirError> {
         Ok(FolderLock {
-            _file: lock(folder)?,
+            _file: lock(dir)?,
         })
     }
 }
 
-fn lock(folder: &Path) -> Result<File, DataDirError> {
-    let path = folder.join(LOCK);
+fn lock(dir: &Path) -> Result<File, DataDirError> {
+    let path = dir.join(LOCK);
     let mut file = OpenOptions::new()
         .create(true)
         .read(true)
@@ -176,7 +176,7 @@ fn lock(folder: &Path) -> Result<File, DataDirError> {
             let read = Read::by_ref(&mut file).take(20).read_to_string(&mut pid);
             let pid = pid.trim();
             return Err(DataDirError::InUse {
-                path: folder.display().to_string(),
+                path: dir.display().to_string(),
                 pid: (read.is_ok() && !pid.is_empty()).then(|| pid.to_owned()),
             });
         }
@@ -196,17 +196,17 @@ fn overwrite(file: &mut File, bytes: &[u8]) -> io::Result<()> {
 }
 
 /// Parses `meta.properties`, if it exists.
-pub(crate) fn read_properties(folder: &Path) -> Result<Option<Properties>, DataDirError> {
-    let text = read_bounded(&folder.join(META))?;
+pub(crate) fn read_properties(dir: &Path) -> Result<Option<Properties>, DataDirError> {
+    let text = read_bounded(&dir.join(META))?;
     let parsed = text.as_deref().map(Properties::parse).transpose();
     parsed.map_err(|unusable| match unusable {
         PropertiesError::NewerFormat { found } => DataDirError::NewerFormat {
-            path: folder.display().to_string(),
+            path: dir.display().to_string(),
             found,
             newest: FORMAT_VERSION,
         },
         PropertiesError::Damaged(reason) => DataDirError::Meta {
-            path: folder.join(META).display().to_string(),
+            path: dir.join(META).display().to_string(),
             reason,
         },
     })
@@ -214,17 +214,17 @@ pub(crate) fn read_properties(folder: &Path) -> Result<Option<Properties>, DataD
 
 /// Raises the format version, to lock out older builds before anything is written that they cannot
 /// read.
-pub(crate) fn upgrade_format(folder: &Path, properties: &Properties) -> Result<(), DataDirError> {
+pub(crate) fn upgrade_format(dir: &Path, properties: &Properties) -> Result<(), DataDirError> {
     if properties.format == FORMAT_VERSION {
         return Ok(());
     }
     tracing::warn!(
         "data folder `{}` goes from format {} to {FORMAT_VERSION}: earlier versions of the broker will \
          refuse it",
-        folder.display(),
+        dir.display(),
         properties.format
     );
-    let path = folder.join(META);
+    let path = dir.join(META);
     let text = properties::with_newest_format(&read_bounded(&path)?.unwrap_or_default());
     // In place, because a full disk has no space for a copy. Only one byte changes, so the write
     // cannot tear.
@@ -239,16 +239,16 @@ pub(crate) fn upgrade_format(folder: &Path, properties: &Properties) -> Result<(
 }
 
 /// Whether no startup has yet bootstrapped or joined a cluster.
-fn is_unused(folder: &Path, properties: &Properties) -> Result<bool, DataDirError> {
-    let is_kept = kept(folder)?.iter().any(|(_, is_used)| *is_used);
+fn is_unused(dir: &Path, properties: &Properties) -> Result<bool, DataDirError> {
+    let is_kept = kept(dir)?.iter().any(|(_, is_used)| *is_used);
     Ok(!is_kept && !properties.was_adopted)
 }
 
 /// The existing [`STATE_DIRS`], each with whether it has entries.
-fn kept(folder: &Path) -> Result<Vec<(&'static str, bool)>, DataDirError> {
+fn kept(dir: &Path) -> Result<Vec<(&'static str, bool)>, DataDirError> {
     let mut kept = Vec::new();
     for name in STATE_DIRS {
-        let path = folder.join(name);
+        let path = dir.join(name);
         match fs::read_dir(&path) {
             Ok(mut entries) => kept.push((name, entries.next().is_some())),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
@@ -259,14 +259,14 @@ fn kept(folder: &Path) -> Result<Vec<(&'static str, bool)>, DataDirError> {
 }
 
 /// Initializes a new data directory and generates its ids.
-fn found(folder: &Path, config: &BrokerConfig) -> Result<Properties, DataDirError> {
-    let kept = kept(folder)?;
+fn found(dir: &Path, config: &BrokerConfig) -> Result<Properties, DataDirError> {
+    let kept = kept(dir)?;
     match (&kept[..], kept.iter().find(|(_, is_used)| *is_used)) {
         // No startup creates only `data`, so an operator has copied another broker's partitions
         // there.
         ([(DATA, true)], _) => {
-            let (data, import) = (folder.join(DATA), folder.join(IMPORT));
-            if is_written_by_corelog(folder, &data).map_err(failed("look into", &data))? {
+            let (data, import) = (dir.join(DATA), dir.join(IMPORT));
+            if is_written_by_corelog(dir, &data).map_err(failed("look into", &data))? {
                 return Err(DataDirError::OnlyData {
                     path: data.display().to_string(),
                 });
@@ -276,16 +276,16 @@ fn found(folder: &Path, config: &BrokerConfig) -> Result<Properties, DataDirErro
         }
         (_, Some((found, _))) => {
             return Err(DataDirError::MetaMissing {
-                path: folder.join(META).display().to_string(),
+                path: dir.join(META).display().to_string(),
                 found: (*found).to_owned(),
             });
         }
         _ => {}
     }
     let properties = Properties::draw(config);
-    replace(folder, META, properties.to_text().as_bytes())?;
+    replace(dir, META, properties.to_text().as_bytes())?;
     // The directory's entry in its parent must be durable too.
-    if let Some(parent) = folder.parent() {
+    if let Some(parent) = dir.parent() {
         sync(parent)?;
     }
     Ok(properties)
@@ -294,8 +294,8 @@ fn found(folder: &Path, config: &BrokerConfig) -> Result<Properties, DataDirErro
 /// Whether Corelog wrote the partitions in `data`, in which case the missing journal may hold
 /// records that they lack. Looks for what Kafka never leaves: a ports file, segment checksum files,
 /// or a segment without an index.
-fn is_written_by_corelog(folder: &Path, data: &Path) -> io::Result<bool> {
-    if folder.join(PORTS).exists() || folder.join(PORTS_PLACEHOLDER).exists() {
+fn is_written_by_corelog(dir: &Path, data: &Path) -> io::Result<bool> {
+    if dir.join(PORTS).exists() || dir.join(PORTS_PLACEHOLDER).exists() {
         return Ok(true);
     }
     for partition in fs::read_dir(data)? {
@@ -319,8 +319,8 @@ fn is_written_by_corelog(folder: &Path, data: &Path) -> io::Result<bool> {
 }
 
 /// A running Kafka holds an `fcntl`(2) lock in its log directory.
-fn reject_running_kafka(folder: &Path) -> Result<(), DataDirError> {
-    let path = folder.join(LOCK);
+fn reject_running_kafka(dir: &Path) -> Result<(), DataDirError> {
+    let path = dir.join(LOCK);
     // The file may belong to another user. Read access is enough for a shared lock.
     let file = match File::open(&path) {
         Ok(file) => file,
@@ -329,15 +329,15 @@ fn reject_running_kafka(folder: &Path) -> Result<(), DataDirError> {
     };
     fcntl_lock(&file, FlockOperation::NonBlockingLockShared).map_err(|_| {
         DataDirError::KafkaAtWork {
-            path: folder.display().to_string(),
+            path: dir.display().to_string(),
         }
     })
 }
 
 /// Replaces a small file atomically and durably.
-fn replace(folder: &Path, name: &str, bytes: &[u8]) -> Result<(), DataDirError> {
-    let path = folder.join(name);
-    let temporary = folder.join(format!("{name}.tmp"));
+fn replace(dir: &Path, name: &str, bytes: &[u8]) -> Result<(), DataDirError> {
+    let path = dir.join(name);
+    let temporary = dir.join(format!("{name}.tmp"));
     let mut file = OpenOptions::new()
         .create(true)
         .write(true)
@@ -348,18 +348,18 @@ fn replace(folder: &Path, name: &str, bytes: &[u8]) -> Result<(), DataDirError> 
         .and_then(|()| file.sync_all())
         .map_err(failed("write", &temporary))?;
     fs::rename(&temporary, &path).map_err(failed("replace", &path))?;
-    sync(folder)
+    sync(dir)
 }
 
-fn sync(folder: &Path) -> Result<(), DataDirError> {
-    File::open(folder)
-        .and_then(|folder| folder.sync_all())
-        .map_err(failed("sync", folder))
+fn sync(dir: &Path) -> Result<(), DataDirError> {
+    File::open(dir)
+        .and_then(|dir| dir.sync_all())
+        .map_err(failed("sync", dir))
 }
 
-fn unpublish_ports(folder: &Path) -> Result<(), DataDirError> {
-    let path = folder.join(PORTS);
-    match fs::rename(&path, folder.join(PORTS_PLACEHOLDER)) {
+fn unpublish_ports(dir: &Path) -> Result<(), DataDirError> {
+    let path = dir.join(PORTS);
+    match fs::rename(&path, dir.join(PORTS_PLACEHOLDER)) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => {
             Err(failed("rename", &path)(error))
         }

@@ -18,7 +18,7 @@ use corelog_types::TopicPartition;
 use crate::data_dir::{DataDirError, read_properties};
 
 const PROPERTIES: &str = "meta.properties";
-const METADATA_FOLDER: &str = "metadata";
+const METADATA_DIR: &str = "metadata";
 const SNAPSHOT: &str = "metadata/snapshot";
 
 /// The replica assignment in a data directory's committed metadata.
@@ -46,16 +46,16 @@ pub enum CheckError {
 }
 
 /// Reads a data directory's identity and metadata. `None` if it has never been a cluster member.
-pub fn check_metadata(folder: &Path) -> Result<Option<Assignment>, CheckError> {
+pub fn check_metadata(dir: &Path) -> Result<Option<Assignment>, CheckError> {
     let damaged = |name: &str, problem: String| CheckError::Damaged {
-        path: folder.join(name),
+        path: dir.join(name),
         problem,
     };
-    let used = [JOURNAL_FOLDER, DATA_FOLDER].map(|name| has_entries(&folder.join(name)));
+    let used = [JOURNAL_FOLDER, DATA_FOLDER].map(|name| has_entries(&dir.join(name)));
     let has_records = used.contains(&true);
-    let properties = match read_properties(folder) {
+    let properties = match read_properties(dir) {
         Ok(Some(properties)) => properties,
-        Ok(None) if !has_records && !has_entries(&folder.join(METADATA_FOLDER)) => return Ok(None),
+        Ok(None) if !has_records && !has_entries(&dir.join(METADATA_DIR)) => return Ok(None),
         Ok(None) => return Err(damaged(PROPERTIES, "it is missing".to_owned())),
         Err(DataDirError::Meta { reason, .. }) => return Err(damaged(PROPERTIES, reason)),
         Err(error) => return Err(damaged(PROPERTIES, error.to_string())),
@@ -69,14 +69,14 @@ pub fn check_metadata(folder: &Path) -> Result<Option<Assignment>, CheckError> {
         name: "metadata".to_owned(),
         ..ExecutorOptions::default()
     };
-    let root = folder.to_owned();
+    let root = dir.to_owned();
     let thread = launch_shard(options, move || async move {
         let storage = Storage::real(root).await?;
         Ok(read(&storage, this, has_records).await)
     });
     let ended = thread.and_then(|thread| thread.join()).flatten();
     let not_checked = |cause: std::io::Error| CheckError::NotChecked {
-        path: folder.join(METADATA_FOLDER),
+        path: dir.join(METADATA_DIR),
         cause: cause.to_string(),
     };
     match ended.map_err(not_checked)? {
@@ -88,7 +88,7 @@ pub fn check_metadata(folder: &Path) -> Result<Option<Assignment>, CheckError> {
         Err(error @ (MetadataError::Snapshot { .. } | MetadataError::SnapshotMissing { .. })) => {
             Err(damaged(SNAPSHOT, error.to_string()))
         }
-        Err(error) => Err(damaged(METADATA_FOLDER, error.to_string())),
+        Err(error) => Err(damaged(METADATA_DIR, error.to_string())),
     }
 }
 
@@ -113,7 +113,7 @@ async fn read(
         return Err(MetadataError::OtherCluster { expected, found });
     }
     if let Some(broker) = stored.copied_from() {
-        return Err(MetadataError::OtherFolder { broker });
+        return Err(MetadataError::OtherDirectory { broker });
     }
     let committed = stored.committed();
     // A new node that has received nothing yet knows no topics.
@@ -149,6 +149,6 @@ impl Assignment {
     }
 }
 
-fn has_entries(folder: &Path) -> bool {
-    fs::read_dir(folder).is_ok_and(|mut entries| entries.next().is_some())
+fn has_entries(dir: &Path) -> bool {
+    fs::read_dir(dir).is_ok_and(|mut entries| entries.next().is_some())
 }

@@ -64,7 +64,7 @@ impl HealthProbes {
     /// shard.
     pub(super) fn check(&mut self) -> BrokerHealth {
         let max_wait = self.config.broker_session_timeout;
-        for (seat, probe) in self.shards.iter_mut().enumerate() {
+        for (shard_index, probe) in self.shards.iter_mut().enumerate() {
             probe.missed = probe.missed.saturating_add(1);
             if let Some(response) = probe.pending.as_mut().and_then(FutureExt::now_or_never) {
                 probe.pending = None;
@@ -84,7 +84,7 @@ impl HealthProbes {
                 let (reply, response) = remote::channel();
                 let sent = self
                     .mesh
-                    .try_send(seat, ShardMessage::HealthProbe { max_wait, reply });
+                    .try_send(shard_index, ShardMessage::HealthProbe { max_wait, reply });
                 probe.pending = sent.is_ok().then_some(response);
             }
         }

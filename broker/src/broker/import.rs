@@ -69,12 +69,12 @@ impl Import {
         if !storage.exists(import).await? {
             return Ok(found);
         }
-        let (mut folders, mut others) = (Vec::new(), Vec::new());
+        let (mut dirs, mut others) = (Vec::new(), Vec::new());
         for entry in storage.list(import).await? {
             if let Some((topic, partition)) = partition_of(&entry.name).filter(|_| entry.is_dir) {
                 let found = found.topics.entry(topic.to_owned()).or_default();
                 found.partitions.insert(partition);
-                folders.push(entry.name);
+                dirs.push(entry.name);
             } else if entry.name.starts_with(LOG_START_CHECKPOINT) && !entry.name.ends_with(".tmp")
             {
                 // Kafka has one such file per log directory; `cp --backup=numbered` preserves them
@@ -89,8 +89,8 @@ impl Import {
                         return Ok(Self::default());
                     }
                 };
-                for (folder, start) in starts {
-                    let known = found.log_starts.entry(folder).or_insert(start);
+                for (dir, start) in starts {
+                    let known = found.log_starts.entry(dir).or_insert(start);
                     *known = start.max(*known);
                 }
             } else if !is_kafka_internal(&entry.name) && entry.name != REFUSED {
@@ -98,7 +98,7 @@ impl Import {
             }
         }
         warn_unrecognised(storage, others).await;
-        found.read_ids(storage, &folders).await;
+        found.read_ids(storage, &dirs).await;
         if !found.topics.is_empty() {
             let metadata = import.join(format!("{METADATA}-0"));
             match KafkaMetadata::read(storage, &metadata).await {
@@ -111,14 +111,14 @@ impl Import {
         Ok(found)
     }
 
-    async fn read_ids(&mut self, storage: &Storage, folders: &[String]) {
-        let path = |folder: &String| Path::new(IMPORT).join(folder).join(PARTITION_METADATA);
-        let parts = folders
+    async fn read_ids(&mut self, storage: &Storage, dirs: &[String]) {
+        let path = |dir: &String| Path::new(IMPORT).join(dir).join(PARTITION_METADATA);
+        let parts = dirs
             .iter()
             .map(|it| (path(it), 0, PARTITION_METADATA_BYTES_MAX));
         let read = storage.read_parts(parts.collect()).await;
-        for (folder, read) in folders.iter().zip(read) {
-            if let Some((topic, _)) = partition_of(folder)
+        for (dir, read) in dirs.iter().zip(read) {
+            if let Some((topic, _)) = partition_of(dir)
                 && let Some(topic) = self.topics.get_mut(topic)
                 && let Ok((text, _)) = read
                 && let Ok(id) = owner_named_in(&String::from_utf8_lossy(&text)).parse()
@@ -209,14 +209,14 @@ impl Import {
             );
             return None;
         }
-        let folders = found.iter().map(|partition| format!("{topic}-{partition}"));
-        let folders = folders.map(|folder| Path::new(IMPORT).join(folder));
+        let dirs = found.iter().map(|partition| format!("{topic}-{partition}"));
+        let dirs = dirs.map(|dir| Path::new(IMPORT).join(dir));
         let data = Path::new(DATA_FOLDER);
         let to = match storage.exists(data).await {
             Ok(true) => data,
             _ => Path::new(""),
         };
-        let checked = storage.check_movable(folders.collect(), to).await;
+        let checked = storage.check_movable(dirs.collect(), to).await;
         if let Some(error) = checked.into_iter().find_map(Result::err) {
             let remedy = remedy(&error);
             tracing::error!(topic, %error, "a topic stays in `import`: {remedy}");
@@ -239,38 +239,38 @@ impl Import {
         let (import, data) = (Path::new(IMPORT), Path::new(DATA_FOLDER));
         let there = storage.list(data).await?.into_iter().map(|it| it.name);
         let there: BTreeSet<String> = there.collect();
-        let (mut free, mut refused) = (Vec::new(), Vec::new());
+        let (mut free, mut rejected) = (Vec::new(), Vec::new());
         let mut moved = BTreeMap::<&str, usize>::new();
         for (name, found) in &self.topics {
             let Some(topic) = image.topic(name) else {
                 continue;
             };
             for &partition in &found.partitions {
-                let folder = topic.partition_folder(partition);
+                let dir = topic.partition_folder(partition);
                 let id = TopicPartition {
                     topic_id: topic.id,
                     partition,
                 };
                 let is_free = topic.partition(partition).is_some()
                     && !recovered.knows(id)
-                    && !there.contains(&folder);
+                    && !there.contains(&dir);
                 if is_free {
-                    free.push(folder);
+                    free.push(dir);
                     *moved.entry(name).or_default() += 1;
                 } else {
-                    refused.push(folder);
+                    rejected.push(dir);
                 }
             }
         }
-        if !refused.is_empty() {
-            move_to_refused(storage, &refused).await;
+        if !rejected.is_empty() {
+            move_rejected(storage, &rejected).await;
         }
         if free.is_empty() {
             return Ok(());
         }
         self.prepare_directories(storage, &free).await?;
-        for folder in &free {
-            let (from, to) = (import.join(folder), data.join(folder));
+        for dir in &free {
+            let (from, to) = (import.join(dir), data.join(dir));
             let renamed = storage.rename(&from, &to).await;
             renamed.map_err(|error| {
                 let remedy = remedy(&error);
@@ -288,12 +288,12 @@ impl Import {
     /// Removes `partition.metadata`, writes the log start offset, and fsyncs. In `data/`, a
     /// directory with a topic id would look like a partition whose journal was lost; and the copied
     /// segments may never have been fsynced.
-    async fn prepare_directories(&self, storage: &Storage, folders: &[String]) -> io::Result<()> {
-        let path = |folder: &String| Path::new(IMPORT).join(folder);
+    async fn prepare_directories(&self, storage: &Storage, dirs: &[String]) -> io::Result<()> {
+        let path = |dir: &String| Path::new(IMPORT).join(dir);
         let (mut files, mut starts, mut empty) = (Vec::new(), Vec::new(), Vec::new());
-        let listed = storage.list_folders(folders.iter().map(path).collect());
-        for (folder, entries) in folders.iter().zip(listed.await) {
-            let (at, before) = (path(folder), files.len());
+        let listed = storage.list_folders(dirs.iter().map(path).collect());
+        for (dir, entries) in dirs.iter().zip(listed.await) {
+            let (at, before) = (path(dir), files.len());
             for entry in entries? {
                 match entry.name.as_str() {
                     PARTITION_METADATA => storage.remove_file(&at.join(entry.name)).await?,
@@ -301,8 +301,8 @@ impl Import {
                     _ => files.push(at.join(entry.name)),
                 }
             }
-            if let Some(start) = self.log_starts.get(folder) {
-                let start = encode_log_start(folder, *start).into_bytes();
+            if let Some(start) = self.log_starts.get(dir) {
+                let start = encode_log_start(dir, *start).into_bytes();
                 starts.push((at.join(LOG_START_CHECKPOINT), start));
             } else if files.len() == before {
                 empty.push(at);
@@ -313,33 +313,33 @@ impl Import {
         if !files.is_empty() {
             storage.sync_files(&files).await?;
         }
-        for folder in empty {
-            storage.sync_dir(&folder).await?;
+        for dir in empty {
+            storage.sync_dir(&dir).await?;
         }
         Ok(())
     }
 }
 
 /// Moves the directories of existing partitions to `import/refused/`.
-async fn move_to_refused(storage: &Storage, folders: &[String]) {
-    let refused = Path::new(IMPORT).join(REFUSED);
-    let mut moved = storage.create_dir_all(&refused).await;
-    for folder in folders {
+async fn move_rejected(storage: &Storage, dirs: &[String]) {
+    let rejected = Path::new(IMPORT).join(REFUSED);
+    let mut moved = storage.create_dir_all(&rejected).await;
+    for dir in dirs {
         if moved.is_ok() {
-            moved = match unused_path(storage, &refused.join(folder)).await {
-                Ok(to) => storage.rename(&Path::new(IMPORT).join(folder), &to).await,
+            moved = match unused_path(storage, &rejected.join(dir)).await {
+                Ok(to) => storage.rename(&Path::new(IMPORT).join(dir), &to).await,
                 Err(error) => Err(error),
             };
         }
     }
-    let folders = join_names(folders.iter().cloned());
+    let dirs = join_names(dirs.iter().cloned());
     match moved {
         Ok(()) => tracing::warn!(
-            folders,
+            folders = dirs,
             "moved to `import/refused`: their topics already exist"
         ),
         Err(error) => tracing::error!(
-            folders,
+            folders = dirs,
             %error,
             "cannot move the directories of existing topics to `import/refused`: remove them from `import`"
         ),
@@ -372,16 +372,16 @@ fn remedy(error: &io::Error) -> &'static str {
 
 /// Joins names for a log line, up to `LOGGED_NAMES_MAX` of them.
 fn join_names(mut names: impl Iterator<Item = String>) -> String {
-    let mut told: Vec<String> = names.by_ref().take(LOGGED_NAMES_MAX).collect();
+    let mut listed: Vec<String> = names.by_ref().take(LOGGED_NAMES_MAX).collect();
     if names.next().is_some() {
-        told.push("and more".to_owned());
+        listed.push("and more".to_owned());
     }
-    told.join(", ")
+    listed.join(", ")
 }
 
 /// Parses a Kafka partition directory name, `<topic>-<partition>`.
-fn partition_of(folder: &str) -> Option<(&str, PartitionIndex)> {
-    let (topic, number) = folder.rsplit_once('-')?;
+fn partition_of(dir: &str) -> Option<(&str, PartitionIndex)> {
+    let (topic, number) = dir.rsplit_once('-')?;
     let partition = PartitionIndex::try_from(number.parse::<i32>().ok()?).ok()?;
     let is_canonical = partition.to_string() == number;
     let is_topic = check_name(topic).is_ok() && !KAFKA_ONLY_TOPICS.contains(&topic);

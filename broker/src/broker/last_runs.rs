@@ -332,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn a_restored_folder_never_reports_the_registered_run() {
+    fn a_restored_directory_never_reports_the_registered_run() {
         let disk = SimulatedDisk::new(0);
         start(&disk, 1, 0, true);
         let restore = disk.snapshot();

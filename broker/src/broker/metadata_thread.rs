@@ -208,12 +208,12 @@ async fn begin(
         controller.register(registration, &earlier).await?;
         controller.applied_by_all(controller.image().offset).await;
     }
-    let overruled = controller.image().overridden_defaults();
-    if !overruled.is_empty() {
+    let overridden = controller.image().overridden_defaults();
+    if !overridden.is_empty() {
         tracing::warn!(
             "topics get the cluster's defaults, not this broker's: {}. A default changes when every broker has been \
              started with the new value",
-            overruled.join(", ")
+            overridden.join(", ")
         );
     }
     Ok(())
@@ -278,10 +278,10 @@ pub fn serve_shard_requests<'a>(
     node: &'a Node,
     mesh: &'a MeshPort<ShardMessage>,
 ) -> LocalBoxFuture<'a, StopReply> {
-    Box::pin(answer_shards_unboxed(node, mesh))
+    Box::pin(serve_shards_unboxed(node, mesh))
 }
 
-async fn answer_shards_unboxed(node: &Node, mesh: &MeshPort<ShardMessage>) -> StopReply {
+async fn serve_shards_unboxed(node: &Node, mesh: &MeshPort<ShardMessage>) -> StopReply {
     loop {
         let (from, message) = mesh.recv().await;
         match (message, node.controller().as_ref()) {
@@ -302,16 +302,16 @@ async fn answer_shards_unboxed(node: &Node, mesh: &MeshPort<ShardMessage>) -> St
                 controller.note_applied(ShardId::new(shard), offset);
             }
             (ShardMessage::Controller { command, reply }, Some(controller)) => {
-                answer(controller, reply, async |it| it.execute(command).await);
+                respond(controller, reply, async |it| it.execute(command).await);
             }
             (ShardMessage::ChangeVoters { change, reply }, Some(controller)) => {
-                answer(controller, reply, async |it| it.change_voters(change).await);
+                respond(controller, reply, async |it| it.change_voters(change).await);
             }
             (ShardMessage::HighestMetadataOffset { reply }, Some(controller)) => {
                 let _ = reply.send(Ok(controller.highest_known_offset()));
             }
             (ShardMessage::ViewCluster { reply }, Some(controller)) => {
-                answer(controller, reply, async |it| Ok(it.view().await));
+                respond(controller, reply, async |it| Ok(it.view().await));
             }
             (ShardMessage::ClusterSnapshot { reply }, Some(controller)) => {
                 let _ = reply.send(controller.snapshot());
@@ -333,7 +333,7 @@ async fn run_stop_phase(controller: Option<Controller>, phase: StopPhase, done: 
     let _ = done.send(Ok(()));
 }
 
-fn answer<T: Send + 'static>(
+fn respond<T: Send + 'static>(
     controller: &Controller,
     reply: remote::ReplySender<Result<T, ControllerError>>,
     work: impl AsyncFnOnce(Controller) -> Result<T, ControllerError> + 'static,

@@ -115,7 +115,7 @@ impl NodeParts {
             .pop()
             .expect("the HTTP thread has a mesh port")
             .sender();
-        let (peer_acceptor, seats) = corelog_peer::peer_acceptor(shards);
+        let (peer_acceptor, endpoints) = corelog_peer::peer_acceptor(shards);
         let empty = MetadataImage::empty(BrokerDefaults::from(&*config));
         let (publisher, images) = latest::channel(Arc::new(empty));
         let (metadata_sender, known) = remote::channel();
@@ -142,7 +142,7 @@ impl NodeParts {
         let kafka_nodes = Arc::new(Nodes::new(&config, &kafka_ports));
         assert_eq!(ports.len(), usize::from(shards), "one mesh port per shard");
         assert_eq!(roles.len(), usize::from(shards), "one role per shard");
-        let per_shard = ports.into_iter().zip(seats.shards).zip(roles).zip(0..);
+        let per_shard = ports.into_iter().zip(endpoints.shards).zip(roles).zip(0..);
         let mut logs_flushed = Vec::new();
         let mut restarts = Vec::new();
         let mut restart = || {
@@ -191,7 +191,7 @@ impl NodeParts {
                 start: metadata_thread::Start {
                     cluster_id: self.cluster_id,
                     registration: (shards > 0).then_some(registration),
-                    arrivals: seats.metadata,
+                    arrivals: endpoints.metadata,
                     publisher,
                     known: metadata_sender,
                     deletions_finished,
@@ -231,8 +231,8 @@ impl Lifecycle {
     pub fn restart_needed(&mut self) -> impl Future<Output = String> + Send + use<> {
         let mut threads: FuturesUnordered<_> = self.restarts.drain(..).collect();
         async move {
-            while let Some(told) = threads.next().await {
-                if let Ok(reason) = told {
+            while let Some(event) = threads.next().await {
+                if let Ok(reason) = event {
                     return reason;
                 }
             }
@@ -308,9 +308,9 @@ impl Lifecycle {
             (StopPhase::Exit, &shards),
         ];
         let mut errors = Vec::new();
-        for (phase, seats) in steps {
+        for (phase, indexes) in steps {
             begins(phase);
-            let done = join_all(seats.iter().map(|seat| self.step(*seat, phase))).await;
+            let done = join_all(indexes.iter().map(|mesh_index| self.step(*mesh_index, phase))).await;
             errors.extend(done.into_iter().flatten());
         }
         errors
@@ -318,15 +318,15 @@ impl Lifecycle {
 
     /// Runs one phase on one thread, and returns its error. A thread that has already exited yields
     /// none.
-    async fn step(&self, seat: usize, phase: StopPhase) -> Option<String> {
+    async fn step(&self, mesh_index: usize, phase: StopPhase) -> Option<String> {
         let (done, report) = remote::channel();
         self.mesh
-            .send(seat, ShardMessage::Stop { phase, done })
+            .send(mesh_index, ShardMessage::Stop { phase, done })
             .await;
         let error = report.await.ok()?.err()?;
-        Some(match seat == self.metadata_mesh_index {
+        Some(match mesh_index == self.metadata_mesh_index {
             true => format!("the metadata: {error}"),
-            false => format!("shard {seat}: {error}"),
+            false => format!("shard {mesh_index}: {error}"),
         })
     }
 }

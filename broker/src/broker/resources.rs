@@ -262,7 +262,7 @@ fn shard_memory(
 ) -> Result<ByteSize, ResourceError> {
     let allowed = machine.resource_limits.memory;
     let others = PROCESS_BYTES + shards as u64 * SHARD_BYTES;
-    let refused = |setting: Option<(&str, ByteSize)>, needed: u64| ResourceError::Memory {
+    let rejected = |setting: Option<(&str, ByteSize)>, needed: u64| ResourceError::Memory {
         shards,
         because: setting.map_or(String::new(), |(name, value)| {
             format!(" with {name} = {value}")
@@ -274,7 +274,7 @@ fn shard_memory(
         let memory = config.shard_memory_bytes;
         let needed = others + shards as u64 * memory.get();
         if needed > allowed {
-            return Err(refused(Some(("shard.memory.bytes", memory)), needed));
+            return Err(rejected(Some(("shard.memory.bytes", memory)), needed));
         }
         return Ok(memory);
     }
@@ -303,7 +303,7 @@ fn shard_memory(
     let each = of_each(allowed);
     if each < least.max(of_request) {
         let setting = (of_request > least).then_some(request);
-        return Err(refused(setting, needed_for(least.max(of_request))));
+        return Err(rejected(setting, needed_for(least.max(of_request))));
     }
     Ok(ByteSize::bytes(each).min(config.shard_memory_bytes))
 }

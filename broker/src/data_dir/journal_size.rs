@@ -122,12 +122,12 @@ fn largest_fitting(wanted: u64, smallest: u64, fits: impl Fn(u64) -> bool) -> Op
         .find(|bytes| fits(*bytes))
 }
 
-fn list(folder: &Path) -> Result<Vec<fs::DirEntry>, DataDirError> {
-    match fs::read_dir(folder) {
+fn list(dir: &Path) -> Result<Vec<fs::DirEntry>, DataDirError> {
+    match fs::read_dir(dir) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
         entries => entries
             .and_then(Iterator::collect)
-            .map_err(failed("list", folder)),
+            .map_err(failed("list", dir)),
     }
 }
 
@@ -139,9 +139,9 @@ mod tests {
 
     #[test]
     fn what_fewer_cores_and_files_do_not_use_goes() {
-        let folder = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         let config = BrokerConfig {
-            data_dir: folder.path().to_owned(),
+            data_dir: dir.path().to_owned(),
             ..BrokerConfig::default()
         };
         let data_dir = DataDir::open(&config).unwrap();
@@ -173,7 +173,7 @@ mod tests {
 
     #[test]
     fn a_journal_is_halved_until_it_fits() {
-        let fitting = |room: u64| largest_fitting(64 << 20, 1 << 20, |bytes| 4 * bytes <= room);
+        let fitting = |space: u64| largest_fitting(64 << 20, 1 << 20, |bytes| 4 * bytes <= space);
         assert_eq!(fitting(1 << 30), Some(64 << 20));
         assert_eq!(fitting(150 << 20), Some(32 << 20));
         assert_eq!(fitting(4 << 20), Some(1 << 20));

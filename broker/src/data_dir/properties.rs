@@ -131,8 +131,8 @@ impl Properties {
     }
 
     /// Rejects a data directory of another broker or cluster.
-    pub(super) fn check(&self, folder: &Path, config: &BrokerConfig) -> Result<(), DataDirError> {
-        let path = || folder.display().to_string();
+    pub(super) fn check(&self, dir: &Path, config: &BrokerConfig) -> Result<(), DataDirError> {
+        let path = || dir.display().to_string();
         if self.node_id != config.broker_id {
             return Err(DataDirError::OtherBroker {
                 path: path(),

@@ -18,12 +18,12 @@ use super::properties::{Properties, PropertiesError};
 use super::{DataDirError, META, failed, kept, read_bounded, replace, sync};
 
 /// Does nothing if the file is intact, or if the metadata may belong to another data directory.
-pub(super) fn restore_properties(folder: &Path, config: &BrokerConfig) -> Result<(), DataDirError> {
+pub(super) fn restore_properties(dir: &Path, config: &BrokerConfig) -> Result<(), DataDirError> {
     if config.cluster_nodes.len() < 2 {
         return Ok(());
     }
-    let Some(owner) = owner_of_metadata(folder) else {
-        return regenerate_properties(folder, config);
+    let Some(owner) = owner_of_metadata(dir) else {
+        return regenerate_properties(dir, config);
     };
     if owner.broker != config.broker_id {
         return Ok(());
@@ -35,7 +35,7 @@ pub(super) fn restore_properties(folder: &Path, config: &BrokerConfig) -> Result
         node_id: owner.broker,
         directory_id: owner.folder.to_string(),
     };
-    let path = folder.join(META);
+    let path = dir.join(META);
     let text = read_bounded(&path)?;
     let damage = match text.as_deref().map(Properties::parse) {
         None => "it is missing".to_owned(),
@@ -46,10 +46,10 @@ pub(super) fn restore_properties(folder: &Path, config: &BrokerConfig) -> Result
         Some(Ok(_) | Err(PropertiesError::NewerFormat { .. })) => return Ok(()),
     };
     if let Some(text) = text {
-        quarantine(folder, &text)?;
+        quarantine(dir, &text)?;
     }
     let text = with_adopted(&right.to_text(), &owner.cluster_id);
-    replace(folder, META, text.as_bytes())?;
+    replace(dir, META, text.as_bytes())?;
     tracing::error!(
         "`{}` cannot be used: {damage}. It is written anew from the metadata",
         path.display()
@@ -59,18 +59,18 @@ pub(super) fn restore_properties(folder: &Path, config: &BrokerConfig) -> Result
 
 /// For a data directory without a usable snapshot. Requires a journal, which proves that a broker
 /// has run here and stops the metadata thread from bootstrapping a cluster.
-fn regenerate_properties(folder: &Path, config: &BrokerConfig) -> Result<(), DataDirError> {
-    if !kept(folder)?.contains(&("journal", true)) {
+fn regenerate_properties(dir: &Path, config: &BrokerConfig) -> Result<(), DataDirError> {
+    if !kept(dir)?.contains(&("journal", true)) {
         return Ok(());
     }
-    let path = folder.join(META);
+    let path = dir.join(META);
     if let Some(text) = read_bounded(&path)? {
         match Properties::parse(&text) {
-            Err(PropertiesError::Damaged(_)) => quarantine(folder, &text)?,
+            Err(PropertiesError::Damaged(_)) => quarantine(dir, &text)?,
             Ok(_) | Err(PropertiesError::NewerFormat { .. }) => return Ok(()),
         }
     }
-    replace(folder, META, Properties::draw(config).to_text().as_bytes())?;
+    replace(dir, META, Properties::draw(config).to_text().as_bytes())?;
     tracing::error!(
         "`{}` and the metadata are both missing or damaged: this folder joins the cluster as a replaced disk, with \
          a new `directory.id`",
@@ -79,11 +79,11 @@ fn regenerate_properties(folder: &Path, config: &BrokerConfig) -> Result<(), Dat
     Ok(())
 }
 
-fn quarantine(folder: &Path, text: &str) -> Result<(), DataDirError> {
-    let kept = folder.join(format!("quarantine/{META}.{}.replaced", unix_millis()));
+fn quarantine(dir: &Path, text: &str) -> Result<(), DataDirError> {
+    let kept = dir.join(format!("quarantine/{META}.{}.replaced", unix_millis()));
     fs::create_dir_all(&kept).map_err(failed("create", &kept))?;
     replace(&kept, META, text.as_bytes())?;
-    sync(&folder.join("quarantine"))
+    sync(&dir.join("quarantine"))
 }
 
 /// Whether `found` is a corrupted form of `right`. Directory ids are random, so two that differ in
@@ -105,8 +105,8 @@ fn is_garbled(found: &Properties, right: &Properties, cluster_id: &str) -> bool 
 }
 
 /// Ignores errors, which the metadata thread reports later.
-fn owner_of_metadata(folder: &Path) -> Option<SnapshotOwner> {
-    let mut file = File::open(folder.join(SNAPSHOT))
+fn owner_of_metadata(dir: &Path) -> Option<SnapshotOwner> {
+    let mut file = File::open(dir.join(SNAPSHOT))
         .ok()?
         .take(SNAPSHOT_MAX_BYTES);
     let mut bytes = Vec::new();

@@ -14,8 +14,8 @@ fn config(path: &Path) -> BrokerConfig {
 
 #[test]
 fn a_directory_keeps_its_identity() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("new/data");
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("new/data");
     let first = DataDir::open(&config(&path)).unwrap();
     let (cluster, directory) = (
         first.cluster_id().to_owned(),
@@ -49,56 +49,56 @@ fn a_directory_keeps_its_identity() {
 
 #[test]
 fn a_second_broker_is_rejected_by_the_process_that_holds_the_directory() {
-    let folder = tempfile::tempdir().unwrap();
-    let first = DataDir::open(&config(folder.path())).unwrap();
-    let refused = DataDir::open(&config(folder.path())).unwrap_err();
+    let dir = tempfile::tempdir().unwrap();
+    let first = DataDir::open(&config(dir.path())).unwrap();
+    let rejected = DataDir::open(&config(dir.path())).unwrap_err();
     let pid = std::process::id();
     assert!(
-        refused
+        rejected
             .to_string()
             .contains(&format!("in use by process {pid}:")),
-        "{refused}"
+        "{rejected}"
     );
     drop(first);
-    assert!(DataDir::open(&config(folder.path())).is_ok());
+    assert!(DataDir::open(&config(dir.path())).is_ok());
 }
 
 #[test]
 fn the_directory_of_another_broker_or_cluster_is_rejected() {
-    let folder = tempfile::tempdir().unwrap();
-    drop(DataDir::open(&config(folder.path())).unwrap());
-    let refused = DataDir::open(&BrokerConfig {
+    let dir = tempfile::tempdir().unwrap();
+    drop(DataDir::open(&config(dir.path())).unwrap());
+    let rejected = DataDir::open(&BrokerConfig {
         broker_id: BrokerId::new(2),
-        ..config(folder.path())
+        ..config(dir.path())
     })
     .unwrap_err();
     assert!(
-        matches!(refused, DataDirError::OtherBroker { found, configured, .. }
+        matches!(rejected, DataDirError::OtherBroker { found, configured, .. }
             if found == BrokerId::new(1) && configured == BrokerId::new(2)),
-        "{refused}"
+        "{rejected}"
     );
-    let refused = DataDir::open(&BrokerConfig {
+    let rejected = DataDir::open(&BrokerConfig {
         cluster_id: Some("other".to_owned()),
-        ..config(folder.path())
+        ..config(dir.path())
     })
     .unwrap_err();
     assert!(
-        matches!(refused, DataDirError::OtherCluster { .. }),
-        "{refused}"
+        matches!(rejected, DataDirError::OtherCluster { .. }),
+        "{rejected}"
     );
 }
 
 #[test]
 fn a_newer_or_damaged_format_is_rejected() {
-    let folder = tempfile::tempdir().unwrap();
-    drop(DataDir::open(&config(folder.path())).unwrap());
-    let meta = folder.path().join(META);
+    let dir = tempfile::tempdir().unwrap();
+    drop(DataDir::open(&config(dir.path())).unwrap());
+    let meta = dir.path().join(META);
     let text = fs::read_to_string(&meta).unwrap();
-    let refuse = |text: &str| {
+    let reject = |text: &str| {
         fs::write(&meta, text).unwrap();
-        DataDir::open(&config(folder.path())).unwrap_err()
+        DataDir::open(&config(dir.path())).unwrap_err()
     };
-    let newer = refuse(&text.replace("format.version=2", "format.version=3"));
+    let newer = reject(&text.replace("format.version=2", "format.version=3"));
     assert!(
         matches!(
             newer,
@@ -111,7 +111,7 @@ fn a_newer_or_damaged_format_is_rejected() {
         "{newer}"
     );
     // A newer format may redefine the other keys.
-    let newer = refuse("corelog.format.version=9\n");
+    let newer = reject("corelog.format.version=9\n");
     assert!(
         matches!(newer, DataDirError::NewerFormat { found: 9, .. }),
         "{newer}"
@@ -133,39 +133,39 @@ fn a_newer_or_damaged_format_is_rejected() {
         ("directory.id=", "#", "`directory.id` is missing"),
         ("\nversion=1", "\nversion=7", "`version` cannot be `7`"),
     ] {
-        let refused = refuse(&text.replace(from, to)).to_string();
-        assert!(refused.contains(reason), "{refused}");
+        let rejected = reject(&text.replace(from, to)).to_string();
+        assert!(rejected.contains(reason), "{rejected}");
     }
     // Unknown Kafka keys are ignored.
     fs::write(&meta, format!("{text}controller.mode=1\n")).unwrap();
-    assert!(DataDir::open(&config(folder.path())).is_ok());
+    assert!(DataDir::open(&config(dir.path())).is_ok());
 }
 
 #[test]
 fn a_used_directory_that_lost_its_identity_is_rejected() {
-    let folder = tempfile::tempdir().unwrap();
-    drop(DataDir::open(&config(folder.path())).unwrap());
-    fs::remove_file(folder.path().join(META)).unwrap();
-    fs::create_dir(folder.path().join("journal")).unwrap();
-    drop(DataDir::open(&config(folder.path())).unwrap());
+    let dir = tempfile::tempdir().unwrap();
+    drop(DataDir::open(&config(dir.path())).unwrap());
+    fs::remove_file(dir.path().join(META)).unwrap();
+    fs::create_dir(dir.path().join("journal")).unwrap();
+    drop(DataDir::open(&config(dir.path())).unwrap());
 
-    fs::remove_file(folder.path().join(META)).unwrap();
-    fs::create_dir_all(folder.path().join("data/orders-0")).unwrap();
-    let refused = DataDir::open(&config(folder.path())).unwrap_err();
+    fs::remove_file(dir.path().join(META)).unwrap();
+    fs::create_dir_all(dir.path().join("data/orders-0")).unwrap();
+    let rejected = DataDir::open(&config(dir.path())).unwrap_err();
     assert!(
-        matches!(&refused, DataDirError::MetaMissing { found, .. } if found == "data"),
-        "{refused}"
+        matches!(&rejected, DataDirError::MetaMissing { found, .. } if found == "data"),
+        "{rejected}"
     );
 }
 
 #[test]
-fn what_lies_in_data_before_the_first_start_is_to_be_taken_over() {
-    let folder = tempfile::tempdir().unwrap();
-    let data = folder.path().join("data");
+fn what_lies_in_data_before_the_first_start_is_to_be_imported() {
+    let dir = tempfile::tempdir().unwrap();
+    let data = dir.path().join("data");
     fs::create_dir_all(data.join("orders-0")).unwrap();
-    drop(DataDir::open(&config(folder.path())).unwrap());
+    drop(DataDir::open(&config(dir.path())).unwrap());
     assert!(!data.exists());
-    assert!(folder.path().join("import/orders-0").is_dir());
+    assert!(dir.path().join("import/orders-0").is_dir());
 }
 
 /// Only `data` was restored or survived. The segments lack the records that were in the journal.
@@ -183,16 +183,16 @@ fn partitions_of_ours_without_their_journal_are_not_taken_for_kafka_s() {
         ),
     ];
     for (files, why) in leftovers {
-        let folder = tempfile::tempdir().unwrap();
-        let data = folder.path().join("data");
+        let dir = tempfile::tempdir().unwrap();
+        let data = dir.path().join("data");
         fs::create_dir_all(data.join("orders-0")).unwrap();
         for file in files {
             fs::write(data.join(file), "").unwrap();
         }
-        let refused = DataDir::open(&config(folder.path())).unwrap_err();
+        let rejected = DataDir::open(&config(dir.path())).unwrap_err();
         assert!(
-            matches!(refused, DataDirError::OnlyData { .. }),
-            "{why}: {refused}"
+            matches!(rejected, DataDirError::OnlyData { .. }),
+            "{why}: {rejected}"
         );
         assert!(data.join("orders-0/0.log").exists(), "{why}");
     }
@@ -200,25 +200,25 @@ fn partitions_of_ours_without_their_journal_are_not_taken_for_kafka_s() {
 
 #[test]
 fn a_directory_of_kafka_s_own_is_rejected_and_stays_as_it_is() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let text =
         "#\n#Mon Dec 21 10:39:53 UTC 2026\nnode.id=1\nversion=1\ncluster.id=4L6g3nShT-eMCtK\n";
-    fs::write(folder.path().join(META), text).unwrap();
-    let refused = DataDir::open(&config(folder.path())).unwrap_err();
-    assert!(matches!(refused, DataDirError::Kafkas { .. }), "{refused}");
-    assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 1);
+    fs::write(dir.path().join(META), text).unwrap();
+    let rejected = DataDir::open(&config(dir.path())).unwrap_err();
+    assert!(matches!(rejected, DataDirError::Kafkas { .. }), "{rejected}");
+    assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
 }
 
 #[test]
 fn ports_are_there_only_while_the_broker_serves() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let ports = Ports {
         native: ([127, 0, 0, 1], 9190).into(),
         kafka: Some(([127, 0, 0, 1], 9092).into()),
         http: ([127, 0, 0, 1], 9191).into(),
     };
-    let path = folder.path().join(PORTS);
-    let running = DataDir::open(&config(folder.path())).unwrap();
+    let path = dir.path().join(PORTS);
+    let running = DataDir::open(&config(dir.path())).unwrap();
     assert!(!path.exists());
     running.write_ports(&ports).unwrap();
     assert_eq!(
@@ -228,7 +228,7 @@ fn ports_are_there_only_while_the_broker_serves() {
     // Killed: the file stays until the next start.
     drop(running);
     assert!(path.exists());
-    let next = DataDir::open(&config(folder.path())).unwrap();
+    let next = DataDir::open(&config(dir.path())).unwrap();
     assert!(!path.exists());
     next.write_ports(&ports).unwrap();
     next.close().unwrap();
@@ -237,28 +237,28 @@ fn ports_are_there_only_while_the_broker_serves() {
 
 #[test]
 fn a_directory_that_cannot_be_made_is_an_error_with_its_path() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("file");
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("file");
     fs::write(&file, "").unwrap();
-    let refused = DataDir::open(&config(&file)).unwrap_err().to_string();
-    assert!(refused.contains("file"), "{refused}");
+    let rejected = DataDir::open(&config(&file)).unwrap_err().to_string();
+    assert!(rejected.contains("file"), "{rejected}");
 }
 
 #[test]
 fn an_older_directory_is_given_the_newest_format_and_nothing_else() {
-    let folder = tempfile::tempdir().unwrap();
-    let meta = folder.path().join(META);
+    let dir = tempfile::tempdir().unwrap();
+    let meta = dir.path().join(META);
     let old = "# by hand\nversion=1\ncluster.id=old\nnode.id=1\ndirectory.id=d\n\
                corelog.format.version = 1\nunknown=1\n";
     fs::write(&meta, old).unwrap();
     let other = BrokerConfig {
         broker_id: BrokerId::new(2),
-        ..config(folder.path())
+        ..config(dir.path())
     };
     assert!(DataDir::open(&other).is_err());
     assert_eq!(fs::read_to_string(&meta).unwrap(), old);
     assert_eq!(
-        DataDir::open(&config(folder.path())).unwrap().cluster_id(),
+        DataDir::open(&config(dir.path())).unwrap().cluster_id(),
         "old"
     );
     assert_eq!(
@@ -269,11 +269,11 @@ fn an_older_directory_is_given_the_newest_format_and_nothing_else() {
 
 #[test]
 fn a_node_among_others_has_no_cluster_until_it_has_joined_one() {
-    let folder = tempfile::tempdir().unwrap();
-    let (alone, meta) = (config(folder.path()), folder.path().join(META));
+    let dir = tempfile::tempdir().unwrap();
+    let (alone, meta) = (config(dir.path()), dir.path().join(META));
     let listed = BrokerConfig {
         cluster_nodes: "1@127.0.0.1:1, 2@127.0.0.1:2".parse().unwrap(),
-        ..config(folder.path())
+        ..config(dir.path())
     };
     let ids = |config| {
         let opened = DataDir::open(config).unwrap();
@@ -294,7 +294,7 @@ fn a_node_among_others_has_no_cluster_until_it_has_joined_one() {
 }
 
 /// A cluster member's data directory, with only the snapshot that holds its ids.
-fn member_s_folder(path: &Path) -> BrokerConfig {
+fn member_directory(path: &Path) -> BrokerConfig {
     let config = BrokerConfig {
         cluster_nodes: "1@a:1, 2@b:1".to_owned().try_into().unwrap(),
         ..config(path)
@@ -311,8 +311,8 @@ fn member_s_folder(path: &Path) -> BrokerConfig {
 
 #[test]
 fn a_member_of_a_cluster_outlives_damage_to_its_properties() {
-    let folder = tempfile::tempdir().unwrap();
-    let (config, path) = (member_s_folder(folder.path()), folder.path().join(META));
+    let dir = tempfile::tempdir().unwrap();
+    let (config, path) = (member_directory(dir.path()), dir.path().join(META));
     let (sound, directory) = (
         fs::read(&path).unwrap(),
         DataDir::open(&config).unwrap().directory(),
@@ -343,14 +343,14 @@ fn a_member_of_a_cluster_outlives_damage_to_its_properties() {
     assert_opens("a line break in the id");
     fs::remove_file(&path).unwrap();
     assert_opens("missing");
-    assert!(folder.path().join("quarantine").exists());
+    assert!(dir.path().join("quarantine").exists());
 }
 
 #[test]
 fn the_metadata_of_an_earlier_disk_does_not_rename_a_directory() {
     let [old, new] = [(); 2].map(|()| tempfile::tempdir().unwrap());
-    member_s_folder(old.path());
-    let config = member_s_folder(new.path());
+    member_directory(old.path());
+    let config = member_directory(new.path());
     let directory = DataDir::open(&config).unwrap().directory();
     let [from, to] = [&old, &new].map(|it| it.path().join("metadata/snapshot"));
     fs::copy(from, to).unwrap();

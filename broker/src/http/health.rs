@@ -112,7 +112,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_full_disk_degrades_and_is_told_once() {
+    fn a_full_disk_degrades_and_is_reported_once() {
         let full = |shard| {
             let mut snapshot = ShardMetrics::default().snapshot(ShardId::new(shard));
             snapshot.short_of_room = true;

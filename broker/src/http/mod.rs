@@ -43,12 +43,12 @@ const OPENMETRICS: &str = "application/openmetrics-text; version=1.0.0; charset=
 const STOP_GRACE: Duration = Duration::from_secs(1);
 
 /// A handle to the HTTP thread, which stops when this is dropped.
-pub(crate) struct Control {
+pub(crate) struct HttpServer {
     stop: Option<oneshot::Sender<()>>,
     thread: Option<JoinHandle<()>>,
 }
 
-impl Control {
+impl HttpServer {
     /// Serves on `listener` until stopped. Shards are not queried until `start` shows that startup
     /// is complete. `series_max` is `metrics.series.max`.
     pub(crate) fn start(
@@ -98,7 +98,7 @@ impl Control {
     }
 }
 
-impl Drop for Control {
+impl Drop for HttpServer {
     fn drop(&mut self) {
         self.end();
     }

@@ -79,8 +79,8 @@ impl StatsCollector {
             shards: Vec::new(),
             silent: Vec::new(),
         };
-        for answer in self.query_all(|shard| self.ask.snapshot(shard)).await {
-            match answer {
+        for response in self.query_all(|shard| self.ask.snapshot(shard)).await {
+            match response {
                 Ok(snapshot) => collected.shards.push(snapshot),
                 Err(shard) => collected.silent.push(shard),
             }
@@ -93,15 +93,15 @@ impl StatsCollector {
         if self.startup_progress().is_some() {
             return None;
         }
-        let answer = tokio::time::timeout(RESPONSE_TIMEOUT, self.ask.cluster()?);
-        answer.await.ok()?.ok()
+        let response = tokio::time::timeout(RESPONSE_TIMEOUT, self.ask.cluster()?);
+        response.await.ok()?.ok()
     }
 
     /// Follower lag, aggregated over the shards that respond in time.
     pub(super) async fn lags(&self) -> FollowerLags {
         let mut all = FollowerLags::default();
-        let answers = self.query_all(|shard| self.ask.lags(shard)).await;
-        for (follower, lag) in answers.into_iter().flatten().flat_map(|lags| lags.0) {
+        let responses = self.query_all(|shard| self.ask.lags(shard)).await;
+        for (follower, lag) in responses.into_iter().flatten().flat_map(|lags| lags.0) {
             all.add(follower, lag);
         }
         all
@@ -146,16 +146,16 @@ impl StatsCollector {
         ask: impl Fn(ShardId) -> Option<ReplyReceiver<T>>,
     ) -> Vec<Result<T, ShardId>> {
         let is_starting = self.startup_progress().is_some();
-        let answers = (0..self.shards).map(ShardId::new).map(async |shard| {
+        let responses = (0..self.shards).map(ShardId::new).map(async |shard| {
             if is_starting {
                 return Err(shard);
             }
-            let answer = ask(shard).ok_or(shard)?;
-            match tokio::time::timeout(RESPONSE_TIMEOUT, answer).await {
-                Ok(Ok(answer)) => Ok(answer),
+            let response = ask(shard).ok_or(shard)?;
+            match tokio::time::timeout(RESPONSE_TIMEOUT, response).await {
+                Ok(Ok(response)) => Ok(response),
                 Ok(Err(_)) | Err(_) => Err(shard),
             }
         });
-        join_all(answers).await
+        join_all(responses).await
     }
 }

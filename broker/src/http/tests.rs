@@ -33,8 +33,8 @@ where
     }
 
     fn cluster(&self) -> Option<ReplyReceiver<ClusterSnapshot>> {
-        let (reply, answer) = remote::channel();
-        reply.send(ClusterSnapshot::default()).ok().map(|()| answer)
+        let (reply, response) = remote::channel();
+        reply.send(ClusterSnapshot::default()).ok().map(|()| response)
     }
 
     fn lags(&self, _: ShardId) -> Option<ReplyReceiver<corelog_telemetry::metrics::FollowerLags>> {
@@ -53,16 +53,16 @@ where
             fetch_bytes: 0,
             fetch_records: 0,
         };
-        Some(answered(ShardStats {
+        Some(ready_reply(ShardStats {
             topics: BTreeMap::from([(format!("topic-{shard}").into(), vec![partition])]),
             ..ShardStats::default()
         }))
     }
 }
 
-fn answered<T: Send>(answer: T) -> ReplyReceiver<T> {
+fn ready_reply<T: Send>(response: T) -> ReplyReceiver<T> {
     let (reply, receiver) = remote::channel();
-    assert!(reply.send(answer).is_ok());
+    assert!(reply.send(response).is_ok());
     receiver
 }
 
@@ -74,13 +74,13 @@ fn serve_with(
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     Served {
         address: listener.local_addr().unwrap(),
-        http: Control::start(listener, shards, 100, start, Shards(ask)).unwrap(),
+        http: HttpServer::start(listener, shards, 100, start, Shards(ask)).unwrap(),
     }
 }
 
 struct Served {
     address: SocketAddr,
-    http: Control,
+    http: HttpServer,
 }
 
 impl Served {
@@ -95,9 +95,9 @@ impl Served {
 
 fn start(
     shards: usize,
-    answer: impl Fn(ShardId) -> Option<ShardSnapshot> + Send + Sync + 'static,
+    respond: impl Fn(ShardId) -> Option<ShardSnapshot> + Send + Sync + 'static,
 ) -> Served {
-    serve_with(shards, started(), move |shard| answer(shard).map(answered))
+    serve_with(shards, started(), move |shard| respond(shard).map(ready_reply))
 }
 
 fn started() -> Progress {
@@ -113,9 +113,9 @@ fn get(address: SocketAddr, path: &str) -> (String, String) {
         "GET {path} HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n"
     )
     .unwrap();
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).unwrap();
-    let (head, body) = answer.split_once("\r\n\r\n").unwrap();
+    let mut response = String::new();
+    stream.read_to_string(&mut response).unwrap();
+    let (head, body) = response.split_once("\r\n\r\n").unwrap();
     (head.lines().next().unwrap().to_owned(), body.to_owned())
 }
 
@@ -164,7 +164,7 @@ fn health_names_what_is_wrong() {
 }
 
 #[test]
-fn a_broker_that_does_not_serve_every_partition_is_degraded_and_answers_ok() {
+fn a_broker_that_does_not_serve_every_partition_is_degraded_and_responds_ok() {
     let http = start(1, |shard| {
         let mut snapshot = snapshot(shard, None);
         snapshot.unusable_partitions = 2;
@@ -181,12 +181,12 @@ fn a_broker_that_does_not_serve_every_partition_is_degraded_and_answers_ok() {
 }
 
 #[test]
-fn a_broker_that_starts_tells_how_far_it_is_and_asks_no_shard() {
+fn a_broker_that_starts_reports_how_far_it_is_and_asks_no_shard() {
     let start = Progress::default();
     start.begin("opening partitions", 1000);
     start.advance(12);
     let http = serve_with(1, start.clone(), |shard| {
-        Some(answered(snapshot(shard, None)))
+        Some(ready_reply(snapshot(shard, None)))
     });
     let (status, body) = get(http.address(), "/health");
     assert_eq!(status, "HTTP/1.1 503 Service Unavailable");

@@ -76,7 +76,7 @@ mod tests {
         assert_eq!(ByteSize::parse("64 MiB"), Some(64 << 20));
         assert_eq!(ByteSize::parse("4kib"), Some(4096));
         assert_eq!(ByteSize::parse("-1"), Some(-1));
-        for refused in [
+        for rejected in [
             "",
             "MiB",
             "1 MB",
@@ -84,7 +84,7 @@ mod tests {
             "9223372036854775807 TiB",
             "1 MiB 2",
         ] {
-            assert_eq!(ByteSize::parse(refused), None, "{refused:?}");
+            assert_eq!(ByteSize::parse(rejected), None, "{rejected:?}");
         }
     }
 

@@ -18,7 +18,7 @@ impl BrokerConfig {
     pub fn peer_address(&self, listening: u16) -> ListenAddress {
         let listed = self.cluster_nodes.address(self.broker_id);
         match (&self.peer_advertised, &self.peer_listen, listed) {
-            (Some(told), ..) | (None, None, Some(told)) => told.clone(),
+            (Some(advertised), ..) | (None, None, Some(advertised)) => advertised.clone(),
             (None, Some(own), _) if !own.is_every_address() => {
                 ListenAddress::new(own.host(), listening)
             }
@@ -48,11 +48,11 @@ impl BrokerConfig {
                  broker.session.timeout.ms ({session}): one late heartbeat would fence the broker"
             ));
         }
-        if let Some(told) = &self.peer_advertised
-            && !told.is_destination()
+        if let Some(advertised) = &self.peer_advertised
+            && !advertised.is_destination()
         {
             return Err(format!(
-                "`peer.advertised` cannot be `{told}`: name the host and the port at which other \
+                "`peer.advertised` cannot be `{advertised}`: name the host and the port at which other \
                  nodes reach this one"
             ));
         }
@@ -84,7 +84,7 @@ impl BrokerConfig {
         if !nodes.any(|(id, address)| id != self.broker_id && !address.is_loopback()) {
             return Ok(());
         }
-        let told = |host: &str, remedy: &str| match listen_address::is_loopback(host) {
+        let advertised = |host: &str, remedy: &str| match listen_address::is_loopback(host) {
             true => Err(format!(
                 "this broker tells others to reach it at {host}, which is themselves: {remedy}"
             )),
@@ -97,11 +97,11 @@ impl BrokerConfig {
             }
             (None, _) => "list it in `cluster.nodes` under an address that they reach",
         };
-        told(self.peer_address(0).host(), remedy)?;
+        advertised(self.peer_address(0).host(), remedy)?;
         if self.advertised_host.is_some() || !self.is_broker() {
             return Ok(());
         }
-        told(
+        advertised(
             self.advertised_host(),
             "set `listen` to an address that they reach, such as 0.0.0.0:9190, or set \
              `advertised.host`",
@@ -109,7 +109,7 @@ impl BrokerConfig {
         if self.kafka_listen.is_none() || self.kafka_advertised_host.is_some() {
             return Ok(());
         }
-        told(
+        advertised(
             self.kafka_advertised_host(),
             "set `kafka.listen` to an address that Kafka's clients reach, such as 0.0.0.0:9092, \
              or to nothing, or set `kafka.advertised.host`",
@@ -156,19 +156,19 @@ mod tests {
 
     #[test]
     fn other_nodes_are_told_the_most_particular_address() {
-        let told = |settings: &[&str]| configured(settings).unwrap().peer_address(7).to_string();
-        assert_eq!(told(&[]), "127.0.0.1:7");
-        assert_eq!(told(&["advertised.host=a", "advertised.port=8"]), "a:8");
-        assert_eq!(told(&["advertised.host=a", "peer.listen=b:0"]), "b:7");
-        assert_eq!(told(&["advertised.host=a", "peer.listen=[::]:0"]), "a:7");
-        assert_eq!(told(&["cluster.nodes=1@c:9", "peer.listen=b:0"]), "b:7");
-        assert_eq!(told(&["cluster.nodes=1@c:9", "peer.listen=[::]:0"]), "c:7");
-        assert_eq!(told(&["cluster.nodes=1@c:9"]), "c:9");
-        assert_eq!(told(&["cluster.nodes=1@c:9", "peer.advertised=d:5"]), "d:5");
+        let advertised = |settings: &[&str]| configured(settings).unwrap().peer_address(7).to_string();
+        assert_eq!(advertised(&[]), "127.0.0.1:7");
+        assert_eq!(advertised(&["advertised.host=a", "advertised.port=8"]), "a:8");
+        assert_eq!(advertised(&["advertised.host=a", "peer.listen=b:0"]), "b:7");
+        assert_eq!(advertised(&["advertised.host=a", "peer.listen=[::]:0"]), "a:7");
+        assert_eq!(advertised(&["cluster.nodes=1@c:9", "peer.listen=b:0"]), "b:7");
+        assert_eq!(advertised(&["cluster.nodes=1@c:9", "peer.listen=[::]:0"]), "c:7");
+        assert_eq!(advertised(&["cluster.nodes=1@c:9"]), "c:9");
+        assert_eq!(advertised(&["cluster.nodes=1@c:9", "peer.advertised=d:5"]), "d:5");
     }
 
     #[test]
-    fn what_is_wrong_is_told_with_its_remedy() {
+    fn an_error_names_its_remedy() {
         let cases: [(&[&str], &str); 9] = [
             (
                 &[FAR, "broker.id=4"],
@@ -187,8 +187,8 @@ mod tests {
             (&["broker.session.timeout.ms=499"], "one late heartbeat"),
         ];
         for (settings, words) in cases {
-            let refused = configured(settings).unwrap_err();
-            assert!(refused.contains(words), "{refused}");
+            let rejected = configured(settings).unwrap_err();
+            assert!(rejected.contains(words), "{rejected}");
         }
     }
 

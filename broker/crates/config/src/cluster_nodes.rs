@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_that_cannot_work_is_refused() {
+    fn a_list_that_cannot_work_is_rejected() {
         for (text, why) in [
             ("a:9190", "`a:9190` is not of the form ID@HOST:PORT"),
             ("1@a", "`1@a` is not of the form ID@HOST:PORT"),
@@ -149,8 +149,8 @@ mod tests {
             ("1@a:0", "nobody can connect to a:0"),
             ("1@0.0.0.0:1", "nobody can connect to 0.0.0.0:1"),
         ] {
-            let refused = read(text).expect_err(text);
-            assert!(refused.starts_with(why), "{refused}");
+            let rejected = read(text).expect_err(text);
+            assert!(rejected.starts_with(why), "{rejected}");
         }
     }
 }

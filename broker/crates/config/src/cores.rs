@@ -141,7 +141,7 @@ mod tests {
         assert_eq!(parse("2"), Some(Cores::Count(2)));
         assert_eq!(parse("0,2-3"), Some(Cores::List(vec![0, 2, 3])));
         assert_eq!(parse("1,"), Some(Cores::List(vec![1])));
-        for refused in [
+        for rejected in [
             "",
             "0",
             "-1",
@@ -152,12 +152,12 @@ mod tests {
             "1,,2",
             "1025",
         ] {
-            assert_eq!(parse(refused), None, "{refused:?}");
+            assert_eq!(parse(rejected), None, "{rejected:?}");
         }
     }
 
     #[test]
-    fn cores_that_the_machine_lacks_are_refused_by_name() {
+    fn cores_that_the_machine_lacks_are_rejected_by_name() {
         let available = [0, 1, 4];
         assert_eq!(Cores::All.choose(&available).unwrap(), [0, 1, 4]);
         assert_eq!(Cores::Count(2).choose(&available).unwrap(), [0, 1]);

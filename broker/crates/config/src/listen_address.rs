@@ -131,7 +131,7 @@ mod tests {
         assert_eq!(local.resolve().unwrap(), ([127, 0, 0, 1], 9190).into());
         let six = parse("[::1]:0").unwrap();
         assert_eq!((six.host(), six.to_string().as_str()), ("::1", "[::1]:0"));
-        for refused in [
+        for rejected in [
             "",
             "9190",
             ":9190",
@@ -143,7 +143,7 @@ mod tests {
             "[[]]:1",
             "[host]:1",
         ] {
-            assert_eq!(parse(refused), None, "{refused:?}");
+            assert_eq!(parse(rejected), None, "{rejected:?}");
         }
     }
 }

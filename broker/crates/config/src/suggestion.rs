@@ -18,7 +18,7 @@ const MILLIS: [(&str, u64); 4] = [
 const MICROS: [(&str, u64); 2] = [("s", 1_000_000), ("ms", 1_000)];
 
 /// An allowed spelling of the rejected `text`.
-pub(super) fn meant(text: &str, allowed: &Allowed) -> Option<String> {
+pub(super) fn suggest(text: &str, allowed: &Allowed) -> Option<String> {
     let text = text.trim();
     let digits = text
         .find(|c: char| !c.is_ascii_digit() && c != '.')
@@ -40,11 +40,11 @@ pub(super) fn meant(text: &str, allowed: &Allowed) -> Option<String> {
     let in_units = units
         .iter()
         .find(|(_, scale)| number >= *scale && number.is_multiple_of(*scale));
-    let meant = match in_units {
+    let suggestion = match in_units {
         Some((name, scale)) => format!("{}{name}", number / scale),
         None => number.to_string(),
     };
-    allowed.number(&meant).map(|_| meant)
+    allowed.number(&suggestion).map(|_| suggestion)
 }
 
 /// Reads ambiguous units such as `MB` as binary ones, for the suggestion only.
@@ -85,7 +85,7 @@ mod tests {
     };
 
     #[test]
-    fn a_size_and_a_time_are_guessed_for_what_the_setting_is() {
+    fn a_size_and_a_time_are_suggested_for_what_the_setting_is() {
         for (allowed, text, expected) in [
             (SIZE, "1GB", "1GiB"),
             (SIZE, "64 m", "64MiB"),
@@ -99,12 +99,12 @@ mod tests {
             (SHORT_TIME, "0.25s", "250ms"),
         ] {
             assert!(allowed.number(text).is_none(), "{text}");
-            assert_eq!(meant(text, &allowed).as_deref(), Some(expected), "{text}");
+            assert_eq!(suggest(text, &allowed).as_deref(), Some(expected), "{text}");
         }
     }
 
     #[test]
-    fn nothing_is_guessed_that_would_be_refused_as_well() {
+    fn nothing_is_suggested_that_would_be_rejected_as_well() {
         for (allowed, text) in [
             (SIZE, "1KB"),
             (SIZE, "9GB"),
@@ -122,7 +122,7 @@ mod tests {
             (Allowed::integer(0, 100), "1k"),
             (Allowed::Boolean, "1k"),
         ] {
-            assert_eq!(meant(text, &allowed), None, "{text}");
+            assert_eq!(suggest(text, &allowed), None, "{text}");
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use super::Allowed;
-use super::suggestion::meant;
+use super::suggestion::suggest;
 
 /// One row of the table behind the settings `C`.
 pub struct Key<C: 'static> {
@@ -19,7 +19,7 @@ pub struct Key<C: 'static> {
 
 /// A value outside what its key allows.
 #[derive(Clone, PartialEq, Debug, thiserror::Error)]
-#[error("`{key}` cannot be `{value}`: it must be {allowed}{}", DidYouMean(meant(.value, .allowed)))]
+#[error("`{key}` cannot be `{value}`: it must be {allowed}{}", DidYouMean(suggest(.value, .allowed)))]
 pub struct InvalidValue {
     pub key: &'static str,
     pub value: String,
@@ -32,7 +32,7 @@ pub(super) struct DidYouMean<T>(pub(super) Option<T>);
 impl<T: fmt::Display> fmt::Display for DidYouMean<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.0 {
-            Some(meant) => write!(f, "; did you mean `{meant}`?"),
+            Some(suggestion) => write!(f, "; did you mean `{suggestion}`?"),
             None => Ok(()),
         }
     }

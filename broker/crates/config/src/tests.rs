@@ -127,18 +127,18 @@ fn check_key<C: Default + Clone + PartialEq + std::fmt::Debug>(key: &Key<C>) {
     }
     for value in outside(&key.allowed) {
         let mut config = C::default();
-        let Err(refused) = key.set(&mut config, &value) else {
+        let Err(rejected) = key.set(&mut config, &value) else {
             panic!("`{}` accepts `{value}`", key.name);
         };
         assert_eq!(config, defaults, "a refused value changed `{}`", key.name);
-        let message = refused.to_string();
+        let message = rejected.to_string();
         assert!(message.contains(&format!("`{}`", key.name)), "{message}");
         assert!(message.contains(&key.allowed.to_string()), "{message}");
     }
 }
 
 #[test]
-fn every_key_takes_its_default_and_its_edges_and_refuses_what_lies_outside() {
+fn every_key_takes_its_default_and_its_edges_and_rejects_what_lies_outside() {
     for key in BrokerConfig::KEYS {
         check_key(key);
     }
@@ -228,65 +228,65 @@ fn later_layers_win() {
 }
 
 #[test]
-fn a_refusal_says_where_the_value_stands() {
+fn a_rejection_says_where_the_value_stands() {
     let mut layers = ConfigLayers::new();
-    let refused = layers.file("c.toml", "[journal]\nfiles = 1").unwrap_err();
+    let rejected = layers.file("c.toml", "[journal]\nfiles = 1").unwrap_err();
     assert_eq!(
-        refused.to_string(),
+        rejected.to_string(),
         "c.toml: `journal.files` cannot be `1`: it must be an integer from 2 to 64"
     );
-    let refused = layers
+    let rejected = layers
         .environment([("CORELOG_CORES".to_owned(), "none".to_owned())])
         .unwrap_err();
     assert_eq!(
-        refused.to_string(),
+        rejected.to_string(),
         "CORELOG_CORES: `cores` cannot be `none`: it must be `all`, a number from 1 to 1024, \
          or a list such as `0,2-3`"
     );
 }
 
 #[test]
-fn unknown_keys_are_refused_in_every_layer() {
+fn unknown_keys_are_rejected_in_every_layer() {
     let mut layers = ConfigLayers::new();
-    let refused = layers.flag("log.segment.byte", "1").unwrap_err();
+    let rejected = layers.flag("log.segment.byte", "1").unwrap_err();
     assert_eq!(
-        refused.to_string(),
+        rejected.to_string(),
         "command line: there is no setting `log.segment.byte`; did you mean `log.segment.bytes`?"
     );
-    let refused = layers.file("c.toml", "[listen]\nport = 1").unwrap_err();
-    assert!(matches!(refused, ConfigError::UnknownKey { key, .. } if key == "listen.port"));
-    let refused = layers
+    let rejected = layers.file("c.toml", "[listen]\nport = 1").unwrap_err();
+    assert!(matches!(rejected, ConfigError::UnknownKey { key, .. } if key == "listen.port"));
+    let rejected = layers
         .environment([("CORELOG_LISTENS".to_owned(), "x".to_owned())])
         .unwrap_err();
     assert!(matches!(
-        refused,
+        rejected,
         ConfigError::UnknownKey {
             nearest: Some("listen"),
             ..
         }
     ));
-    let refused = layers.file("c.toml", "listen = 2026-01-01").unwrap_err();
-    assert!(matches!(refused, ConfigError::NotAValue { key, .. } if key == "listen"));
-    let refused = layers.file("c.toml", "listen =").unwrap_err();
-    assert!(refused.to_string().starts_with("c.toml: "), "{refused}");
+    let rejected = layers.file("c.toml", "listen = 2026-01-01").unwrap_err();
+    assert!(matches!(rejected, ConfigError::NotAValue { key, .. } if key == "listen"));
+    let rejected = layers.file("c.toml", "listen =").unwrap_err();
+    assert!(rejected.to_string().starts_with("c.toml: "), "{rejected}");
 }
 
 #[test]
-fn settings_that_contradict_each_other_are_refused() {
+fn settings_that_contradict_each_other_are_rejected() {
     let mut layers = ConfigLayers::new();
     layers.flag("socket.request.max.bytes", "1 MiB").unwrap();
     layers.flag("message.max.bytes", "2 MiB").unwrap();
-    let refused = layers.build().unwrap_err().to_string();
+    let rejected = layers.build().unwrap_err().to_string();
     assert_eq!(
-        refused,
+        rejected,
         "message.max.bytes (2097152) must not be above socket.request.max.bytes (1048576)"
     );
     let config = BrokerConfig {
         journal_files: 1,
         ..BrokerConfig::default()
     };
-    let refused = config.validate().unwrap_err().to_string();
-    assert!(refused.contains("`journal.files`"), "{refused}");
+    let rejected = config.validate().unwrap_err().to_string();
+    assert!(rejected.contains("`journal.files`"), "{rejected}");
     assert!(broker_with("cluster.id", "a b").is_err());
     let shown_as_nodes = |id| broker_of(&[("broker.id", id), ("kafka.shard.listeners", "true")]);
     assert!(shown_as_nodes("2097151").is_ok());
@@ -325,7 +325,7 @@ fn groups_have_kafkas_defaults() {
 
 #[test]
 fn the_times_of_consumer_groups_lie_between_their_bounds() {
-    for (key, value, refusal) in [
+    for (key, value, rejection) in [
         (
             "group.consumer.session.timeout.ms",
             "44999",
@@ -373,8 +373,8 @@ fn the_times_of_consumer_groups_lie_between_their_bounds() {
              group.max.session.timeout.ms (1800000)",
         ),
     ] {
-        let refused = broker_with(key, value).unwrap_err().to_string();
-        assert_eq!(refused, refusal);
+        let rejected = broker_with(key, value).unwrap_err().to_string();
+        assert_eq!(rejected, rejection);
     }
     for (key, value) in [
         ("group.consumer.session.timeout.ms", "60000"),
@@ -399,12 +399,12 @@ fn the_times_of_consumer_groups_lie_between_their_bounds() {
 
 #[test]
 fn assignors_are_known_and_named_once() {
-    for refused in ["", "sticky", "uniform,sticky", "range,range", "uniform,"] {
-        let error = broker_with("group.consumer.assignors", refused).unwrap_err();
+    for rejected in ["", "sticky", "uniform,sticky", "range,range", "uniform,"] {
+        let error = broker_with("group.consumer.assignors", rejected).unwrap_err();
         assert_eq!(
             error.to_string(),
             format!(
-                "command line: `group.consumer.assignors` cannot be `{refused}`: it must be one or \
+                "command line: `group.consumer.assignors` cannot be `{rejected}`: it must be one or \
                  more of `uniform`, `range`, separated by commas, none of them twice"
             )
         );
@@ -459,7 +459,7 @@ fn compaction_lags_must_leave_a_time_to_compact() {
 
 /// Kafka accepts settings that have no effect until another one changes, and tools rely on that.
 #[test]
-fn what_kafka_takes_together_is_taken() {
+fn combinations_that_kafka_accepts_are_accepted() {
     for settings in [
         [("cleanup.policy", "compact"), ("retention.ms", "1000")],
         [("cleanup.policy", "compact"), ("retention.bytes", "0")],
@@ -635,7 +635,7 @@ fn settings_have_kafkas_types() {
 }
 
 #[test]
-fn a_description_tells_value_default_source_and_meaning() {
+fn a_description_has_value_default_source_and_meaning() {
     let config = broker_with("log.segment.bytes", "2 MiB").unwrap();
     let explicit = BTreeMap::from([("segment.bytes".to_owned(), "1048576".to_owned())]);
     let of_topic = config.topic_defaults.describe(&explicit);
@@ -742,7 +742,7 @@ fn the_documentation_matches_the_tables() {
 proptest! {
     /// Any text is either rejected or round-trips.
     #[test]
-    fn any_text_is_refused_or_read_back(value in any_value()) {
+    fn any_text_is_rejected_or_read_back(value in any_value()) {
         // The secret is never written.
         for key in BrokerConfig::KEYS.iter().filter(|key| key.name != "cluster.secret") {
             let mut config = BrokerConfig::default();
@@ -781,7 +781,7 @@ proptest! {
     }
 
     #[test]
-    fn any_file_is_taken_or_refused_without_a_panic(text in "\\PC{0,200}") {
+    fn any_file_is_accepted_or_rejected_without_a_panic(text in "\\PC{0,200}") {
         let _ = ConfigLayers::new().file("c.toml", &text);
     }
 }

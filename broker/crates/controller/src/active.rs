@@ -34,9 +34,9 @@ const CREATION_TIMEOUT_MAX: Duration = Duration::from_secs(10);
 const INITIAL_REGISTRATION_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Controller {
-    pub(super) async fn answer(&self, request: Request) -> Reply {
+    pub(super) async fn respond(&self, request: Request) -> Reply {
         match request.kind {
-            kind if Quorum::answers(kind) => self.quorum.answer(request).await,
+            kind if Quorum::handles(kind) => self.quorum.respond(request).await,
             Heartbeat::KIND => {
                 let heard = async |beat| self.handle_heartbeat(beat);
                 request.answer::<Heartbeat>(heard).await
@@ -146,7 +146,7 @@ impl Controller {
                 && members.nodes.values().any(is_missing)
         };
         let mut watch = self.quorum.watch();
-        if let Some(founded) = self.founded.get()
+        if let Some(bootstrapped_at) = self.bootstrapped_at.get()
             && is_short()
         {
             let gathered = async {
@@ -155,7 +155,7 @@ impl Controller {
                 }
             };
             let _ = timeout(
-                INITIAL_REGISTRATION_TIMEOUT.saturating_sub(founded.elapsed()),
+                INITIAL_REGISTRATION_TIMEOUT.saturating_sub(bootstrapped_at.elapsed()),
                 gathered,
             )
             .await;
@@ -175,7 +175,7 @@ impl Controller {
             .borrow()
             .all_have_applied(&self.image(), offset)
         {
-            self.heard.notified().await;
+            self.sessions_changed.notified().await;
         }
     }
 
@@ -194,7 +194,7 @@ impl Controller {
             sessions.all_have_applied(&self.image(), offset) && !live.iter().any(lags)
         };
         while self.check_active().is_ok() && !is_everywhere() {
-            self.heard.notified().await;
+            self.sessions_changed.notified().await;
         }
     }
 
@@ -209,7 +209,7 @@ impl Controller {
         let broker = member.broker;
         match &outcome {
             // A new disk runs under the id, or the broker has started meanwhile.
-            Outcome::UnregisterBroker(Ok(_)) if self.answers(broker, member.directory).await => {
+            Outcome::UnregisterBroker(Ok(_)) if self.is_reachable(broker, member.directory).await => {
                 Ok(outcome)
             }
             Outcome::UnregisterBroker(Ok(_)) => {
@@ -237,7 +237,7 @@ impl Controller {
         if broker == self.own.config.broker_id || self.sessions.borrow().is_alive(broker, now()) {
             return true;
         }
-        self.answers(broker, self.registered_directory(member))
+        self.is_reachable(broker, self.registered_directory(member))
             .await
     }
 
@@ -248,7 +248,7 @@ impl Controller {
         (registered.filter(|it| *it != DirectoryId::UNKNOWN)).unwrap_or(member.directory)
     }
 
-    async fn answers(&self, broker: BrokerId, folder: DirectoryId) -> bool {
+    async fn is_reachable(&self, broker: BrokerId, folder: DirectoryId) -> bool {
         let Some(address) = self.address_of(broker) else {
             return false;
         };
@@ -306,7 +306,7 @@ impl Controller {
         self.check_formed()?;
         let image = self.image();
         if image.brokers.is_empty() {
-            self.founded.set(Some(now()));
+            self.bootstrapped_at.set(Some(now()));
         }
         let before = image.brokers.get(&broker);
         if let Some(before) = before.filter(|it| it.incarnation != registration.incarnation)

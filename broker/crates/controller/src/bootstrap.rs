@@ -17,7 +17,7 @@ pub(super) const VOTERS: usize = 3;
 pub(super) struct ProbedNode {
     pub broker: BrokerId,
     pub address: ListenAddress,
-    pub answer: Result<NodeInfo, String>,
+    pub response: Result<NodeInfo, String>,
 }
 
 #[derive(PartialEq, Debug)]
@@ -42,13 +42,13 @@ pub(super) fn next_step(
     if let Some(step) = join(wanted, probed) {
         return step;
     }
-    let obstacles = probed.iter().filter_map(|it| obstacle(&me.nodes, it));
-    let obstacles: Vec<String> = obstacles.collect();
-    if !obstacles.is_empty() {
-        return BootstrapStep::Wait(obstacles.join(". "));
+    let blockers = probed.iter().filter_map(|it| blocker(&me.nodes, it));
+    let blockers: Vec<String> = blockers.collect();
+    if !blockers.is_empty() {
+        return BootstrapStep::Wait(blockers.join(". "));
     }
-    let founder = probed.iter().find(|it| it.may_vote());
-    match founder.filter(|it| it.broker < me.broker || !me.may_vote) {
+    let bootstrapper = probed.iter().find(|it| it.may_vote());
+    match bootstrapper.filter(|it| it.broker < me.broker || !me.may_vote) {
         Some(ProbedNode {
             broker, address, ..
         }) => BootstrapStep::Wait(format!(
@@ -84,14 +84,14 @@ pub(super) fn wants_vote(me: &NodeInfo, probed: &[ProbedNode]) -> bool {
 impl ProbedNode {
     /// Assumed true for a node that did not respond.
     fn may_vote(&self) -> bool {
-        !self.answer.as_ref().is_ok_and(|it| !it.may_vote)
+        !self.response.as_ref().is_ok_and(|it| !it.may_vote)
     }
 }
 
 /// `None` where no listed node belongs to a cluster.
 fn join(wanted: Option<&str>, probed: &[ProbedNode]) -> Option<BootstrapStep> {
     let members = probed.iter().filter_map(|probed| {
-        let cluster = probed.answer.as_ref().ok()?.cluster.as_ref()?;
+        let cluster = probed.response.as_ref().ok()?.cluster.as_ref()?;
         Some((probed.broker, cluster))
     });
     let (any, its) = members.clone().next()?;
@@ -125,11 +125,11 @@ fn join(wanted: Option<&str>, probed: &[ProbedNode]) -> Option<BootstrapStep> {
 }
 
 /// Why this node blocks the bootstrap, if it does.
-fn obstacle(nodes: &ClusterNodes, probed: &ProbedNode) -> Option<String> {
+fn blocker(nodes: &ClusterNodes, probed: &ProbedNode) -> Option<String> {
     let ProbedNode {
         broker, address, ..
     } = probed;
-    match &probed.answer {
+    match &probed.response {
         Err(why) => Some(format!(
             "waiting for node {broker} at {address} ({why}): a new cluster forms when all listed nodes are \
              there; shorten the list to begin without it"
@@ -173,7 +173,7 @@ mod tests {
         ProbedNode {
             broker,
             address: list(LIST).address(broker).unwrap().clone(),
-            answer: Ok(NodeInfo {
+            response: Ok(NodeInfo {
                 broker,
                 directory: DirectoryId::UNKNOWN,
                 incarnation: Incarnation::UNKNOWN,
@@ -187,7 +187,7 @@ mod tests {
 
     fn changed(id: i32, change: impl FnOnce(&mut NodeInfo)) -> ProbedNode {
         let mut probed = empty(id);
-        change(probed.answer.as_mut().unwrap());
+        change(probed.response.as_mut().unwrap());
         probed
     }
 
@@ -205,15 +205,15 @@ mod tests {
     }
 
     fn silent(id: i32) -> ProbedNode {
-        let answer = Err("connection refused".to_owned());
+        let response = Err("connection refused".to_owned());
         ProbedNode {
-            answer,
+            response,
             ..empty(id)
         }
     }
 
     fn step(me: i32, wanted: Option<&str>, probed: &[ProbedNode]) -> BootstrapStep {
-        next_step(&empty(me).answer.unwrap(), wanted, probed)
+        next_step(&empty(me).response.unwrap(), wanted, probed)
     }
 
     fn waits(me: i32, probed: &[ProbedNode]) -> String {
@@ -239,7 +239,7 @@ mod tests {
             step(2, None, &[only_broker(1), empty(3)]),
             BootstrapStep::Bootstrap
         );
-        let me = only_broker(1).answer.unwrap();
+        let me = only_broker(1).response.unwrap();
         assert!(matches!(
             next_step(&me, None, &[empty(2), empty(3)]),
             BootstrapStep::Wait(_)
@@ -251,7 +251,7 @@ mod tests {
         ));
 
         let fourth = changed(3, |it| it.broker = BrokerId::new(4))
-            .answer
+            .response
             .unwrap();
         assert!(!wants_vote(&fourth, &[empty(1), silent(2), empty(3)]));
         assert!(wants_vote(&fourth, &[only_broker(1), silent(2), empty(3)]));
@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn lists_that_differ_are_told_by_what_differs() {
+    fn lists_that_differ_are_reported_by_what_differs() {
         let other = changed(3, |it| it.nodes = list("1@a:9190, 2@b:9191, 3@c:9190"));
         assert_eq!(
             waits(1, &[empty(2), other]),

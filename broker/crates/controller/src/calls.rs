@@ -147,10 +147,10 @@ pub(super) struct ViewCluster {}
 pub(super) struct ChangeVoters(pub VoterChange);
 
 macro_rules! calls {
-    ($($call:ty = $kind:tt => $answer:ty,)+) => {
+    ($($call:ty = $kind:tt => $response:ty,)+) => {
         $(impl Call for $call {
             const KIND: u16 = $kind;
-            type Answer = $answer;
+            type Answer = $response;
         })+
     };
 }

@@ -40,7 +40,7 @@ impl Controller {
             return Ok(Membership::Current);
         }
         // Heartbeats tell the controller this node's address, and the responses carry its offset.
-        let _heartbeats = self.announce();
+        let _heartbeats = self.start_early_heartbeats();
         let (mut watch, mut waiting) = (self.quorum.watch(), StartupWait::new(&self.own));
         let mut seen = self.image();
         loop {
@@ -50,7 +50,7 @@ impl Controller {
             if let Some(error) = self.quorum.failed().now_or_never() {
                 return Err(error.into());
             }
-            match self.answered.get() {
+            match self.last_response.get() {
                 Some(heard) if self.is_replaced(heard) => return Ok(Membership::Replaced),
                 Some(heard) if !heard.is_member => {
                     return Err(JoinError::Refused(not_a_member_message(
@@ -76,14 +76,14 @@ impl Controller {
     /// The highest metadata offset that this node knows to be committed, on its own disk or not.
     pub fn highest_known_offset(&self) -> i64 {
         let own = self.image().offset;
-        let heard = self.answered.get().filter(|it| it.is_member);
+        let heard = self.last_response.get().filter(|it| it.is_member);
         heard.map_or(own, |it| it.offset.max(own))
     }
 
     fn has_caught_up(&self) -> bool {
         let holds = |it: HeartbeatResponse| it.is_member && it.offset <= self.image().offset;
         matches!(self.quorum.role(), Role::Leader { .. })
-            || self.quorum.committed().is_some() && self.answered.get().is_some_and(holds)
+            || self.quorum.committed().is_some() && self.last_response.get().is_some_and(holds)
     }
 
     /// A dedicated controller has no registered directory id.

@@ -39,7 +39,7 @@ fn note_partition(decided: &mut ControllerStats, old: &PartitionImage, new: &Par
         decided.unclean_elections += 1;
     } else if new.leader.is_some() && new.leader != old.leader {
         match new.is_leader_transferred {
-            true => decided.hand_overs += 1,
+            true => decided.leader_transfers += 1,
             false => decided.clean_elections += 1,
         }
     }
@@ -61,7 +61,7 @@ mod tests {
             ..whole.clone()
         };
         let failed_over = led_by(1, &brokers[1..]);
-        let handed_over = PartitionImage {
+        let transferred = PartitionImage {
             is_leader_transferred: true,
             ..led_by(0, &brokers)
         };
@@ -70,12 +70,12 @@ mod tests {
             ..led_by(2, &brokers[2..])
         };
         let mut decided = ControllerStats::default();
-        for step in [&whole, &failed_over, &handed_over, &unclean, &unclean].windows(2) {
+        for step in [&whole, &failed_over, &transferred, &unclean, &unclean].windows(2) {
             note_partition(&mut decided, step[0], step[1]);
         }
         let expected = ControllerStats {
             clean_elections: 1,
-            hand_overs: 1,
+            leader_transfers: 1,
             unclean_elections: 1,
             joined: 1,
             left: 3,

@@ -160,7 +160,7 @@ impl EventLoop {
                 return Ok(Some(decision.outcome));
             }
             ControllerEvent::Register(call) => {
-                brokers::check_order(image, &call.registration, call.replaces)?;
+                brokers::check_incarnation(image, &call.registration, call.replaces)?;
                 brokers::register(image, call.registration.clone(), call.last_run)?
             }
             ControllerEvent::RegisterStandalone(broker) => {
@@ -199,14 +199,14 @@ impl EventLoop {
             SessionAction::Demote { ref demotion, .. } => {
                 self.sessions
                     .borrow_mut()
-                    .note_demoted(demotion.broker, now());
+                    .record_demotion(demotion.broker, now());
                 demote(draft.image()?, demotion)
             }
             SessionAction::ForgetDeletedTopics { through_offset } => {
                 vec![MetadataRecord::DeletedTopicsForgotten { through_offset }]
             }
             SessionAction::Rebalance => {
-                self.sessions.borrow_mut().note_rebalanced(now());
+                self.sessions.borrow_mut().record_rebalance(now());
                 rebalance(draft.image()?, &self.sessions.borrow().avoided(now()))
             }
         };
@@ -306,7 +306,7 @@ impl From<RegistrationError> for ControllerError {
     fn from(error: RegistrationError) -> Self {
         let code = match error {
             RegistrationError::IdInUse { .. } => ErrorCode::DuplicateBrokerRegistration,
-            RegistrationError::Overtaken { .. } => ErrorCode::NotController,
+            RegistrationError::StaleIncarnation { .. } => ErrorCode::NotController,
             _ => ErrorCode::InvalidRegistration,
         };
         Self::refused(code, error.to_string())

@@ -55,21 +55,21 @@ impl Controller {
         deletions_finished: Option<i64>,
         probe_shards: impl FnMut() -> BrokerHealth + 'static,
     ) {
-        self.keep(
+        self.spawn_background(
             self.clone()
-                .beat(self.first_beat(deletions_finished), probe_shards),
+                .heartbeat_loop(self.first_heartbeat(deletions_finished), probe_shards),
         );
     }
 
     /// Sends heartbeats before the shards have started, until the returned task is dropped.
-    pub(super) fn announce(&self) -> Task<()> {
+    pub(super) fn start_early_heartbeats(&self) -> Task<()> {
         spawn(
             self.clone()
-                .beat(self.first_beat(None), BrokerHealth::default),
+                .heartbeat_loop(self.first_heartbeat(None), BrokerHealth::default),
         )
     }
 
-    fn first_beat(&self, deletions_finished: Option<i64>) -> Heartbeat {
+    fn first_heartbeat(&self, deletions_finished: Option<i64>) -> Heartbeat {
         Heartbeat {
             broker: self.own.config.broker_id,
             node: self.quorum.node(),
@@ -84,11 +84,11 @@ impl Controller {
         }
     }
 
-    /// Calls `tell(time, offset)` whenever the voters confirm that nothing beyond `offset` was
+    /// Calls `callback(time, offset)` whenever the voters confirm that nothing beyond `offset` was
     /// committed at `time`. It must not block.
-    pub fn on_confirmation(&self, tell: impl Fn(Instant, i64) + 'static) {
+    pub fn on_confirmation(&self, callback: impl Fn(Instant, i64) + 'static) {
         let this = self.clone();
-        self.keep(async move {
+        self.spawn_background(async move {
             let (mut watch, mut last_sent) = (this.quorum.watch(), None);
             loop {
                 select(this.confirmation_received.notified(), pin!(watch.changed())).await;
@@ -103,21 +103,21 @@ impl Controller {
                 if let Some(at) = as_of.filter(|_| as_of > last_sent) {
                     last_sent = as_of;
                     this.self_check.confirmed_at.set(as_of);
-                    tell(at, this.image().offset);
+                    callback(at, this.image().offset);
                 }
             }
         });
     }
 
-    /// Calls `tell(until, has_fault)` for each heartbeat that reports a fault or finds the metadata
+    /// Calls `callback(until, has_fault)` for each heartbeat that reports a fault or finds the metadata
     /// outdated. The state lasts until `until` unless renewed. It must not block.
-    pub fn on_fault(&self, tell: impl Fn(Instant, bool) + 'static) {
+    pub fn on_fault(&self, callback: impl Fn(Instant, bool) + 'static) {
         let this = self.clone();
-        self.keep(async move {
+        self.spawn_background(async move {
             loop {
                 this.fault_reported.notified().await;
                 let has_fault = this.self_check.health.borrow().fault.is_some();
-                tell(
+                callback(
                     now() + this.own.config.broker_heartbeat_interval * 2,
                     has_fault,
                 );
@@ -127,14 +127,14 @@ impl Controller {
 
     /// Sends a heartbeat every interval, and at once when the applied offset advances, the
     /// controller changes or shutdown begins.
-    async fn beat(self, first: Heartbeat, mut probe_shards: impl FnMut() -> BrokerHealth) {
+    async fn heartbeat_loop(self, first: Heartbeat, mut probe_shards: impl FnMut() -> BrokerHealth) {
         let newest = Rc::new(LatestHeartbeat {
             beat: RefCell::new(first),
             number: WaitFor::new(0),
         });
         let mut senders = BTreeMap::<BrokerId, Task<()>>::new();
         let (mut watch, mut due, mut last_sent) = (self.quorum.watch(), now(), None);
-        let mut ask_again = None;
+        let mut renew_lease_at = None;
         loop {
             let (applied, is_idle_standalone) = (self.applied.lowest(), self.is_idle_standalone());
             let is_shutting_down = self.is_shutting_down.is_set();
@@ -155,14 +155,14 @@ impl Controller {
                 due = now() + self.own.config.broker_heartbeat_interval;
             }
             let current = Some((applied, self.quorum.role(), is_shutting_down));
-            if is_due || last_sent != current || ask_again.is_some_and(|at| now() >= at) {
+            if is_due || last_sent != current || renew_lease_at.is_some_and(|at| now() >= at) {
                 last_sent = current;
-                ask_again = (self.uses_leases() && !is_idle_standalone)
+                renew_lease_at = (self.uses_leases() && !is_idle_standalone)
                     .then(|| now() + LEASE_RENEWAL_INTERVAL);
-                if ask_again.is_some() {
-                    self.note(self.confirmation(None), now());
+                if renew_lease_at.is_some() {
+                    self.record_confirmation(self.confirmation(None), now());
                 }
-                if is_shutting_down && ask_again.is_some() {
+                if is_shutting_down && renew_lease_at.is_some() {
                     newest.beat.borrow_mut().fault = Some("it is stopping".to_owned());
                 }
                 newest.beat.borrow_mut().applied = applied;
@@ -174,27 +174,27 @@ impl Controller {
                     .borrow_mut()
                     .retain(|to| heartbeat_targets.contains(to));
                 for to in heartbeat_targets {
-                    let line = || spawn(self.clone().tell(to, Rc::clone(&newest)));
-                    senders.entry(to).or_insert_with(line);
+                    let spawn_sender = || spawn(self.clone().send_loop(to, Rc::clone(&newest)));
+                    senders.entry(to).or_insert_with(spawn_sender);
                 }
                 newest.number.advance(newest.number.current() + 1);
             }
-            let more = async {
+            let applied_advanced = async {
                 match applied.checked_add(1) {
                     Some(next) if self.applied.by_all(next).await => {}
                     _ => pending().await,
                 }
             };
-            let leaves = async {
+            let shutdown = async {
                 match is_shutting_down {
                     true => pending().await,
                     false => self.is_shutting_down.wait().await,
                 }
             };
-            let next = (!is_idle_standalone).then(|| ask_again.map_or(due, |at| at.min(due)));
+            let next = (!is_idle_standalone).then(|| renew_lease_at.map_or(due, |at| at.min(due)));
             let (changed, time) = (watch.changed(), until(next));
-            let (more, leaves) = (pin!(more), pin!(leaves));
-            select(select(more, leaves), select(pin!(changed), pin!(time))).await;
+            let (applied_advanced, shutdown) = (pin!(applied_advanced), pin!(shutdown));
+            select(select(applied_advanced, shutdown), select(pin!(changed), pin!(time))).await;
         }
     }
 
@@ -211,7 +211,7 @@ impl Controller {
         all.filter(|it| *it != self.own.config.broker_id).collect()
     }
 
-    async fn tell(self, to: BrokerId, newest: Rc<LatestHeartbeat>) {
+    async fn send_loop(self, to: BrokerId, newest: Rc<LatestHeartbeat>) {
         let mut last_sent = 0;
         while newest.number.reached(last_sent + 1).await.is_ok() {
             if self.active() == Some(to) && self.address_of(to).is_none() {
@@ -219,18 +219,18 @@ impl Controller {
             }
             last_sent = newest.number.current();
             let beat = newest.beat.borrow().clone();
-            let answer = self.send(to, beat).await;
-            match answer {
+            let response = self.send(to, beat).await;
+            match response {
                 Ok(_) => self.unreachable_voters.borrow_mut().remove(&to),
                 Err(_) => self.unreachable_voters.borrow_mut().insert(to),
             };
-            match answer {
+            match response {
                 Err(LinkError::Refused(_)) => self.self_check.stopped.borrow_mut().insert(to),
                 _ => self.self_check.stopped.borrow_mut().remove(&to),
             };
-            if let Ok(Some(heard)) = answer {
+            if let Ok(Some(heard)) = response {
                 let was_member = self
-                    .answered
+                    .last_response
                     .replace(Some(heard))
                     .is_none_or(|it| it.is_member);
                 self.self_check
@@ -249,8 +249,8 @@ impl Controller {
     async fn discover_controller(&self, controller: BrokerId) {
         for member in self.quorum.members().nodes.values() {
             if let Some(address) = self.peers.address(member.broker)
-                && let Ok(there) = identify(&self.peers, &address).await
-                && let Some((active, address)) = there.cluster.and_then(|it| it.controller)
+                && let Ok(identity) = identify(&self.peers, &address).await
+                && let Some((active, address)) = identity.cluster.and_then(|it| it.controller)
                 && active == controller
             {
                 return self.peers.learn(controller, address);
@@ -263,7 +263,7 @@ impl Controller {
         to: BrokerId,
         beat: Heartbeat,
     ) -> Result<Option<HeartbeatResponse>, LinkError> {
-        let (time_limit, asked) = (self.own.config.broker_session_timeout / 2, now());
+        let (time_limit, sent_at) = (self.own.config.broker_session_timeout / 2, now());
         if !self.uses_leases() {
             return self
                 .peers
@@ -275,7 +275,7 @@ impl Controller {
             .peers
             .call(to, Endpoint::Metadata, &call, time_limit)
             .await?;
-        self.note(confirmation, asked);
+        self.record_confirmation(confirmation, sent_at);
         Ok(confirmation.heard)
     }
 
@@ -292,12 +292,12 @@ impl Controller {
         }
     }
 
-    fn note(&self, confirmation: Confirmation, asked: Instant) {
+    fn record_confirmation(&self, confirmation: Confirmation, sent_at: Instant) {
         if confirmation.last_index > self.quorum.last_index() {
             self.self_check.behind_at.set(Some(now()));
         }
         let mut confirmations = self.confirmations.borrow_mut();
-        confirmations.note(confirmation.node, asked, confirmation.last_index);
+        confirmations.note(confirmation.node, sent_at, confirmation.last_index);
         self.confirmation_received.notify_waiters();
     }
 
@@ -305,7 +305,7 @@ impl Controller {
         let (broker, image) = (beat.broker, self.image());
         let is_member = self.is_member(beat.node, broker);
         let address = beat.address.clone();
-        let replaced_in = self.has_successor(beat.node, broker).then(|| {
+        let replaced_in = self.has_rejoined(beat.node, broker).then(|| {
             let registered = image.brokers.get(&broker);
             registered.map_or(DirectoryId::UNKNOWN, |it| it.directory)
         });
@@ -318,7 +318,7 @@ impl Controller {
             if broker != self.own.config.broker_id {
                 self.peers.learn(broker, address);
             }
-            self.heard.notify_waiters();
+            self.sessions_changed.notify_waiters();
         }
         matches!(self.quorum.role(), Role::Leader { .. }).then_some(HeartbeatResponse {
             is_member,
@@ -330,7 +330,7 @@ impl Controller {
     /// Whether `broker` has rejoined under a newer node number that has replaced `node` or is
     /// taking over its vote. Nodes left out of a cluster recovery do not count: the operator must
     /// bring them back.
-    fn has_successor(&self, node: NodeNumber, broker: BrokerId) -> bool {
+    fn has_rejoined(&self, node: NodeNumber, broker: BrokerId) -> bool {
         let members = self.quorum.members();
         let is_gone = !members.nodes.contains_key(&node);
         members.nodes.iter().any(|(later, it)| {
@@ -349,46 +349,46 @@ impl Controller {
                 .filter(|_| sessions.is_alive(broker, now()))?;
             Some((session.beat.incarnation, session.beat.address.clone()))
         };
-        let mut pause = INITIAL_BACKOFF;
-        while pause < self.own.config.broker_session_timeout {
+        let mut backoff = INITIAL_BACKOFF;
+        while backoff < self.own.config.broker_session_timeout {
             let Some((incarnation, address)) = last(&self.sessions.borrow()) else {
                 return;
             };
             match identify(&self.peers, &address).await {
-                Ok(there) if there.incarnation == incarnation => return,
+                Ok(identity) if identity.incarnation == incarnation => return,
                 Ok(_) | Err(LinkError::Refused(_)) => {
-                    self.sessions.borrow_mut().note_gone(broker, incarnation);
-                    self.heard.notify_waiters();
-                    return self.quorum.note_gone(broker).await;
+                    self.sessions.borrow_mut().record_exit(broker, incarnation);
+                    self.sessions_changed.notify_waiters();
+                    return self.quorum.record_exit(broker).await;
                 }
                 // An exiting process may still hold its port.
-                Err(_) => sleep(pause).await,
+                Err(_) => sleep(backoff).await,
             }
-            pause *= 2;
+            backoff *= 2;
         }
     }
 
     /// Fences and unfences brokers while this node is the active controller.
     pub(super) async fn watch_sessions(self) {
         let config = &self.own.config;
-        let (mut watch, mut role, mut looked) = (self.quorum.watch(), None, now());
-        let mut searched = None;
+        let (mut watch, mut role, mut last_check) = (self.quorum.watch(), None, now());
+        let mut scanned_offset = None;
         loop {
-            let heard = self.heard.notified();
+            let sessions_changed = self.sessions_changed.notified();
             let was = role.replace(self.quorum.role());
             let leads = matches!(role, Some(Role::Leader { .. }));
             let is_due = {
                 let (mut sessions, members) = (self.sessions.borrow_mut(), self.quorum.members());
                 sessions.retain(|broker| members.nodes.values().any(|it| it.broker == broker));
                 // A paused controller has missed heartbeats.
-                let was_paused = looked.elapsed() > config.broker_session_timeout * 3 / 4;
+                let was_paused = last_check.elapsed() > config.broker_session_timeout * 3 / 4;
                 // An idle standalone broker sends no heartbeats, so its session must not expire.
                 if was != role || was_paused || self.is_idle_standalone() {
-                    sessions.begin(now());
+                    sessions.reset_timeouts(now());
                 }
                 leads && !sessions.actions(&self.image(), now()).is_empty()
             };
-            looked = now();
+            last_check = now();
             if leads
                 && let Some(why) = self.reason_to_resign()
                 && self.quorum.resign().await
@@ -401,12 +401,12 @@ impl Controller {
                 let _ = self.submit(ControllerEvent::Sessions).await;
             }
             if leads {
-                self.end_recoveries(&mut searched).await;
+                self.end_recoveries(&mut scanned_offset).await;
             }
             let next = (leads && !self.is_idle_standalone())
                 .then(|| now() + config.broker_heartbeat_interval);
             let (changed, time) = (watch.changed(), until(next));
-            select(heard, select(pin!(changed), pin!(time))).await;
+            select(sessions_changed, select(pin!(changed), pin!(time))).await;
         }
     }
 
@@ -421,10 +421,10 @@ impl Controller {
     }
 
     /// Clears the recovering state of single-replica partitions. Scans each image once, after all
-    /// brokers have applied it; `searched` is the last offset scanned.
-    async fn end_recoveries(&self, searched: &mut Option<i64>) {
+    /// brokers have applied it; `scanned_offset` is the last offset scanned.
+    async fn end_recoveries(&self, scanned_offset: &mut Option<i64>) {
         let image = self.image();
-        let is_due = *searched != Some(image.offset)
+        let is_due = *scanned_offset != Some(image.offset)
             && self
                 .sessions
                 .borrow()
@@ -435,7 +435,7 @@ impl Controller {
         if end_single_replica_recoveries(&image).is_empty()
             || self.submit(ControllerEvent::EndRecoveries).await.is_ok()
         {
-            *searched = Some(image.offset);
+            *scanned_offset = Some(image.offset);
         }
     }
 

@@ -56,10 +56,10 @@ pub struct Shared {
     pub(super) sessions: Rc<RefCell<Sessions>>,
     pub(super) decided: Rc<Cell<ControllerStats>>,
     /// Notified when a session changes.
-    pub(super) heard: Notify,
+    pub(super) sessions_changed: Notify,
     pub(super) applied: AppliedOffsets,
     /// The controller's last heartbeat response.
-    pub(super) answered: Cell<Option<HeartbeatResponse>>,
+    pub(super) last_response: Cell<Option<HeartbeatResponse>>,
     /// Notified when the controller responds to a heartbeat.
     pub(super) response_received: Notify,
     /// The nodes to which the last heartbeat failed.
@@ -74,7 +74,7 @@ pub struct Shared {
     /// Once set, heartbeats ask for the broker to be fenced.
     pub(super) is_shutting_down: Event,
     /// When a new cluster's first broker registered, if this node was the controller.
-    pub(super) founded: Cell<Option<Instant>>,
+    pub(super) bootstrapped_at: Cell<Option<Instant>>,
     /// The `/health` message if a listed node belongs to another cluster.
     pub(super) other_cluster: RefCell<Option<String>>,
     /// The `/health` message if startup found that unreplicated partitions have lost records.
@@ -114,8 +114,8 @@ impl Controller {
             quorum,
             sessions,
             decided,
-            heard: Notify::new(),
-            answered: Cell::default(),
+            sessions_changed: Notify::new(),
+            last_response: Cell::default(),
             response_received: Notify::new(),
             unreachable_voters: RefCell::default(),
             confirmations: RefCell::default(),
@@ -123,7 +123,7 @@ impl Controller {
             self_check: SelfCheck::default(),
             fault_reported: Notify::new(),
             is_shutting_down: Event::new(),
-            founded: Cell::default(),
+            bootstrapped_at: Cell::default(),
             other_cluster: RefCell::default(),
             lost_records: RefCell::default(),
             jobs: RefCell::new(Some(jobs)),
@@ -132,12 +132,12 @@ impl Controller {
             is_stopping: Cell::new(false),
         }));
         this.learn_addresses(None, &this.image());
-        this.keep(this.clone().watch_sessions());
+        this.spawn_background(this.clone().watch_sessions());
         this
     }
 
     /// Spawns a task that runs until [`Controller::close`].
-    pub(super) fn keep(&self, task: impl Future<Output = ()> + 'static) {
+    pub(super) fn spawn_background(&self, task: impl Future<Output = ()> + 'static) {
         self.tasks.borrow_mut().push(spawn(task));
     }
 
@@ -151,7 +151,7 @@ impl Controller {
         let (this, mut watch) = (self.clone(), self.quorum.watch());
         let mut last = self.image();
         publish(Arc::clone(&last));
-        self.keep(async move {
+        self.spawn_background(async move {
             loop {
                 watch.changed().await;
                 let image = this.image();
@@ -195,7 +195,7 @@ impl Controller {
 
     /// According to the controller's last heartbeat response.
     pub(super) fn is_removed_from_quorum(&self) -> bool {
-        self.answered.get().is_some_and(|it| !it.is_member)
+        self.last_response.get().is_some_and(|it| !it.is_member)
     }
 
     /// The active controller, if this node knows of one.
@@ -238,7 +238,7 @@ impl Controller {
                 {
                     sleep(RETRY_INTERVAL).await;
                 }
-                answer => break answer?,
+                response => break response?,
             }
         };
         let arrived = self.until(|image| image.offset >= offset);
@@ -312,11 +312,11 @@ impl Controller {
                     .find(|it| Some(it.incarnation) == replaces),
                 replaces,
             };
-            let answer = self.ask(&call, || self.handle_register(call.clone())).await;
+            let response = self.ask(&call, || self.handle_register(call.clone())).await;
             if let Some(error) = self.quorum.failed().now_or_never() {
                 return Err(error.into());
             }
-            match answer {
+            match response {
                 Ok(()) => {
                     waiting.tell("catching up with the cluster".to_owned());
                     // Registering again is a no-op, unless the registration was removed meanwhile.
@@ -378,18 +378,18 @@ impl Controller {
                 let message = error.to_string();
                 return Err(ControllerError::Storage { message });
             }
-            let answer = match self.quorum.role() {
+            let response = match self.quorum.role() {
                 Role::Leader { .. } => here().await,
                 Role::Follower(Some(leader)) => self.call_remote_controller(leader, call).await,
                 Role::Follower(None) => Err(ControllerError::NoController),
             };
-            match answer {
+            match response {
                 Err(ControllerError::NoController)
                     if began.elapsed() < CONTROLLER_TIMEOUT && !self.is_stopping.get() =>
                 {
                     let _ = timeout(RETRY_INTERVAL, watch.changed()).await;
                 }
-                answer => return answer,
+                response => return response,
             }
         }
     }
@@ -416,7 +416,7 @@ impl Controller {
             Either::Left((Ok(Err(ControllerError::Stopping)), _)) => {
                 Err(ControllerError::NoController)
             }
-            Either::Left((Ok(answer), _)) => answer,
+            Either::Left((Ok(response), _)) => response,
             Either::Left((Err(error), _)) if !error.may_have_arrived() => {
                 Err(ControllerError::NoController)
             }
@@ -431,12 +431,12 @@ impl Controller {
     ) -> Result<EventResult, ControllerError> {
         let jobs = self.jobs.borrow().clone();
         let jobs = jobs.ok_or(ControllerError::Stopping)?;
-        let (reply, answer) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         let sent = jobs.send(QueuedEvent { work, reply }).await;
         sent.map_err(|_| ControllerError::Stopping)?;
         // A sender held across the await would keep the event loop alive at shutdown.
         drop(jobs);
-        answer.await.map_err(|_| ControllerError::Stopping)?
+        response.await.map_err(|_| ControllerError::Stopping)?
     }
 
     pub async fn until(&self, holds: impl Fn(&MetadataImage) -> bool) {

@@ -173,7 +173,7 @@ impl Node {
         let quorum = Quorum::start(store, Rc::clone(&self.peers), options).await?;
         let controller = Controller::start(Rc::clone(&self.own), Rc::clone(&self.peers), quorum);
         if config.cluster_nodes.len() > 1 {
-            controller.keep(Rc::clone(self).watch_peers(probe_client, controller.clone()));
+            controller.spawn_background(Rc::clone(self).watch_peers(probe_client, controller.clone()));
         }
         self.controller.replace(Some(controller.clone()));
         self.is_forming.set(false);
@@ -236,7 +236,7 @@ impl Node {
             match step {
                 BootstrapStep::Bootstrap => {
                     let id = wanted.unwrap_or_else(|| random_id().to_string());
-                    let others = probed.iter().filter_map(|it| it.answer.as_ref().ok());
+                    let others = probed.iter().filter_map(|it| it.response.as_ref().ok());
                     let level = others.fold(me.features.highest, |level, it| {
                         level.min(it.features.highest)
                     });
@@ -354,7 +354,7 @@ impl Node {
         let probed = others.map(async |(broker, address)| ProbedNode {
             broker,
             address: address.clone(),
-            answer: probe_client
+            response: probe_client
                 .call_at(Some(broker), address, &Identify {}, IDENTIFY_TIMEOUT)
                 .await
                 .map_err(|error| match error {
@@ -372,12 +372,12 @@ impl Node {
                 // Probe only after connections that carried heartbeats. A probe closes a connection
                 // too, so two nodes would otherwise probe each other forever.
                 let saw_heartbeat = Cell::new(false);
-                let answer = |request: Request| {
+                let response = |request: Request| {
                     let beats = [Heartbeat::KIND, LeaseHeartbeat::KIND].contains(&request.kind);
                     saw_heartbeat.set(saw_heartbeat.get() || beats);
-                    Rc::clone(&node).answer(request)
+                    Rc::clone(&node).respond(request)
                 };
-                let whose = corelog_peer::serve(Rc::clone(&node.peers), incoming, answer).await;
+                let whose = corelog_peer::serve(Rc::clone(&node.peers), incoming, response).await;
                 if let (Some(broker), Some(controller)) = (whose, node.controller())
                     && saw_heartbeat.get()
                 {
@@ -388,7 +388,7 @@ impl Node {
         }
     }
 
-    async fn answer(self: Rc<Self>, request: Request) -> Reply {
+    async fn respond(self: Rc<Self>, request: Request) -> Reply {
         if request.kind == Identify::KIND {
             return request.answer::<Identify>(async |_| self.identity()).await;
         }
@@ -400,7 +400,7 @@ impl Node {
             let _ = timeout(MEMBERSHIP_TIMEOUT, self.has_entered.wait()).await;
         }
         match self.controller() {
-            Some(controller) => controller.answer(request).await,
+            Some(controller) => controller.respond(request).await,
             None => request.not_ready("this node is not a member of the cluster yet"),
         }
     }
@@ -410,8 +410,8 @@ impl Node {
 fn reject_if_recovered(store: &MetadataStore, probed: &[ProbedNode]) -> Result<(), JoinError> {
     let is_later =
         |it: &ClusterInfo| it.id == store.cluster_id() && it.recoveries > store.node().recoveries();
-    for ProbedNode { broker, answer, .. } in probed {
-        let cluster = answer.as_ref().ok().and_then(|it| it.cluster.as_ref());
+    for ProbedNode { broker, response, .. } in probed {
+        let cluster = response.as_ref().ok().and_then(|it| it.cluster.as_ref());
         if cluster.is_some_and(is_later) {
             return Err(JoinError::Refused(format!(
                 "the cluster was recovered without this node, as node {broker} says: run `corelog cluster recover \
@@ -427,7 +427,7 @@ fn reject_if_recovered(store: &MetadataStore, probed: &[ProbedNode]) -> Result<(
 fn other_cluster(own: &str, probed: &[ProbedNode]) -> Option<(usize, String)> {
     let clusters = probed
         .iter()
-        .filter_map(|it| Some((it.broker, it.answer.as_ref().ok()?.cluster.as_ref()?)));
+        .filter_map(|it| Some((it.broker, it.response.as_ref().ok()?.cluster.as_ref()?)));
     let (broker, other) = clusters
         .filter(|(_, it)| it.id != own)
         .max_by_key(|(_, it)| it.members)?;
@@ -454,7 +454,7 @@ pub(super) fn id_in_use(id: BrokerId, by: &ListenAddress) -> ControllerError {
 /// Paces the retries of a startup that waits for other nodes, and reports the reason.
 pub(super) struct StartupWait<'a> {
     own: &'a LocalNode,
-    told: String,
+    last_message: String,
     in_use_since: Option<Instant>,
 }
 
@@ -462,7 +462,7 @@ impl<'a> StartupWait<'a> {
     pub(super) fn new(own: &'a LocalNode) -> Self {
         Self {
             own,
-            told: String::new(),
+            last_message: String::new(),
             in_use_since: None,
         }
     }
@@ -494,10 +494,10 @@ impl<'a> StartupWait<'a> {
     }
 
     pub(super) fn tell(&mut self, message: String) {
-        if message != self.told {
+        if message != self.last_message {
             tracing::info!("{message}");
             self.own.progress.wait(message.clone());
-            self.told = message;
+            self.last_message = message;
         }
     }
 }

@@ -18,15 +18,15 @@ use super::decide::{Demotion, demote};
 
 /// A degraded broker may look healthy only because it has no load. So it is avoided as a leader for
 /// two session timeouts, doubling after each relapse up to this many.
-const AVOIDED_SESSIONS_MAX: u32 = 64;
+const LEADER_BACKOFF_FACTOR_MAX: u32 = 64;
 
 pub(super) struct Sessions {
     /// `broker.session.timeout.ms`
     timeout: Duration,
     /// Session timeouts start no earlier than this, and earlier heartbeats do not unfence.
-    since: Instant,
+    active_since: Instant,
     /// One for each member at most.
-    heard: BTreeMap<BrokerId, Session>,
+    by_broker: BTreeMap<BrokerId, Session>,
     /// The interval of preferred leader rebalancing; `None` if disabled.
     rebalance_interval: Option<Duration>,
     rebalanced_at: Instant,
@@ -36,7 +36,7 @@ pub(super) struct Session {
     pub beat: Heartbeat,
     pub at: Instant,
     /// A probe found that the process has exited.
-    is_gone: bool,
+    has_exited: bool,
     /// When a heartbeat last reported a degradation.
     degraded_at: Option<Instant>,
     /// How long after `degraded_at` the broker is avoided as a leader.
@@ -68,8 +68,8 @@ impl Sessions {
     pub(super) fn new(timeout: Duration, now: Instant) -> Self {
         Self {
             timeout,
-            since: now,
-            heard: BTreeMap::new(),
+            active_since: now,
+            by_broker: BTreeMap::new(),
             rebalance_interval: None,
             rebalanced_at: now,
         }
@@ -83,13 +83,13 @@ impl Sessions {
         }
     }
 
-    pub(super) fn note_rebalanced(&mut self, now: Instant) {
+    pub(super) fn record_rebalance(&mut self, now: Instant) {
         self.rebalanced_at = now;
     }
 
     /// Starts the broker's grace period for leader transfers, unless one is running.
-    pub(super) fn note_demoted(&mut self, broker: BrokerId, now: Instant) {
-        if let Some(session) = self.heard.get_mut(&broker) {
+    pub(super) fn record_demotion(&mut self, broker: BrokerId, now: Instant) {
+        if let Some(session) = self.by_broker.get_mut(&broker) {
             session
                 .demoted_at
                 .take_if(|at| now.duration_since(*at) >= self.timeout);
@@ -98,8 +98,8 @@ impl Sessions {
     }
 
     /// Restarts all session timeouts, because this node became the controller or was paused.
-    pub(super) fn begin(&mut self, now: Instant) {
-        self.since = now;
+    pub(super) fn reset_timeouts(&mut self, now: Instant) {
+        self.active_since = now;
     }
 
     /// Records a heartbeat. Returns false for a second process under the id of a live registered
@@ -111,11 +111,11 @@ impl Sessions {
         now: Instant,
     ) -> bool {
         let registered = image.brokers.get(&beat.broker);
-        let is_taken = registered.is_some_and(|it| {
+        let is_id_in_use = registered.is_some_and(|it| {
             it.incarnation != beat.incarnation
-                && self.of(it).is_some_and(|it| self.is_fresh(it, now))
+                && self.session_of(it).is_some_and(|it| self.is_fresh(it, now))
         });
-        if !is_taken {
+        if !is_id_in_use {
             let last = self
                 .last(beat.broker)
                 .filter(|it| it.beat.incarnation == beat.incarnation);
@@ -126,25 +126,25 @@ impl Sessions {
                 demoted_at: last.and_then(|it| it.demoted_at),
                 beat,
                 at: now,
-                is_gone: false,
+                has_exited: false,
             };
-            self.heard.insert(session.beat.broker, session);
+            self.by_broker.insert(session.beat.broker, session);
         }
-        !is_taken
+        !is_id_in_use
     }
 
-    pub(super) fn note_gone(&mut self, broker: BrokerId, incarnation: Incarnation) {
-        if let Some(session) = self.heard.get_mut(&broker) {
-            session.is_gone |= session.beat.incarnation == incarnation;
+    pub(super) fn record_exit(&mut self, broker: BrokerId, incarnation: Incarnation) {
+        if let Some(session) = self.by_broker.get_mut(&broker) {
+            session.has_exited |= session.beat.incarnation == incarnation;
         }
     }
 
     pub(super) fn retain(&mut self, is_member: impl Fn(BrokerId) -> bool) {
-        self.heard.retain(|broker, _| is_member(*broker));
+        self.by_broker.retain(|broker, _| is_member(*broker));
     }
 
     pub(super) fn last(&self, broker: BrokerId) -> Option<&Session> {
-        self.heard.get(&broker)
+        self.by_broker.get(&broker)
     }
 
     pub(super) fn is_alive(&self, broker: BrokerId, now: Instant) -> bool {
@@ -153,14 +153,14 @@ impl Sessions {
 
     /// Whether every unfenced broker has reported that it applied `offset`.
     pub(super) fn all_have_applied(&self, image: &MetadataImage, offset: i64) -> bool {
-        let has_applied = |broker| self.of(broker).is_some_and(|it| it.beat.applied >= offset);
+        let has_applied = |broker| self.session_of(broker).is_some_and(|it| it.beat.applied >= offset);
         image.live_brokers().all(has_applied)
     }
 
     pub(super) fn actions(&self, image: &MetadataImage, now: Instant) -> Vec<SessionAction> {
         let of_brokers = image.brokers.values().filter_map(|it| match it.fenced {
             true => self
-                .may_serve(it, now)
+                .can_unfence(it, now)
                 .then_some(SessionAction::Unfence(it.id)),
             false => Some(SessionAction::Fence {
                 broker: it.id,
@@ -175,13 +175,13 @@ impl Sessions {
             .filter_map(|it| self.demotion(image, it, now));
         of_brokers
             .chain(demotions)
-            .chain(self.forgettable(image))
+            .chain(self.expired_tombstones(image))
             .chain(rebalance)
             .collect()
     }
 
     fn avoidance_after(&self, last: Option<&Session>, beat: &Heartbeat, now: Instant) -> Duration {
-        let longest = self.timeout * AVOIDED_SESSIONS_MAX;
+        let longest = self.timeout * LEADER_BACKOFF_FACTOR_MAX;
         let is_remembered = |it: &&Session| {
             it.degraded_at
                 .is_some_and(|at| now.duration_since(at) < longest * 2)
@@ -197,7 +197,7 @@ impl Sessions {
 
     /// The brokers that are degraded, or were a short time ago.
     pub(super) fn avoided(&self, now: Instant) -> Vec<BrokerId> {
-        let sessions = self.heard.values().filter(|it| {
+        let sessions = self.by_broker.values().filter(|it| {
             it.degraded_at
                 .is_some_and(|at| now.duration_since(at) < it.avoided_for)
         });
@@ -218,12 +218,12 @@ impl Sessions {
         let others = || voters.iter().filter(|it| **it != own);
         // Shorter than the session timeout, so that the controller resigns before it fences them.
         let is_silent = |voter: &&BrokerId| {
-            let heard = self
+            let last_seen = self
                 .last(**voter)
-                .map_or(self.since, |it| it.at.max(self.since));
+                .map_or(self.active_since, |it| it.at.max(self.active_since));
             // A starting broker sends no heartbeats while it replays its journals.
             let is_starting = self.last(**voter).is_some_and(|it| it.beat.applied < 0);
-            !is_starting && now.duration_since(heard) >= self.timeout * 3 / 4
+            !is_starting && now.duration_since(last_seen) >= self.timeout * 3 / 4
         };
         if others().filter(is_silent).count() * 2 > voters.len() {
             return Some(
@@ -245,7 +245,7 @@ impl Sessions {
         now: Instant,
     ) -> Option<SessionAction> {
         let session = self
-            .of(broker)
+            .session_of(broker)
             .filter(|_| !is_planted(Canary::DegradedBrokerLeads))?;
         let why = session.beat.degradation.clone()?;
         let is_overdue = |at| (self.timeout / 2..self.timeout).contains(&now.duration_since(at));
@@ -271,49 +271,49 @@ impl Sessions {
         let is_over = |interval| now.duration_since(self.rebalanced_at) >= interval;
         image.supports_replication()
             && image.live_brokers().nth(1).is_some()
-            && now.duration_since(self.since) >= self.timeout
+            && now.duration_since(self.active_since) >= self.timeout
             && self.rebalance_interval.is_some_and(is_over)
     }
 
     /// The session of the registered incarnation.
-    fn of(&self, broker: &BrokerRegistration) -> Option<&Session> {
+    fn session_of(&self, broker: &BrokerRegistration) -> Option<&Session> {
         let session = self.last(broker.id)?;
         (session.beat.incarnation == broker.incarnation).then_some(session)
     }
 
     fn is_fresh(&self, session: &Session, now: Instant) -> bool {
-        !session.is_gone && now.duration_since(session.at) < self.timeout
+        !session.has_exited && now.duration_since(session.at) < self.timeout
     }
 
     /// A broker stays fenced until it has applied its own registration, or it would serve from a
     /// stale image (KAFKA-13959).
-    fn may_serve(&self, broker: &BrokerRegistration, now: Instant) -> bool {
-        self.of(broker).is_some_and(|session| {
+    fn can_unfence(&self, broker: &BrokerRegistration, now: Instant) -> bool {
+        self.session_of(broker).is_some_and(|session| {
             self.is_fresh(session, now)
-                && session.at >= self.since
+                && session.at >= self.active_since
                 && session.beat.fault.is_none()
                 && session.beat.applied >= broker.broker_epoch
         })
     }
 
     fn fence_reason(&self, broker: &BrokerRegistration, now: Instant) -> Option<String> {
-        let session = self.of(broker);
-        let silence = now.duration_since(session.map_or(self.since, |it| it.at.max(self.since)));
+        let session = self.session_of(broker);
+        let silence = now.duration_since(session.map_or(self.active_since, |it| it.at.max(self.active_since)));
         match session {
-            Some(session) if session.is_gone => Some("its process has ended".to_owned()),
+            Some(session) if session.has_exited => Some("its process has ended".to_owned()),
             _ if silence >= self.timeout => Some(format!(
                 "it sent no heartbeat for {} ms",
                 silence.as_millis()
             )),
-            Some(session) if session.at >= self.since => session.beat.fault.clone(),
+            Some(session) if session.at >= self.active_since => session.beat.fault.clone(),
             _ => None,
         }
     }
 
     /// A deleted topic's tombstone stays while any registered broker's journal may reference it.
-    fn forgettable(&self, image: &MetadataImage) -> Option<SessionAction> {
+    fn expired_tombstones(&self, image: &MetadataImage) -> Option<SessionAction> {
         let earliest = image.earliest_deletion()?;
-        let finished = |broker| self.of(broker)?.beat.deletions_finished;
+        let finished = |broker| self.session_of(broker)?.beat.deletions_finished;
         let through_offset = image.brokers.values().map(finished).min()??;
         (earliest <= through_offset)
             .then_some(SessionAction::ForgetDeletedTopics { through_offset })

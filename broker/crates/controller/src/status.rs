@@ -56,7 +56,7 @@ impl Controller {
 
     pub fn snapshot(&self) -> ClusterSnapshot {
         let (image, me) = (self.image(), self.own.config.broker_id);
-        let answered = self.answered.get();
+        let last_response = self.last_response.get();
         let mut failures = Vec::from_iter(self.metadata_failure());
         if self.is_removed_from_quorum() {
             failures.push(not_a_member_message(me));
@@ -87,13 +87,13 @@ impl Controller {
         let cannot_lead =
             cannot_lead.map(|why| format!("this broker gives up its leaderships: {why}"));
         troubles.extend(cannot_lead.clone());
-        let survey = ReplicationStats::of(&image, me);
-        let unconfirmed = (survey.has_replicas && self.is_unconfirmed()).then(|| {
+        let summary = ReplicationStats::of(&image, me);
+        let unconfirmed = (summary.has_replicas && self.is_unconfirmed()).then(|| {
             "most voters do not confirm this broker's metadata, so it may be fenced and out of sync".to_owned()
         });
         troubles.extend(unconfirmed.clone());
-        troubles.extend(survey.troubles());
-        let newest = answered.map_or(image.offset, |it| it.offset.max(image.offset));
+        troubles.extend(summary.troubles());
+        let newest = last_response.map_or(image.offset, |it| it.offset.max(image.offset));
         let live = image.live_brokers().count() as u64;
         ClusterSnapshot {
             failures,
@@ -103,7 +103,7 @@ impl Controller {
                 .into_iter()
                 .chain(cannot_lead)
                 .chain(unconfirmed)
-                .chain(survey.lag())
+                .chain(summary.lag())
                 .collect(),
             is_controller: matches!(self.quorum.role(), Role::Leader { .. }),
             lag_records: u64::try_from(newest.saturating_sub(self.applied.lowest())).unwrap_or(0),
@@ -111,7 +111,7 @@ impl Controller {
             fenced_brokers: image.brokers.len() as u64 - live,
             draining_brokers: image.brokers.values().filter(|it| it.draining).count() as u64,
             feature_level: image.feature_level,
-            partitions: survey.all,
+            partitions: summary.all,
             decided: self.decided.get(),
         }
     }

@@ -251,12 +251,12 @@ impl MetadataStore {
         self.pending_truncation = None;
         self.snapshot_at = self.snapshot_interval.get();
         let old_path = log_path(old.number());
-        let tidied = async {
+        let cleanup = async {
             old.close().await?;
             self.storage.remove_file(&old_path).await?;
             self.log.try_reserve_space(0).await
         };
-        if let Err(error) = tidied.await {
+        if let Err(error) = cleanup.await {
             tracing::warn!(%error, "the old metadata log may stay until the next start");
         }
         Ok(())

@@ -156,8 +156,8 @@ mod tests {
         for (configs, later) in [(minimum("2"), shrunk), ([].into(), for_all)] {
             let empty = MetadataImage::empty(BrokerDefaults::default());
             let records = [created(configs), later];
-            let told = of(&records[1..], &empty.apply(&records).unwrap());
-            assert!(told[0].contains("produces of topic `t`"), "{told:?}");
+            let messages = of(&records[1..], &empty.apply(&records).unwrap());
+            assert!(messages[0].contains("produces of topic `t`"), "{messages:?}");
         }
     }
 }

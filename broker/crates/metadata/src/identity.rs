@@ -95,7 +95,7 @@ pub enum ShutdownKind {
 
 impl ShutdownKind {
     /// Whether records written at `durability` survive this kind of shutdown.
-    pub fn keeps(self, durability: Durability) -> bool {
+    pub fn preserves(self, durability: Durability) -> bool {
         match durability {
             Durability::Sync => true,
             Durability::Written => self != Self::PowerLost,

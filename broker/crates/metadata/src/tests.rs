@@ -345,9 +345,9 @@ fn added_partitions_follow_those_that_are_there() {
     assert_eq!(last.leader_epoch, LeaderEpoch::new(1));
 
     for first in [0, 1, 3] {
-        let refused = before.apply(&[added(first, vec![partition(0)])]);
+        let rejected = before.apply(&[added(first, vec![partition(0)])]);
         assert_eq!(
-            refused,
+            rejected,
             Err(ApplyError::PartitionsDoNotFollow {
                 name: "orders".to_owned(),
                 held: 2,
@@ -372,31 +372,31 @@ fn records_that_do_not_follow_from_the_image_are_rejected() {
             created(TOPIC, "orders", 1),
         ])
         .unwrap();
-    let refuse = |record| image.apply(&[record]).unwrap_err();
+    let reject = |record| image.apply(&[record]).unwrap_err();
     let unknown = TopicId::from_bytes([4; 16]);
     assert!(matches!(
-        refuse(MetadataRecord::ClusterFormed {
+        reject(MetadataRecord::ClusterFormed {
             cluster_id: "b".to_owned()
         }),
         ApplyError::FormedTwice { .. }
     ));
     assert_eq!(
-        refuse(MetadataRecord::ControllerStarted { epoch: 3 }),
+        reject(MetadataRecord::ControllerStarted { epoch: 3 }),
         ApplyError::EpochNotRaised {
             current: 3,
             found: 3
         }
     );
     assert!(matches!(
-        refuse(created(unknown, "orders", 1)),
+        reject(created(unknown, "orders", 1)),
         ApplyError::TopicExists { .. }
     ));
     assert_eq!(
-        refuse(MetadataRecord::TopicDeleted { id: unknown }),
+        reject(MetadataRecord::TopicDeleted { id: unknown }),
         ApplyError::UnknownTopic { id: unknown }
     );
     assert!(matches!(
-        refuse(MetadataRecord::TopicConfigChanged {
+        reject(MetadataRecord::TopicConfigChanged {
             id: TOPIC,
             configs: configs(&[("segment.bytes", "1")]),
         }),
@@ -574,8 +574,8 @@ proptest! {
         let mut bytes = Vec::new();
         encode_record(&record, &mut bytes);
         bytes.truncate(length.index(bytes.len()));
-        let refused = decode_record(&bytes).unwrap_err();
-        prop_assert!(matches!(refused, RecordError::Truncated { .. }), "{}", refused);
+        let rejected = decode_record(&bytes).unwrap_err();
+        prop_assert!(matches!(rejected, RecordError::Truncated { .. }), "{}", rejected);
     }
 
     /// A body with a valid checksum and false counts must not cause allocations beyond its size.

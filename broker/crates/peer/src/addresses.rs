@@ -73,7 +73,7 @@ impl Addresses {
     }
 
     async fn is_named(&self, source: IpAddr, names: Vec<ListenAddress>) -> bool {
-        let _turn = self.resolving.acquire(1).await;
+        let _permit = self.resolving.acquire(1).await;
         if let Some((asked, found)) = &mut *self.resolved.borrow_mut() {
             match found.contains(&source) {
                 true if asked.elapsed() < POSITIVE_TTL => return true,

@@ -85,7 +85,7 @@ impl Request {
         drop(body);
         match call {
             Ok(call) => match encode(&handler(call).await) {
-                Ok(answer) => Reply(Ok(answer)),
+                Ok(response) => Reply(Ok(response)),
                 Err(why) => Reply::error(RESPONSE_LOST, why),
             },
             Err(why) => Reply::error(

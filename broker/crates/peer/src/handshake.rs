@@ -91,13 +91,13 @@ impl Handshake<'_> {
     /// Runs the acceptor's side and returns the caller. A rejected caller is sent the reason.
     pub(super) async fn answer(mut self, endpoint: Endpoint) -> Result<Caller, HandshakeError> {
         let mut last = (PeerHello::API, 0);
-        let judged = self.authenticate(endpoint, &mut last).await;
-        if let Err(HandshakeError::Rejected(why)) = &judged {
+        let authenticated = self.authenticate(endpoint, &mut last).await;
+        if let Err(HandshakeError::Rejected(why)) = &authenticated {
             // Best effort: the connection is rejected either way.
             let frame = wire::error_frame(last.0, last.1, why.clone());
             let _ = self.writer.write_all(&frame).await;
         }
-        judged
+        authenticated
     }
 
     /// Keeps in `last` the API and correlation id that an error response must carry.

@@ -53,7 +53,7 @@ struct QueuedCall {
     frame: Bytes,
     deadline: Instant,
     is_sent: Rc<Cell<bool>>,
-    answer: ResponseSender,
+    response: ResponseSender,
     slot: Permit,
     bytes: Permit,
 }
@@ -62,7 +62,7 @@ struct InFlightCall {
     deadline: Instant,
     /// The link's read count when this call was sent.
     reads: u64,
-    answer: ResponseSender,
+    response: ResponseSender,
     _slot: Permit,
 }
 
@@ -99,17 +99,17 @@ impl Link {
         let deadline = corelog_runtime::now() + timeout;
         let is_sent = Rc::<Cell<bool>>::default();
         assert!(body.len() <= MAX_BODY_BYTES, "encoding limits the body");
-        let answered = async {
+        let responded = async {
             let slot = self.slots.acquire(1).await;
             let bytes = self.bytes.acquire(body.len()).await;
             let id = self.next_id.replace(self.next_id.get().wrapping_add(1));
-            let (answer, answered) = oneshot::channel();
+            let (response, responded) = oneshot::channel();
             self.waiting.borrow_mut().push_back(QueuedCall {
                 id,
                 frame: self.frame(id, kind, body),
                 deadline,
                 is_sent: Rc::clone(&is_sent),
-                answer,
+                response,
                 slot,
                 bytes,
             });
@@ -118,10 +118,10 @@ impl Link {
                 self.state.set(State::Dialling);
                 corelog_runtime::spawn(Rc::clone(&self).run()).detach();
             }
-            answered.await
+            responded.await
         };
-        match corelog_runtime::timeout(timeout, answered).await {
-            Ok(Ok(answer)) => answer,
+        match corelog_runtime::timeout(timeout, responded).await {
+            Ok(Ok(response)) => response,
             _ if is_sent.get() => Err(LinkError::TimedOut),
             _ => Err(LinkError::NotSent(match self.state.get() {
                 State::Connected => format!("queued behind earlier requests for {timeout:?}"),
@@ -151,12 +151,12 @@ impl Link {
                     self.state.set(State::Connected);
                     let error = LinkError::Closed(self.drive(reader, writer).await);
                     for sent in self.sent.take().into_values() {
-                        let _ = sent.answer.send(Err(error.clone()));
+                        let _ = sent.response.send(Err(error.clone()));
                     }
                 }
                 Err(error) => {
                     for waiting in self.waiting.take() {
-                        let _ = waiting.answer.send(Err(error.clone()));
+                        let _ = waiting.response.send(Err(error.clone()));
                     }
                 }
             }
@@ -189,8 +189,8 @@ impl Link {
     async fn read_response(&self, reader: &mut Reader) -> Result<(), ConnectionError> {
         let frame = reader.next(&CALL_LIMITS, &self.reads).await?;
         let id = frame.header.correlation_id;
-        let answer = match wire::response::<PeerAnswer>(&frame)? {
-            Ok(answer) => Ok(wire::body(frame, answer.body_crc)?),
+        let response = match wire::response::<PeerAnswer>(&frame)? {
+            Ok(response) => Ok(wire::body(frame, response.body_crc)?),
             Err(error) if error.code == RESPONSE_LOST => Err(LinkError::Closed(error.message)),
             Err(error) => {
                 self.dialer.node.warn(format!(
@@ -202,7 +202,7 @@ impl Link {
         };
         // The call may have timed out or been cancelled.
         if let Some(sent) = self.sent.borrow_mut().remove(&id) {
-            let _ = sent.answer.send(answer);
+            let _ = sent.response.send(response);
         }
         self.changed.notify_waiters();
         Ok(())
@@ -235,7 +235,7 @@ impl Link {
             let sent = InFlightCall {
                 deadline: call.deadline,
                 reads: self.reads.get(),
-                answer: call.answer,
+                response: call.response,
                 _slot: call.slot,
             };
             self.sent.borrow_mut().insert(call.id, sent);
@@ -276,6 +276,6 @@ impl Link {
 
 impl QueuedCall {
     fn is_wanted(&self) -> bool {
-        !self.answer.is_closed() && corelog_runtime::now() < self.deadline
+        !self.response.is_closed() && corelog_runtime::now() < self.deadline
     }
 }

@@ -178,7 +178,7 @@ pub fn accept(listener: Listener, peer_acceptor: PeerAcceptor) -> LocalBoxFuture
 }
 
 async fn accept_unboxed(listener: Listener, peer_acceptor: PeerAcceptor) {
-    let room = PendingConnections::default();
+    let pending = PendingConnections::default();
     let mut log_rate_limiter = LogRateLimiter::default();
     loop {
         let socket = match listener.accept().await {
@@ -191,7 +191,7 @@ async fn accept_unboxed(listener: Listener, peer_acceptor: PeerAcceptor) {
                 continue;
             }
         };
-        let (peer_acceptor, slot) = (peer_acceptor.clone(), room.enter(PENDING_CONNECTIONS_MAX));
+        let (peer_acceptor, slot) = (peer_acceptor.clone(), pending.enter(PENDING_CONNECTIONS_MAX));
         let sort = async move {
             let give_up = slot.during(corelog_runtime::sleep(FIRST_FRAME_TIMEOUT));
             if let Some((socket, bytes_read)) = peer_acceptor.sort(socket, give_up).await

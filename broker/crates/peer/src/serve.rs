@@ -135,16 +135,16 @@ async fn serve_calls<F: Future<Output = Reply> + 'static>(
     handler: impl Fn(Request) -> F,
 ) {
     let from = caller.id;
-    let (answers, answered) = queue::bounded(CALLS_PER_CONNECTION);
+    let (responses, responded) = queue::bounded(CALLS_PER_CONNECTION);
     let calls = InboundCalls {
         peers,
         caller,
         slots: Semaphore::new(CALLS_PER_CONNECTION),
-        answers,
+        responses,
     };
     let (read, write) = (
         pin!(calls.read(reader, handler)),
-        pin!(write(writer, answered)),
+        pin!(write(writer, responded)),
     );
     match select(read, write).await.factor_first().0 {
         ConnectionError::Closed | ConnectionError::Socket(_) => {
@@ -161,7 +161,7 @@ struct InboundCalls<'a> {
     peers: &'a Peers,
     caller: Caller,
     slots: Semaphore,
-    answers: queue::Sender<QueuedResponse>,
+    responses: queue::Sender<QueuedResponse>,
 }
 
 impl InboundCalls<'_> {
@@ -193,8 +193,8 @@ impl InboundCalls<'_> {
             let kind = call.kind;
             (handler(Request { kind, body }), counted)
         });
-        let answers = self.answers.clone();
-        let answer = async move {
+        let responses = self.responses.clone();
+        let response = async move {
             let reply = match work {
                 Ok((work, _counted)) => work.await,
                 Err(rejection) => rejection,
@@ -202,9 +202,9 @@ impl InboundCalls<'_> {
             drop(bytes);
             // The queue has capacity for every slot, so this fails only if the connection has
             // closed.
-            let _ = answers.try_send((frame_of(id, reply), slot));
+            let _ = responses.try_send((frame_of(id, reply), slot));
         };
-        corelog_runtime::spawn(answer).detach();
+        corelog_runtime::spawn(response).detach();
         Ok(())
     }
 
@@ -263,10 +263,10 @@ fn frame_of(id: u32, reply: Reply) -> Bytes {
 
 async fn write(
     mut writer: WriteHalf,
-    mut answered: queue::Receiver<QueuedResponse>,
+    mut responded: queue::Receiver<QueuedResponse>,
 ) -> ConnectionError {
-    while let Some(first) = answered.recv().await {
-        let others = std::iter::from_fn(|| answered.try_recv());
+    while let Some(first) = responded.recv().await {
+        let others = std::iter::from_fn(|| responded.try_recv());
         let frames: Vec<_> = [first]
             .into_iter()
             .chain(others)

@@ -134,15 +134,15 @@ impl StreamReader {
         self.has_received.set(true);
     }
 
-    /// Fills `room` with the next piece of the payload: first from buffered bytes, then directly
+    /// Fills `destination` with the next piece of the payload: first from buffered bytes, then directly
     /// from the socket.
-    pub async fn fill(&mut self, mut room: impl BufMut) -> Result<(), ConnectionError> {
-        self.consume_payload(room.remaining_mut())?;
-        let early = self.unread.len().min(room.remaining_mut());
-        room.put_slice(&self.unread[..early]);
+    pub async fn fill(&mut self, mut destination: impl BufMut) -> Result<(), ConnectionError> {
+        self.consume_payload(destination.remaining_mut())?;
+        let early = self.unread.len().min(destination.remaining_mut());
+        destination.put_slice(&self.unread[..early]);
         self.unread.advance(early);
-        while room.has_remaining_mut() {
-            let read = self.socket.read_buf(&mut room).await?;
+        while destination.has_remaining_mut() {
+            let read = self.socket.read_buf(&mut destination).await?;
             self.note_read(read)?;
         }
         Ok(())
@@ -179,8 +179,8 @@ impl StreamReader {
             if self.unread.capacity() - have < wanted.max(READ_BYTES_MIN) {
                 self.unread.reserve(wanted.max(READ_BYTES));
             }
-            let mut room = (&mut self.unread).limit(wanted.max(READ_BYTES));
-            let read = self.socket.read_buf(&mut room).await?;
+            let mut destination = (&mut self.unread).limit(wanted.max(READ_BYTES));
+            let read = self.socket.read_buf(&mut destination).await?;
             self.note_read(read)?;
         }
         Ok(())

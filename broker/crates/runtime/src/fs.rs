@@ -396,8 +396,8 @@ async fn replace_whole(disk: &SimulatedDisk, path: &Path, bytes: &[u8]) -> io::R
     file.write_at(bytes, 0).await?;
     file.sync_data().await?;
     disk.rename(&temporary, path).await?;
-    let folder = path.parent().unwrap_or(Path::new(""));
-    disk.sync_dir(folder).await.map_err(after_commit_point)
+    let dir = path.parent().unwrap_or(Path::new(""));
+    disk.sync_dir(dir).await.map_err(after_commit_point)
 }
 
 /// An open file. Several operations may be in flight at once, and complete in any order. Prefer

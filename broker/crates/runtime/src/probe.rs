@@ -330,9 +330,9 @@ pub fn raise_open_files_limit() -> io::Result<u64> {
 pub fn use_small_pages() -> io::Result<()> {
     let (disable, unused): (libc::c_ulong, libc::c_ulong) = (1, 0);
     // SAFETY: the call takes no pointers.
-    let refused =
+    let rejected =
         unsafe { libc::prctl(libc::PR_SET_THP_DISABLE, disable, unused, unused, unused) } != 0;
-    match refused {
+    match rejected {
         true => Err(io::Error::last_os_error()),
         false => Ok(()),
     }

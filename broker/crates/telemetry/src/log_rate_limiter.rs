@@ -36,7 +36,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_flood_writes_ten_lines_a_window_and_tells_how_many_are_missing() {
+    fn a_flood_writes_ten_lines_a_window_and_reports_how_many_are_missing() {
         let start = corelog_runtime::now();
         let mut limit = LogRateLimiter::default();
         for _ in 0..10 {

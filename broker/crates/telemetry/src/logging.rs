@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn a_level_that_makes_no_sense_is_refused() {
+    fn a_level_that_makes_no_sense_is_rejected() {
         assert_eq!(check_level("corelog_broker::log", Some("debug")), Ok(()));
         assert_eq!(check_level(ROOT, None), Ok(()));
         let unknown = LevelError::Unknown("kafka".to_owned());
@@ -237,8 +237,8 @@ mod tests {
             "corelog_broker,hyper",
             &"x".repeat(101),
         ] {
-            let refused = check_level(name, Some("INFO"));
-            assert!(matches!(refused, Err(LevelError::NoName(_))), "{name}");
+            let rejected = check_level(name, Some("INFO"));
+            assert!(matches!(rejected, Err(LevelError::NoName(_))), "{name}");
         }
     }
 }

@@ -40,12 +40,12 @@ const TOPIC_RESOURCE: i8 = 2;
 
 impl KafkaMetadata {
     /// Reads the metadata partition's directory. Returns empty metadata if it does not exist.
-    pub(super) async fn read(storage: &Storage, folder: &Path) -> io::Result<Self> {
+    pub(super) async fn read(storage: &Storage, dir: &Path) -> io::Result<Self> {
         let mut metadata = Self::default();
-        if !storage.exists(folder).await? {
+        if !storage.exists(dir).await? {
             return Ok(metadata);
         }
-        let names = storage.list(folder).await?.into_iter().map(|it| it.name);
+        let names = storage.list(dir).await?.into_iter().map(|it| it.name);
         let (snapshots, others): (Vec<_>, Vec<_>) =
             names.partition(|name| name.ends_with(".checkpoint"));
         let snapshot = snapshots.into_iter().next_back();
@@ -60,7 +60,7 @@ impl KafkaMetadata {
             .chain(logs.map(|name| (name, behind.unwrap_or(0))))
         {
             let bytes = storage
-                .read_file(&folder.join(name), FILE_BYTES_MAX)
+                .read_file(&dir.join(name), FILE_BYTES_MAX)
                 .await?;
             metadata.apply_batches(&bytes, from);
         }

@@ -38,18 +38,18 @@ pub(super) async fn warn_unrecognised(storage: &Storage, others: Vec<DirEntry>) 
     if others.is_empty() {
         return;
     }
-    let (folders, files): (Vec<_>, Vec<_>) = others.into_iter().partition(|it| it.is_dir);
-    let paths = folders.iter().map(|it| Path::new(IMPORT).join(&it.name));
+    let (dirs, files): (Vec<_>, Vec<_>) = others.into_iter().partition(|it| it.is_dir);
+    let paths = dirs.iter().map(|it| Path::new(IMPORT).join(&it.name));
     let listed = storage.list_folders(paths.collect()).await;
-    let folders = folders.into_iter().zip(listed).map(|(folder, entries)| {
+    let dirs = dirs.into_iter().zip(listed).map(|(dir, entries)| {
         let entries = entries.unwrap_or_default();
         let mut partitions = entries.iter().filter(|it| partition_of(&it.name).is_some());
         match partitions.next() {
             Some(first) => format!(
                 "{} (partitions lie in it, such as {}: move them up, into `import`)",
-                folder.name, first.name
+                dir.name, first.name
             ),
-            None => folder.name,
+            None => dir.name,
         }
     });
     let files = files
@@ -59,7 +59,7 @@ pub(super) async fn warn_unrecognised(storage: &Storage, others: Vec<DirEntry>) 
             None => file.name,
         });
     tracing::warn!(
-        names = join_names(folders.chain(files)),
+        names = join_names(dirs.chain(files)),
         "not partition directories, so they stay in `import`"
     );
 }

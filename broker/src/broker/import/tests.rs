@@ -25,7 +25,7 @@ const THEIR_ID: &str = "uxRC4BlhTvqiSqLrrZbv4g";
 type Extent = (i64, i64);
 
 /// Creates a partition directory with one segment at base offset 100.
-fn put_partition(disk: &SimulatedDisk, folder: &str, records: i64) {
+fn put_partition(disk: &SimulatedDisk, dir: &str, records: i64) {
     let mut batch = BatchBuilder::new(Compression::None, 1024);
     for _ in 0..records {
         let appended = batch.append(Timestamp::new(1), None, Some(b"value"), &[]);
@@ -33,11 +33,11 @@ fn put_partition(disk: &SimulatedDisk, folder: &str, records: i64) {
     }
     let mut bytes = batch.finish(None).to_vec();
     patch_base_offset(&mut bytes, Offset::new(100), LeaderEpoch::new(3));
-    let folder = Path::new(folder);
-    let segment = folder.join("00000000000000000100.log");
+    let dir = Path::new(dir);
+    let segment = dir.join("00000000000000000100.log");
     disk.put(&segment, &bytes).unwrap();
     let metadata = format!("version: 0\ntopic_id: {THEIR_ID}");
-    let path = folder.join(PARTITION_METADATA);
+    let path = dir.join(PARTITION_METADATA);
     disk.put(&path, metadata.as_bytes()).unwrap();
 }
 
@@ -69,12 +69,12 @@ async fn start(storage: &Storage) -> BTreeMap<String, Extent> {
     let shard = ShardLog::start(storage.clone(), pool, options, shard, recovered.generation);
     let shard = shard.await.unwrap();
     let mut extents = BTreeMap::new();
-    for (id, folder) in topics.partitions {
+    for (id, dir) in topics.partitions {
         let start = recovered.partitions.get(&id).cloned();
-        let log = shard.open_partition(id, &folder, LogConfig::default(), start);
+        let log = shard.open_partition(id, &dir, LogConfig::default(), start);
         let log = log.await.unwrap();
         let extent = (log.log_start_offset().get(), log.log_end_offset().get());
-        extents.insert(folder, extent);
+        extents.insert(dir, extent);
     }
     shard.close().await.unwrap();
     extents
@@ -108,7 +108,7 @@ fn stage(disk: &SimulatedDisk) -> Stage {
 fn extents<const N: usize>(expected: [(&str, Extent); N]) -> BTreeMap<String, Extent> {
     let expected = expected.into_iter();
     expected
-        .map(|(folder, extent)| (folder.to_owned(), extent))
+        .map(|(dir, extent)| (dir.to_owned(), extent))
         .collect()
 }
 
@@ -116,7 +116,7 @@ fn extents<const N: usize>(expected: [(&str, Extent); N]) -> BTreeMap<String, Ex
 /// scanned. If startup mistook that for a finished import, it would create empty partitions and
 /// leave the records in `import/` forever.
 #[test]
-fn no_end_of_a_start_costs_a_record_of_kafka_s() {
+fn an_interrupted_import_loses_no_record() {
     let mut stopped = BTreeSet::new();
     let seeds = seeds(100);
     let count = seeds.len();
@@ -128,11 +128,11 @@ fn no_end_of_a_start_costs_a_record_of_kafka_s() {
         let mut simulator = Simulator::new(seed);
         let disk = simulator.disk();
         disk.set_syncs_together(random.random());
-        for (folder, records) in [("a-0", 10), ("a-1", 20), ("b-0", 30)] {
-            put_partition(&disk, &format!("import/{folder}"), records);
+        for (dir, records) in [("a-0", 10), ("a-1", 20), ("b-0", 30)] {
+            put_partition(&disk, &format!("import/{dir}"), records);
         }
-        for folder in &between {
-            put_partition(&disk, &format!("import/{folder}"), 1);
+        for dir in &between {
+            put_partition(&disk, &format!("import/{dir}"), 1);
         }
         let deleted = b"0\n1\na 1 107\n";
         let checkpoint = Path::new("import/log-start-offset-checkpoint");
@@ -153,7 +153,7 @@ fn no_end_of_a_start_costs_a_record_of_kafka_s() {
             ("a-1", (107, 120)),
             ("b-0", (100, 130)),
         ]);
-        expected.extend(between.iter().map(|folder| (folder.clone(), (100, 101))));
+        expected.extend(between.iter().map(|dir| (dir.clone(), (100, 101))));
         assert_eq!(found, expected);
         let files = disk.files();
         let left = files.iter().filter(|(path, _)| path.starts_with(IMPORT));
@@ -173,11 +173,11 @@ fn no_end_of_a_start_costs_a_record_of_kafka_s() {
 }
 
 #[test]
-fn a_topic_that_is_not_whole_waits_and_keeps_nobody_from_his() {
+fn an_incomplete_topic_waits_and_blocks_no_other() {
     let mut simulator = Simulator::new(1);
     let disk = simulator.disk();
-    for folder in ["whole-0", "gap-0", "gap-2", "stuck-0"] {
-        put_partition(&disk, &format!("import/{folder}"), 5);
+    for dir in ["whole-0", "gap-0", "gap-2", "stuck-0"] {
+        put_partition(&disk, &format!("import/{dir}"), 5);
     }
     let storage = Storage::simulated(disk.clone());
     // As if it belonged to another user.
@@ -202,7 +202,7 @@ fn a_topic_that_is_not_whole_waits_and_keeps_nobody_from_his() {
 
 /// If left in `import/`, its records would appear once the existing topic is deleted.
 #[test]
-fn folders_of_a_topic_that_is_there_are_put_aside() {
+fn directories_of_a_topic_that_is_there_are_moved_away() {
     let mut simulator = Simulator::new(2);
     let disk = simulator.disk();
     let storage = Storage::simulated(disk.clone());
@@ -211,9 +211,9 @@ fn folders_of_a_topic_that_is_there_are_put_aside() {
         let found = simulator.run(start(&storage));
         assert_eq!(found, extents([("orders-0", (100, 105))]));
     }
-    for aside in ["orders-0", "orders-0.2"] {
-        let aside = Path::new("import/refused").join(aside);
-        assert!(disk.contents(&aside.join(PARTITION_METADATA)).is_some());
+    for moved in ["orders-0", "orders-0.2"] {
+        let moved = Path::new("import/refused").join(moved);
+        assert!(disk.contents(&moved.join(PARTITION_METADATA)).is_some());
     }
     assert!(
         disk.contents(Path::new("import/orders-0/partition.metadata"))
@@ -222,7 +222,7 @@ fn folders_of_a_topic_that_is_there_are_put_aside() {
 }
 
 #[test]
-fn folders_are_partitions_if_kafka_would_name_them_so() {
+fn directories_are_partitions_if_kafka_would_name_them_so() {
     let found = |topic, partition| Some((topic, PartitionIndex::new(partition)));
     assert_eq!(partition_of("orders-0"), found("orders", 0));
     assert_eq!(partition_of("a-1-12"), found("a-1", 12));

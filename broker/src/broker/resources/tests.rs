@@ -107,7 +107,7 @@ fn connections_are_bounded_by_the_files_that_are_left() {
 }
 
 #[test]
-fn too_few_files_are_refused_with_the_number_needed() {
+fn too_few_files_are_rejected_with_the_number_needed() {
     let mut config = set(&[("cores", "2")]);
     let error = Resources::of(&with_files(2, 64), &mut config).unwrap_err();
     let ResourceError::Files {
@@ -152,37 +152,37 @@ fn a_small_container_lowers_what_nobody_set() {
 }
 
 #[test]
-fn what_somebody_set_is_kept_or_refused() {
+fn what_somebody_set_is_kept_or_rejected() {
     let settings = [("shard.memory.bytes", "256 MiB"), ("cores", "2")];
     let mut config = set(&settings);
     Resources::of(&with_memory(2, GIB), &mut config).unwrap();
     assert_eq!(config.shard_memory_bytes, ByteSize::mib(256));
-    let refused = Resources::of(&with_memory(2, GIB / 4), &mut config).unwrap_err();
+    let rejected = Resources::of(&with_memory(2, GIB / 4), &mut config).unwrap_err();
     assert_eq!(
-        refused.to_string(),
+        rejected.to_string(),
         "the broker needs 592 MiB of memory with shard.memory.bytes = 256 MiB (shards: 2), and there are \
          256 MiB: raise the container's limit, or set fewer `cores` or a lower value"
     );
     let mut config = set(&[("socket.request.max.bytes", "100 MiB"), ("cores", "2")]);
-    let refused = Resources::of(&with_memory(2, GIB / 4), &mut config).unwrap_err();
+    let rejected = Resources::of(&with_memory(2, GIB / 4), &mut config).unwrap_err();
     assert!(
-        refused
+        rejected
             .to_string()
             .contains("socket.request.max.bytes = 100 MiB")
     );
 }
 
 #[test]
-fn the_memory_that_a_refusal_names_is_enough() {
+fn the_memory_that_a_rejection_names_is_enough() {
     for cores in ["1", "2", "5"] {
         for setting in [
             ("message.max.bytes", "1 MiB"),
             ("socket.request.max.bytes", "100 MiB"),
         ] {
             let mut config = set(&[("cores", cores), setting]);
-            let refused = Resources::of(&with_memory(8, GIB / 16), &mut config).unwrap_err();
-            let ResourceError::Memory { needed, .. } = refused else {
-                panic!("{refused}");
+            let rejected = Resources::of(&with_memory(8, GIB / 16), &mut config).unwrap_err();
+            let ResourceError::Memory { needed, .. } = rejected else {
+                panic!("{rejected}");
             };
             assert!(
                 Resources::of(&with_memory(8, (needed - 1) << 20), &mut config.clone()).is_err()

@@ -18,7 +18,7 @@ pub(super) enum Distribution {
 pub(super) fn share(
     partitions: Partitions,
     held: &[Partitions],
-    deal: Distribution,
+    round_robin: Distribution,
 ) -> Vec<Partitions> {
     let Some(quota) = partitions.len().checked_div(held.len()) else {
         return Vec::new();
@@ -56,7 +56,7 @@ pub(super) fn share(
             .expect("the shares due add up to the partitions");
         share.insert(partition);
         if share.len() < due {
-            match deal {
+            match round_robin {
                 Distribution::RoundRobin => lacking.push_back((share, due)),
                 Distribution::InRanges => lacking.push_front((share, due)),
             }

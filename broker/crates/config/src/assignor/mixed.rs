@@ -36,7 +36,7 @@ pub(super) fn assign(
             }
         }
     }
-    shares.hand_out(free);
+    shares.distribute(free);
     shares.balance();
     shares.assigned
 }
@@ -55,7 +55,7 @@ struct Shares {
 
 impl Shares {
     /// Topics with few subscribers first: they leave the least choice.
-    fn hand_out(&mut self, free: Partitions) {
+    fn distribute(&mut self, free: Partitions) {
         let mut free: Vec<TopicPartition> = free.into_iter().collect();
         free.sort_by_key(|partition| self.members_of[&partition.topic_id].len());
         for partition in free {
@@ -73,7 +73,7 @@ impl Shares {
             for from in members {
                 let held: Vec<TopicId> = self.topics_held(from);
                 for topic_id in held {
-                    moved |= self.relieve(from, topic_id);
+                    moved |= self.offload(from, topic_id);
                 }
             }
         }
@@ -81,7 +81,7 @@ impl Shares {
 
     /// Moves the topic's partitions to subscribers that have at least two fewer. Returns whether
     /// any moved.
-    fn relieve(&mut self, from: usize, topic_id: TopicId) -> bool {
+    fn offload(&mut self, from: usize, topic_id: TopicId) -> bool {
         let mut moved = false;
         loop {
             let to = self.least_loaded(topic_id);

@@ -46,7 +46,8 @@ pub(crate) enum RegistrationError {
         "the versions of this broker and of broker {other} are too far apart to work together: \
          upgrade by one minor version at a time"
     )]
-    VersionsApart { other: BrokerId },
+    #[serde(rename = "VersionsApart")]
+    IncompatibleVersions { other: BrokerId },
     #[error(
         "the cluster is at feature level {level}, which the version of this node does not know: start it with the \
          version of the other nodes"
@@ -57,12 +58,13 @@ pub(crate) enum RegistrationError {
     #[error(
         "waiting for the metadata, which has a later incarnation of broker {id} than this node knows"
     )]
-    Overtaken { id: BrokerId },
+    #[serde(rename = "Overtaken")]
+    StaleIncarnation { id: BrokerId },
 }
 
 /// An incarnation may replace only the one that it knows about. A live broker catches up and
 /// retries.
-pub(crate) fn check_order(
+pub(crate) fn check_incarnation(
     image: &MetadataImage,
     broker: &BrokerRegistration,
     replaces: Option<Incarnation>,
@@ -70,7 +72,7 @@ pub(crate) fn check_order(
     let registered = image.brokers.get(&broker.id).map(|it| it.incarnation);
     match registered == replaces || registered == Some(broker.incarnation) {
         true => Ok(()),
-        false => Err(RegistrationError::Overtaken { id: broker.id }),
+        false => Err(RegistrationError::StaleIncarnation { id: broker.id }),
     }
 }
 
@@ -92,8 +94,8 @@ pub(crate) fn register(
     check_level(image, broker.features)?;
     let brokers = BrokerAvailability::of(image).with(broker.id, Availability::Fenced);
     let losses = RestartLoss::of(image, &broker, last_run);
-    let is_held = |it: &PartitionImage| it.replicas.contains(&broker.id);
-    let records = update_partitions(image, is_held, |builder| {
+    let has_replica = |it: &PartitionImage| it.replicas.contains(&broker.id);
+    let records = update_partitions(image, has_replica, |builder| {
         losses.apply_to(builder);
         losses.require_verification(builder);
         builder.reconcile(&brokers);
@@ -118,8 +120,8 @@ pub(crate) fn register_standalone(
     let is_drained = image.brokers.get(&id).is_some_and(|it| it.draining);
     let alone = BrokerAvailability::none().with(id, Availability::of_live(is_drained, false));
     let mut records = with_registration(image, fenced.collect(), broker, false);
-    let is_open = |it: &PartitionImage| it.leader != Some(id) || it.replicas.len() > 1;
-    records.extend(update_partitions(image, is_open, |builder| {
+    let needs_election = |it: &PartitionImage| it.leader != Some(id) || it.replicas.len() > 1;
+    records.extend(update_partitions(image, needs_election, |builder| {
         losses.apply_to(builder);
         builder.reconcile(&alone);
     }));
@@ -140,14 +142,14 @@ struct RestartLoss {
 impl RestartLoss {
     fn of(image: &MetadataImage, broker: &BrokerRegistration, last_run: Option<LastRun>) -> Self {
         let before = image.brokers.get(&broker.id);
-        let is_same_folder = before
+        let is_same_directory = before
             .is_none_or(|it| [DirectoryId::UNKNOWN, broker.directory].contains(&it.directory));
         // A report about another incarnation does not tell how the registered one ended.
         let last_run =
             last_run.filter(|run| before.is_some_and(|it| it.incarnation == run.incarnation));
         Self {
             broker: broker.id,
-            end: is_same_folder.then(|| last_run.map_or(ShutdownKind::PowerLost, |run| run.end)),
+            end: is_same_directory.then(|| last_run.map_or(ShutdownKind::PowerLost, |run| run.end)),
             is_run_unknown: last_run.is_none(),
             durability: image.defaults_with(broker.id, &BTreeMap::new()).durability,
         }
@@ -164,7 +166,7 @@ impl RestartLoss {
             None if is_planted(Canary::EmptyDiskStaysElectable) => {}
             Some(_) if is_planted(Canary::LostTailStaysElectable) => {}
             None => builder.mark_log_lost(self.broker),
-            Some(end) if !end.keeps(durability) => builder.mark_incomplete(self.broker),
+            Some(end) if !end.preserves(durability) => builder.mark_incomplete(self.broker),
             Some(_) => {}
         }
     }
@@ -264,7 +266,7 @@ fn check_compatibility(
     let nodes = broker.kafka_node_ids();
     for other in image.brokers.values().filter(|other| other.id != broker.id) {
         if !other.fenced && !other.features.meet(broker.features) {
-            return Err(RegistrationError::VersionsApart { other: other.id });
+            return Err(RegistrationError::IncompatibleVersions { other: other.id });
         }
         let others = other.kafka_node_ids();
         let node = nodes.start.max(others.start);

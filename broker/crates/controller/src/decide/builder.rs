@@ -95,7 +95,7 @@ impl<'a> PartitionChanges<'a> {
         }
     }
 
-    /// Starts a change, which takes effect only if it is [kept](PartitionChanges::keep).
+    /// Starts a change, which takes effect only if it is [kept](PartitionChanges::record_change).
     pub(super) fn begin(
         &mut self,
         topic_id: TopicId,
@@ -129,7 +129,7 @@ impl<'a> PartitionChanges<'a> {
         })
     }
 
-    pub(super) fn keep(&mut self, builder: &PartitionBuilder<'_>) {
+    pub(super) fn record_change(&mut self, builder: &PartitionBuilder<'_>) {
         let of_topic = self.changes.entry(builder.topic.id).or_default();
         of_topic.insert(builder.index, builder.change());
     }

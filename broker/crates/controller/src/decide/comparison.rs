@@ -28,9 +28,9 @@ pub(super) fn report_logs(
     logs: &[ReplicaLogInfo],
 ) -> Decision {
     let registered = image.brokers.get(&broker).map(|it| it.incarnation);
-    let is_taken = image.compares_logs() && registered == Some(incarnation);
+    let is_accepted = image.compares_logs() && registered == Some(incarnation);
     let (brokers, mut builders) = (BrokerAvailability::of(image), PartitionChanges::new(image));
-    for reported in logs.iter().filter(|_| is_taken) {
+    for reported in logs.iter().filter(|_| is_accepted) {
         let Ok(mut builder) = builders.begin(reported.topic_id, reported.partition) else {
             continue;
         };
@@ -46,7 +46,7 @@ pub(super) fn report_logs(
             builder.log_ends.retain(|it| it.broker != broker);
             builder.log_ends.push(LogReport { broker, log });
             builder.reconcile(&brokers);
-            builders.keep(&builder);
+            builders.record_change(&builder);
         }
     }
     Decision {
@@ -75,14 +75,14 @@ impl PartitionBuilder<'_> {
         if live.any(|it| self.report_of(*it).is_none()) {
             return;
         }
-        let is_complete = self.awaited().next().is_none();
+        let all_reported = self.awaited().next().is_none();
         let is_compared = |broker| self.compared().any(|it| it == broker);
         let best = self.best_log(brokers, |it| brokers.is_live(it) || is_compared(it));
-        if is_complete
+        if all_reported
             && self.eligible.iter().any(|it| !self.has_unusable_log(*it))
             && let Some(leader) = best.filter(|it| brokers.is_live(*it))
         {
-            self.join(leader);
+            self.add_to_isr(leader);
             self.set_leader(Some(leader));
             self.compared_since = Some(self.leader_epoch);
             return;
@@ -91,7 +91,7 @@ impl PartitionBuilder<'_> {
         let may_lead = |it: BrokerId| !self.adding.contains(&it) || is_compared(it);
         let unclean = if self.topic.config.unclean_leader_election_enable {
             self.best_log(brokers, |it| brokers.is_live(it) && may_lead(it))
-        } else if is_complete && self.eligible.is_empty() {
+        } else if all_reported && self.eligible.is_empty() {
             let is_candidate = |it| may_lead(it) && (brokers.is_live(it) || is_compared(it));
             self.best_log(brokers, is_candidate)
         } else {
@@ -132,7 +132,7 @@ impl PartitionBuilder<'_> {
         if !self.is_sole_complete_replica(leader) {
             return;
         }
-        self.leave(|it| it == leader);
+        self.remove_from_isr(|it| it == leader);
         self.mark_unverified(leader);
         self.set_leader(None);
         self.last_known_leader = Some(leader);

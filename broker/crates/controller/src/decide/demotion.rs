@@ -40,7 +40,7 @@ pub(crate) fn demote(image: &MetadataImage, demotion: &Demotion) -> Vec<Metadata
             let successor = builder.successor.take();
             builder.set_leader(successor);
             // Otherwise the new leader would wait `replica.lag.time.max.ms` for the demoted broker.
-            builder.leave(|it| it == demoted);
+            builder.remove_from_isr(|it| it == demoted);
             builder.reconcile(&brokers);
         }
     })

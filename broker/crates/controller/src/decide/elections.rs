@@ -54,7 +54,7 @@ pub(crate) fn end_single_replica_recoveries(image: &MetadataImage) -> Vec<Metada
 impl PartitionBuilder<'_> {
     pub(super) fn reconcile(&mut self, brokers: &BrokerAvailability) {
         if self.replicas.len() > 1 {
-            self.leave(|it| !brokers.is_live(it));
+            self.remove_from_isr(|it| !brokers.is_live(it));
             if !self
                 .leader
                 .is_some_and(|it| self.in_sync_replicas.contains(&it))
@@ -113,7 +113,7 @@ impl PartitionBuilder<'_> {
         let mut verified = self.eligible.clone();
         verified.retain(|it| !self.unverified.contains(it));
         if let Some(leader) = among(&self.in_sync_replicas).or_else(|| among(&verified)) {
-            self.join(leader);
+            self.add_to_isr(leader);
             return self.set_leader(Some(leader));
         }
         if let Some(before) = self.leader {

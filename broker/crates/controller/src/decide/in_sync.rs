@@ -21,17 +21,17 @@ pub(super) fn change_in_sync(image: &MetadataImage, proposals: &[IsrProposal]) -
         let mut outcome = Ok(());
         for &(broker, broker_epoch) in &proposal.joining {
             match builder.replicas.contains(&broker) && image.may_join_isr(broker, broker_epoch) {
-                true => builder.join(broker),
+                true => builder.add_to_isr(broker),
                 false => outcome = Err(ErrorCode::IneligibleReplica),
             }
         }
         let leader = builder.leader;
-        builder.leave(|it| Some(it) != leader && proposal.leaving.contains(&it));
+        builder.remove_from_isr(|it| Some(it) != leader && proposal.leaving.contains(&it));
         // Always bump the partition epoch. A late duplicate of a rejected proposal must not succeed
         // after the leader has stopped waiting for that follower.
         builder.touch();
         builder.reconcile(&brokers);
-        builders.keep(&builder);
+        builders.record_change(&builder);
         outcome
     });
     Decision {
@@ -86,7 +86,7 @@ pub(super) fn replica_damaged(
             builder.set_leader(Some(leader));
         }
         builder.reconcile(&brokers);
-        builders.keep(&builder);
+        builders.record_change(&builder);
         Ok(())
     });
     Decision {
@@ -100,7 +100,7 @@ impl PartitionBuilder<'_> {
         self.topic.min_in_sync(self)
     }
 
-    pub(super) fn join(&mut self, broker: BrokerId) {
+    pub(super) fn add_to_isr(&mut self, broker: BrokerId) {
         if !self.in_sync_replicas.contains(&broker) {
             self.in_sync_replicas.push(broker);
         }
@@ -109,7 +109,7 @@ impl PartitionBuilder<'_> {
     }
 
     /// Removes replicas from the ISR. They have all records committed so far.
-    pub(super) fn leave(&mut self, leaves: impl Fn(BrokerId) -> bool) {
+    pub(super) fn remove_from_isr(&mut self, leaves: impl Fn(BrokerId) -> bool) {
         let members = self.in_sync_replicas.iter().copied();
         let leaving: Replicas = members.filter(|it| leaves(*it)).collect();
         self.in_sync_replicas.retain(|it| !leaving.contains(it));

@@ -25,7 +25,7 @@ pub(super) fn complete_leader_transfers(
         // Set last: completing a reassignment bumps the epoch again and clears the flag, but the
         // record holds only one bump.
         builder.is_leader_transferred = true;
-        builders.keep(&builder);
+        builders.record_change(&builder);
         Ok(())
     });
     Decision {
@@ -60,7 +60,7 @@ pub(super) fn elect_leaders(
             for Election { partition, leader } in elections {
                 let outcome = builders.begin_named(partition).and_then(|mut builder| {
                     let elected = elect(&mut builder, *leader)?;
-                    builders.keep(&builder);
+                    builders.record_change(&builder);
                     Ok(elected)
                 });
                 outcomes.push((partition.clone(), outcome));

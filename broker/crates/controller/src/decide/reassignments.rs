@@ -35,7 +35,7 @@ pub(super) fn reassign(
             warnings,
         };
         builder.reconcile(&brokers);
-        builders.keep(&builder);
+        builders.record_change(&builder);
         Ok(reassigned)
     });
     Decision {
@@ -70,7 +70,7 @@ pub(crate) fn grow_internal_topics(
                 let mut builder = PartitionBuilder::new(image, topic, index, partition);
                 builder.start_reassignment(&target);
                 builder.reconcile(&brokers);
-                builders.keep(&builder);
+                builders.record_change(&builder);
             }
         }
     }

@@ -487,7 +487,7 @@ fn added_partitions_are_bounded_as_created_ones_are() {
 
 /// Their keys map to partitions by hash modulo the partition count.
 #[test]
-fn the_clusters_own_topics_keep_their_number_of_partitions() {
+fn internal_topics_keep_their_number_of_partitions() {
     let (image, _) = create(&image_of_brokers(&[1]), &[topic("orders")]);
     let own = MetadataRecord::TopicCreated {
         id: TopicId::from_bytes([99; 16]),

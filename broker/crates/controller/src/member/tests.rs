@@ -47,7 +47,7 @@ async fn committed(controller: &Controller) -> (Task<Result<Outcome, ControllerE
 }
 
 #[test]
-fn a_command_is_answered_when_every_shard_has_applied_it() {
+fn a_command_completes_when_every_shard_has_applied_it() {
     run(1, 2, async |controller, _| {
         let (mut command, offset) = committed(controller).await;
         controller.note_applied(ShardId::new(0), offset);
@@ -94,15 +94,15 @@ fn the_late_registration_of_a_start_that_has_died_leaves_the_next_start_register
         for _ in 0..2 {
             controller.handle_register(next.clone()).await.unwrap();
         }
-        let refusal = controller.handle_register(dead).await.unwrap_err();
-        assert!(refusal.code().is_retriable(), "{refusal}");
+        let rejection = controller.handle_register(dead).await.unwrap_err();
+        assert!(rejection.code().is_retriable(), "{rejection}");
         assert_eq!(registered(), next.registration.incarnation);
         controller.close().await.unwrap();
     });
 }
 
 #[test]
-fn a_stop_answers_those_who_wait() {
+fn shutdown_fails_pending_commands() {
     run(3, 2, async |controller, _| {
         let (waiting, _) = committed(controller).await;
         controller.close().await.unwrap();
@@ -137,7 +137,7 @@ fn a_rejected_command_writes_nothing_and_waits_for_nobody() {
 }
 
 #[test]
-fn a_broker_that_is_alone_does_nothing_while_nobody_asks() {
+fn a_standalone_broker_does_nothing_while_nobody_asks() {
     let mut simulator = Simulator::new(6);
     let storage = Storage::simulated(simulator.disk());
     let _running = simulator.run(async {

@@ -72,7 +72,7 @@ impl Node {
         }
         let last = store.entries().last().map(|it| it.id).or(store.state().id);
         let is_ahead = |it: &&ProbedNode| {
-            let cluster = it.answer.as_ref().ok().and_then(|it| it.cluster.as_ref());
+            let cluster = it.response.as_ref().ok().and_then(|it| it.cluster.as_ref());
             let cluster = cluster.filter(|it| it.id == store.cluster_id());
             cluster.is_some_and(|it| {
                 let has_other_controller = it.recoveries == store.node().recoveries()
@@ -84,7 +84,7 @@ impl Node {
         let is_forming = store.image().brokers.is_empty();
         let is_awaited = |it: &&ProbedNode| {
             let is_member = members.nodes.values().any(|node| node.broker == it.broker);
-            it.answer.is_err() && (is_forming || is_member)
+            it.response.is_err() && (is_forming || is_member)
         };
         let (began, mut waiting) = (now(), StartupWait::new(&self.own));
         loop {

@@ -33,7 +33,7 @@ impl Node {
         after: i64,
         records: &[MetadataRecord],
     ) -> Result<Arc<MetadataImage>, ProposeError> {
-        let turn = self.acquire_permit(term).await?;
+        let change_lock = self.acquire_permit(term).await?;
         let before = Arc::clone(&self.machine.published().image);
         if before.offset != after {
             return Err(ProposeError::NotLeader);
@@ -43,9 +43,9 @@ impl Node {
         }
         let image = Arc::new(before.apply(records).map_err(MetadataError::from)?);
         let kind = EntryKind::records(after + 1, records)?;
-        let room = self.while_leading(term, self.disk.check_space(records));
-        if let Err(error) = room.await.ok_or_else(|| self.rejection())? {
-            drop(turn);
+        let space = self.while_leading(term, self.disk.check_space(records));
+        if let Err(error) = space.await.ok_or_else(|| self.rejection())? {
+            drop(change_lock);
             return Err(
                 match error.is_full() && self.resign_for_full_disk(term).await {
                     true => ProposeError::NotLeader,
@@ -57,7 +57,7 @@ impl Node {
         self.check_leads(term)?;
         self.machine
             .cache_proposal(kind.clone(), Arc::clone(&image));
-        self.commit(turn, kind).await?;
+        self.commit(change_lock, kind).await?;
         Ok(image)
     }
 
@@ -92,12 +92,12 @@ impl Node {
         let Role::Leader { term } = self.role() else {
             return Err(self.rejection().into());
         };
-        let turn = self.acquire_non_joint_permit(term).await;
-        let turn = turn.map_err(|_| self.rejection())?;
+        let change_lock = self.acquire_non_joint_permit(term).await;
+        let change_lock = change_lock.map_err(|_| self.rejection())?;
         let (outcome, next) = decide(&self.machine.published().members, &self.progress())?;
         if let Some(next) = next {
             let is_joint = next.voters.len() > 1;
-            self.commit(turn, EntryKind::Members(next)).await?;
+            self.commit(change_lock, EntryKind::Members(next)).await?;
             if is_joint {
                 let settled = self.acquire_non_joint_permit(term).await;
                 // The maintenance task may have completed the change, and transferred leadership
@@ -113,25 +113,25 @@ impl Node {
     /// Acquires the permit, after completing any joint consensus in progress.
     async fn acquire_non_joint_permit(&self, term: u64) -> Result<ProposalPermit, ProposeError> {
         loop {
-            let turn = self.acquire_permit(term).await?;
+            let change_lock = self.acquire_permit(term).await?;
             let state = self.machine.published();
             let is_joint = state.members.voters.len() > 1;
             match members::next_step(&state.members, &self.progress()).filter(|_| is_joint) {
-                Some(next) => self.commit(turn, EntryKind::Members(next)).await?,
-                None => return Ok(turn),
+                Some(next) => self.commit(change_lock, EntryKind::Members(next)).await?,
+                None => return Ok(change_lock),
             }
         }
     }
 
     pub(super) async fn acquire_permit(&self, term: u64) -> Result<ProposalPermit, ProposeError> {
-        let permit = self.while_leading(term, self.turn.acquire(1)).await;
+        let permit = self.while_leading(term, self.change_lock.acquire(1)).await;
         self.check_leads(term)?;
         let permit = permit.ok_or(ProposeError::NotLeader)?;
         Ok(ProposalPermit { term, permit })
     }
 
-    async fn commit(&self, turn: ProposalPermit, kind: EntryKind) -> Result<(), ProposeError> {
-        let ProposalPermit { term, permit } = turn;
+    async fn commit(&self, change_lock: ProposalPermit, kind: EntryKind) -> Result<(), ProposeError> {
+        let ProposalPermit { term, permit } = change_lock;
         let node = self.number;
         let appending = append(self.raft.clone(), Leader { term, node }, kind);
         let (sender, outcome) = corelog_runtime::oneshot::channel();

@@ -202,14 +202,14 @@ impl<T> rt::OneshotSender<T> for OneshotSender<T> {
 
 /// A FIFO async mutex, which may be held across `.await`.
 pub(super) struct Lock<T> {
-    turn: Semaphore,
+    permit: Semaphore,
     value: RefCell<T>,
 }
 
 pub(super) struct LockGuard<'a, T> {
     // Field order matters: the borrow must end before the permit goes to the next waiter.
     value: RefMut<'a, T>,
-    _turn: Permit,
+    _permit: Permit,
 }
 
 impl<T: 'static> rt::Mutex<T> for Lock<T> {
@@ -217,16 +217,16 @@ impl<T: 'static> rt::Mutex<T> for Lock<T> {
 
     fn new(value: T) -> Self {
         Self {
-            turn: Semaphore::new(1),
+            permit: Semaphore::new(1),
             value: RefCell::new(value),
         }
     }
 
     async fn lock(&self) -> LockGuard<'_, T> {
-        let turn = self.turn.acquire(1).await;
+        let permit = self.permit.acquire(1).await;
         LockGuard {
             value: self.value.borrow_mut(),
-            _turn: turn,
+            _permit: permit,
         }
     }
 }

@@ -57,7 +57,7 @@ impl Inbox {
 }
 
 impl Node {
-    pub(super) async fn answer(&self, request: Request) -> Reply {
+    pub(super) async fn respond(&self, request: Request) -> Reply {
         match request.kind {
             AppendEntries::KIND => {
                 request

@@ -77,9 +77,9 @@ impl Link {
     where
         C: Call<Answer = Answer<T>>,
     {
-        let answer = (self.peers).call(self.broker, Endpoint::Metadata, &call, CALL_TIMEOUT);
-        let cause = match answer.await {
-            Ok(Ok(answer)) => return Ok(answer),
+        let response = (self.peers).call(self.broker, Endpoint::Metadata, &call, CALL_TIMEOUT);
+        let cause = match response.await {
+            Ok(Ok(response)) => return Ok(response),
             Ok(Err(rejection)) => rejection.to_string(),
             Err(error) => error.to_string(),
         };

@@ -198,8 +198,8 @@ impl Node {
             return;
         }
         let began = corelog_runtime::now();
-        let turns = (place as u32..).step_by(others.len());
-        for after in turns
+        let slots = (place as u32..).step_by(others.len());
+        for after in slots
             .map(|it| CAMPAIGN_SLOT * it)
             .take_while(|it| *it < HEARTBEAT)
         {
@@ -213,7 +213,7 @@ impl Node {
     /// Transfers leadership to the most up-to-date voter and steps down. Returns false if no voter
     /// has caught up.
     pub(super) async fn transfer_leadership(&self, term: u64) -> bool {
-        let Ok(_turn) = self.acquire_permit(term).await else {
+        let Ok(_change_lock) = self.acquire_permit(term).await else {
             return false;
         };
         let caught_up = self.progress().caught_up;

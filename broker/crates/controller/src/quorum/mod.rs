@@ -221,7 +221,7 @@ impl Quorum {
 
     /// Reports that a broker's process has exited. If it was the leader, an election starts at
     /// once.
-    pub(crate) async fn note_gone(&self, broker: BrokerId) {
+    pub(crate) async fn record_exit(&self, broker: BrokerId) {
         self.node.replace(broker).await;
     }
 
@@ -234,8 +234,8 @@ impl Quorum {
         }
     }
 
-    /// Whether calls of this kind are for [`Quorum::answer`].
-    pub(crate) fn answers(kind: u16) -> bool {
+    /// Whether calls of this kind are for [`Quorum::respond`].
+    pub(crate) fn handles(kind: u16) -> bool {
         (1..20).contains(&kind)
     }
 
@@ -252,8 +252,8 @@ impl Quorum {
     }
 
     /// Handles a Raft RPC. Not cancel safe.
-    pub(crate) async fn answer(&self, request: Request) -> Reply {
-        Box::pin(self.node.answer(request)).await
+    pub(crate) async fn respond(&self, request: Request) -> Reply {
+        Box::pin(self.node.respond(request)).await
     }
 
     /// Resolves when an error has stopped this node's quorum. The last image stays published.
@@ -273,14 +273,14 @@ impl Quorum {
             return Ok(());
         }
         if let Role::Leader { term } = node.role() {
-            let handing_over = async {
+            let transfer = async {
                 if node.transfer_leadership(term).await {
                     let has_followers = || matches!(node.role(), Role::Follower(Some(_)));
                     node.until(|| has_followers().then_some(())).await;
                 }
             };
             // On a timeout, the voters hold a normal election.
-            let _ = corelog_runtime::timeout(LEASE, handing_over).await;
+            let _ = corelog_runtime::timeout(LEASE, transfer).await;
         }
         node.disk.begin_closing();
         let Ok(()) = node.raft.shutdown().await;
@@ -304,8 +304,8 @@ struct WatchedState {
 impl Watch {
     /// Waits for a change since the previous call. Cancel safe.
     pub(crate) async fn changed(&mut self) {
-        let news = || Some(WatchedState::of(&self.node)).filter(|now| *now != self.seen);
-        self.seen = self.node.until(news).await;
+        let change = || Some(WatchedState::of(&self.node)).filter(|now| *now != self.seen);
+        self.seen = self.node.until(change).await;
     }
 }
 

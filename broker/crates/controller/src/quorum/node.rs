@@ -58,7 +58,7 @@ pub(super) struct Node {
     pub(super) restart: Rc<RestartGuard>,
     /// Allows one proposal in flight. Held from computing an entry until it is applied or
     /// truncated.
-    pub(super) turn: Semaphore,
+    pub(super) change_lock: Semaphore,
     /// Notified whenever something here may have changed.
     pub(super) state_changed: Rc<Notify>,
     /// When an `AppendEntries` was last accepted.
@@ -123,7 +123,7 @@ impl Node {
             machine,
             inbox,
             restart,
-            turn: Semaphore::new(1),
+            change_lock: Semaphore::new(1),
             state_changed,
             last_leader_contact: Cell::new(None),
             transferred_term: Cell::new(None),

@@ -31,7 +31,7 @@ use crate::store::{EntryId, Members, NodeNumber, Vote};
 /// The delay before unresponsive voters are asked again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
-type Answers = BTreeMap<NodeNumber, VoteResult>;
+type VoteResults = BTreeMap<NodeNumber, VoteResult>;
 
 /// Restricts a restarted voter until it has learned what it may have forgotten.
 pub(super) struct RestartGuard {
@@ -83,8 +83,8 @@ pub(super) async fn run(node: Rc<Node>, peers: Rc<Peers>) {
     if restart.phase.get() == Phase::Over {
         return;
     }
-    if let Some(answers) = node.ask_voters(&peers).await {
-        let caught_up = node.catch_up_with(&peers, answers);
+    if let Some(responses) = node.ask_voters(&peers).await {
+        let caught_up = node.catch_up_with(&peers, responses);
         if corelog_runtime::timeout(restart.timeout, caught_up)
             .await
             .is_err()
@@ -119,12 +119,12 @@ impl Node {
     /// Voters that are ahead are polled again, because their disk may be the one that is rolled
     /// back. Otherwise this node would wait for an entry that no longer exists, while the others
     /// time out and elect a leader without its entries.
-    async fn catch_up_with(&self, peers: &Peers, mut answers: Answers) {
-        while let Some(end) = furthest(&answers).filter(|end| Some(*end) > self.last()) {
+    async fn catch_up_with(&self, peers: &Peers, mut responses: VoteResults) {
+        while let Some(end) = furthest(&responses).filter(|end| Some(*end) > self.last()) {
             if self.restart.phase.replace(Phase::Behind(end)) != Phase::Behind(end) {
                 self.state_changed.notify_waiters();
             }
-            let ahead = answers.iter().filter(|(_, it)| it.last == Some(end));
+            let ahead = responses.iter().filter(|(_, it)| it.last == Some(end));
             let ahead: Nodes = ahead.map(|(voter, _)| *voter).collect();
             let asked = async {
                 corelog_runtime::sleep(HEARTBEAT).await;
@@ -134,7 +134,7 @@ impl Node {
             if let Either::Right((newer, _)) = select(pin!(caught_up), pin!(asked)).await {
                 // Ignore entries appended since: this node cannot have acknowledged them before its
                 // restart.
-                answers.extend(newer.into_iter().filter(|(_, it)| it.last < Some(end)));
+                responses.extend(newer.into_iter().filter(|(_, it)| it.last < Some(end)));
             }
         }
     }
@@ -143,24 +143,24 @@ impl Node {
     ///
     /// A learner sends no requests, but does not vote either: it may have been a voter in entries
     /// that it has lost.
-    async fn ask_voters(&self, peers: &Peers) -> Option<Answers> {
-        let mut answers = Answers::new();
+    async fn ask_voters(&self, peers: &Peers) -> Option<VoteResults> {
+        let mut responses = VoteResults::new();
         let mut waits_since: Option<Instant> = None;
         loop {
             let members = self.newest_members();
             let is_voter = members::is_voter(&members, self.number);
-            let absent = |answers: &BTreeMap<_, _>| -> Nodes {
+            let absent = |responses: &BTreeMap<_, _>| -> Nodes {
                 let voters = members.voters.iter().flatten().copied();
                 let others = voters.filter(|it| is_voter && *it != self.number);
-                others.filter(|it| !answers.contains_key(it)).collect()
+                others.filter(|it| !responses.contains_key(it)).collect()
             };
-            answers.extend(self.ask_each(peers, &members, absent(&answers)).await);
-            let absent = absent(&answers);
-            let furthest = furthest(&answers);
-            let term = answers.values().map(|it| it.vote.term).max();
+            responses.extend(self.ask_each(peers, &members, absent(&responses)).await);
+            let absent = absent(&responses);
+            let furthest = furthest(&responses);
+            let term = responses.values().map(|it| it.vote.term).max();
             let has_term = self.abstain_through(term.unwrap_or(0), furthest).await;
             if is_voter && has_term && !could_decide(&members, &absent, self.number) {
-                return Some(answers);
+                return Some(responses);
             }
             // The timeout starts only once a majority runs. Before that, this node blocks no
             // election.
@@ -175,7 +175,7 @@ impl Node {
         }
     }
 
-    async fn ask_each(&self, peers: &Peers, members: &Members, voters: Nodes) -> Answers {
+    async fn ask_each(&self, peers: &Peers, members: &Members, voters: Nodes) -> VoteResults {
         let asked = voters.into_iter().map(async |voter| {
             let broker = members.nodes.get(&voter)?.broker;
             Some((voter, self.ask_voter(peers, broker, voter).await?))
@@ -219,7 +219,7 @@ impl Node {
                 last: None,
             }),
             Err(RpcError::OtherNode(other)) => ask(other).await?.ok(),
-            answer => answer.ok(),
+            response => response.ok(),
         }
     }
 
@@ -240,8 +240,8 @@ impl Node {
 }
 
 /// The last entry of the most up-to-date log.
-fn furthest(answers: &Answers) -> Option<EntryId> {
-    answers.values().filter_map(|it| it.last).max()
+fn furthest(responses: &VoteResults) -> Option<EntryId> {
+    responses.values().filter_map(|it| it.last).max()
 }
 
 /// Whether `own` and the `absent` voters form a majority without any voter that has responded.

@@ -55,7 +55,7 @@ fn why_fenced(actions: Vec<SessionAction>) -> String {
 }
 
 #[test]
-fn preferred_leaders_are_looked_for_once_an_interval_and_never_by_a_broker_alone() {
+fn preferred_leaders_are_looked_for_once_an_interval_and_never_by_a_standalone_broker() {
     let (sessions, start) = begun();
     let mut sessions = sessions.rebalancing(&BrokerConfig::default());
     let level = MetadataRecord::FeatureLevelRaised { level: 2 };
@@ -65,7 +65,7 @@ fn preferred_leaders_are_looked_for_once_an_interval_and_never_by_a_broker_alone
     assert!(!sessions.is_rebalance_due(&two, after(29)));
     assert!(sessions.is_rebalance_due(&two, after(30)));
     assert!(!sessions.is_rebalance_due(&alone, after(30)));
-    sessions.note_rebalanced(after(30));
+    sessions.record_rebalance(after(30));
     assert!(!sessions.is_rebalance_due(&two, after(59)));
     assert!(
         !begun().0.is_rebalance_due(&two, after(3600)),
@@ -92,7 +92,7 @@ fn silence_fences_after_a_session_that_a_new_controller_begins_anew() {
     sessions.handle_heartbeat(beat(ONE), &image, start);
     assert_eq!(sessions.actions(&image, start + SESSION / 2), []);
     assert!(why_fenced(sessions.actions(&image, start + SESSION)).contains("3000 ms"));
-    sessions.begin(start + SESSION);
+    sessions.reset_timeouts(start + SESSION);
     assert_eq!(sessions.actions(&image, start + SESSION), []);
     why_fenced(sessions.actions(&image, start + SESSION * 2));
 }
@@ -101,11 +101,11 @@ fn silence_fences_after_a_session_that_a_new_controller_begins_anew() {
 fn a_broker_that_is_gone_is_fenced_at_once_by_a_new_controller_too() {
     let ((mut sessions, start), image) = (begun(), image(&[registered(ONE, false)]));
     sessions.handle_heartbeat(beat(ONE), &image, start);
-    sessions.note_gone(ONE, Incarnation::new(6));
+    sessions.record_exit(ONE, Incarnation::new(6));
     assert_eq!(sessions.actions(&image, start), [], "an earlier start");
-    sessions.note_gone(ONE, Incarnation::new(7));
+    sessions.record_exit(ONE, Incarnation::new(7));
     let later = start + SESSION / 3;
-    sessions.begin(later);
+    sessions.reset_timeouts(later);
     assert!(why_fenced(sessions.actions(&image, later)).contains("ended"));
 }
 
@@ -143,7 +143,7 @@ fn deleted_topics_are_forgotten_as_far_as_all_registered_brokers_are_done_with_t
     };
     let image = image(&[registered(ONE, false), registered(TWO, false), deleted]);
     let (mut sessions, now) = begun();
-    let mut verdicts_after = |broker, offset| {
+    let mut actions_after = |broker, offset| {
         let beat = Heartbeat {
             deletions_finished: Some(offset),
             ..beat(broker)
@@ -151,15 +151,15 @@ fn deleted_topics_are_forgotten_as_far_as_all_registered_brokers_are_done_with_t
         sessions.handle_heartbeat(beat, &image, now);
         sessions.actions(&image, now)
     };
-    assert_eq!(verdicts_after(ONE, 20), [], "broker 2 has said nothing");
-    assert_eq!(verdicts_after(TWO, 9), []);
+    assert_eq!(actions_after(ONE, 20), [], "broker 2 has said nothing");
+    assert_eq!(actions_after(TWO, 9), []);
     let through_offset = 12;
     let forget = SessionAction::ForgetDeletedTopics { through_offset };
-    assert_eq!(verdicts_after(TWO, 12), [forget]);
+    assert_eq!(actions_after(TWO, 12), [forget]);
 }
 
 #[test]
-fn a_degraded_controller_resigns_only_to_voters_that_have_been_sound_for_a_while() {
+fn a_degraded_controller_resigns_only_to_voters_that_have_been_healthy_for_a_while() {
     let (mut sessions, start) = begun();
     let image = image(&[registered(ONE, false), registered(TWO, false)]);
     let mut resigns = |is_other_degraded: bool, at| {

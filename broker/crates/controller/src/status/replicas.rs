@@ -18,20 +18,20 @@ pub(super) struct ReplicationStats {
 
 impl ReplicationStats {
     pub(super) fn of(image: &MetadataImage, broker: BrokerId) -> Self {
-        let mut survey = Self::default();
+        let mut summary = Self::default();
         for topic in image.topics() {
             for partition in &topic.partitions {
-                count(&mut survey.all, topic, partition);
+                count(&mut summary.all, topic, partition);
                 // The broker's own health already covers single-replica partitions.
                 if partition.replicas.len() > 1 && partition.replicas.contains(&broker) {
-                    survey.has_replicas = true;
-                    count(&mut survey.own, topic, partition);
+                    summary.has_replicas = true;
+                    count(&mut summary.own, topic, partition);
                     let is_in_sync = partition.in_sync_replicas.contains(&broker);
-                    survey.behind += u64::from(!is_in_sync && !partition.adding.contains(&broker));
+                    summary.behind += u64::from(!is_in_sync && !partition.adding.contains(&broker));
                 }
             }
         }
-        survey
+        summary
     }
 
     /// The `/health` messages for the broker's partitions, most severe first.

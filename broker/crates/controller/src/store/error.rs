@@ -55,7 +55,7 @@ pub enum MetadataError {
         "`metadata` was copied from another data folder (of broker {broker}), and two nodes must not vote as \
          one: put this folder's own back, or run `corelog cluster recover --join` on it"
     )]
-    OtherFolder { broker: BrokerId },
+    OtherDirectory { broker: BrokerId },
     #[error(
         "this data folder waits to join cluster `{cluster_id}` again: list a running node of it in \
          `cluster.nodes`"

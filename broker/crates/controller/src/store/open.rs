@@ -54,7 +54,7 @@ impl MetadataStore {
         }
         if (identity.broker, identity.folder) != (this.broker, this.directory) {
             let broker = identity.broker;
-            return Err(MetadataError::OtherFolder { broker });
+            return Err(MetadataError::OtherDirectory { broker });
         }
         named.adopt(&storage, &identity.cluster_id).await?;
         files::remove_other_logs(&storage, found.log.number()).await?;

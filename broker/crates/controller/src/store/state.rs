@@ -34,7 +34,7 @@ impl State {
     /// Applies the next entry, copying the image only if it is shared. After an error the state
     /// must be discarded.
     pub(crate) fn apply(&mut self, entry: &Entry) -> Result<(), MetadataError> {
-        let refused = |reason| MetadataError::Entry {
+        let rejected = |reason| MetadataError::Entry {
             index: entry.id.index,
             reason,
         };
@@ -46,12 +46,12 @@ impl State {
             } => {
                 let expected = self.image.offset + 1;
                 if *first_offset != expected {
-                    return Err(refused(format!(
+                    return Err(rejected(format!(
                         "begins at metadata offset {first_offset}, expected {expected}"
                     )));
                 }
                 let records = decode_records(bytes, *count)
-                    .map_err(|error| refused(format!("cannot be read: {error}")))?;
+                    .map_err(|error| rejected(format!("cannot be read: {error}")))?;
                 let image = Arc::make_mut(&mut self.image);
                 for record in &records {
                     image.apply_in_place(record)?;

@@ -75,7 +75,7 @@ async fn open_second(disk: &SimulatedDisk) -> MetadataStore {
     }
 }
 
-async fn refusal(disk: &SimulatedDisk) -> MetadataError {
+async fn rejection(disk: &SimulatedDisk) -> MetadataError {
     open_as(1, disk, NEVER).await.err().expect("it is refused")
 }
 

@@ -127,8 +127,8 @@ fn a_change_of_leader_raises_both_epochs_and_any_other_only_the_partitions() {
 #[test]
 fn changes_of_what_is_not_there_are_rejected() {
     let image = empty().apply(&[created(TOPIC, "orders", 1)]).unwrap();
-    let refused = image.apply(&[changed(vec![led_by(1, None)])]);
-    assert!(matches!(refused, Err(ApplyError::UnknownPartition { .. })));
+    let rejected = image.apply(&[changed(vec![led_by(1, None)])]);
+    assert!(matches!(rejected, Err(ApplyError::UnknownPartition { .. })));
     for record in [
         MetadataRecord::BrokerChanged {
             id: BROKER,

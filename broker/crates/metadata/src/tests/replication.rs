@@ -106,6 +106,6 @@ fn a_log_of_a_level_that_this_build_lacks_is_not_read() {
     let level = FeatureLevels::OWN.highest + 1;
     let mut bytes = Vec::new();
     encode_record(&MetadataRecord::FeatureLevelRaised { level }, &mut bytes);
-    let refused = decode_record(&bytes).unwrap_err();
-    assert!(refused.to_string().contains("feature level"), "{refused}");
+    let rejected = decode_record(&bytes).unwrap_err();
+    assert!(rejected.to_string().contains("feature level"), "{rejected}");
 }

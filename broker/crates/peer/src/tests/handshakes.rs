@@ -136,11 +136,11 @@ fn a_proof_is_good_for_one_side_of_one_connection() {
                 assert_eq!(caller.receive().await, None, "it gets no call");
                 (hello, proof)
             });
-            let answer = pair
+            let response = pair
                 .peers
                 .call_at(Some(ONE), &address_of(2), &Echo::default(), SECOND)
                 .await;
-            assert_turned_away(answer, "does not know the secret");
+            assert_turned_away(response, "does not know the secret");
 
             let (hello, proof) = without_secret.await;
             let mut again = RawConnection::connect().await;
@@ -199,16 +199,16 @@ fn another_node_or_shard_than_the_one_meant_says_so() {
     Pair::run(1, async |pair| {
         let (three, echo) = (BrokerId::new(3), Echo::default());
         pair.peers.learn(three, address_of(1));
-        let answer = pair
+        let response = pair
             .peers
             .call(three, Endpoint::Metadata, &echo, SECOND)
             .await;
-        assert_turned_away(answer, "node 2 looks for node 3 where node 1 is");
-        let answer = pair
+        assert_turned_away(response, "node 2 looks for node 3 where node 1 is");
+        let response = pair
             .peers
             .call(ONE, Endpoint::Shard(ShardId::new(2)), &echo, SECOND)
             .await;
-        assert_turned_away(answer, "node 1 has no shard 2");
+        assert_turned_away(response, "node 1 has no shard 2");
     });
 }
 
@@ -233,7 +233,7 @@ fn a_client_and_another_version_are_told_what_is_wrong() {
 }
 
 #[test]
-fn nothing_but_a_proof_is_taken_after_the_hello() {
+fn nothing_but_a_proof_is_accepted_after_the_hello() {
     let call = PeerCall {
         kind: Echo::KIND,
         cluster_id: None,
@@ -318,7 +318,7 @@ fn header_of_call(body: usize) -> Bytes {
 }
 
 #[test]
-fn who_does_not_name_this_node_gets_no_memory() {
+fn a_caller_that_does_not_name_this_node_gets_no_memory() {
     Pair::run(1, async |pair| {
         let mut guest = RawConnection::authenticated(None).await;
         guest.write(header_of_call(SMALL_BODY_BYTES + 1)).await;

@@ -15,11 +15,11 @@ fn an_endpoint_has_one_connection_and_a_slow_call_holds_no_other_up() {
         let slow = async { pair.call(&after(SECOND / 2)).await.unwrap() };
         let quick = async {
             for shard in [0, 1, 0].map(ShardId::new) {
-                let answer = pair
+                let response = pair
                     .peers
                     .call(ONE, Endpoint::Shard(shard), &Echo::default(), SECOND)
                     .await;
-                assert_eq!(answer.unwrap().1, Some(shard));
+                assert_eq!(response.unwrap().1, Some(shard));
                 pair.ping().await.unwrap();
             }
             assert!(began.elapsed() < SECOND / 2);
@@ -99,9 +99,9 @@ fn calls_beyond_the_bounds_wait_or_are_not_sent() {
             sleep(SECOND / 2).await;
             pair.seen.calls.get()
         };
-        let (answers, readable) = join(join_all(calls), meanwhile).await;
+        let (responses, readable) = join(join_all(calls), meanwhile).await;
         assert_eq!(readable, CALLS_PER_CONNECTION);
-        assert!(answers.iter().all(Result::is_ok));
+        assert!(responses.iter().all(Result::is_ok));
 
         let huge = Echo {
             bytes: vec![0; MAX_BODY_BYTES].into(),
@@ -112,7 +112,7 @@ fn calls_beyond_the_bounds_wait_or_are_not_sent() {
 }
 
 #[test]
-fn what_a_node_has_told_is_tried_before_the_list() {
+fn an_advertised_address_is_tried_before_the_configured_one() {
     Pair::run(1, async |pair| {
         pair.ping().await.unwrap();
         let moved = pair.world.add_machine();
@@ -137,18 +137,18 @@ fn what_a_node_has_told_is_tried_before_the_list() {
 #[test]
 fn a_call_to_an_address_leaves_no_connection() {
     Pair::run(1, async |pair| {
-        let answer = pair
+        let response = pair
             .peers
             .call_at(Some(ONE), &address_of(1), &Echo::default(), SECOND)
             .await;
-        assert_eq!(answer, Ok((Bytes::new(), None)));
+        assert_eq!(response, Ok((Bytes::new(), None)));
         sleep(SECOND).await;
         assert_eq!(*pair.seen.ended.borrow(), [Some(TWO)]);
     });
 }
 
 #[test]
-fn another_version_may_add_fields_and_is_told_what_is_unknown() {
+fn another_version_may_add_fields_and_unknown_calls_are_rejected() {
     #[derive(Default, Serialize, Deserialize)]
     struct Later<const KIND: u16> {
         added: u8,

@@ -160,11 +160,11 @@ impl Pair {
     }
 
     async fn call(&self, echo: &Echo) -> Result<(), LinkError> {
-        let answer = self
+        let response = self
             .peers
             .call(ONE, Endpoint::Metadata, echo, SECOND)
             .await?;
-        assert_eq!(answer, (echo.bytes.clone(), None));
+        assert_eq!(response, (echo.bytes.clone(), None));
         Ok(())
     }
 

@@ -11,9 +11,9 @@ fn buffers_count_against_the_budget_until_they_are_dropped() {
     let second = pool.append_buffer(5 * BLOCK).unwrap();
     let charge = pool.charge(1).unwrap();
     assert_eq!(pool.in_use(), 10 * BLOCK);
-    let refused = pool.aligned(BLOCK).unwrap_err();
+    let rejected = pool.aligned(BLOCK).unwrap_err();
     assert_eq!(
-        refused.to_string(),
+        rejected.to_string(),
         "a buffer of 4096 bytes does not fit: 40960 of the budget's 40960 bytes are in use"
     );
     drop(charge);
@@ -23,7 +23,7 @@ fn buffers_count_against_the_budget_until_they_are_dropped() {
 }
 
 #[test]
-fn what_is_kept_for_reuse_makes_room_for_other_sizes() {
+fn cached_buffers_are_evicted_for_other_sizes() {
     let pool = BufferPool::new(8 * BLOCK);
     drop(pool.aligned(6 * BLOCK).unwrap());
     assert_eq!(pool.pool.free_list_bytes.get(), 6 * BLOCK);
@@ -117,14 +117,14 @@ fn padding_fills_with_zeroes_whatever_the_memory_held() {
 
 #[test]
 #[should_panic(expected = "only what was appended can be read")]
-fn a_slice_beyond_what_was_appended_is_refused() {
+fn a_slice_beyond_what_was_appended_is_rejected() {
     let mut buffer = BufferPool::new(BLOCK).append_buffer(BLOCK).unwrap();
     buffer.append(&[1; 10]);
     let _ = buffer.slice(5..11);
 }
 
 #[test]
-fn a_buffer_that_waits_gets_its_turn_before_later_ones() {
+fn waiting_allocations_are_served_in_order() {
     Simulator::new(1).run(async {
         let pool = BufferPool::new(4 * BLOCK);
         let held = pool.aligned(4 * BLOCK).unwrap();

@@ -32,7 +32,7 @@ fn a_shard_runs_on_its_core_under_its_name() {
 }
 
 #[test]
-fn a_core_that_does_not_exist_is_refused_at_the_start() {
+fn a_core_that_does_not_exist_is_rejected_at_the_start() {
     let options = ExecutorOptions {
         cpu: Some(1_000),
         ..options("shard")
@@ -43,7 +43,7 @@ fn a_core_that_does_not_exist_is_refused_at_the_start() {
 }
 
 #[test]
-fn a_panic_of_the_root_is_told_to_who_joins() {
+fn join_reports_a_panic_of_the_root_task() {
     let thread = launch_shard(options("doomed"), || async {
         assert_eq!(1, 2, "on purpose");
     });
@@ -70,8 +70,8 @@ fn real_time_passes_while_a_task_sleeps() {
 /// glommio's blocking thread panics if it completes a call after its executor has exited.
 #[test]
 fn an_executor_that_ends_waits_for_its_blocking_calls() {
-    let folder = tempfile::tempdir().unwrap();
-    let root = folder.path().to_owned();
+    let dir = tempfile::tempdir().unwrap();
+    let root = dir.path().to_owned();
     launch_shard(options("shard"), || async {
         let storage = Storage::real(root).await.unwrap();
         let written = async move {
@@ -84,6 +84,6 @@ fn an_executor_that_ends_waits_for_its_blocking_calls() {
     .unwrap()
     .join()
     .unwrap();
-    let written = std::fs::metadata(folder.path().join("late")).unwrap();
+    let written = std::fs::metadata(dir.path().join("late")).unwrap();
     assert_eq!(written.len(), 4 << 20);
 }

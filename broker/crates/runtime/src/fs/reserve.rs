@@ -158,8 +158,8 @@ impl Storage {
         }
         // Fsync before the reserve is overwritten again: a power loss must not leave one inode
         // under both names.
-        let folder = path.parent().unwrap_or(Path::new(""));
-        for changed in [folder, Path::new("")] {
+        let dir = path.parent().unwrap_or(Path::new(""));
+        for changed in [dir, Path::new("")] {
             self.sync_dir(changed).await.map_err(after_commit_point)?;
         }
         self.fill().await?;

@@ -35,21 +35,21 @@ pub enum TrailingBytes {
 
 impl Storage {
     /// Runs [`Storage::list`] on each directory.
-    pub async fn list_folders(&self, folders: Vec<PathBuf>) -> Vec<io::Result<Vec<DirEntry>>> {
+    pub async fn list_folders(&self, dirs: Vec<PathBuf>) -> Vec<io::Result<Vec<DirEntry>>> {
         match &self.root {
-            Root::Real(root) => root.list_folders(folders).await,
-            Root::Simulated(_) => join_all(folders.iter().map(|folder| self.list(folder))).await,
+            Root::Real(root) => root.list_folders(dirs).await,
+            Root::Simulated(_) => join_all(dirs.iter().map(|dir| self.list(dir))).await,
         }
     }
 
     /// Checks that each directory can be renamed into `to`, and that its files are writable. It may
     /// be on another file system, or owned by another user.
-    pub async fn check_movable(&self, folders: Vec<PathBuf>, to: &Path) -> Vec<io::Result<()>> {
+    pub async fn check_movable(&self, dirs: Vec<PathBuf>, to: &Path) -> Vec<io::Result<()>> {
         match &self.root {
-            Root::Real(root) => root.check_movable(folders, to).await,
+            Root::Real(root) => root.check_movable(dirs, to).await,
             Root::Simulated(_) => {
-                let list = async |folder| self.list(folder).await.map(drop);
-                join_all(folders.iter().map(|folder| list(folder))).await
+                let list = async |dir| self.list(dir).await.map(drop);
+                join_all(dirs.iter().map(|dir| list(dir))).await
             }
         }
     }
@@ -66,15 +66,15 @@ impl Storage {
 
     /// Creates directories whose parents exist, and returns which of them are new. Each is durable
     /// once its parent is fsynced.
-    pub async fn create_folders(&self, folders: Vec<PathBuf>) -> io::Result<Vec<bool>> {
+    pub async fn create_folders(&self, dirs: Vec<PathBuf>) -> io::Result<Vec<bool>> {
         match &self.root {
-            Root::Real(root) => root.create_folders(folders).await,
+            Root::Real(root) => root.create_folders(dirs).await,
             Root::Simulated(_) => {
                 let mut new = Vec::new();
-                for folder in folders {
-                    let exists = self.exists(&folder).await?;
+                for dir in dirs {
+                    let exists = self.exists(&dir).await?;
                     if !exists {
-                        self.create_dir_all(&folder).await?;
+                        self.create_dir_all(&dir).await?;
                     }
                     new.push(!exists);
                 }
@@ -231,8 +231,8 @@ async fn write_end(
 }
 
 async fn sync_parent_directories(disk: &SimulatedDisk, files: &[PathBuf]) -> io::Result<()> {
-    for folder in parent_directories(files) {
-        disk.sync_dir(folder).await?;
+    for dir in parent_directories(files) {
+        disk.sync_dir(dir).await?;
     }
     Ok(())
 }

@@ -303,17 +303,17 @@ fn directories_are_made_listed_renamed_and_removed() {
 }
 
 #[test]
-fn a_folder_on_another_file_system_cannot_move_here() {
+fn a_directory_on_another_file_system_cannot_move_here() {
     on_real(|storage| async move {
-        let (folder, to) = (PathBuf::from("one"), Path::new("to"));
-        storage.create_dir_all(&folder).await.unwrap();
+        let (dir, to) = (PathBuf::from("one"), Path::new("to"));
+        storage.create_dir_all(&dir).await.unwrap();
         storage.create_dir_all(to).await.unwrap();
-        let written = storage.replace_file(&folder.join("file"), b"text").await;
+        let written = storage.replace_file(&dir.join("file"), b"text").await;
         written.unwrap();
-        let checked = storage.check_movable(vec![folder.clone()], to).await;
+        let checked = storage.check_movable(vec![dir.clone()], to).await;
         assert!(checked[0].is_ok(), "{checked:?}");
         let elsewhere = Path::new("/proc/self");
-        let checked = storage.check_movable(vec![folder], elsewhere).await;
+        let checked = storage.check_movable(vec![dir], elsewhere).await;
         let error = checked[0].as_ref().unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::CrossesDevices);
         assert!(error.to_string().contains("one"), "{error}");
@@ -456,9 +456,9 @@ fn a_file_is_replaced_on_a_full_disk_by_what_was_held_back() {
         let disk = simulator.disk();
         let storage = Storage::simulated(disk.clone());
         simulator.run(async {
-            let folder = Path::new("folder");
-            storage.create_dir_all(folder).await.unwrap();
-            let (old, new) = (folder.join("old"), folder.join("new"));
+            let dir = Path::new("folder");
+            storage.create_dir_all(dir).await.unwrap();
+            let (old, new) = (dir.join("old"), dir.join("new"));
             storage.replace_file(&old, b"before").await.unwrap();
             storage
                 .hold_reserve("0", [10 * BLOCK as u64; 2])
@@ -469,8 +469,8 @@ fn a_file_is_replaced_on_a_full_disk_by_what_was_held_back() {
             disk.leave_files(Some(0));
             assert!(!storage.has_room(BLOCK as u64).await.unwrap());
             for round in 0..10_usize {
-                let refused = storage.replace_if_room(&old, b"x").await.unwrap_err();
-                assert_eq!(refused.kind(), io::ErrorKind::StorageFull);
+                let rejected = storage.replace_if_room(&old, b"x").await.unwrap_err();
+                assert_eq!(rejected.kind(), io::ErrorKind::StorageFull);
                 let bytes = pattern(BLOCK / 2 * (round + 1));
                 storage.replace_file(&old, &bytes).await.unwrap();
                 assert_eq!(storage.read_file(&old, 1 << 20).await.unwrap(), bytes);
@@ -538,8 +538,8 @@ fn a_power_cut_leaves_the_old_or_the_new_file_on_a_full_disk_too() {
         let storage = Storage::simulated(disk.clone());
         simulator.run(async {
             for path in paths {
-                let folder = path.parent().unwrap();
-                storage.create_dir_all(folder).await.unwrap();
+                let dir = path.parent().unwrap();
+                storage.create_dir_all(dir).await.unwrap();
                 storage.sync_dir(Path::new("")).await.unwrap();
                 storage.replace_file(path, &contents(0)).await.unwrap();
             }
@@ -593,10 +593,10 @@ fn held_space_is_there_on_a_full_disk_and_goes_with_a_truncation() {
                 .write_at(aligned(&pool, &pattern(3 * BLOCK)), BLOCK as u64)
                 .await;
             written.unwrap();
-            let (refused, _) = file
+            let (rejected, _) = file
                 .write_at(aligned(&pool, &pattern(BLOCK)), 4 * BLOCK as u64)
                 .await;
-            assert_eq!(refused.unwrap_err().kind(), io::ErrorKind::StorageFull);
+            assert_eq!(rejected.unwrap_err().kind(), io::ErrorKind::StorageFull);
             file.truncate(BLOCK as u64).await.unwrap();
             assert_eq!(storage.free_space().unwrap().bytes, 3 * BLOCK as u64);
         }

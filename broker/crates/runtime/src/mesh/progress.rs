@@ -81,14 +81,14 @@ mod tests {
     #[test]
     fn the_present_step_is_shown_with_its_parts() {
         let progress = Progress::default();
-        let told = progress.clone();
-        told.begin("reading", 0);
+        let reporter = progress.clone();
+        reporter.begin("reading", 0);
         assert_eq!(progress.to_string(), "reading");
-        told.begin("opening", 1000);
-        told.advance(12);
+        reporter.begin("opening", 1000);
+        reporter.advance(12);
         assert_eq!(progress.to_string(), "opening, 12 of 1000");
         assert!(!progress.is_over());
-        told.end();
+        reporter.end();
         assert!(progress.is_over());
     }
 }

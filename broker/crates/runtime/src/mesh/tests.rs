@@ -88,7 +88,7 @@ fn a_full_queue_gives_the_message_back_and_blocks_no_other() {
 }
 
 #[test]
-fn a_sender_that_waits_for_room_goes_on_when_there_is_some() {
+fn a_sender_that_waits_for_capacity_goes_on_when_there_is_some() {
     Simulator::new(1).run(async {
         let (here, there) = two::<u8>(1);
         here.try_send(1, 1).unwrap();
@@ -144,9 +144,9 @@ fn a_reply_crosses_threads_both_ways() {
         .unwrap();
     runtime.block_on(async {
         for value in 0..100 {
-            let (reply, answer) = remote::channel();
+            let (reply, response) = remote::channel();
             ask.send(1, (value, reply)).await;
-            assert_eq!(answer.await, Ok(value * 2));
+            assert_eq!(response.await, Ok(value * 2));
         }
     });
     server.join().unwrap();

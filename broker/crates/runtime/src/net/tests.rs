@@ -123,7 +123,7 @@ fn an_abandoned_accept_loses_no_connection() {
 }
 
 #[test]
-fn a_port_in_use_is_refused() {
+fn a_port_in_use_is_rejected() {
     let first = ListeningSocket::bind(any_port()).unwrap();
     let address = first.local_addr().unwrap();
     let error = ListeningSocket::bind(address).unwrap_err();

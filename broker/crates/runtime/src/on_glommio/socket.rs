@@ -36,13 +36,13 @@ impl Socket {
         Ok(Self(RefCell::new(stream)))
     }
 
-    pub(crate) async fn receive(&self, room: &mut [MaybeUninit<u8>]) -> io::Result<usize> {
+    pub(crate) async fn receive(&self, spare: &mut [MaybeUninit<u8>]) -> io::Result<usize> {
         // SAFETY: the same memory, borrowed as long. It may be uninitialised: glommio's unbuffered
         // stream only passes it to recv(2), which writes.
-        let room = unsafe { &mut *(std::ptr::from_mut(room) as *mut [u8]) };
+        let spare = unsafe { &mut *(std::ptr::from_mut(spare) as *mut [u8]) };
         // Yield, or a peer that sends continuously would starve other tasks.
         glommio::yield_if_needed().await;
-        poll_fn(|context| Pin::new(&mut *self.0.borrow_mut()).poll_read(context, room)).await
+        poll_fn(|context| Pin::new(&mut *self.0.borrow_mut()).poll_read(context, spare)).await
     }
 
     pub(crate) async fn send(&self, parts: &[IoSlice<'_>]) -> io::Result<usize> {

@@ -38,14 +38,14 @@ fn a_directory_that_is_missing_is_a_blocker_with_its_name() {
 }
 
 #[test]
-fn a_refused_ring_names_the_cure() {
-    let refused =
+fn a_rejected_ring_names_the_remedy() {
+    let rejected =
         |code, setting| explain_setup_error(&io::Error::from_raw_os_error(code), setting).1;
-    assert!(refused(libc::EPERM, "2").contains("sysctl kernel.io_uring_disabled=0"));
-    assert!(refused(libc::EPERM, "1").contains("kernel.io_uring_group"));
-    assert!(refused(libc::EPERM, "0").contains("seccomp"));
-    assert!(refused(libc::ENOSYS, "").contains("6.1"));
-    assert!(refused(libc::ENOMEM, "0").contains("memlock"));
+    assert!(rejected(libc::EPERM, "2").contains("sysctl kernel.io_uring_disabled=0"));
+    assert!(rejected(libc::EPERM, "1").contains("kernel.io_uring_group"));
+    assert!(rejected(libc::EPERM, "0").contains("seccomp"));
+    assert!(rejected(libc::ENOSYS, "").contains("6.1"));
+    assert!(rejected(libc::ENOMEM, "0").contains("memlock"));
 }
 
 #[test]

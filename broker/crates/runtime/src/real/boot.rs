@@ -14,22 +14,22 @@ const UNIQUE_MOUNT: StatxFlags = StatxFlags::from_bits_retain(0x4000);
 /// An id that changes on every reboot and on every mount of the directory's file system. Mounts
 /// matter because a disk swapped for its snapshot may lack unsynced writes. `None` if the kernel
 /// does not provide one.
-pub(super) fn since(folder: &Path) -> Option<u32> {
+pub(super) fn since(dir: &Path) -> Option<u32> {
     let id = fs::read("/proc/sys/kernel/random/boot_id").ok()?;
     let id = id.trim_ascii();
-    let mounted = file_system(folder).or_else(|| mount(folder))?;
+    let mounted = file_system(dir).or_else(|| mount(dir))?;
     (!id.is_empty()).then(|| crc32c_append(crc32c(id), &mounted.to_le_bytes()))
 }
 
 /// The inode of the file system's sysfs directory. It changes when the disk is mounted, but not
 /// when a container or service gets its own mount namespace.
-fn file_system(folder: &Path) -> Option<u64> {
-    let device = name_of(fs::metadata(folder).ok()?.dev())?;
-    let mut folders = ["ext4", "xfs"].iter().map(|name| {
+fn file_system(dir: &Path) -> Option<u64> {
+    let device = name_of(fs::metadata(dir).ok()?.dev())?;
+    let mut dirs = ["ext4", "xfs"].iter().map(|name| {
         let about = Path::new("/sys/fs").join(name).join(&device);
         Some(fs::metadata(about).ok()?.ino())
     });
-    folders.find_map(|found| found)
+    dirs.find_map(|found| found)
 }
 
 /// The kernel's name for a block device, such as `vda1`.
@@ -38,7 +38,7 @@ pub(super) fn name_of(device: u64) -> Option<OsString> {
     Some(fs::read_link(link).ok()?.file_name()?.to_owned())
 }
 
-fn mount(folder: &Path) -> Option<u64> {
-    let found = statx(CWD, folder, AtFlags::empty(), UNIQUE_MOUNT).ok()?;
+fn mount(dir: &Path) -> Option<u64> {
+    let found = statx(CWD, dir, AtFlags::empty(), UNIQUE_MOUNT).ok()?;
     (found.stx_mask & UNIQUE_MOUNT.bits() != 0).then_some(found.stx_mnt_id)
 }

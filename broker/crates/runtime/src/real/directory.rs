@@ -47,8 +47,8 @@ pub(crate) struct Directory {
 impl Directory {
     pub(crate) async fn open(root: PathBuf) -> io::Result<Self> {
         let opened = async {
-            let folder = root.clone();
-            blocking(|| fs::create_dir_all(folder)).await?;
+            let dir = root.clone();
+            blocking(|| fs::create_dir_all(dir)).await?;
             #[cfg(feature = "glommio")]
             engine::probe_iopoll(root.join(POLLING_PROBE)).await?;
             Ok(())
@@ -170,24 +170,24 @@ impl Directory {
 
     pub(crate) async fn list_folders(
         &self,
-        folders: Vec<PathBuf>,
+        dirs: Vec<PathBuf>,
     ) -> Vec<io::Result<Vec<DirEntry>>> {
-        self.map_blocking(folders, |root, folder| {
-            let folder = root.join(folder);
-            list_directory(&folder).map_err(|error| at("list", &folder, &error))
+        self.map_blocking(dirs, |root, dir| {
+            let dir = root.join(dir);
+            list_directory(&dir).map_err(|error| at("list", &dir, &error))
         })
         .await
     }
 
     pub(crate) async fn check_movable(
         &self,
-        folders: Vec<PathBuf>,
+        dirs: Vec<PathBuf>,
         to: &Path,
     ) -> Vec<io::Result<()>> {
         let to = self.path(to);
-        self.map_blocking(folders, move |root, folder| {
-            let folder = root.join(folder);
-            check_movable(&folder, &to).map_err(|error| at("move", &folder, &error))
+        self.map_blocking(dirs, move |root, dir| {
+            let dir = root.join(dir);
+            check_movable(&dir, &to).map_err(|error| at("move", &dir, &error))
         })
         .await
     }
@@ -211,18 +211,18 @@ impl Directory {
         looked.await.expect("what went wrong is in the results")
     }
 
-    pub(crate) async fn create_folders(&self, folders: Vec<PathBuf>) -> io::Result<Vec<bool>> {
+    pub(crate) async fn create_folders(&self, dirs: Vec<PathBuf>) -> io::Result<Vec<bool>> {
         let root = self.root.clone();
         blocking(move || {
-            let create = |folder| {
-                let folder = root.join(folder);
-                match fs::create_dir(&folder) {
+            let create = |dir| {
+                let dir = root.join(dir);
+                match fs::create_dir(&dir) {
                     Ok(()) => Ok(true),
                     Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(false),
-                    Err(error) => Err(at("create directory", &folder, &error)),
+                    Err(error) => Err(at("create directory", &dir, &error)),
                 }
             };
-            folders.into_iter().map(create).collect()
+            dirs.into_iter().map(create).collect()
         })
         .await
     }
@@ -342,13 +342,13 @@ fn list_directory(path: &Path) -> io::Result<Vec<DirEntry>> {
 }
 
 /// rename(2) rewrites a directory's `..` entry, so the directory itself must be writable.
-fn check_movable(folder: &Path, to: &Path) -> io::Result<()> {
-    if fs::metadata(folder)?.dev() != fs::metadata(to)?.dev() {
+fn check_movable(dir: &Path, to: &Path) -> io::Result<()> {
+    if fs::metadata(dir)?.dev() != fs::metadata(to)?.dev() {
         return Err(io::ErrorKind::CrossesDevices.into());
     }
     let files = Access::READ_OK | Access::WRITE_OK;
-    access(folder, files | Access::EXEC_OK)?;
-    for entry in fs::read_dir(folder)? {
+    access(dir, files | Access::EXEC_OK)?;
+    for entry in fs::read_dir(dir)? {
         access(entry?.path(), files)?;
     }
     Ok(())

@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn those_who_ask_during_a_sync_share_the_next_one() {
+    fn callers_during_a_sync_share_the_next_one() {
         let (syncs, count) = (DirectorySyncs::default(), Cell::new(0));
         let path = Path::new("data");
         let asked = (0..100).map(|_| syncs.sync(path, || counted(&count)));

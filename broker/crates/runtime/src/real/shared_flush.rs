@@ -63,8 +63,8 @@ pub(super) fn is_written_in_place(file: BorrowedFd<'_>, len: u64) -> bool {
             ..Fiemap::default()
         };
         // SAFETY: `map` has the layout of `struct fiemap`, followed by `extent_count` extents.
-        let answer = unsafe { libc::ioctl(file.as_raw_fd(), FS_IOC_FIEMAP as _, &mut map) };
-        if answer != 0 || map.found == 0 {
+        let response = unsafe { libc::ioctl(file.as_raw_fd(), FS_IOC_FIEMAP as _, &mut map) };
+        if response != 0 || map.found == 0 {
             return false;
         }
         for extent in map.extents.iter().take(map.found as usize) {

@@ -33,8 +33,8 @@ impl TcpStream {
     #[expect(unsafe_code, reason = "reads into memory that nobody has cleared")]
     pub(crate) async fn read_buf(&self, buffer: &mut impl BufMut) -> io::Result<usize> {
         // SAFETY: the slice is only passed to recv(2), which neither reads nor de-initialises it.
-        let room = unsafe { buffer.chunk_mut().as_uninit_slice_mut() };
-        let received = self.0.receive(room).await?;
+        let spare = unsafe { buffer.chunk_mut().as_uninit_slice_mut() };
+        let received = self.0.receive(spare).await?;
         // SAFETY: recv(2) has initialised this many bytes of the spare capacity.
         unsafe { buffer.advance_mut(received) };
         Ok(received)

@@ -34,8 +34,8 @@ impl BlockingThread {
 pub(crate) async fn blocking<T: Send + 'static>(
     call: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
-    let (answer, result) = remote::channel();
-    let call: Call = Box::new(move || drop(answer.send(call())));
+    let (response, result) = remote::channel();
+    let call: Call = Box::new(move || drop(response.send(call())));
     if let Some((calls, _)) = &*current().blocking.0.borrow() {
         // If the thread is gone, the reply channel closes.
         let _ = calls.send(call);

@@ -40,7 +40,7 @@ impl File {
         let file = unsafe { OwnedFd::from_raw_fd(opened as RawFd) };
         match fcntl_setfl(&file, OFlags::DIRECT) {
             // tmpfs rejects `O_DIRECT` before Linux 6.6, and does not need it.
-            Err(refused) if fstatfs(&file)?.f_type != libc::TMPFS_MAGIC => Err(refused.into()),
+            Err(rejected) if fstatfs(&file)?.f_type != libc::TMPFS_MAGIC => Err(rejected.into()),
             _ => Ok(Self(Arc::new(file))),
         }
     }

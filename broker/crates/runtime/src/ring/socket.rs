@@ -59,11 +59,11 @@ impl Socket {
         failure.map_or(Ok(socket), Err)
     }
 
-    pub(crate) async fn receive(&self, room: &mut [MaybeUninit<u8>]) -> io::Result<usize> {
-        let mut receive = |socket: SockRef<'_>| socket.recv_with_flags(room, libc::MSG_DONTWAIT);
+    pub(crate) async fn receive(&self, spare: &mut [MaybeUninit<u8>]) -> io::Result<usize> {
+        let mut receive = |socket: SockRef<'_>| socket.recv_with_flags(spare, libc::MSG_DONTWAIT);
         let count = poll_fn(|context| self.incoming.poll(context, &mut receive)).await?;
         // A short read has drained the socket, so skip the recv(2) that would return EAGAIN.
-        self.incoming.would_block.set(count < room.len());
+        self.incoming.would_block.set(count < spare.len());
         Ok(count)
     }
 

@@ -36,9 +36,9 @@ fn no_wake_up_from_another_thread_is_lost_while_the_executor_falls_asleep() {
         let (questions, unsubmitted) = std::sync::mpsc::channel();
         let shard = launch_shard(options, || async move {
             for round in 0..2_000 {
-                let (reply, answer) = remote::channel();
+                let (reply, response) = remote::channel();
                 questions.send(reply).unwrap();
-                assert_eq!(answer.await, Ok(round));
+                assert_eq!(response.await, Ok(round));
             }
         });
         for (round, reply) in unsubmitted.into_iter().enumerate() {
@@ -81,8 +81,8 @@ fn tasks_and_their_sockets_end_with_the_executor() {
 #[test]
 fn writes_that_nobody_waits_for_end_with_their_own_bytes() {
     const WRITES: u64 = 1_000;
-    let folder = tempfile::tempdir().unwrap();
-    let root = folder.path().to_owned();
+    let dir = tempfile::tempdir().unwrap();
+    let root = dir.path().to_owned();
     let shard = launch_for_test(|| async {
         let storage = Storage::real(root).await.unwrap();
         let file = storage
@@ -102,7 +102,7 @@ fn writes_that_nobody_waits_for_end_with_their_own_bytes() {
         file.close().await.unwrap();
     });
     shard.join().unwrap();
-    let file = std::fs::File::open(folder.path().join("file")).unwrap();
+    let file = std::fs::File::open(dir.path().join("file")).unwrap();
     for block in 0..WRITES {
         let mut bytes = [0; BLOCK];
         file.read_exact_at(&mut bytes, block * BLOCK as u64)

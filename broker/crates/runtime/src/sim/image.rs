@@ -183,11 +183,11 @@ impl Change {
             return;
         };
         let old_len = image.len();
-        let fate = random.next_u32() % 3;
-        if fate == 0 {
+        let outcome = random.next_u32() % 3;
+        if outcome == 0 {
             return self.apply(image);
         }
-        if fate == 1 {
+        if outcome == 1 {
             return;
         }
         for (index, sector) in bytes.chunks(SECTOR).enumerate() {

@@ -205,16 +205,16 @@ impl SimulatedStream {
         if let Some(error) = self.link.error_at(self.end) {
             return Poll::Ready(Err(error.into()));
         }
-        let room = buffer.chunk_mut().len();
+        let capacity = buffer.chunk_mut().len();
         let mut pipe = self.incoming().borrow_mut();
-        if pipe.arrived.is_empty() || room == 0 {
-            if pipe.end_arrived || room == 0 {
+        if pipe.arrived.is_empty() || capacity == 0 {
+            if pipe.end_arrived || capacity == 0 {
                 return Poll::Ready(Ok(0));
             }
             pipe.reader = Some(context.waker().clone());
             return Poll::Pending;
         }
-        let count = self.part_of(room.min(pipe.arrived.len()));
+        let count = self.part_of(capacity.min(pipe.arrived.len()));
         buffer.put(bytes::Buf::take(&mut pipe.arrived, count));
         pipe.taken -= count;
         let writer = pipe.writer.take();
@@ -234,13 +234,13 @@ impl SimulatedStream {
         if self.link.error_at(self.end).is_some() || pipe.ended {
             return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
         }
-        let room = self.link.window - pipe.taken;
-        if room == 0 {
+        let capacity = self.link.window - pipe.taken;
+        if capacity == 0 {
             pipe.writer = Some(context.waker().clone());
             return Poll::Pending;
         }
         let offered: usize = parts.iter().map(|part| part.len()).sum();
-        let count = self.part_of(room.min(offered));
+        let count = self.part_of(capacity.min(offered));
         let mut bytes: Vec<u8> = Vec::with_capacity(count);
         for part in parts {
             let taken = part.len().min(count - bytes.len());
@@ -327,10 +327,10 @@ impl Drop for SimulatedStream {
 }
 
 fn schedule_fault(core: &Rc<Core>, link: &Rc<Link>, faults: NetworkFaults) {
-    let fate = core.random_below(100);
-    let state = match fate {
-        _ if fate < faults.cut_percent => State::Cut,
-        _ if fate < faults.cut_percent + faults.silent_percent => State::Silent,
+    let outcome = core.random_below(100);
+    let state = match outcome {
+        _ if outcome < faults.cut_percent => State::Cut,
+        _ if outcome < faults.cut_percent + faults.silent_percent => State::Silent,
         _ => return,
     };
     let life = u64::try_from(faults.life.as_nanos()).unwrap_or(u64::MAX - 1);

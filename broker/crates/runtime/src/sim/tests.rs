@@ -295,7 +295,7 @@ fn a_replaced_file_is_old_or_new_whenever_the_power_goes() {
 }
 
 #[test]
-fn a_full_disk_refuses_growth_and_nothing_else() {
+fn a_full_disk_rejects_growth_and_nothing_else() {
     let mut simulator = Simulator::new(1);
     let disk = simulator.disk();
     disk.set_capacity(Some(2 * BLOCK as u64));
@@ -349,7 +349,7 @@ fn an_abandoned_write_still_happens() {
 }
 
 #[test]
-fn a_handle_from_before_the_crash_is_refused() {
+fn a_handle_from_before_the_crash_is_rejected() {
     let mut simulator = Simulator::new(1);
     let storage = Storage::simulated(simulator.disk());
     let file = simulator.run(new_file(&storage, "file"));
@@ -378,8 +378,8 @@ fn files_synced_together_survive_a_power_cut_and_others_may_not() {
         let storage = Storage::simulated(simulator.disk());
         simulator.run(async {
             let pool = BufferPool::new(1 << 20);
-            for folder in ["one", "two"] {
-                storage.create_dir_all(Path::new(folder)).await.unwrap();
+            for dir in ["one", "two"] {
+                storage.create_dir_all(Path::new(dir)).await.unwrap();
             }
             storage.sync_dir(Path::new("")).await.unwrap();
             for path in ["one/a", "two/a", "two/b"] {

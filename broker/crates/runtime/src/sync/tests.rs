@@ -39,7 +39,7 @@ async fn settle() {
 }
 
 #[test]
-fn a_notification_reaches_who_waits_and_no_later_one() {
+fn a_notification_reaches_only_current_waiters() {
     on_both(|| async {
         let notify = Rc::new(Notify::new());
         let before = notify.notified();
@@ -140,7 +140,7 @@ fn a_queue_is_bounded_and_keeps_its_order() {
 }
 
 #[test]
-fn senders_that_wait_get_room_in_their_order() {
+fn senders_that_wait_get_capacity_in_their_order() {
     on_both(|| async {
         let (sender, mut receiver) = queue::bounded(1);
         sender.try_send(0_u64).unwrap();
@@ -206,7 +206,7 @@ fn permits_are_granted_in_the_order_they_were_asked_for() {
 }
 
 #[test]
-fn a_place_in_the_line_that_is_given_up_lets_the_next_one_through() {
+fn a_place_in_the_queue_that_is_given_up_lets_the_next_one_through() {
     on_both(|| async {
         let semaphore = Semaphore::new(2);
         let held = semaphore.try_acquire(1).unwrap();

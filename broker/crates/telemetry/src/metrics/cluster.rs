@@ -38,7 +38,7 @@ pub struct PartitionStates {
 /// Counts this node's decisions as the controller since startup.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ControllerStats {
-    pub hand_overs: u64,
+    pub leader_transfers: u64,
     pub clean_elections: u64,
     pub unclean_elections: u64,
     /// Replicas that joined an ISR, and replicas that left one.
@@ -115,7 +115,7 @@ impl PartitionStates {
 impl ControllerStats {
     fn encode(&self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
         let elections = [
-            ("handover", self.hand_overs),
+            ("handover", self.leader_transfers),
             ("clean", self.clean_elections),
             ("unclean", self.unclean_elections),
         ];

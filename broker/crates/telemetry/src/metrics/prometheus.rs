@@ -57,7 +57,7 @@ pub fn encode_with_cluster(
         revision,
     }));
     registry.register_collector(Box::new(Shards {
-        answered: page.shards,
+        responsive: page.shards,
         silent: page.silent,
         request_times: page.request_times,
     }));
@@ -97,7 +97,7 @@ impl Collector for Process {
 
 #[derive(Debug)]
 struct Shards {
-    answered: Vec<ShardSnapshot>,
+    responsive: Vec<ShardSnapshot>,
     silent: Vec<ShardId>,
     request_times: Vec<Arc<Times>>,
 }
@@ -127,9 +127,9 @@ impl Collector for Shards {
             None,
             MetricType::Gauge,
         )?;
-        let answered = self.answered.iter().map(|shard| (shard.shard, 1u64));
+        let responsive = self.responsive.iter().map(|shard| (shard.shard, 1u64));
         let silent = self.silent.iter().map(|shard| (*shard, 0u64));
-        for (shard, value) in answered.chain(silent) {
+        for (shard, value) in responsive.chain(silent) {
             up.encode_family(&[("shard", shard.to_string())])?
                 .encode_gauge(&value)?;
         }
@@ -141,12 +141,12 @@ impl Collector for Shards {
             None,
             MetricType::Counter,
         )?;
-        for shard in &self.answered {
+        for shard in &self.responsive {
             cpu.encode_family(&[("shard", shard.shard.to_string())])?
                 .encode_counter::<NoLabelSet, _, u64>(&shard.cpu_time.as_secs_f64(), None)?;
         }
 
-        let counters = family(&self.answered, |shard| shard.counters.clone());
+        let counters = family(&self.responsive, |shard| shard.counters.clone());
         for (name, (help, shards)) in counters {
             let mut metric = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
             for (shard, value) in shards {
@@ -156,8 +156,8 @@ impl Collector for Shards {
             }
         }
 
-        let mut gauges = family(&self.answered, |shard| shard.gauges.clone());
-        let failed = family(&self.answered, |shard| {
+        let mut gauges = family(&self.responsive, |shard| shard.gauges.clone());
+        let failed = family(&self.responsive, |shard| {
             vec![(
                 "log_directory_failed",
                 "1 when the log directory refuses writes after an error.",
@@ -165,7 +165,7 @@ impl Collector for Shards {
             )]
         });
         gauges.extend(failed);
-        let full = family(&self.answered, |shard| {
+        let full = family(&self.responsive, |shard| {
             vec![(
                 "disk_full",
                 "1 while produces are refused because the disk is full; reads go on.",
@@ -182,7 +182,7 @@ impl Collector for Shards {
             }
         }
 
-        let labeled = family(&self.answered, |shard| {
+        let labeled = family(&self.responsive, |shard| {
             shard
                 .labeled
                 .iter()
@@ -200,7 +200,7 @@ impl Collector for Shards {
             }
         }
 
-        let histograms = family(&self.answered, |shard| {
+        let histograms = family(&self.responsive, |shard| {
             shard
                 .histograms
                 .iter()

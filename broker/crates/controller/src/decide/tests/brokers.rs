@@ -92,7 +92,7 @@ fn a_fenced_broker_takes_only_its_own_partitions_away_and_brings_them_back() {
 }
 
 #[test]
-fn a_new_start_leads_nothing_until_it_is_unfenced() {
+fn a_new_incarnation_leads_nothing_until_it_is_unfenced() {
     // The broker restarts before it is fenced.
     let image = registered(&three(), started(2, 2));
     assert_eq!(leaders(&image), [(1, 0), (-1, 1), (3, 0)]);
@@ -109,7 +109,7 @@ fn a_new_start_leads_nothing_until_it_is_unfenced() {
 }
 
 #[test]
-fn a_broker_alone_starts_with_one_small_record() {
+fn a_standalone_broker_starts_with_one_small_record() {
     let many = NewTopic {
         partitions: Some(100),
         ..topic("orders")
@@ -138,9 +138,9 @@ fn a_broker_that_is_left_alone_fences_the_others() {
 
 #[test]
 fn an_id_that_a_live_broker_uses_is_rejected() {
-    let refused = register(&three(), on_a_new_disk(2)).unwrap_err();
+    let rejected = register(&three(), on_a_new_disk(2)).unwrap_err();
     assert_eq!(
-        refused.to_string(),
+        rejected.to_string(),
         "broker id 2 is in use by h:9190, which is alive: give this broker another `broker.id`"
     );
 }
@@ -151,14 +151,14 @@ fn an_id_that_a_live_broker_uses_is_rejected() {
 fn an_empty_disk_gets_an_old_id_only_when_its_partitions_were_given_up() {
     let (image, _) = create(&three(), &[topic(OFFSETS_TOPIC)]);
     let image = fenced(&image, 2);
-    let refused = register(&image, on_a_new_disk(2)).unwrap_err().to_string();
+    let rejected = register(&image, on_a_new_disk(2)).unwrap_err().to_string();
     assert!(
-        refused.contains("2 partitions of `__consumer_offsets`, `orders`"),
-        "{refused}"
+        rejected.contains("2 partitions of `__consumer_offsets`, `orders`"),
+        "{rejected}"
     );
     assert!(
-        refused.contains("corelog broker remove 2 --abandon-partitions"),
-        "{refused}"
+        rejected.contains("corelog broker remove 2 --abandon-partitions"),
+        "{rejected}"
     );
     let (same, outcome) = unregister(&image, 2, false);
     assert!(rejection(&outcome).1.contains("--abandon-partitions"));
@@ -228,7 +228,7 @@ fn a_broker_that_does_not_fit_the_others_is_rejected() {
     };
     assert_eq!(
         register(&image, much_newer),
-        Err(RegistrationError::VersionsApart { other })
+        Err(RegistrationError::IncompatibleVersions { other })
     );
 }
 

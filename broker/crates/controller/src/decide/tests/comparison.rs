@@ -123,7 +123,7 @@ fn a_replica_that_is_not_eligible_wins_only_by_extending_the_best_log() {
 }
 
 #[test]
-fn a_report_is_void_after_a_restart() {
+fn a_report_is_ignored_after_a_restart() {
     let mut fixture = crashed(&[]);
     returns(&mut fixture, 2, 600);
     fixture.restart(2, ShutdownKind::Killed);

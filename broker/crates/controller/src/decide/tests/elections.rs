@@ -19,7 +19,7 @@ fn all_down(configs: &[(&str, &str)]) -> Fixture {
 }
 
 #[test]
-fn the_next_replica_in_sync_leads_and_the_old_leader_has_to_join_again() {
+fn the_next_isr_member_leads_and_the_old_leader_has_to_join_again() {
     let mut fixture = Fixture::on(&[1, 2, 3], &[]);
     fixture.fence(1);
     assert_eq!(fixture.state(), "2 leads [1,2,3] sync [2,3]");
@@ -33,7 +33,7 @@ fn the_next_replica_in_sync_leads_and_the_old_leader_has_to_join_again() {
 }
 
 #[test]
-fn who_leaves_below_the_minimum_is_eligible_until_the_set_is_full_again() {
+fn a_replica_that_leaves_below_min_isr_is_in_the_elr_until_the_isr_recovers() {
     let mut fixture = Fixture::on(&[1, 2, 3], &[]);
     fixture.leave(3);
     fixture.leave(2);
@@ -62,8 +62,8 @@ fn a_lower_minimum_ends_eligibility_wherever_it_is_set() {
     by_topic.set("min.insync.replicas", Some("1"));
     assert_eq!(by_topic.state(), "1 leads [1,2,3] sync [1]");
 
-    let refused = fixture.set_for(SettingsOwner::Broker(id(1)), "min.insync.replicas", "1");
-    assert!(rejection(&refused).1.contains("the same on all brokers"));
+    let rejected = fixture.set_for(SettingsOwner::Broker(id(1)), "min.insync.replicas", "1");
+    assert!(rejection(&rejected).1.contains("the same on all brokers"));
     fixture
         .set_for(SettingsOwner::AllBrokers, "min.insync.replicas", "1")
         .unwrap();
@@ -71,7 +71,7 @@ fn a_lower_minimum_ends_eligibility_wherever_it_is_set() {
 }
 
 #[test]
-fn a_proposal_is_taken_once_and_a_rejected_one_never() {
+fn a_proposal_is_accepted_once_and_a_rejected_one_never() {
     let mut fixture = Fixture::on(&[1, 2, 3], &[]);
     let leave = fixture.proposal(&[], &[3]);
     assert_eq!(fixture.propose(leave.clone()), Ok(()));
@@ -95,7 +95,7 @@ fn a_proposal_is_taken_once_and_a_rejected_one_never() {
 }
 
 #[test]
-fn only_a_replica_joins_and_only_with_what_its_registered_start_has_copied() {
+fn only_a_replica_joins_and_only_with_what_its_registered_incarnation_has_copied() {
     let mut fixture = Fixture::on(&[1, 2, 3], &[]);
     fixture.leave(3);
     let before_the_restart = fixture.proposal(&[3], &[]);
@@ -143,7 +143,7 @@ fn the_durability_that_counts_is_that_of_the_broker_which_starts() {
 }
 
 #[test]
-fn a_report_on_another_start_counts_as_a_power_cut() {
+fn a_report_on_another_incarnation_counts_as_a_power_cut() {
     let mut fixture = all_down(WRITTEN);
     let next = BrokerRegistration {
         incarnation: Incarnation::new(9),
@@ -181,19 +181,19 @@ fn an_empty_disk_is_eligible_for_nothing_and_does_not_replace_the_last_complete_
     fixture.register(1, None).unwrap();
     fixture.unfence(1);
     assert_eq!(fixture.state(), "nobody leads [1,2,3] eligible [2]");
-    let refused = fixture.register(2, None);
+    let rejected = fixture.register(2, None);
     assert!(matches!(
-        refused,
+        rejected,
         Err(RegistrationError::OtherDirectory { .. })
     ));
 }
 
 #[test]
-fn an_unclean_election_needs_a_person_or_the_setting() {
+fn an_unclean_election_needs_an_operator_or_the_setting() {
     let mut fixture = all_down(&[]);
-    let refused = fixture.elect(true, None);
+    let rejected = fixture.elect(true, None);
     assert_eq!(
-        rejection(&refused),
+        rejection(&rejected),
         (
             ErrorCode::EligibleLeadersNotAvailable,
             "no replica of t-0 is live: start brokers 1, 2, 3"
@@ -279,7 +279,7 @@ fn the_last_replica_is_not_given_up_for_one_that_is_being_added() {
 }
 
 #[test]
-fn the_late_report_of_an_earlier_start_takes_no_replica_out() {
+fn the_late_report_of_an_earlier_incarnation_takes_no_replica_out() {
     let mut fixture = Fixture::on(&[1, 2, 3], &[]);
     let earlier = fixture.image.brokers[&id(3)].incarnation;
     fixture.restart(3, ShutdownKind::PowerLost);

@@ -20,7 +20,7 @@ fn upgraded(id: i32, start: u64) -> BrokerRegistration {
     }
 }
 
-fn refused(outcome: Outcome) -> String {
+fn rejection_of(outcome: Outcome) -> String {
     match outcome {
         Outcome::Finalize(Err(error)) | Outcome::Drain(Err(error)) => error.message,
         Outcome::Reassign(mut outcomes) => outcomes.remove(0).unwrap_err().message,
@@ -30,7 +30,7 @@ fn refused(outcome: Outcome) -> String {
 
 /// A level 1 build reads record kinds up to 17 in version 1, and registrations also in version 2.
 #[test]
-fn at_level_1_nothing_is_written_that_the_build_before_cannot_read() {
+fn at_level_1_nothing_is_written_that_the_previous_version_cannot_read() {
     let image = cluster_of([upgraded(1, 1), upgraded(2, 1), started(3, 1)]);
     let (mut image, _) = create(&image, &[topic("t"), topic(OFFSETS_TOPIC)]);
     let abandon = Command::UnregisterBroker {
@@ -61,7 +61,7 @@ fn at_level_1_nothing_is_written_that_the_build_before_cannot_read() {
 #[test]
 fn at_level_1_moves_are_rejected_with_the_remedy_where_they_are_asked_for() {
     let (image, _) = create(&cluster_of([upgraded(1, 1), upgraded(2, 1)]), &[topic("t")]);
-    let answer = |command| outcome_below_feature_level(&BrokerConfig::default(), &image, command);
+    let respond = |command| outcome_below_feature_level(&BrokerConfig::default(), &image, command);
     let reassign = Command::Reassign {
         partitions: vec![Reassignment {
             partition: t0(),
@@ -76,14 +76,14 @@ fn at_level_1_moves_are_rejected_with_the_remedy_where_they_are_asked_for() {
         validate_only: false,
     };
     for command in [&reassign, &drain] {
-        let summary = refused(answer(command).unwrap());
+        let summary = rejection_of(respond(command).unwrap());
         assert!(
             summary.contains("`corelog cluster upgrade --finalize`"),
             "{summary}"
         );
     }
     assert_eq!(
-        answer(&FINALIZE),
+        respond(&FINALIZE),
         None,
         "only the controller raises the level"
     );
@@ -92,7 +92,7 @@ fn at_level_1_moves_are_rejected_with_the_remedy_where_they_are_asked_for() {
 #[test]
 fn the_level_rises_only_when_every_node_knows_it_and_never_falls() {
     let image = fenced(&cluster_of([upgraded(1, 1), started(2, 1)]), 2);
-    assert!(refused(run(&image, &FINALIZE).1).starts_with("node 2 runs a version"));
+    assert!(rejection_of(run(&image, &FINALIZE).1).starts_with("node 2 runs a version"));
 
     let (image, _) = create(
         &cluster_of([upgraded(1, 1), upgraded(2, 1)]),
@@ -101,7 +101,7 @@ fn the_level_rises_only_when_every_node_knows_it_and_never_falls() {
     for dedicated in [None, Some(FeatureLevels::default())] {
         let members = [(id(1), None), (id(9), dedicated)];
         let decision = decide(&rules(), &image, &members, &FINALIZE, &mut || TopicId::ZERO);
-        assert!(refused(decision.outcome).starts_with("node 9"));
+        assert!(rejection_of(decision.outcome).starts_with("node 9"));
     }
     let (image, outcome) = run(&image, &FINALIZE);
     assert_eq!(
@@ -118,7 +118,7 @@ fn the_level_rises_only_when_every_node_knows_it_and_never_falls() {
     for (level, summary) in [(1, "cannot go back"), (4, "there is no feature level 4")] {
         let (level, validate_only) = (Some(level), false);
         assert!(
-            refused(
+            rejection_of(
                 run(
                     &image,
                     &Command::Finalize {
@@ -134,7 +134,7 @@ fn the_level_rises_only_when_every_node_knows_it_and_never_falls() {
 }
 
 #[test]
-fn a_broker_of_the_build_before_does_not_register_at_level_2() {
-    let refused = register(&Fixture::of(1).image, started(2, 1), None);
-    assert_eq!(refused, Err(RegistrationError::LevelUnknown { level: 2 }));
+fn a_broker_of_the_previous_version_does_not_register_at_level_2() {
+    let rejection_of = register(&Fixture::of(1).image, started(2, 1), None);
+    assert_eq!(rejection_of, Err(RegistrationError::LevelUnknown { level: 2 }));
 }

@@ -219,7 +219,7 @@ impl Fixture {
         self.propose(self.proposal(&[], &[broker])).unwrap();
     }
 
-    pub(super) fn hand_over_as(&mut self, seen: PartitionEpochs) -> Result<(), ErrorCode> {
+    pub(super) fn transfer_leader_as(&mut self, seen: PartitionEpochs) -> Result<(), ErrorCode> {
         let partitions = vec![seen];
         match self.run(&Command::HandedOver { partitions }) {
             Outcome::HandedOver(outcomes) => outcomes[0],
@@ -227,8 +227,8 @@ impl Fixture {
         }
     }
 
-    pub(super) fn hand_over(&mut self) {
-        self.hand_over_as(self.seen()).unwrap();
+    pub(super) fn transfer_leader(&mut self) {
+        self.transfer_leader_as(self.seen()).unwrap();
     }
 
     pub(super) fn damage(&mut self, broker: i32) -> Result<(), ErrorCode> {

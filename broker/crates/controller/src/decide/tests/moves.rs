@@ -22,7 +22,7 @@ fn the_preferred_leader_leads_only_when_the_present_one_has_transferred_leadersh
     let mut by_itself = fixture.clone();
     by_itself.apply(&rebalance(&fixture.image, &[]));
     assert_eq!(
-        fixture.hand_over_as(fixture.seen()),
+        fixture.transfer_leader_as(fixture.seen()),
         Err(ErrorCode::ElectionNotNeeded)
     );
     assert_eq!(fixture.elect(false, None).unwrap().leader, id(1));
@@ -32,7 +32,7 @@ fn the_preferred_leader_leads_only_when_the_present_one_has_transferred_leadersh
     );
     assert_eq!(fixture.partition(), by_itself.partition());
 
-    fixture.hand_over();
+    fixture.transfer_leader();
     assert_eq!(fixture.state(), "1 leads [1,2,3] sync [2,3,1]");
     assert!(fixture.partition().is_leader_transferred);
     assert_eq!(
@@ -46,21 +46,21 @@ fn the_preferred_leader_leads_only_when_the_present_one_has_transferred_leadersh
 
 /// The leader saw the transfer cancelled, and has resumed produces.
 #[test]
-fn a_transfer_request_ends_with_its_successor_and_a_late_leader_transfer_is_void() {
+fn a_transfer_request_ends_with_its_successor_and_a_late_leader_transfer_is_ignored() {
     let mut fixture = after_a_failover();
     fixture.elect(false, None).unwrap();
     let late = fixture.seen();
     fixture.leave(1);
     assert_eq!(fixture.state(), "2 leads [1,2,3] sync [2,3]");
-    let refused = fixture.elect(false, None);
+    let rejected = fixture.elect(false, None);
     assert_eq!(
-        rejection(&refused).0,
+        rejection(&rejected).0,
         ErrorCode::PreferredLeaderNotAvailable
     );
     fixture.join(1);
     fixture.elect(false, None).unwrap();
     assert_eq!(
-        fixture.hand_over_as(late),
+        fixture.transfer_leader_as(late),
         Err(ErrorCode::InvalidUpdateVersion)
     );
 }
@@ -80,7 +80,7 @@ fn a_reassignment_adds_waits_transfers_leadership_and_removes() {
         fixture.state(),
         "1 leads [4,2,3,1] sync [1,2,3,4] adding [4] removing [1] successor [4]"
     );
-    fixture.hand_over();
+    fixture.transfer_leader();
     assert_eq!(fixture.state(), "4 leads [4,2,3] sync [2,3,4]");
     assert!(fixture.partition().is_leader_transferred);
 }
@@ -125,7 +125,7 @@ fn the_only_replica_moves_and_the_minimum_rises_only_when_three_are_there() {
     let mut fixture = Fixture::on(&[1], &[]);
     fixture.reassign(Some(&[2])).unwrap();
     fixture.join(2);
-    fixture.hand_over();
+    fixture.transfer_leader();
     assert_eq!(fixture.state(), "2 leads [2] sync [2]");
     fixture.reassign(Some(&[2, 3, 4])).unwrap();
     fixture.join(3);
@@ -158,7 +158,7 @@ fn a_cancelled_reassignment_keeps_a_new_replica_while_only_that_holds_all() {
     );
     fixture.unfence(1);
     fixture.join(1);
-    fixture.hand_over();
+    fixture.transfer_leader();
     assert_eq!(fixture.state(), "1 leads [1] sync [1]");
 }
 
@@ -176,9 +176,9 @@ fn a_reassignment_that_cannot_be_is_rejected_and_one_that_must_wait_says_so() {
         (&[1, 2, 1], "broker 1 twice"),
     ];
     for (replicas, summary) in cases {
-        let refused = fixture.reassign(Some(replicas));
-        assert_eq!(rejection(&refused).0, ErrorCode::InvalidReplicaAssignment);
-        assert!(rejection(&refused).1.contains(summary), "{refused:?}");
+        let rejected = fixture.reassign(Some(replicas));
+        assert_eq!(rejection(&rejected).0, ErrorCode::InvalidReplicaAssignment);
+        assert!(rejection(&rejected).1.contains(summary), "{rejected:?}");
     }
     let to = |partition, replicas: &[i32]| Reassignment {
         partition,
@@ -232,7 +232,7 @@ fn a_drain_outlasts_a_restart_and_leads_only_where_nobody_else_can() {
     undone.drain(1, Drain::Undo).unwrap();
     assert_eq!(undone.state(), "1 leads [1,2,3] sync [1,2,3]");
 
-    fixture.hand_over();
+    fixture.transfer_leader();
     fixture.restart(1, ShutdownKind::Stopped);
     fixture.join(1);
     assert_eq!(rebalance(&fixture.image, &[]), []);
@@ -244,10 +244,10 @@ fn a_drain_outlasts_a_restart_and_leads_only_where_nobody_else_can() {
 }
 
 #[test]
-fn a_broker_that_stops_transfers_leadership_leaves_the_set_and_comes_back_undrained() {
+fn a_broker_that_stops_transfers_leadership_leaves_the_isr_and_comes_back_undrained() {
     let mut fixture = Fixture::on(&[1, 2, 3], &[]);
     fixture.controlled_shutdown(1);
-    fixture.hand_over();
+    fixture.transfer_leader();
     assert_eq!(fixture.state(), "2 leads [1,2,3] sync [2,3]");
     assert_eq!(
         fixture.propose(fixture.proposal(&[1], &[])),
@@ -275,9 +275,9 @@ fn a_drain_names_what_nobody_else_can_lead_and_moves_replicas_only_where_all_fit
 
     let mut fixture = Fixture::on(&[1, 2, 3, 4], &[]);
     let before = fixture.image.clone();
-    let refused = fixture.drain(1, Drain::Replicas);
+    let rejected = fixture.drain(1, Drain::Replicas);
     assert!(
-        rejection(&refused)
+        rejection(&rejected)
             .1
             .contains("a partition of `t`: add a broker")
     );
@@ -356,7 +356,7 @@ fn the_empty_replacement_of_one_lost_broker_does_not_lead_when_the_next_is_aband
 }
 
 #[test]
-fn the_clusters_own_topics_grow_with_the_cluster() {
+fn internal_topics_grow_with_the_cluster() {
     let replicas = |fixture: &Fixture| {
         let partitions = fixture
             .image
@@ -395,7 +395,7 @@ fn a_partition_that_shrinks_lowers_no_minimum_but_its_own() {
 }
 
 #[test]
-fn a_demoted_leader_transfers_leadership_to_a_sound_replica_or_is_replaced_and_gets_nothing_back() {
+fn a_demoted_leader_transfers_leadership_to_a_healthy_replica_or_is_replaced_and_gets_nothing_back() {
     let after = |avoided: &[i32], is_forced| {
         let mut fixture = Fixture::on(&[1, 2, 3], &[]);
         let demotion = Demotion {

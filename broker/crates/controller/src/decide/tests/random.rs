@@ -71,7 +71,7 @@ impl Model {
             9 if fixture.damage(broker).is_ok() => self.lose(broker),
             10..=13 => self.catch_up(broker),
             14 => _ = fixture.propose(fixture.proposal(&[], &[broker])),
-            15 | 16 => _ = fixture.hand_over_as(fixture.seen()),
+            15 | 16 => _ = fixture.transfer_leader_as(fixture.seen()),
             17 => drop(fixture.reassign(Some(&some_brokers(&mut self.random)))),
             18 => drop(fixture.reassign(None)),
             19 => {
@@ -177,7 +177,7 @@ impl Model {
         for broker in BROKERS.into_iter().chain(BROKERS) {
             self.catch_up(broker);
             self.fixture.apply(&rebalance(&self.fixture.image, &[]));
-            let _ = self.fixture.hand_over_as(self.fixture.seen());
+            let _ = self.fixture.transfer_leader_as(self.fixture.seen());
             self.check_and_commit();
         }
         self.fixture
@@ -258,7 +258,7 @@ fn check_snapshot(fixture: &Fixture) {
 }
 
 #[test]
-fn in_sync_and_eligible_replicas_hold_all_that_is_committed() {
+fn isr_and_elr_hold_all_that_is_committed() {
     for seed in seeds(40) {
         let mut model = Model::new(seed);
         for step in 0..200 {

@@ -40,7 +40,7 @@ impl watch::Watch for RaftRuntime {
 }
 
 impl<T> Watched<T> {
-    fn announce(&self) {
+    fn start_early_heartbeats(&self) {
         self.version.set(self.version.get() + 1);
         self.changed.notify_waiters();
     }
@@ -53,14 +53,14 @@ impl<T> watch::WatchSender<RaftRuntime, T> for Sender<T> {
             return Err(SendError(value));
         }
         self.0.value.replace(value);
-        self.0.announce();
+        self.0.start_early_heartbeats();
         Ok(())
     }
 
     fn send_if_modified<F: FnOnce(&mut T) -> bool>(&self, modify: F) -> bool {
         let is_modified = modify(&mut self.0.value.borrow_mut());
         if is_modified {
-            self.0.announce();
+            self.0.start_early_heartbeats();
         }
         is_modified
     }

@@ -39,8 +39,8 @@ fn progress(caught_up: &[u64]) -> MemberProgress {
     }
 }
 
-fn message<T: std::fmt::Debug>(refused: Result<T, MembersError>) -> String {
-    refused.unwrap_err().to_string()
+fn message<T: std::fmt::Debug>(rejected: Result<T, MembersError>) -> String {
+    rejected.unwrap_err().to_string()
 }
 
 #[test]

@@ -17,7 +17,7 @@ async fn alone(world: &World) -> (Cluster, u64) {
 }
 
 #[test]
-fn it_leads_without_a_write_and_a_proposal_costs_one_flush() {
+fn it_leads_without_a_write_and_a_proposal_costs_one_fsync() {
     World::run(1, async |world| {
         let (cluster, term) = alone(&world).await;
         let disk = cluster.machine(1).disk();
@@ -85,7 +85,7 @@ fn what_was_decided_on_another_state_or_does_not_apply_stays_out_of_the_log() {
     World::run(4, async |world| {
         let (cluster, term) = alone(&world).await;
         cluster.create(1, 1).await.unwrap().unwrap();
-        let refused = cluster.on(1, async move |quorum| {
+        let rejected = cluster.on(1, async move |quorum| {
             let (offset, last) = (quorum.image().offset, quorum.node.log.last());
             for (term, offset) in [(term + 1, offset), (term, offset - 1)] {
                 let stale = quorum.propose(term, offset, &[topic(7, 1)]).await;
@@ -100,7 +100,7 @@ fn what_was_decided_on_another_state_or_does_not_apply_stays_out_of_the_log() {
             ));
             assert_eq!(quorum.node.log.last(), last);
         });
-        refused.await.unwrap();
+        rejected.await.unwrap();
     });
 }
 
@@ -132,8 +132,8 @@ fn a_full_disk_rejects_or_delays_a_change_and_stops_nothing() {
         let (cluster, term) = alone(&world).await;
         let disk = cluster.machine(1).disk();
         disk.leave_room(Some(0));
-        let refused = cluster.create(1, 1).await.unwrap();
-        assert!(matches!(refused, Err(ProposeError::Storage(error)) if error.is_full()));
+        let rejected = cluster.create(1, 1).await.unwrap();
+        assert!(matches!(rejected, Err(ProposeError::Storage(error)) if error.is_full()));
         disk.leave_room(None);
 
         // As on a file system without preallocation.
@@ -144,8 +144,8 @@ fn a_full_disk_rejects_or_delays_a_change_and_stops_nothing() {
             cluster.create(1, 1).await,
             Some(Err(ProposeError::Unknown))
         ));
-        let refused = cluster.create(1, 1).await.unwrap();
-        assert!(matches!(refused, Err(ProposeError::Storage(error)) if error.is_full()));
+        let rejected = cluster.create(1, 1).await.unwrap();
+        assert!(matches!(rejected, Err(ProposeError::Storage(error)) if error.is_full()));
         disk.clear_faults();
         cluster
             .until("room", async || cluster.create(1, 1).await?.ok())
@@ -156,7 +156,7 @@ fn a_full_disk_rejects_or_delays_a_change_and_stops_nothing() {
 }
 
 #[test]
-fn a_failed_flush_is_final_and_shows_nothing() {
+fn a_failed_fsync_is_final_and_shows_nothing() {
     World::run(7, async |world| {
         let (cluster, term) = alone(&world).await;
         let disk = cluster.machine(1).disk();

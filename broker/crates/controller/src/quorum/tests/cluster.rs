@@ -343,8 +343,8 @@ impl Running {
                 .ids()
                 .filter(|id| *id != join.0.broker)
             {
-                let answer = peers.call(other, Endpoint::Metadata, &join, Duration::from_secs(1));
-                if let Ok(Some(number)) = answer.await {
+                let response = peers.call(other, Endpoint::Metadata, &join, Duration::from_secs(1));
+                if let Ok(Some(number)) = response.await {
                     return empty.join(CLUSTER_ID, number).await.unwrap();
                 }
             }
@@ -358,14 +358,14 @@ async fn serve(listener: Listener, peers: Rc<Peers>, quorum: Quorum) {
     corelog_runtime::spawn(corelog_peer::accept(listener, peer_acceptor)).detach();
     while let Some(incoming) = endpoints.metadata.next().await {
         let quorum = quorum.clone();
-        let handler = move |request| answer(quorum.clone(), request);
+        let handler = move |request| respond(quorum.clone(), request);
         corelog_runtime::spawn(corelog_peer::serve(Rc::clone(&peers), incoming, handler)).detach();
     }
 }
 
-async fn answer(quorum: Quorum, request: Request) -> corelog_peer::Reply {
-    if Quorum::answers(request.kind) {
-        return quorum.answer(request).await;
+async fn respond(quorum: Quorum, request: Request) -> corelog_peer::Reply {
+    if Quorum::handles(request.kind) {
+        return quorum.respond(request).await;
     }
     let admit = async |Join(member)| quorum.admit(member).await.ok();
     request.answer::<Join>(admit).await

@@ -79,15 +79,15 @@ fn a_leader_without_a_majority_commits_nothing_and_says_so() {
 }
 
 #[test]
-fn a_leader_that_wakes_from_a_pause_does_not_take_itself_for_one() {
+fn a_leader_steps_down_after_a_pause() {
     World::run(3, async |world| {
         let cluster = Cluster::formed(&world, 3).await;
         let (old, _) = cluster.leader().await;
         cluster.machine(old).pause();
-        let first_thought = cluster.on(old, async |quorum| quorum.role());
+        let first_role = cluster.on(old, async |quorum| quorum.role());
         cluster.leader_among(others(old)).await;
         cluster.machine(old).resume();
-        assert!(matches!(first_thought.await, Some(Role::Follower(_))));
+        assert!(matches!(first_role.await, Some(Role::Follower(_))));
     });
 }
 
@@ -118,8 +118,8 @@ fn a_leader_without_space_for_a_change_lets_another_lead() {
         let cluster = Cluster::formed(&world, 3).await;
         let (full, _) = cluster.leader().await;
         cluster.machine(full).disk().leave_room(Some(0));
-        let refused = cluster.create(full, 1).await.unwrap();
-        assert!(matches!(refused, Err(ProposeError::NotLeader)));
+        let rejected = cluster.create(full, 1).await.unwrap();
+        assert!(matches!(rejected, Err(ProposeError::NotLeader)));
         let (next, _) = cluster.leader_among(others(full)).await;
         cluster.create(next, 1).await.unwrap().unwrap();
     });
@@ -179,7 +179,7 @@ fn a_member_that_lacks_dropped_entries_gets_a_snapshot_in_pieces() {
 }
 
 #[test]
-fn a_watch_misses_nothing_and_tells_nothing_twice() {
+fn a_watch_reports_each_change_once() {
     World::run(8, async |world| {
         let cluster = Cluster::formed(&world, 3).await;
         let (leader, _) = cluster.leader().await;

@@ -113,10 +113,10 @@ fn a_cluster_shrinks_to_one_node_which_then_sleeps() {
         set_wants_vote(&cluster, second, false).await;
         cluster.leader_among(last..=last).await;
         for gone in [first, second] {
-            let expelled = cluster.on(last, async move |it| {
+            let evicted = cluster.on(last, async move |it| {
                 remove_member(&it, BrokerId::new(gone)).await
             });
-            expelled.await.unwrap().unwrap();
+            evicted.await.unwrap().unwrap();
             cluster.machine(gone).kill();
         }
         cluster.create(last, 1).await.unwrap().unwrap();
@@ -135,15 +135,15 @@ fn a_cluster_shrinks_to_one_node_which_then_sleeps() {
 }
 
 #[test]
-fn calls_of_strangers_and_calls_that_do_not_fit_change_nothing() {
+fn calls_of_non_members_and_calls_that_do_not_fit_change_nothing() {
     World::run(4, async |world| {
         let cluster = Cluster::formed(&world, 4).await;
         let before = cluster.leader().await;
         let (leader, term) = before;
-        let expelled = cluster.on(leader, async |it| {
+        let evicted = cluster.on(leader, async |it| {
             remove_member(&it, BrokerId::new(4)).await
         });
-        expelled.await.unwrap().unwrap();
+        evicted.await.unwrap().unwrap();
         let number = |broker| cluster.quorum(broker).unwrap().node();
         let (to, member, removed) = (number(leader), number(leader % 3 + 1), number(4));
         let envelope = |cluster_id: &str, from, to| Envelope {
@@ -217,15 +217,15 @@ fn calls_of_strangers_and_calls_that_do_not_fit_change_nothing() {
             let (leader, time_limit) = (BrokerId::new(leader), Duration::from_secs(5));
             for (envelope, entries, rejection) in calls {
                 let call = append(envelope, entries);
-                let answer = peers
+                let response = peers
                     .call(leader, Endpoint::Metadata, &call, time_limit)
                     .await;
-                assert_eq!(answer.unwrap(), Err(rejection));
+                assert_eq!(response.unwrap(), Err(rejection));
             }
-            let answer = peers
+            let response = peers
                 .call(leader, Endpoint::Metadata, &unknown, time_limit)
                 .await;
-            assert!(!answer.unwrap().unwrap().is_granted);
+            assert!(!response.unwrap().unwrap().is_granted);
         });
         calling.await.unwrap();
         sleep(Duration::from_secs(5)).await;

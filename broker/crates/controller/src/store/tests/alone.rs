@@ -32,7 +32,7 @@ fn what_was_appended_is_there_after_a_restart() {
 }
 
 #[test]
-fn a_change_costs_one_block_and_one_flush() {
+fn a_change_costs_one_block_and_one_fsync() {
     let mut simulator = Simulator::new(2);
     let disk = simulator.disk();
     simulator.run(async {
@@ -108,8 +108,8 @@ fn a_hundred_thousand_partitions_are_one_entry() {
 #[test]
 fn more_than_an_entry_holds_is_rejected() {
     let cluster_id = "x".repeat(ENTRY_BYTES_MAX);
-    let refused = EntryKind::records(0, &[MetadataRecord::ClusterFormed { cluster_id }]);
-    assert!(matches!(refused, Err(MetadataError::TooLarge { .. })));
+    let rejected = EntryKind::records(0, &[MetadataRecord::ClusterFormed { cluster_id }]);
+    assert!(matches!(rejected, Err(MetadataError::TooLarge { .. })));
 }
 
 #[test]
@@ -142,12 +142,12 @@ fn after_a_failed_write_or_sync_nothing_more_is_written() {
             let failed = append(&mut store, &[created(1, 1)]).await;
             assert!(matches!(failed, Err(MetadataError::Io(_))), "{failed:?}");
             let before = disk.counters();
-            for refused in [
+            for rejected in [
                 store.write(Some(vote(9, 1)), &[], None).await,
                 store.check_space(&[deleted(0)]).await,
                 store.take_snapshot().await,
             ] {
-                assert!(matches!(refused, Err(MetadataError::Stopped { .. })));
+                assert!(matches!(rejected, Err(MetadataError::Stopped { .. })));
             }
             assert_eq!(disk.counters(), before, "not even tried");
             assert_eq!(store.entries().len(), 1);
@@ -163,6 +163,6 @@ fn after_a_write_that_was_dropped_nothing_more_is_written() {
     let mut store = simulator.run(open(&disk, NEVER));
     let dropped = simulator.run_steps(1, store.write(Some(vote(2, 1)), &[], None));
     assert!(dropped.is_none());
-    let refused = simulator.run(store.write(Some(vote(3, 1)), &[], None));
-    assert!(matches!(refused, Err(MetadataError::Stopped { .. })));
+    let rejected = simulator.run(store.write(Some(vote(3, 1)), &[], None));
+    assert!(matches!(rejected, Err(MetadataError::Stopped { .. })));
 }

@@ -36,17 +36,17 @@ fn damage_before_a_good_entry_is_rejected() {
         let start = choices.random_range(0..3) * 8192;
         let (byte, bit) = (choices.random_range(0..used), choices.random_range(0..8));
         disk.flip_bit(&log_path(1), start + byte, bit).unwrap();
-        let refused = simulator.run(refusal(&disk));
+        let rejected = simulator.run(rejection(&disk));
         assert!(
-            matches!(refused, MetadataError::Damaged { position, good_position, .. }
+            matches!(rejected, MetadataError::Damaged { position, good_position, .. }
                 if (position, good_position) == (start, start + 8192)),
-            "{refused}"
+            "{rejected}"
         );
     }
 }
 
 #[test]
-fn a_torn_last_entry_is_cut_off() {
+fn a_torn_last_entry_is_truncated() {
     let mut simulator = Simulator::new(6);
     let disk = disk_with_four_entries(&mut simulator);
     disk.flip_bit(&log_path(1), 3 * 8192 + 100, 0).unwrap();
@@ -74,10 +74,10 @@ fn a_last_write_of_an_unknown_kind_is_rejected() {
     let crc = crc32c::crc32c(&write[..28]);
     write[28..32].copy_from_slice(&crc.to_le_bytes());
     disk.put(&log_path(1), &log).unwrap();
-    let refused = simulator.run(refusal(&disk)).to_string();
+    let rejected = simulator.run(rejection(&disk)).to_string();
     assert!(
-        refused.contains("at byte 24576: it holds something unknown"),
-        "{refused}"
+        rejected.contains("at byte 24576: it holds something unknown"),
+        "{rejected}"
     );
 }
 
@@ -92,16 +92,16 @@ fn a_damaged_or_missing_snapshot_is_rejected() {
         flipped[position] ^= 8;
         for bytes in [&flipped, &snapshot[..position]] {
             disk.put(path, bytes).unwrap();
-            let refused = simulator.run(refusal(&disk));
-            let is_refused = matches!(refused, MetadataError::Snapshot { .. });
-            assert!(is_refused, "byte {position}: {refused}");
+            let rejected = simulator.run(rejection(&disk));
+            let is_rejected = matches!(rejected, MetadataError::Snapshot { .. });
+            assert!(is_rejected, "byte {position}: {rejected}");
         }
     }
     simulator.run(storage(&disk).remove_file(path)).unwrap();
-    let refused = simulator.run(refusal(&disk));
+    let rejected = simulator.run(rejection(&disk));
     assert!(
-        matches!(&refused, MetadataError::SnapshotMissing { found } if Path::new(found) == log_path(1)),
-        "{refused}"
+        matches!(&rejected, MetadataError::SnapshotMissing { found } if Path::new(found) == log_path(1)),
+        "{rejected}"
     );
 }
 
@@ -110,10 +110,10 @@ fn a_directory_with_records_but_no_metadata_is_rejected() {
     let mut simulator = Simulator::new(8);
     let disk = simulator.disk();
     disk.put(Path::new("data/orders-0/0.log"), b"").unwrap();
-    let refused = simulator.run(refusal(&disk));
+    let rejected = simulator.run(rejection(&disk));
     assert!(
-        matches!(&refused, MetadataError::SnapshotMissing { found } if found == "data"),
-        "{refused}"
+        matches!(&rejected, MetadataError::SnapshotMissing { found } if found == "data"),
+        "{rejected}"
     );
 }
 
@@ -124,22 +124,22 @@ fn a_missing_log_is_rejected() {
     simulator
         .run(storage(&disk).remove_file(&log_path(1)))
         .unwrap();
-    let refused = simulator.run(refusal(&disk));
-    assert!(matches!(refused, MetadataError::LogMissing { .. }));
+    let rejected = simulator.run(rejection(&disk));
+    assert!(matches!(rejected, MetadataError::LogMissing { .. }));
 }
 
 #[test]
 fn metadata_of_another_cluster_or_directory_is_rejected() {
     let mut simulator = Simulator::new(10);
     let disk = disk_with_four_entries(&mut simulator);
-    let refused = simulator.run(open_as(2, &disk, NEVER)).err().unwrap();
+    let rejected = simulator.run(open_as(2, &disk, NEVER)).err().unwrap();
     assert!(
-        matches!(refused, MetadataError::OtherFolder { .. }),
-        "{refused}"
+        matches!(rejected, MetadataError::OtherDirectory { .. }),
+        "{rejected}"
     );
     disk.put(Path::new(META), b"cluster.id=other\n").unwrap();
     assert_eq!(
-        simulator.run(refusal(&disk)).to_string(),
+        simulator.run(rejection(&disk)).to_string(),
         "the data folder belongs to cluster `other`, its metadata to cluster `test-cluster`"
     );
 }
@@ -164,8 +164,8 @@ fn a_directory_that_joined_names_its_cluster_and_is_rejected_without_metadata() 
         for path in [Path::new(SNAPSHOT), &log_path(1)] {
             simulator.run(storage(&disk).remove_file(path)).unwrap();
         }
-        let refused = simulator.run(refusal(&disk)).to_string();
-        assert!(refused.contains("was used before"), "{refused}");
+        let rejected = simulator.run(rejection(&disk)).to_string();
+        assert!(rejected.contains("was used before"), "{rejected}");
         if joined {
             break;
         }

@@ -94,7 +94,7 @@ enum Around {
 }
 
 /// A disk with a directory of format 1, and the image that its snapshot and log give.
-fn old_folder(
+fn old_directory(
     simulator: &mut Simulator,
     fixture: &str,
     around: Around,
@@ -137,7 +137,7 @@ fn every_released_directory_opens_whole_wherever_its_rewrite_ends() {
         for ((fixture, expected), around) in FORMAT_1.iter().flat_map(|it| arounds.map(|a| (it, a)))
         {
             let mut simulator = Simulator::new(seed);
-            let (disk, image) = old_folder(&mut simulator, fixture, around);
+            let (disk, image) = old_directory(&mut simulator, fixture, around);
             assert_eq!(topics(&image), *expected);
             let restore = disk.snapshot();
             let mut versions_left = BTreeSet::new();
@@ -196,10 +196,10 @@ fn a_damaged_directory_of_format_1_is_rejected_and_stays_as_it_is() {
     put(fixture!("metadata_store_v1"), &disk);
     disk.flip_bit(&log_path(1), 50, 0).unwrap();
     let before = list(&disk);
-    let refused = simulator.run(refusal(&disk));
+    let rejected = simulator.run(rejection(&disk));
     assert!(
-        matches!(refused, MetadataError::Damaged { .. }),
-        "{refused}"
+        matches!(rejected, MetadataError::Damaged { .. }),
+        "{rejected}"
     );
     assert_eq!(list(&disk), before);
 }

@@ -9,8 +9,8 @@ fn a_write_that_finds_no_space_changes_nothing_and_can_be_repeated() {
         append(&mut store, &[created(0, 1)]).await.unwrap();
         // A part of it is on the disk by then.
         disk.fail_nth(Operation::Write, 2, Fault::NoSpace);
-        let refused = append(&mut store, &[created(1, 50_000)]).await.unwrap_err();
-        assert!(refused.is_full(), "{refused}");
+        let rejected = append(&mut store, &[created(1, 50_000)]).await.unwrap_err();
+        assert!(rejected.is_full(), "{rejected}");
         append(&mut store, &[created(1, 1)]).await.unwrap();
         append(&mut store, &[created(2, 1)]).await.unwrap();
     });
@@ -49,8 +49,8 @@ fn a_full_disk_takes_deletions_and_rejects_what_needs_space() {
                 for _ in 0..choices.random_range(0..15) {
                     let number = there.remove(choices.random_range(0..there.len()));
                     append(&mut store, &[deleted(number)]).await.unwrap();
-                    let refused = append(&mut store, &[created(next, 1)]).await.unwrap_err();
-                    assert!(refused.is_full(), "{refused}");
+                    let rejected = append(&mut store, &[created(next, 1)]).await.unwrap_err();
+                    assert!(rejected.is_full(), "{rejected}");
                 }
             });
             cut_power_or_kill(&mut simulator, choices.random());
@@ -80,17 +80,17 @@ fn when_the_space_that_is_held_is_used_up_it_is_said_before_the_write() {
 }
 
 #[test]
-fn partitions_that_the_disk_has_no_space_for_are_rejected_with_the_figures() {
+fn partitions_that_the_disk_has_no_space_for_are_rejected_with_the_sizes() {
     let mut simulator = Simulator::new(16);
     let disk = simulator.disk();
     simulator.run(async {
         let mut store = open(&disk, NEVER).await;
         disk.leave_room(Some(100 << 10));
-        let refused = append(&mut store, &[created(0, 100)]).await.unwrap_err();
-        assert!(refused.is_full(), "{refused}");
-        let refused = refused.to_string();
-        assert!(refused.contains("100 more partitions"), "{refused}");
-        assert!(refused.contains("819200 bytes"), "{refused}");
+        let rejected = append(&mut store, &[created(0, 100)]).await.unwrap_err();
+        assert!(rejected.is_full(), "{rejected}");
+        let rejected = rejected.to_string();
+        assert!(rejected.contains("100 more partitions"), "{rejected}");
+        assert!(rejected.contains("819200 bytes"), "{rejected}");
         append(&mut store, &[created(0, 3)]).await.unwrap();
     });
 }
@@ -113,12 +113,12 @@ fn partitions_of_other_brokers_need_no_space_on_this_disk() {
                 partitions,
             }]
         };
-        let refused = store
+        let rejected = store
             .check_space(&spread(50))
             .await
             .unwrap_err()
             .to_string();
-        assert!(refused.contains("for 50 more partitions"), "{refused}");
+        assert!(rejected.contains("for 50 more partitions"), "{rejected}");
         store.check_space(&spread(3)).await.unwrap();
     });
 }

@@ -3,14 +3,14 @@
 use super::*;
 
 /// Node 1's state after bootstrapping the cluster.
-fn founded() -> State {
+fn bootstrapped() -> State {
     let mut simulator = Simulator::new(0);
     let disk = simulator.disk();
     simulator.run(open(&disk, NEVER)).state().clone()
 }
 
 fn after(entries: &[Entry]) -> State {
-    let mut state = founded();
+    let mut state = bootstrapped();
     entries.iter().for_each(|it| state.apply(it).unwrap());
     state
 }
@@ -27,7 +27,7 @@ fn log() -> Vec<Entry> {
 
 /// Node 2 with [`log`], committed up to entry 3.
 fn follower() -> (Simulator, MetadataStore) {
-    let (snapshot, mut simulator) = (founded().encode(), Simulator::new(1));
+    let (snapshot, mut simulator) = (bootstrapped().encode(), Simulator::new(1));
     let disk = simulator.disk();
     let store = simulator.run(async {
         let mut store = open_second(&disk).await;
@@ -69,7 +69,7 @@ fn a_start_applies_what_is_committed_and_keeps_the_rest() {
 }
 
 #[test]
-fn an_index_that_exists_voids_that_entry_and_all_behind_it() {
+fn an_index_that_exists_replaces_that_entry_and_all_behind_it() {
     let (mut simulator, mut store) = follower();
     let other = [blank(id(2, 3, 4))];
     simulator.run(store.write(None, &other, None)).unwrap();
@@ -98,9 +98,9 @@ fn what_would_break_the_log_never_reaches_the_disk() {
         (vec![], Some(id(2, 3, 5)), "is not there"),
         (vec![blank(id(2, 3, 4))], Some(id(1, 1, 5)), "is not there"),
     ] {
-        let refused = simulator.run(store.write(None, &entries, committed));
-        let refused = refused.unwrap_err().to_string();
-        assert!(refused.contains(message), "{refused}");
+        let rejected = simulator.run(store.write(None, &entries, committed));
+        let rejected = rejected.unwrap_err().to_string();
+        assert!(rejected.contains(message), "{rejected}");
     }
     assert!(store.truncate(Some(id(1, 1, 2))).is_err());
     assert_eq!(simulator.disk().counters(), before);
@@ -174,9 +174,9 @@ fn a_snapshot_that_is_damaged_foreign_or_behind_is_not_installed() {
         (foreign.encode(), "to cluster `other`"),
         (after(&[blank(id(2, 3, 2))]).encode(), "would void it"),
     ] {
-        let refused = simulator.run(store.install_snapshot(&bytes));
-        let refused = refused.unwrap_err().to_string();
-        assert!(refused.contains(message), "{refused}");
+        let rejected = simulator.run(store.install_snapshot(&bytes));
+        let rejected = rejected.unwrap_err().to_string();
+        assert!(rejected.contains(message), "{rejected}");
     }
     simulator
         .run(store.write(Some(vote(2, 3)), &[], None))

@@ -111,7 +111,7 @@ fn votes_entries_and_commits_survive_power_cuts_and_deaths() {
 }
 
 #[test]
-fn a_vote_or_an_entry_that_is_not_flushed_is_found() {
+fn a_vote_or_an_entry_that_is_not_fsynced_is_found() {
     for canary in [Canary::VoteNotFlushed, Canary::EntryNotFlushed] {
         plant(Some(canary));
         let is_found = !(0..40).all(keeps_acknowledged_writes);

@@ -125,11 +125,11 @@ fn a_copy_that_left_knows_its_topics_until_it_is_sent_the_recovered_ones() {
         assert_ne!(empty.directory(), member(2).directory);
         assert_eq!(empty.directory(), waiting(2, &disk).await.directory());
         let node = recovered.members.next_number;
-        for refused in [
+        for rejected in [
             empty.found(CLUSTER, 1).await,
             waiting(2, &disk).await.join("other", node).await,
         ] {
-            assert!(matches!(refused, Err(MetadataError::MustJoin { .. })));
+            assert!(matches!(rejected, Err(MetadataError::MustJoin { .. })));
         }
         waiting(2, &disk).await.join(CLUSTER, node).await.unwrap();
     });

@@ -11,8 +11,8 @@ fn no_power_cut_loses_the_damaged_metadata_or_lets_the_directory_pass_for_its_ol
         simulator.crash();
         disk.flip_bit(Path::new(SNAPSHOT), 50, 0).unwrap();
         let damaged = disk.contents(Path::new(SNAPSHOT));
-        let refused = simulator.run(open_as(2, &disk, NEVER)).err().unwrap();
-        assert!(refused.damage().is_some(), "{refused}");
+        let rejected = simulator.run(open_as(2, &disk, NEVER)).err().unwrap();
+        assert!(rejected.damage().is_some(), "{rejected}");
 
         let defaults = BrokerDefaults::default();
         let replace = async {

@@ -28,9 +28,9 @@ impl SimulatedDisk {
     /// Overwrites bytes durably, without extending the file.
     pub fn overwrite(&self, path: &Path, position: u64, bytes: &[u8]) -> io::Result<()> {
         self.0.borrow_mut().damage(path, |image| {
-            let room = image.len().saturating_sub(position);
-            if room > 0 {
-                image.write(position, &bytes[..room.min(bytes.len() as u64) as usize]);
+            let capacity = image.len().saturating_sub(position);
+            if capacity > 0 {
+                image.write(position, &bytes[..capacity.min(bytes.len() as u64) as usize]);
             }
         })
     }
@@ -127,10 +127,10 @@ impl SimulatedDisk {
 
 impl DirectorySnapshot {
     /// The snapshot of a subdirectory, or `None` if it did not exist.
-    pub fn part(&self, folder: &Path) -> Option<Self> {
-        let within = self.entries.iter().filter(|it| it.0.starts_with(folder));
+    pub fn part(&self, dir: &Path) -> Option<Self> {
+        let within = self.entries.iter().filter(|it| it.0.starts_with(dir));
         let entries: Vec<_> = within.cloned().collect();
-        let root = folder.to_path_buf();
+        let root = dir.to_path_buf();
         (!entries.is_empty()).then_some(Self { root, entries })
     }
 }
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_goes_back_and_its_neighbour_does_not() {
+    fn a_directory_goes_back_and_its_neighbour_does_not() {
         let disk = disk_with(&["one/file", "other/file"]);
         let copy = disk.copy_folder(Path::new("")).unwrap();
         for name in ["one/file", "one/later", "other/file"] {

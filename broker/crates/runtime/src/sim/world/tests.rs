@@ -87,8 +87,8 @@ fn machines_know_each_other_by_their_addresses() {
         connection.write_all(b"hello").await.unwrap();
         assert_eq!(receive(&mut connection, 5).await.unwrap(), b"hello");
         assert_eq!(connection.local_addr().unwrap().ip(), client.address());
-        let refused = dial(&server, &client).await.unwrap_err();
-        assert_eq!(refused, ErrorKind::ConnectionRefused);
+        let rejected = dial(&server, &client).await.unwrap_err();
+        assert_eq!(rejected, ErrorKind::ConnectionRefused);
         let loopback = || Connection::connect("127.0.0.1:9190".parse().unwrap());
         assert!(server.run(loopback()).await.unwrap().is_ok());
         assert!(client.run(loopback()).await.unwrap().is_err());
@@ -210,7 +210,7 @@ fn keepalive_finds_a_machine_without_power() {
 }
 
 #[test]
-fn a_paused_machine_takes_dials_and_bytes_and_answers_later() {
+fn a_paused_machine_takes_dials_and_bytes_and_responds_later() {
     for_seeds(async |world| {
         let (client, server, ..) = pair(&world).await;
         server.pause();
