@@ -1,6 +1,6 @@
 //! Corelog's broker: one shard per core over io_uring and direct I/O.
 //!
-//! This crate starts and stops the broker, serves HTTP and owns the data folder. The rest lies in
+//! This crate starts and stops the broker, serves HTTP and owns the data directory. The rest is in
 //! the crates under `broker/crates`. They are internal: only what is named here is public. A type
 //! that is re-exported under two names keeps the second for compatibility.
 
@@ -26,7 +26,7 @@ pub mod config {
     };
 }
 
-/// One core's logs: the files of its partitions and the commit journal they share.
+/// One shard's logs: the files of its partitions and the commit journal they share.
 pub mod log {
     pub use corelog_log::{
         AppendError, AppendInfo, CompactionConfig, CompactionOptions, CreatedLogs, DirSnapshot,
@@ -39,7 +39,7 @@ pub mod log {
     };
     pub use corelog_types::TopicPartition;
 
-    /// The files of a log, for who does not run it: the operator's tools.
+    /// Offline access to a log's files, for the operator's tools.
     pub mod inspect {
         pub use corelog_log::inspect::{
             ABORTED_EXTENSION, Aborted, BLOCK, CHECKSUMS_EXTENSION, Checkpoint, Checkpointed,
@@ -58,15 +58,14 @@ pub mod log {
     }
 }
 
-/// What the process logs, on standard error. How much can be changed while it runs: Kafka's tools know that as
-/// the levels of "loggers".
+/// Logging to standard error. Kafka's tools can change the loggers' levels at run time.
 pub mod logging {
     pub use corelog_telemetry::logging::{
         LevelError, ROOT, check_levels, levels, set_levels, start,
     };
 }
 
-/// What a shard counts, and how the counts become Prometheus text.
+/// Per-shard metrics and their Prometheus encoding.
 pub mod metrics {
     pub use corelog_telemetry::metrics::{
         CommittedOffset, Counter, ForwardedFetchStats, ForwardedFetchStats as SentOfPartition,
@@ -78,7 +77,7 @@ pub mod metrics {
     pub use crate::build_info::encode;
 }
 
-/// One partition on the core that owns it.
+/// One partition on the shard that owns it.
 pub mod partition {
     #[doc(hidden)]
     pub use corelog_replica::partition::{
@@ -101,7 +100,7 @@ pub mod partition {
 }
 
 /// The machine, as the rest of the broker sees it: executors, clock, tasks, sockets, direct files,
-/// buffers, and the mesh between cores.
+/// buffers, and the mesh between shards.
 pub mod runtime {
     pub use corelog_runtime::{
         AcceptedSocket, Alarm, AlignedBuffer, AppendBuffer, BLOCK, BufferPool, BufferSlice,
@@ -117,23 +116,23 @@ pub mod runtime {
     pub use mesh::{Mesh, MeshFull, MeshPort, MeshSender, Progress, latest, remote};
     pub use sim::{SimulatedDisk, Simulator};
 
-    /// Messages between cores.
+    /// Messages between shards.
     pub mod mesh {
         pub use corelog_runtime::mesh::{Mesh, MeshFull, MeshPort, MeshSender, Progress};
 
-        /// The newest of a series of values, across threads: the metadata image that every shard follows.
+        /// A watch channel across threads, which publishes the metadata image to the shards.
         pub mod latest {
             pub use corelog_runtime::mesh::latest::{Publisher, Subscriber, channel};
         }
 
-        /// One value across threads: the answer to a message of the mesh. Awaited on any executor.
+        /// A oneshot channel across threads, for the response to a mesh message.
         pub mod remote {
             pub use corelog_runtime::mesh::remote::{ReplyReceiver, ReplySender, channel};
         }
     }
 
-    /// The simulated twin: a deterministic executor, a virtual clock, a disk and a network that can
-    /// fail.
+    /// The simulator: a deterministic executor, a virtual clock, and a disk and a network with
+    /// fault injection.
     pub mod sim {
         pub use corelog_runtime::sim::{
             DirectorySnapshot, DirectorySnapshot as FolderCopy, DiskCounters, Fault, Machine,

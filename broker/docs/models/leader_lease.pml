@@ -1,16 +1,16 @@
-/* Certainty of leaders (decision 26), for the model checker Spin:
+/* The leader lease (decision 26), for the model checker Spin:
  *
  *     spin -run leader_lease.pml                      errors: 0
- *     spin -DNO_QUIET -run leader_lease.pml           errors: 1, as with each of the rules that can be left out below
+ *     spin -DNO_LEASE_WAIT -run leader_lease.pml      errors: 1, as with each of the rules that can be left out below
  *
- * Three brokers are the voters, and the in-sync replicas of one partition. Each entry of the metadata log is a leader
- * epoch. Any broker may stand still for any time, and the controller may elect anybody at any time.
+ * Three brokers are the voters, and the ISR of one partition. Each entry of the metadata log is a leader
+ * epoch. Any broker may pause for any time, and the controller may elect anybody at any time.
  *
- * A question and its answers are one step. That is the worst case: a lease counts from the question, and a later answer
- * vouches for less. Clocks run alike; the code makes the quiet longer by what they may differ. Sets that change, of voters
+ * A request and its responses are one step. That is the worst case: a lease counts from the request, and a later response
+ * confirms less. Clocks run alike; the code makes the lease wait longer by their drift. Sets that change, of voters
  * or of replicas, are left to the simulation.
  *
- * Checked: once a leader has spoken (told an offset, or coordinated), no earlier one speaks.
+ * Checked: once a leader has served a ListOffsets or coordinator request, no earlier one does.
  */
 
 #define BROKERS 3
@@ -18,17 +18,17 @@
 #define LEASE   1
 
 byte leader[EPOCHS];      /* epoch 0 is broker 0's */
-bool handed[EPOCHS];
+bool transferred[EPOCHS];
 byte proposed, committed;
-bool is_offered[EPOCHS];  /* on its way to the controller, for ever */
+bool is_transfer_sent[EPOCHS];  /* on its way to the controller, for ever */
 
 byte holds[BROKERS];      /* the last entry in each voter's log */
 byte applied[BROKERS];
-byte vouched[BROKERS];    /* what the last majority held, */
+byte read_index[BROKERS];    /* what the last majority held, */
 byte by_voters[BROKERS];  /* and the time left of that lease */
-byte by_rivals[BROKERS];
-byte quiet[BROKERS];
-byte spoken;
+byte by_replicas[BROKERS];
+byte lease_wait[BROKERS];
+byte last_served;
 
 #define NEXT(b, n)  ((b + n) % BROKERS)
 #define LARGER(a, b) (a > b -> a : b)
@@ -36,45 +36,45 @@ byte spoken;
 #define LESS(time)  time = (time > 0 -> time - 1 : 0)
 
 #ifdef NO_APPLYING
-#define IS_FRESH(b) (by_voters[b] > 0)
+#define HAS_QUORUM_LEASE(b) (by_voters[b] > 0)
 #else
-#define IS_FRESH(b) (by_voters[b] > 0 && applied[b] >= vouched[b])
+#define HAS_QUORUM_LEASE(b) (by_voters[b] > 0 && applied[b] >= read_index[b])
 #endif
 
-#ifdef CERTAIN_AFTER_OFFER
-#define IS_CERTAIN(b) (IS_FRESH(b) || by_rivals[b] > 0)
+#ifdef LEASE_AFTER_TRANSFER
+#define HAS_LEASE(b) (HAS_QUORUM_LEASE(b) || by_replicas[b] > 0)
 #else
-#define IS_CERTAIN(b) ((IS_FRESH(b) || by_rivals[b] > 0) && !is_offered[applied[b]])
+#define HAS_LEASE(b) ((HAS_QUORUM_LEASE(b) || by_replicas[b] > 0) && !is_transfer_sent[applied[b]])
 #endif
 
-#ifdef NO_QUIET
-#define QUIET 0
+#ifdef NO_LEASE_WAIT
+#define LEASE_WAIT 0
 #else
-#define QUIET LEASE
+#define LEASE_WAIT LEASE
 #endif
 
-#ifdef OFFER_WHILE_QUIET
-#define MAY_OFFER(b) true
+#ifdef TRANSFER_WHILE_WAITING
+#define MAY_TRANSFER(b) true
 #else
-#define MAY_OFFER(b) (quiet[b] == 0)
+#define MAY_TRANSFER(b) (lease_wait[b] == 0)
 #endif
 
-#define CONFIRMS(rival, b) (applied[rival] == applied[b])
-#ifdef ONE_RIVAL
+#define CONFIRMS(replica, b) (applied[replica] == applied[b])
+#ifdef ONE_REPLICA
 #define IS_CONFIRMED(b) (CONFIRMS(NEXT(b, 1), b) || CONFIRMS(NEXT(b, 2), b))
 #else
 #define IS_CONFIRMED(b) (CONFIRMS(NEXT(b, 1), b) && CONFIRMS(NEXT(b, 2), b))
 #endif
 
 inline ask(one, other) {
-    vouched[_pid] = LARGER(holds[one], holds[other]);
+    read_index[_pid] = LARGER(holds[one], holds[other]);
     by_voters[_pid] = LEASE
 }
 
-inline propose(is_handed) {
+inline propose(is_transferred) {
     proposed++;
     leader[proposed] = _pid;
-    handed[proposed] = is_handed
+    transferred[proposed] = is_transferred
 }
 
 active [BROKERS] proctype broker() {
@@ -82,19 +82,19 @@ active [BROKERS] proctype broker() {
     :: d_step { holds[_pid] < proposed -> holds[_pid] = proposed }
     :: d_step { applied[_pid] < committed && applied[_pid] < holds[_pid] ->
             applied[_pid] = (committed < holds[_pid] -> committed : holds[_pid]);
-            by_rivals[_pid] = 0;
-            quiet[_pid] = (LEADS(_pid) && !handed[applied[_pid]] -> QUIET : 0) }
+            by_replicas[_pid] = 0;
+            lease_wait[_pid] = (LEADS(_pid) && !transferred[applied[_pid]] -> LEASE_WAIT : 0) }
     :: d_step { ask(0, 1) }
     :: d_step { ask(0, 2) }
     :: d_step { ask(1, 2) }
-    :: d_step { LEADS(_pid) && IS_CONFIRMED(_pid) -> by_rivals[_pid] = LEASE }
-    :: d_step { LEADS(_pid) && MAY_OFFER(_pid) -> is_offered[applied[_pid]] = true }
-    :: d_step { LEADS(_pid) && IS_CERTAIN(_pid) && quiet[_pid] == 0 ->
-            assert(applied[_pid] >= spoken);
-            spoken = applied[_pid] }
+    :: d_step { LEADS(_pid) && IS_CONFIRMED(_pid) -> by_replicas[_pid] = LEASE }
+    :: d_step { LEADS(_pid) && MAY_TRANSFER(_pid) -> is_transfer_sent[applied[_pid]] = true }
+    :: d_step { LEADS(_pid) && HAS_LEASE(_pid) && lease_wait[_pid] == 0 ->
+            assert(applied[_pid] >= last_served);
+            last_served = applied[_pid] }
     /* The controller makes this broker the leader. */
     :: d_step { proposed == committed && proposed < EPOCHS - 1 -> propose(false) }
-    :: d_step { proposed == committed && proposed < EPOCHS - 1 && is_offered[committed] -> propose(true) }
+    :: d_step { proposed == committed && proposed < EPOCHS - 1 && is_transfer_sent[committed] -> propose(true) }
     od
 }
 
@@ -103,7 +103,7 @@ active proctype world() {
     do
     :: d_step { (holds[0] == proposed) + (holds[1] == proposed) + (holds[2] == proposed) >= 2 -> committed = proposed }
     :: d_step {
-            for (b : 0 .. BROKERS - 1) { LESS(by_voters[b]); LESS(by_rivals[b]); LESS(quiet[b]) }
+            for (b : 0 .. BROKERS - 1) { LESS(by_voters[b]); LESS(by_replicas[b]); LESS(lease_wait[b]) }
             b = 0 }
     od
 }

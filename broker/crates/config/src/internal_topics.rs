@@ -1,4 +1,4 @@
-//! The names of the broker's own topics, which are Kafka's.
+//! The names of the internal topics, as in Kafka.
 
 /// The topic where groups keep their offsets and members. Only coordinators write to it.
 pub const OFFSETS_TOPIC: &str = "__consumer_offsets";

@@ -4,7 +4,7 @@
 //! `DescribeConfigs` and `broker/docs/configuration.md` all derive from it. An error names the
 //! setting and its range.
 
-// Here because `Assignor::assign` is public, and a method lies in the crate of its type.
+// In this crate because the public `Assignor::assign` must be defined in its type's crate.
 mod allowed;
 pub mod assignor;
 mod assignors;

@@ -205,7 +205,7 @@ fn later_layers_win() {
         ("CORELOG_LISTEN", "127.0.0.1:2"),
         ("CORELOG_TEST_ROUNDS", "7"),
         ("CORELOG_CONFIG", "c.toml"),
-        // What Kubernetes tells of a service named `corelog`.
+        // The variables that Kubernetes sets for a service named `corelog`.
         ("CORELOG_SERVICE_HOST", "10.0.0.5"),
         ("CORELOG_SERVICE_PORT_KAFKA", "9092"),
         ("CORELOG_PORT", "tcp://10.0.0.5:9092"),
@@ -424,7 +424,7 @@ fn assignors_are_known_and_named_once() {
     assert!(matches!(none, Err(ConfigError::Invalid { .. })), "{none:?}");
 }
 
-/// Sets `explicit` on a topic, of which `changed` just now, and returns the refusal.
+/// Returns the error for a topic with the overrides `explicit`, of which `changed` are new.
 fn disagreement(explicit: &[(&str, &str)], changed: &[&str]) -> Option<String> {
     let explicit: BTreeMap<String, String> = explicit
         .iter()

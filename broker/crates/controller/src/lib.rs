@@ -49,7 +49,7 @@ pub use member::Controller;
 pub use node::{JoinError, LocalNode, Node};
 pub use store::{Member, MetadataError, OfflineStore, SNAPSHOT, SNAPSHOT_MAX_BYTES, SnapshotOwner};
 
-/// The simulations do little but allocate.
+/// Allocation dominates the simulations' run time.
 #[cfg(test)]
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

@@ -7,13 +7,13 @@ use corelog_metadata::MetadataImage;
 use corelog_protocol::BrokerId;
 
 pub enum ObservedEvent {
-    /// A start has found this image on its own disk.
+    /// Startup loaded this image from the local disk.
     Opened(Arc<MetadataImage>),
-    /// The node takes itself for the elected leader of this term.
+    /// The node believes that it is the Raft leader of this term.
     LeadsTerm(u64),
-    /// These vote, by the committed entry with this index; no change is under way.
+    /// The voter set committed at this index, outside joint consensus.
     Voters(u64, BTreeSet<BrokerId>),
-    /// The node has taken over the leader's snapshot.
+    /// The node installed the leader's snapshot.
     SnapshotInstalled,
 }
 

@@ -1,13 +1,13 @@
-//! The part of `meta.properties` that both the controller and the broker's data folder read.
+//! The keys of `meta.properties` that both the controller and the broker's startup read.
 
 pub const META: &str = "meta.properties";
 pub const META_BYTES_MAX: u64 = 64 << 10;
 
-/// The version of what stands below the folder: journals, checkpoints, metadata.
+/// The format version of the data directory's journals, checkpoints and metadata.
 pub const FORMAT_VERSION: u32 = 2;
 
 pub const CLUSTER_ID: &str = "cluster.id";
-/// There when the cluster's id was added at the founding or joining.
+/// Present if the cluster id was added when the node bootstrapped or joined a cluster.
 pub const ADOPTED: &str = "corelog.cluster.id.adopted";
 
 /// The value of a key, if the file has it.

@@ -6,7 +6,7 @@
 //!
 //! Requests are sent at most once and never retried here. A request without a response may still
 //! execute at any later time, even after newer ones, so the caller must fence anything that must
-//! not happen late. This module does not interpret requests, and sets no timer while idle.
+//! not happen late. This crate does not interpret requests, and sets no timer while idle.
 //!
 //! A connection to a shard may carry a [`Stream`] instead of RPCs.
 //!

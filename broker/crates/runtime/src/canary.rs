@@ -1,8 +1,7 @@
-//! Planted bugs. The tests that look for crashes, lost records and wrong owners are worth something only if
-//! they catch code that cheats. So a debug build can make it cheat; every other build compiles the question
-//! whether it shall to `false`.
+//! Canaries: deliberate bugs that a test enables, to prove that its checks catch them. Without
+//! debug assertions `is_planted` is always `false`.
 
-/// The bugs that a debug build can plant in one module, one at a time, on its thread.
+/// Declares a module's canaries. Each thread enables at most one at a time.
 #[macro_export]
 macro_rules! canaries {
     ($($(#[$what:meta])* $bug:ident,)+) => {

@@ -7,7 +7,7 @@
 //! default, or `on_glommio` with the `glommio` feature.
 //!
 //! Invariants:
-//! - Only this module uses glommio, io-uring or `unsafe`.
+//! - Only this crate uses glommio, io-uring or `unsafe`.
 //! - All types are confined to one thread, except those in `mesh` and sockets not yet bound to an
 //!   executor.
 //! - Higher layers get time, randomness and I/O only from here.
@@ -68,7 +68,7 @@ pub use time::{
     unix_millis,
 };
 
-/// The simulations do little but allocate.
+/// Allocation dominates the simulations' run time.
 #[cfg(test)]
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

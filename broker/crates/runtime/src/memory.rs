@@ -196,7 +196,7 @@ impl Memory {
         unsafe { std::slice::from_raw_parts(self.start.add(start).as_ptr(), end - start) }
     }
 
-    /// Writes bytes at `position` while slices of what lies before it are lent out.
+    /// Writes bytes at `position` while slices of earlier bytes are borrowed.
     ///
     /// # Safety
     /// No slice lent out covers any byte of `position..position + bytes.len()`.

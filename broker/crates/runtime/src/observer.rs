@@ -1,4 +1,4 @@
-//! What a broker shows of its insides to a test that watches on its thread, at the moment at which it happens.
+//! Test hooks: a simulation observes internal events synchronously, on the thread that emits them.
 //! Each crate declares its own events. Without debug assertions the calls compile to nothing.
 
 /// Defines `emit` and `watch` for one crate's type of events.
@@ -22,7 +22,7 @@ macro_rules! observer {
             }
         }
 
-        /// The witness is shown all that happens on this thread until the result is dropped.
+        /// Calls `observer` for each of this thread's events, until the guard is dropped.
         pub fn watch(observer: impl Fn($event) + 'static) -> ObserverGuard {
             if !cfg!(debug_assertions) {
                 panic!("simulations need debug assertions: use --profile seeds");

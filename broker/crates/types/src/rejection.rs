@@ -13,7 +13,7 @@ pub struct ApiError {
     pub records: Option<Box<[RecordRejection]>>,
 }
 
-/// Why one record of a batch, and so the whole batch, was refused.
+/// Why one record of a batch, and so the whole batch, was rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecordRejection {
     /// Which record, counted from 0.

@@ -17,7 +17,7 @@ pub struct TopicPartition {
 }
 
 impl TopicPartition {
-    /// As the files of the journal's folder name it: the topic's id, and the partition.
+    /// The encoding in journals and checkpoints: the topic id, then the partition index.
     #[doc(hidden)]
     pub fn put(self, bytes: &mut Vec<u8>) {
         bytes.extend_from_slice(self.topic_id.as_bytes());

@@ -115,7 +115,7 @@ shard_metrics! {
         replication_damaged_shares;
         /// Records that followers cut off their logs because the leader has others.
         truncated_records;
-        /// Replicas that could not be trusted, and were set aside to be copied anew.
+        /// Replicas that could not be trusted, and were quarantined to be replicated again.
         replicas_set_aside;
         /// Connections accepted.
         connections_accepted;
