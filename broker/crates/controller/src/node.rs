@@ -372,12 +372,12 @@ impl Node {
                 // Probe only after connections that carried heartbeats. A probe closes a connection
                 // too, so two nodes would otherwise probe each other forever.
                 let saw_heartbeat = Cell::new(false);
-                let response = |request: Request| {
+                let handler = |request: Request| {
                     let beats = [Heartbeat::KIND, LeaseHeartbeat::KIND].contains(&request.kind);
                     saw_heartbeat.set(saw_heartbeat.get() || beats);
                     Rc::clone(&node).respond(request)
                 };
-                let whose = corelog_peer::serve(Rc::clone(&node.peers), incoming, response).await;
+                let whose = corelog_peer::serve(Rc::clone(&node.peers), incoming, handler).await;
                 if let (Some(broker), Some(controller)) = (whose, node.controller())
                     && saw_heartbeat.get()
                 {

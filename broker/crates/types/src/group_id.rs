@@ -3,8 +3,8 @@
 use std::fmt;
 use std::sync::Arc;
 
-/// The longest id of a group or member, in bytes. Kafka allows 32,767; with so many, what is decided about the
-/// thousand members of one group would not fit a batch.
+/// The longest id of a group or member, in bytes. With Kafka's 32,767, the records of a group with a
+/// thousand members would not fit in one batch.
 pub const ID_BYTES_MAX: usize = 1024;
 
 /// An id that no record could hold.

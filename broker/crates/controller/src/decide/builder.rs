@@ -95,7 +95,7 @@ impl<'a> PartitionChanges<'a> {
         }
     }
 
-    /// Starts a change, which takes effect only if it is [kept](PartitionChanges::record_change).
+    /// Starts a change, which takes effect only if it is [recorded](PartitionChanges::record_change).
     pub(super) fn begin(
         &mut self,
         topic_id: TopicId,
