@@ -200,10 +200,11 @@ fn run_seeds(usual: u64, plan: fn() -> Plan, times: usize, expected: &[&str]) {
 /// Plants a canary. One of the first `seeds` seeds must fail with `words` in the first line of its
 /// message, and must pass without the canary.
 fn catch<C: Copy + Debug>(
-    (plant, canary): (impl Fn(Option<C>), C),
+    plant: fn(Option<C>),
+    canary: C,
     words: &str,
     seeds: u64,
-    run: impl Fn(u64) -> Result<RunReport, String>,
+    run: &dyn Fn(u64) -> Result<RunReport, String>,
 ) {
     plant(Some(canary));
     let faults = (0..seeds).filter_map(|seed| Some((seed, run(seed).err()?)));
@@ -222,8 +223,8 @@ macro_rules! caught {
     ($($name:ident: $module:ident::$canary:ident;)+) => {$(
         #[test]
         fn $name() {
-            let bug = ($module::canary::plant, $module::canary::Canary::$canary);
-            catch(bug, "", CANARY_SEEDS, |seed| runner::run(seed, Plan::cluster));
+            let run = |seed| runner::run(seed, Plan::cluster);
+            catch($module::canary::plant, $module::canary::Canary::$canary, "", CANARY_SEEDS, &run);
         }
     )+};
 }

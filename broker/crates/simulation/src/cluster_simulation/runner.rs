@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use corelog_runtime::sim::{World, unmetered};
 use corelog_runtime::timeout;
-use futures_util::future::select;
+use futures_util::future::{LocalBoxFuture, select};
 
 use super::clients::{self, auditor, inspector, moves};
 use super::cluster::Cluster;
@@ -35,38 +35,49 @@ pub(super) struct RunReport {
     pub(super) trace: u64,
 }
 
-/// Runs the plan's random workload and faults. An error describes the violation or panic, followed
-/// by the event log.
+/// What runs between cluster formation and healing. Boxed, so that the runner is compiled once.
+pub(super) type Scenario = fn(&Rc<Cluster>) -> LocalBoxFuture<'_, ()>;
+
+/// Runs the plan's random workload and faults.
 pub(super) fn run(seed: u64, plan: fn() -> Plan) -> Result<RunReport, String> {
-    play(seed, plan, async |cluster| {
-        if cluster.plan.bad_disks > 0 {
-            return bad_disks::tell(cluster).await;
-        }
-        if cluster.plan.checks_progress {
-            return progress::tell(cluster).await;
-        }
-        let _clients = clients::start(cluster).await;
-        match cluster.plan.is_planned_only {
-            true => moves::roll(cluster).await,
-            false => faults::inject_faults(cluster).await,
-        }
-    })
+    run_scenario(seed, plan, |cluster| Box::pin(random_scenario(cluster)))
 }
 
-/// Like [`run`], but runs `middle` between cluster formation and healing.
-pub(super) fn play(
+async fn random_scenario(cluster: &Rc<Cluster>) {
+    if cluster.plan.bad_disks > 0 {
+        return bad_disks::tell(cluster).await;
+    }
+    if cluster.plan.checks_progress {
+        return progress::tell(cluster).await;
+    }
+    let _clients = clients::start(cluster).await;
+    match cluster.plan.is_planned_only {
+        true => moves::roll(cluster).await,
+        false => faults::inject_faults(cluster).await,
+    }
+}
+
+pub(super) fn run_scenario(
     seed: u64,
     plan: fn() -> Plan,
-    middle: impl AsyncFnOnce(&Rc<Cluster>),
+    scenario: Scenario,
+) -> Result<RunReport, String> {
+    simulate(seed, plan, |cluster| Box::pin(run_and_verify(cluster, scenario)))
+}
+
+/// Runs `test` on a cluster whose nodes have not started. An error describes the violation or
+/// panic, followed by the event log.
+pub(super) fn simulate(
+    seed: u64,
+    plan: fn() -> Plan,
+    test: impl FnOnce(&Rc<Cluster>) -> LocalBoxFuture<'_, ()>,
 ) -> Result<RunReport, String> {
     let event_log = EventLog::default();
     let _listening = event_log.listen();
     let run = AssertUnwindSafe(|| {
         World::run(seed, async |world| {
             let cluster = Cluster::new(world.clone(), plan(), event_log.clone());
-            let seeing = Rc::clone(&cluster);
-            let _watching = observer::watch(move |event| unmetered(|| seeing.observe(event)));
-            select(pin!(tell(&cluster, middle)), pin!(cluster.failed())).await;
+            select(test(&cluster), pin!(cluster.failed())).await;
             let mut counts = std::mem::take(&mut cluster.model().counts);
             counts.insert("steps", world.steps());
             counts.insert("virtual ms", world.age().as_millis() as u64);
@@ -78,7 +89,9 @@ pub(super) fn play(
         .unwrap_or_else(|_| Err(format!("it has panicked: see above\n{}", event_log.text())))
 }
 
-async fn tell(cluster: &Rc<Cluster>, middle: impl AsyncFnOnce(&Rc<Cluster>)) {
+async fn run_and_verify(cluster: &Rc<Cluster>, scenario: Scenario) {
+    let observed = Rc::clone(cluster);
+    let _watching = observer::watch(move |event| unmetered(|| observed.observe(event)));
     for node in cluster.nodes() {
         cluster.start(node);
         if once_in(4) {
@@ -93,7 +106,7 @@ async fn tell(cluster: &Rc<Cluster>, middle: impl AsyncFnOnce(&Rc<Cluster>)) {
     if formed.await.is_err() {
         return cluster.fail("the cluster does not form".to_owned());
     }
-    middle(cluster).await;
+    scenario(cluster).await;
     check_healthy_disks(cluster);
     faults::heal(cluster);
 

@@ -13,12 +13,13 @@ use corelog_protocol::native::{
     MetadataRequest, MetadataResponse, TopicMetadata,
 };
 use corelog_runtime::timeout;
+use futures_util::future::LocalBoxFuture;
 
 use super::super::cluster::Cluster;
 use super::super::model::{PartitionId, ProcessRun};
 use super::super::plan::{Node, id_of, node_of, rack_of};
 use super::super::random::{any, pause};
-use super::connection::ClientConnection;
+use super::connection::{ClientConnection, Request};
 
 /// How long past the request timeout a client waits before it drops the connection.
 const GRACE_MS: u32 = 100;
@@ -93,26 +94,53 @@ impl Client {
         (target, request, payload): (Target, &impl EncodeMessage, &[u8]),
         error_of: impl Fn(&A) -> ErrorCode,
     ) -> Option<Response<A>> {
-        for _ in 0..tries {
-            if let Some(node) = self.find(target).await
-                && let Some(answer) = self.call_node::<A>(node, request, payload).await
-                && !is_transient(error_of(&answer.message))
-            {
-                return Some(answer);
-            }
-            self.coordinators.remove(&target);
-            self.forget_topics();
-            pause(10..150).await;
-        }
-        None
+        let mut decoded: Option<A> = None;
+        let mut decode = |encoded: &[u8]| {
+            let message = A::decode(encoded).unwrap();
+            let error = error_of(&message);
+            decoded = Some(message);
+            error
+        };
+        let response = self.retry(tries, target, request, payload, &mut decode).await?;
+        Some(Response {
+            message: decoded?,
+            payload: response.payload,
+            by: response.by,
+        })
     }
 
-    async fn call_node<A: Message>(
+    /// Boxed and not generic, so that it is compiled once for all callers.
+    fn retry<'a>(
+        &'a mut self,
+        tries: u32,
+        target: Target,
+        request: &'a dyn Request,
+        payload: &'a [u8],
+        error_of: &'a mut dyn FnMut(&[u8]) -> ErrorCode,
+    ) -> LocalBoxFuture<'a, Option<Response<Bytes>>> {
+        Box::pin(async move {
+            for _ in 0..tries {
+                if let Some(node) = self.find(target).await
+                    && let Some(response) = self.call_node(node, request, payload).await
+                    && !is_transient(error_of(&response.message))
+                {
+                    return Some(response);
+                }
+                self.coordinators.remove(&target);
+                self.forget_topics();
+                pause(10..150).await;
+            }
+            None
+        })
+    }
+
+    /// Sends a request once. The response's message is still encoded.
+    async fn call_node(
         &mut self,
         node: Node,
-        request: &impl EncodeMessage,
+        request: &dyn Request,
         payload: &[u8],
-    ) -> Option<Response<A>> {
+    ) -> Option<Response<Bytes>> {
         if self.requires_responses {
             return self.ask_by_deadline(node, request, payload).await;
         }
@@ -133,12 +161,12 @@ impl Client {
 
     /// As in Kafka, a produce's timeout runs from when the broker has read it, which back-pressure
     /// may delay. A small request must be read at once.
-    async fn ask_by_deadline<A: Message>(
+    async fn ask_by_deadline(
         &mut self,
         node: Node,
-        request: &impl EncodeMessage,
+        request: &dyn Request,
         payload: &[u8],
-    ) -> Option<Response<A>> {
+    ) -> Option<Response<Bytes>> {
         let allowed = self.response_timeout();
         let Ok(connected) = timeout(allowed, self.take_connection(node)).await else {
             return self.miss_deadline(node);
@@ -181,9 +209,8 @@ impl Client {
         let request = MetadataRequest {
             topics: Some(Vec::new()),
         };
-        self.call_node::<MetadataResponse>(node, &request, &[])
-            .await
-            .is_some()
+        let response = self.call_node(node, &request, &[]).await;
+        response.is_some_and(|it| MetadataResponse::decode(&it.message).is_ok())
     }
 
     /// Sends all requests before reading any response. Returns the responses in request order, with
@@ -207,7 +234,7 @@ impl Client {
                 let (id, message, payload) = connection.receive().await?;
                 let place = ids.iter().position(|it| *it == id).unwrap();
                 answers[place] = Some(Response {
-                    message,
+                    message: A::decode(&message).unwrap(),
                     payload,
                     by,
                 });
@@ -238,9 +265,10 @@ impl Client {
         Some((connection, process_run))
     }
 
-    async fn call_any<A: Message>(&mut self, request: &impl EncodeMessage) -> Option<A> {
+    async fn call_any<A: Message>(&mut self, request: &dyn Request) -> Option<A> {
         let node = any(self.cluster.brokers())?;
-        Some(self.call_node(node, request, &[]).await?.message)
+        let response = self.call_node(node, request, &[]).await?;
+        Some(A::decode(&response.message).unwrap())
     }
 
     async fn find(&mut self, target: Target) -> Option<Node> {

@@ -15,6 +15,17 @@ pub(crate) struct ClientConnection {
     last_id: u32,
 }
 
+/// A dyn-compatible [`EncodeMessage`], so that the I/O code is compiled once for all requests.
+pub(super) trait Request {
+    fn encode_head(&self, correlation_id: u32, payload_bytes: usize) -> Bytes;
+}
+
+impl<M: EncodeMessage> Request for M {
+    fn encode_head(&self, correlation_id: u32, payload_bytes: usize) -> Bytes {
+        encode_frame(FrameKind::Request, correlation_id, self, payload_bytes).unwrap()
+    }
+}
+
 impl ClientConnection {
     pub(super) async fn dial(address: SocketAddr) -> Option<Self> {
         Some(Self {
@@ -33,29 +44,31 @@ impl ClientConnection {
             ..HelloRequest::default()
         };
         let hello = HelloFromRack { hello, rack };
-        self.call::<HelloResponse>(&hello, &[]).await.map(drop)
+        let (message, _) = self.call(&hello, &[]).await?;
+        HelloResponse::decode(&message).unwrap();
+        Some(())
     }
 
     /// Sends a request and reads its response. `None` means that the connection is broken.
-    pub(super) async fn call<A: Message>(
+    pub(super) async fn call(
         &mut self,
-        request: &impl EncodeMessage,
+        request: &dyn Request,
         payload: &[u8],
-    ) -> Option<(A, Bytes)> {
+    ) -> Option<(Bytes, Bytes)> {
         let sent = self.send(request, payload).await?;
-        let (answered, message, payload) = self.receive().await?;
-        assert_eq!(answered, sent);
+        let (received, message, payload) = self.receive().await?;
+        assert_eq!(received, sent);
         Some((message, payload))
     }
 
     /// Returns the request's correlation id.
     pub(super) async fn send(
         &mut self,
-        request: &impl EncodeMessage,
+        request: &dyn Request,
         payload: &[u8],
     ) -> Option<u32> {
         self.last_id += 1;
-        let head = encode_frame(FrameKind::Request, self.last_id, request, payload.len()).unwrap();
+        let head = request.encode_head(self.last_id, payload.len());
         let frame = [&head[..], payload].concat();
         self.socket.write_all(&frame).await.ok()?;
         Some(self.last_id)
@@ -65,8 +78,8 @@ impl ClientConnection {
         self.socket.bytes_unread_by_peer() == Some(0)
     }
 
-    /// Reads the next response and its correlation id.
-    pub(super) async fn receive<A: Message>(&mut self) -> Option<(u32, A, Bytes)> {
+    /// Reads the next response: its correlation id, encoded message and payload.
+    pub(super) async fn receive(&mut self) -> Option<(u32, Bytes, Bytes)> {
         let limits = FrameLimits {
             max_metadata: FrameLimits::REPLY_METADATA_BYTES,
             ..FrameLimits::default()
@@ -80,9 +93,7 @@ impl ClientConnection {
             read.ok().filter(|count| *count > 0)?;
         };
         // Any other frame means that the broker is closing the connection.
-        (frame.header.kind == FrameKind::Response).then(|| {
-            let message = A::decode(&frame.metadata).unwrap();
-            (frame.header.correlation_id, message, frame.payload)
-        })
+        let is_response = frame.header.kind == FrameKind::Response;
+        is_response.then_some((frame.header.correlation_id, frame.metadata, frame.payload))
     }
 }

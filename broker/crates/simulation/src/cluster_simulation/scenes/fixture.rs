@@ -8,6 +8,7 @@ use std::time::Duration;
 use corelog_metadata::PartitionImage;
 use corelog_protocol::{Acks, PartitionIndex};
 use corelog_runtime::timeout;
+use futures_util::future::LocalBoxFuture;
 
 use super::super::clients::client::{Client, Target, UNLIMITED_TRIES};
 use super::super::clients::producer::{self, Batch};
@@ -120,6 +121,10 @@ impl Fixture {
     }
 
     pub(super) async fn until(&self, what: &str, has_come: impl Fn(&PartitionImage) -> bool) {
+        self.poll_state(what, &has_come).await;
+    }
+
+    async fn poll_state(&self, what: &str, has_come: &dyn Fn(&PartitionImage) -> bool) {
         within(&self.cluster, what, async {
             while !has_come(&self.state()) {
                 pause(1..3).await;
@@ -231,6 +236,11 @@ pub(in super::super) async fn within<T>(
     what: &str,
     step: impl Future<Output = T>,
 ) -> T {
+    within_boxed(cluster, what, Box::pin(step)).await
+}
+
+/// Compiled once for each output type, not for each step.
+async fn within_boxed<T>(cluster: &Cluster, what: &str, step: LocalBoxFuture<'_, T>) -> T {
     match timeout(SETTLE_TIMEOUT, step).await {
         Ok(output) => output,
         Err(_) => {

@@ -14,18 +14,22 @@ mod liveness;
 mod quorum;
 mod topics;
 
-use std::rc::Rc;
-
 use corelog_replica::partition;
 use corelog_runtime::testing::seeds;
 
 pub(super) use self::fixture::within;
-use super::cluster::Cluster;
+use super::catch;
 use super::plan::Plan;
-use super::{catch, runner};
+use super::runner::{Scenario, run_scenario};
 
 /// A scenario must catch its canary within this many seeds.
 const CANARY_SEEDS: u64 = 20;
+
+fn assert_passes(default_seeds: u64, plan: fn() -> Plan, scenario: Scenario) {
+    for seed in seeds(default_seeds) {
+        run_scenario(seed, plan, scenario).unwrap_or_else(|fault| panic!("seed {seed}: {fault}"));
+    }
+}
 
 /// Declares one test per scenario, from its plan, its canaries, and a fragment of each expected
 /// failure message.
@@ -33,16 +37,14 @@ macro_rules! scenes {
     ($($file:ident::$scenario:ident, $plan:ident: $($module:ident::$canary:ident => $words:literal),+;)+) => {$(
         #[test]
         fn $scenario() {
-            let scenario = async |cluster: &Rc<Cluster>| $file::$scenario(cluster).await;
-            let play = |seed| runner::play(seed, Plan::$plan, scenario);
-            for seed in seeds(1) {
-                play(seed).unwrap_or_else(|fault| panic!("seed {seed}: {fault}"));
-            }
+            let scenario: Scenario = |cluster| Box::pin($file::$scenario(cluster));
+            assert_passes(1, Plan::$plan, scenario);
             $(catch(
-                ($module::canary::plant, $module::canary::Canary::$canary),
+                $module::canary::plant,
+                $module::canary::Canary::$canary,
                 $words,
                 CANARY_SEEDS,
-                play,
+                &|seed| run_scenario(seed, Plan::$plan, scenario),
             );)+
         }
     )+};
@@ -137,76 +139,49 @@ scenes! {
 
 #[test]
 fn a_killed_controller_is_replaced_before_its_lease_ends() {
-    for seed in seeds(2) {
-        runner::play(seed, Plan::combined_nodes, quorum::the_controller_is_killed)
-            .unwrap_or_else(|fault| panic!("seed {seed}: {fault}"));
-    }
+    assert_passes(2, Plan::combined_nodes, |cluster| {
+        Box::pin(quorum::the_controller_is_killed(cluster))
+    });
 }
 
 #[test]
 fn added_partitions_are_confirmed_when_a_slow_broker_has_them() {
-    for seed in seeds(2) {
-        runner::play(
-            seed,
-            Plan::dedicated_controllers,
-            topics::partitions_are_added_beside_a_slow_disk,
-        )
-        .unwrap_or_else(|fault| panic!("seed {seed}: {fault}"));
-    }
+    assert_passes(2, Plan::dedicated_controllers, |cluster| {
+        Box::pin(topics::partitions_are_added_beside_a_slow_disk(cluster))
+    });
 }
 
 #[test]
 fn a_broker_that_is_behind_does_not_deny_a_new_topic() {
-    for seed in seeds(2) {
-        runner::play(
-            seed,
-            Plan::dedicated_controllers,
-            topics::a_topic_is_created_beside_a_stalled_disk,
-        )
-        .unwrap_or_else(|fault| panic!("seed {seed}: {fault}"));
-    }
+    assert_passes(2, Plan::dedicated_controllers, |cluster| {
+        Box::pin(topics::a_topic_is_created_beside_a_stalled_disk(cluster))
+    });
 }
 
 #[test]
 fn a_new_disk_outlives_the_removal_of_the_old_one() {
-    for seed in seeds(2) {
-        runner::play(
-            seed,
-            Plan::dedicated_controllers,
-            disks::a_new_disk_is_down_at_the_removal,
-        )
-        .unwrap_or_else(|fault| panic!("seed {seed}: {fault}"));
-    }
+    assert_passes(2, Plan::dedicated_controllers, |cluster| {
+        Box::pin(disks::a_new_disk_is_down_at_the_removal(cluster))
+    });
 }
 
 #[test]
 fn a_voter_notices_at_its_next_write_that_its_metadata_has_disappeared() {
-    for seed in seeds(1) {
-        runner::play(
-            seed,
-            Plan::one_bad_disk,
-            corrupt_disks::the_metadata_disappears,
-        )
-        .unwrap_or_else(|fault| panic!("seed {seed}: {fault}"));
-    }
+    assert_passes(1, Plan::one_bad_disk, |cluster| {
+        Box::pin(corrupt_disks::the_metadata_disappears(cluster))
+    });
 }
 
 #[test]
 fn a_damaged_format_number_commits_nothing() {
-    for seed in seeds(1) {
-        runner::play(
-            seed,
-            Plan::dedicated_controllers,
-            corrupt_disks::a_bit_flips_in_the_format_of_a_checkpoint,
-        )
-        .unwrap_or_else(|fault| panic!("seed {seed}: {fault}"));
-    }
+    assert_passes(1, Plan::dedicated_controllers, |cluster| {
+        Box::pin(corrupt_disks::a_bit_flips_in_the_format_of_a_checkpoint(cluster))
+    });
 }
 
 #[test]
 fn a_silent_follower_leaves_the_isr_of_idle_partitions_too() {
-    for seed in seeds(1) {
-        runner::play(seed, Plan::progress, liveness::two_brokers_lose_each_other)
-            .unwrap_or_else(|fault| panic!("seed {seed}: {fault}"));
-    }
+    assert_passes(1, Plan::progress, |cluster| {
+        Box::pin(liveness::two_brokers_lose_each_other(cluster))
+    });
 }
