@@ -14,7 +14,6 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod cluster_simulation;
-mod exactly_once;
 mod following;
 mod log_power_cuts;
 mod observer;

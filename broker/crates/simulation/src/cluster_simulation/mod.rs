@@ -17,6 +17,7 @@ mod clients;
 mod cluster;
 mod disk_corruption;
 mod event_log;
+mod exactly_once;
 mod faults;
 mod load;
 mod model;
