@@ -112,11 +112,26 @@ pub enum ShardError {
     FirstShardFailed,
 }
 
-pub fn run(setup: ShardSetup, storage: io::Result<Storage>) -> LocalBoxFuture<'static, ()> {
-    Box::pin(run_unboxed(setup, storage))
+/// Lets a simulation inspect a shard's startup, and change limits that have no setting.
+pub trait ShardHooks {
+    fn before_log(&self, recovered: &Recovered, options: &mut LogOptions, pool: &mut BufferPool);
+    fn before_shard(&self, parts: &mut ShardParts);
+    fn after_start(&self, shard: &Shard);
 }
 
-async fn run_unboxed(setup: ShardSetup, storage: io::Result<Storage>) {
+pub fn run(
+    setup: ShardSetup,
+    storage: io::Result<Storage>,
+    hooks: Option<Rc<dyn ShardHooks>>,
+) -> LocalBoxFuture<'static, ()> {
+    Box::pin(run_unboxed(setup, storage, hooks))
+}
+
+async fn run_unboxed(
+    setup: ShardSetup,
+    storage: io::Result<Storage>,
+    hooks: Option<Rc<dyn ShardHooks>>,
+) {
     let ShardSetup {
         id,
         shards,
@@ -156,19 +171,23 @@ async fn run_unboxed(setup: ShardSetup, storage: io::Result<Storage>) {
         if config.cluster_nodes.len() > 1 || found.image.brokers.len() > 1 {
             memory -= receive_budget_of(&config);
         }
-        let pool = BufferPool::new(memory.saturating_sub(options.receive_budget));
+        let mut pool = BufferPool::new(memory.saturating_sub(options.receive_budget));
+        let mut limits = LogOptions {
+            pace: Arc::clone(&found.flush_pace),
+            ..log_options(&config, shards, files.segments)
+        };
+        if let Some(hooks) = &hooks {
+            hooks.before_log(&found.recovered, &mut limits, &mut pool);
+        }
         let log = ShardLog::start(
             storage,
             pool.clone(),
-            LogOptions {
-                pace: Arc::clone(&found.flush_pace),
-                ..log_options(&config, shards, files.segments)
-            },
+            limits,
             id,
             found.recovered.generation,
         )
         .await?;
-        let shard = Shard::new(ShardParts {
+        let mut parts = ShardParts {
             id,
             shards,
             broker_id: config.broker_id,
@@ -184,7 +203,11 @@ async fn run_unboxed(setup: ShardSetup, storage: io::Result<Storage>) {
             coordinators: CoordinatorConfig::from(&*config),
             offsets_topic: OffsetsTopicOptions::from(&*config),
             transactions: (&*config).into(),
-        });
+        };
+        if let Some(hooks) = &hooks {
+            hooks.before_shard(&mut parts);
+        }
+        let shard = Shard::new(parts);
         let image = Arc::clone(&found.image);
         shard
             .open_partitions(image, &found.recovered, &progress)
@@ -226,6 +249,9 @@ async fn run_unboxed(setup: ShardSetup, storage: io::Result<Storage>) {
         acceptor
     });
     shard.raise_leader_epochs();
+    if let Some(hooks) = &hooks {
+        hooks.after_start(&shard);
+    }
     let _ = started.send(Ok(()));
     let lost_files = shard.lost_files();
     let _watching = spawn(async move {
@@ -369,7 +395,7 @@ async fn serve_clients(
     join_all(kafka).await;
 }
 
-pub fn known_topics(image: &MetadataImage, broker: BrokerId) -> KnownTopics {
+pub(super) fn known_topics(image: &MetadataImage, broker: BrokerId) -> KnownTopics {
     let mut known = KnownTopics {
         deleted: image.deleted_topic_ids().collect(),
         ..KnownTopics::default()

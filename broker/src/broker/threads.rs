@@ -55,7 +55,7 @@ impl Threads {
             let (shard, storage) = (setup.id, storage());
             let thread = launch_shard(shard_options(config, shard, cpu), async move || {
                 if let Some(storage) = storage().await {
-                    shard_thread::run(setup, storage).await;
+                    shard_thread::run(setup, storage, None).await;
                 }
             });
             threads.push(thread.map_err(|source| StartError::Executor { shard, source })?);

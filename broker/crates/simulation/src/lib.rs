@@ -7,8 +7,8 @@
 //! |---|---|
 //! | `log_power_cuts` | one shard's logs, through power loss and crashes |
 //! | `following` | the replicas of one partition, through leader changes and truncation |
-//! | `exactly_once` | transactions and consumer groups on one broker |
 //! | `cluster_simulation` | whole brokers and their clients, with network and disk faults |
+//! | `cluster_simulation::exactly_once` | transactions and consumer groups on a cluster of one |
 
 #![cfg(test)]
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]

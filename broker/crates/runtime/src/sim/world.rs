@@ -176,6 +176,11 @@ impl Machine {
         self.disk.borrow().clone()
     }
 
+    /// Calls `act` on this machine, so that it reads this machine's clocks.
+    pub fn enter<T>(&self, act: impl FnOnce() -> T) -> T {
+        self.core.on(&self.host, act)
+    }
+
     /// Spawns a task on the machine, powering it on if needed.
     pub fn spawn(&self, task: impl Future<Output = ()> + 'static) {
         self.power_on();

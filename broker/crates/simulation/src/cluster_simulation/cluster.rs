@@ -6,14 +6,17 @@ use std::fmt::Display;
 use std::net::{IpAddr, SocketAddr};
 use std::rc::{Rc, Weak};
 
+use corelog_broker::broker::shard_thread::ShardHooks;
 use corelog_metadata::{DirectoryId, Incarnation, PartitionImage};
 use corelog_runtime::sim::{Machine, World};
 use corelog_runtime::{Event, Notify, spawn};
+use corelog_shard::Router;
 
 use super::clients::client::ConnectionPool;
 use super::event_log::EventLog;
 use super::load::Load;
 use super::model::{ExitKind, Model, PartitionId};
+use super::overrides::{Hooks, Overrides};
 use super::plan::{Node, PORT, Plan, id_of};
 use super::process::Process;
 use super::random::{once_in, pause, pick};
@@ -27,6 +30,10 @@ pub(super) struct Cluster {
     pub(super) servers: Vec<Server>,
     /// Set where progress and memory are checked.
     pub(super) load: Cell<Option<Load>>,
+    /// Applied to every process that starts from now on.
+    pub(super) overrides: Cell<Option<Overrides>>,
+    /// Enables [`Self::should_inject_fault`].
+    pub(super) has_client_faults: Cell<bool>,
     model: RefCell<Model>,
     pub(super) event_log: EventLog,
     /// The connection pools of all clients.
@@ -55,6 +62,8 @@ pub(super) struct Server {
     pub(super) failed_starts: Cell<u32>,
     /// The shutdown signal of the running process.
     stop: RefCell<Option<Rc<Event>>>,
+    hooks: RefCell<Weak<Hooks>>,
+    started: Notify,
 }
 
 impl Cluster {
@@ -69,6 +78,8 @@ impl Cluster {
             cluster_id: RefCell::new(None),
             failed_starts: Cell::new(0),
             stop: RefCell::new(None),
+            hooks: RefCell::default(),
+            started: Notify::new(),
         };
         let mut model = Model::default();
         model.records.are_moves_planned = plan.is_planned_only;
@@ -77,6 +88,8 @@ impl Cluster {
             servers: (0..plan.nodes).map(server).collect(),
             model: RefCell::new(model),
             load: Cell::new(None),
+            overrides: Cell::new(None),
+            has_client_faults: Cell::new(false),
             world,
             plan,
             event_log,
@@ -118,6 +131,25 @@ impl Cluster {
             .all(|node| self.model().process_runs.serves(node))
     }
 
+    /// Waits until the node serves, and returns a random shard's router. It needs [`Overrides`].
+    /// Only a task on the node's machine may use or keep the router.
+    pub(super) async fn router(&self, node: Node) -> Router {
+        let server = &self.servers[node];
+        loop {
+            let is_serving = self.model().process_runs.serves(node);
+            let hooks = server.hooks.borrow().upgrade();
+            if let Some(hooks) = hooks.filter(|_| is_serving) {
+                return hooks.any_router();
+            }
+            server.started.notified().await;
+        }
+    }
+
+    /// Whether a client misbehaves now: once in `times`, while client faults are enabled.
+    pub(super) fn should_inject_fault(&self, times: u64) -> bool {
+        self.has_client_faults.get() && once_in(times)
+    }
+
     /// The partition's state in the newest image.
     pub(super) fn state(&self, (topic, index): PartitionId) -> Option<PartitionImage> {
         let image = self.model().metadata.newest()?;
@@ -134,14 +166,18 @@ impl Cluster {
         server.stop.replace(Some(Rc::clone(&stop)));
         let incarnation = Incarnation::draw();
         self.model().process_runs.begin(node, incarnation);
-        let shards = pick(&[1, 1, 2]);
+        let shards = pick(self.plan.shard_counts);
         server.shards.set(shards);
         server.machine.reset_heap_meter();
         self.tell(node, format_args!("starts with {shards} shards"));
         let list = self.list_of(node);
+        let mut config = self.plan.config(node, server.machine.address(), &list);
+        let hooks = self.overrides.get().map(|it| it.apply(self, &mut config));
+        server.hooks.replace(hooks.as_ref().map_or_else(Weak::new, Rc::downgrade));
         let process = Process {
             machine: server.machine.clone(),
-            config: self.plan.config(node, server.machine.address(), &list),
+            config,
+            hooks: hooks.map(|it| it as Rc<dyn ShardHooks>),
             shards,
             incarnation,
             directory: server.directory.get(),
@@ -184,6 +220,7 @@ impl Cluster {
         self.model().count("starts");
         let (server, image) = (&self.servers[node], self.model().metadata.newest());
         server.failed_starts.set(0);
+        server.started.notify_waiters();
         if let Some(image) = image.filter(|_| self.plan.bad_disks > 0) {
             server
                 .cluster_id

@@ -6,7 +6,8 @@
 //! and disk failures. Alternatively, [`bad_disks`] corrupts data, [`progress`] checks liveness
 //! under a permanent fault, or one of the scripted scenarios in [`scenes`] runs. Finally all faults
 //! are healed. The [`model`] checks invariants throughout and at the end;
-//! `broker/docs/testing.md` lists them.
+//! `broker/docs/testing.md` lists them. [`exactly_once`] is a workload for a cluster of one, with
+//! its own fault schedule and model.
 //!
 //! A failure prints the timeline of injected faults. `RUST_LOG=info` adds the brokers' logs.
 
@@ -21,6 +22,7 @@ mod exactly_once;
 mod faults;
 mod load;
 mod model;
+mod overrides;
 mod plan;
 mod process;
 mod progress;
@@ -155,9 +157,18 @@ fn nothing_stands_still() {
     run_seeds(4, Plan::progress, 1, &expected);
 }
 
-/// Runs each seed `times` times, and prints the total event counts. Stops at the first failure,
-/// unless `CORELOG_TEST_KEEP_GOING` is set.
 fn run_seeds(usual: u64, plan: fn() -> Plan, times: usize, expected: &[&str]) {
+    run_seeds_with(usual, &|seed| runner::run(seed, plan), times, expected);
+}
+
+/// Runs each seed `times` times, and returns the total event counts. Stops at the first failure,
+/// unless `CORELOG_TEST_KEEP_GOING` is set.
+fn run_seeds_with(
+    usual: u64,
+    run: &dyn Fn(u64) -> Result<RunReport, String>,
+    times: usize,
+    expected: &[&str],
+) -> Counts {
     let mut totals = Counts::new();
     let missing = |totals: &Counts| expected.iter().find(|what| !totals.contains_key(*what));
     let mut seeds = seeds(usual);
@@ -166,7 +177,7 @@ fn run_seeds(usual: u64, plan: fn() -> Plan, times: usize, expected: &[&str]) {
     let goes_on = std::env::var_os("CORELOG_TEST_KEEP_GOING").is_some();
     let mut failed = Vec::new();
     while let Some(seed) = seeds.next() {
-        let first = match runner::run(seed, plan) {
+        let first = match run(seed) {
             Ok(told) => told,
             Err(fault) if goes_on => {
                 println!("seed {seed}: {fault}");
@@ -176,7 +187,7 @@ fn run_seeds(usual: u64, plan: fn() -> Plan, times: usize, expected: &[&str]) {
             Err(fault) => panic!("seed {seed}: {fault}"),
         };
         for _ in 1..times {
-            let again = runner::run(seed, plan);
+            let again = run(seed);
             assert_eq!(
                 again.as_ref(),
                 Ok(&first),
@@ -196,6 +207,7 @@ fn run_seeds(usual: u64, plan: fn() -> Plan, times: usize, expected: &[&str]) {
     assert!(failed.is_empty(), "these seeds have failed: {failed:?}");
     let missing = missing(&totals);
     assert!(!must_see_all || missing.is_none(), "no {missing:?}");
+    totals
 }
 
 /// Plants a canary. One of the first `seeds` seeds must fail with `words` in the first line of its

@@ -29,6 +29,8 @@ pub(super) fn rack_of(node: Node) -> String {
 #[derive(Debug)]
 pub(super) struct Plan {
     pub(super) nodes: usize,
+    /// Each startup picks one of these.
+    pub(super) shard_counts: &'static [u16],
     /// The first node starts standalone, and the others join during the run.
     pub(super) grows: bool,
     /// The dedicated controllers.
@@ -71,6 +73,7 @@ impl Plan {
         let controller = draw(u64::from(grows)..3) as Node;
         Self {
             nodes: pick(&[3, 3, 3, 4, 4, 5]),
+            shard_counts: &[1, 1, 2],
             grows,
             dedicated: controller..controller + usize::from(once_in(5)),
             is_planned_only: false,
@@ -191,6 +194,18 @@ impl Plan {
             loses_a_disk: false,
             has_secret: false,
             ..Self::cluster()
+        }
+    }
+
+    /// For [`super::exactly_once`]. With two shards, half of all requests cross the mesh.
+    pub(super) fn exactly_once() -> Self {
+        Self {
+            shard_counts: &[2],
+            session_ms: 3_000,
+            lag_ms: 5_000,
+            restart_ms: 0,
+            rebalances_leaders: false,
+            ..Self::single_broker()
         }
     }
 

@@ -3,10 +3,12 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::pin::pin;
+use std::rc::Rc;
 use std::sync::Arc;
 
 use corelog_broker::broker::node::NodeParts;
 use corelog_broker::broker::resources::Files;
+use corelog_broker::broker::shard_thread::ShardHooks;
 use corelog_broker::broker::{metadata_thread, shard_thread};
 use corelog_config::BrokerConfig;
 use corelog_metadata::{DirectoryId, Incarnation};
@@ -24,10 +26,12 @@ pub(super) struct Process {
     /// This and `cluster_id` stand in for `meta.properties`.
     pub(super) directory: DirectoryId,
     pub(super) cluster_id: Option<String>,
+    pub(super) hooks: Option<Rc<dyn ShardHooks>>,
 }
 
 impl Process {
-    /// Runs until `stop` is set, the start fails, or the node asks for a restart. To be run on the machine.
+    /// Runs until `stop` is set, startup fails, or the node requests a restart. The caller must
+    /// spawn it on the machine.
     pub(super) async fn run(self, has_started: impl FnOnce(), stop: &Event) -> Result<(), String> {
         let machine = self.machine;
         let parts = NodeParts {
@@ -51,7 +55,7 @@ impl Process {
         let storage = || Ok(Storage::simulated(machine.disk()));
         machine.spawn_thread(metadata_thread::run(node.metadata, storage()));
         for shard in node.shards {
-            machine.spawn_thread(shard_thread::run(shard, storage()));
+            machine.spawn_thread(shard_thread::run(shard, storage(), self.hooks.clone()));
         }
         let started = node.lifecycle.start(stop.wait()).await;
         let mut restart = None;

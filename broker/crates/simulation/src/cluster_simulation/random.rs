@@ -25,8 +25,11 @@ pub(super) fn any<T>(choices: impl IntoIterator<Item = T>) -> Option<T> {
 }
 
 pub(super) async fn pause(millis: Range<u64>) {
-    let micros = draw(millis.start * 1_000..millis.end * 1_000);
-    sleep(Duration::from_micros(micros)).await;
+    pause_micros(millis.start * 1_000..millis.end * 1_000).await;
+}
+
+pub(super) async fn pause_micros(micros: Range<u64>) {
+    sleep(Duration::from_micros(draw(micros))).await;
 }
 
 pub(super) fn shuffled<T>(items: impl IntoIterator<Item = T>) -> Vec<T> {

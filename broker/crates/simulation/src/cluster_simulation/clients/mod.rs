@@ -1,11 +1,12 @@
 //! Simulated clients of the native protocol. They run on the test's machine, so they also reach
-//! brokers that are partitioned from their peers.
+//! brokers that are partitioned from their peers. [`direct`] bypasses the protocol.
 
 pub(super) mod admin;
 pub(super) mod auditor;
 pub(super) mod client;
 pub(super) mod committer;
 mod connection;
+pub(super) mod direct;
 pub(super) mod inspector;
 mod log;
 mod member;

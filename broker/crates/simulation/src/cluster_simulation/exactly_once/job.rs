@@ -8,28 +8,28 @@ use corelog_coordinator::group::coordinator::Commit;
 use corelog_protocol::{IsolationLevel, PartitionIndex};
 use corelog_types::ApiError;
 
-use super::connection::ClientConnection;
+use super::super::random::pause_micros;
 use super::member::{Member, group};
 use super::model::TransactionNumber;
 use super::producer::Producer;
 use super::readers::{Read, group_offset, read};
-use super::world::{Topic, World};
+use super::workload::{Topic, Workload};
 
 pub(super) const JOBS: u32 = 3;
 /// The fetch size for one transaction.
 const READ_BYTES: usize = 12 << 10;
 
 /// Runs forever, restarting as a new group member after each fatal error.
-pub(super) async fn run(world: &Rc<World>, number: u32) {
+pub(super) async fn run(workload: &Rc<Workload>, number: u32) {
     loop {
-        let _ = run_once(world, number).await;
-        world.pause(100..5_000).await;
+        let _ = run_once(workload, number).await;
+        pause_micros(100..5_000).await;
     }
 }
 
-async fn run_once(world: &Rc<World>, number: u32) -> Result<(), ApiError> {
-    let mut producer = Producer::new(world, &format!("job-{number}")).await?;
-    let (mut member, connection) = (Member::new(world), ClientConnection::new(world));
+async fn run_once(workload: &Rc<Workload>, number: u32) -> Result<(), ApiError> {
+    let mut producer = Producer::new(workload, &format!("job-{number}")).await?;
+    let (mut member, connection) = (Member::new(workload), workload.connect());
     let mut positions: BTreeMap<i32, i64> = BTreeMap::new();
     loop {
         if member.poll_membership().await {
@@ -39,14 +39,14 @@ async fn run_once(world: &Rc<World>, number: u32) -> Result<(), ApiError> {
         for &partition in member.owned() {
             let position = match positions.remove(&partition) {
                 Some(position) => Some(position),
-                None => group_offset(world, &connection, partition, true).await?,
+                None => group_offset(workload, &connection, partition, true).await?,
             };
             let Some(position) = position else {
                 continue;
             };
             let (place, isolation) = ((Topic::Input, partition), IsolationLevel::ReadCommitted);
             let found = read(
-                world,
+                workload,
                 &connection,
                 place,
                 position,
@@ -60,21 +60,21 @@ async fn run_once(world: &Rc<World>, number: u32) -> Result<(), ApiError> {
                 continue;
             }
             is_idle = false;
-            let transaction = world.model().begin();
-            let written = process(world, &producer, &member, transaction, partition, &found).await;
+            let transaction = workload.model().begin();
+            let written = process(workload, &producer, &member, transaction, partition, &found).await;
             // After an abort, the position is reloaded from the committed offset.
             if producer.end(transaction, written).await? {
                 positions.insert(partition, found.next);
             }
         }
         if is_idle {
-            world.pause(1_000..5_000).await;
+            pause_micros(1_000..5_000).await;
         }
     }
 }
 
 async fn process(
-    world: &World,
+    workload: &Workload,
     producer: &Producer,
     member: &Member,
     transaction: TransactionNumber,
@@ -83,8 +83,8 @@ async fn process(
 ) -> Result<(), ApiError> {
     // Become a zombie: sleep long enough to lose the partitions in a rebalance.
     let fall_asleep = async || {
-        if world.should_inject_fault(20) {
-            world.pause(15_000..50_000).await;
+        if workload.cluster.should_inject_fault(20) {
+            pause_micros(15_000..50_000).await;
         }
     };
     let inputs = |place: i32| {
@@ -101,7 +101,7 @@ async fn process(
     fall_asleep().await;
     let commit = Commit {
         topic: Topic::Input.name().to_owned(),
-        topic_id: world.id((Topic::Input, partition)).topic_id,
+        topic_id: workload.id((Topic::Input, partition)).topic_id,
         partition: PartitionIndex::new(partition),
         offset: found.next,
         leader_epoch: None,

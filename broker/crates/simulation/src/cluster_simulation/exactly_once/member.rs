@@ -14,8 +14,9 @@ use corelog_protocol::{ErrorCode, PartitionIndex};
 use corelog_types::{ApiError, GroupId, MemberId};
 use uuid::Uuid;
 
-use super::connection::ClientConnection;
-use super::world::{PARTITIONS, Topic, World};
+use super::super::clients::direct::DirectConnection;
+use super::super::random::draw;
+use super::workload::{PARTITIONS, Topic, Workload};
 
 /// Shorter than some pauses of a job.
 pub(super) const SESSION: Duration = Duration::from_millis(20);
@@ -25,10 +26,10 @@ pub(super) fn group() -> GroupId {
 }
 
 pub(super) async fn ask_group(
-    connection: &ClientConnection,
-    command: impl Fn() -> Command,
+    connection: &DirectConnection,
+    command: &dyn Fn() -> Command,
 ) -> Result<Response, ApiError> {
-    let answer = connection.ask(|router, _| {
+    let answer = connection.call(|router, _| {
         let command = command();
         async move { router.group(group(), command, Duration::ZERO).await.result }
     });
@@ -36,8 +37,8 @@ pub(super) async fn ask_group(
 }
 
 pub(super) struct Member {
-    world: Rc<World>,
-    connection: ClientConnection,
+    workload: Rc<Workload>,
+    connection: DirectConnection,
     /// Its id, and its epoch or generation.
     joined: Option<(MemberId, i32)>,
     /// Partitions of `input`.
@@ -45,10 +46,10 @@ pub(super) struct Member {
 }
 
 impl Member {
-    pub(super) fn new(world: &Rc<World>) -> Self {
+    pub(super) fn new(workload: &Rc<Workload>) -> Self {
         Self {
-            world: Rc::clone(world),
-            connection: ClientConnection::new(world),
+            workload: Rc::clone(workload),
+            connection: workload.connect(),
             joined: None,
             owned: BTreeSet::new(),
         }
@@ -69,11 +70,13 @@ impl Member {
     /// Call between transactions. Returns true if another member may have owned its partitions
     /// since the last call.
     pub(super) async fn poll_membership(&mut self) -> bool {
-        let changed = match self.world.is_classic {
+        let changed = match self.workload.is_classic {
             true => self.poll_classic_membership().await,
             false => self.heartbeat().await,
         };
-        self.world.model().counts.rebalances += u64::from(changed == Ok(true));
+        if changed == Ok(true) {
+            self.workload.cluster.model().count("rebalances");
+        }
         changed.unwrap_or_else(|refusal| {
             if refusal.code != ErrorCode::RebalanceInProgress {
                 self.joined = None;
@@ -84,10 +87,10 @@ impl Member {
     }
 
     async fn heartbeat(&mut self) -> Result<bool, ApiError> {
-        let input = self.world.id((Topic::Input, 0)).topic_id;
+        let input = self.workload.id((Topic::Input, 0)).topic_id;
         let (member_id, epoch) = match self.joined.clone() {
             Some((id, epoch)) => (id, HeartbeatEpoch::At(epoch)),
-            None => (MemberId::new(self.uuid().to_string()), HeartbeatEpoch::Join),
+            None => (MemberId::new(random_uuid().to_string()), HeartbeatEpoch::Join),
         };
         let owned = self.owned.iter().map(|it| TopicPartition {
             topic_id: input,
@@ -108,7 +111,7 @@ impl Member {
             classic: None,
         };
         let Response::Heartbeat(reply) =
-            ask_group(&self.connection, || Command::Heartbeat(heartbeat.clone())).await?
+            ask_group(&self.connection, &|| Command::Heartbeat(heartbeat.clone())).await?
         else {
             panic!("a heartbeat has another answer");
         };
@@ -127,7 +130,7 @@ impl Member {
                 instance_id: None,
                 generation,
             };
-            match ask_group(&self.connection, || {
+            match ask_group(&self.connection, &|| {
                 Command::ClassicHeartbeat(heartbeat.clone())
             })
             .await
@@ -152,8 +155,8 @@ impl Member {
             supports_skip_assignment: false,
             reason: None,
         };
-        let Response::Joined(joined) = ask_group(&self.connection, || {
-            Command::Join(join.clone(), self.uuid())
+        let Response::Joined(joined) = ask_group(&self.connection, &|| {
+            Command::Join(join.clone(), random_uuid())
         })
         .await?
         else {
@@ -178,15 +181,15 @@ impl Member {
             protocol: None,
         };
         let Response::Synced(synced) =
-            ask_group(&self.connection, || Command::Sync(sync.clone())).await?
+            ask_group(&self.connection, &|| Command::Sync(sync.clone())).await?
         else {
             panic!("a sync has another answer");
         };
         self.owned = synced.assignment.iter().map(|it| i32::from(*it)).collect();
         Ok(true)
     }
+}
 
-    fn uuid(&self) -> Uuid {
-        Uuid::from_u128(self.world.draw(0..u64::MAX).into())
-    }
+fn random_uuid() -> Uuid {
+    Uuid::from_u128(draw(0..u64::MAX).into())
 }

@@ -1,5 +1,5 @@
-//! Exactly-once semantics on a simulated two-shard broker, under power loss, process crashes, disk
-//! errors and a full disk.
+//! Exactly-once semantics on a cluster of one two-shard broker, under power loss, process crashes,
+//! disk errors and a full disk.
 //!
 //! Producers of both transaction protocols write to `input` and to the compacted `table`; two of
 //! them compete for one transactional id. Three jobs in one group consume `input`, and commit one
@@ -10,37 +10,46 @@
 //! Bugs in this area show only when a fault hits a narrow window. The canaries prove that the seeds
 //! hit those windows.
 
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
-mod connection;
 mod job;
-mod machine;
 mod member;
 mod model;
 mod producer;
 mod readers;
-mod world;
+mod workload;
 
 use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
 use corelog_coordinator::{group, transaction};
+use corelog_protocol::ProducerEpoch;
 use corelog_replica::partition;
 use corelog_runtime::sim::{Fault, Operation};
-use corelog_runtime::testing::seeds;
-use corelog_runtime::{SimulatedDisk, Simulator, Storage, sleep, spawn};
-use futures_util::FutureExt;
+use corelog_runtime::{Task, spawn, timeout};
 use futures_util::future::{join_all, select};
 
-use machine::Broker;
-use world::World;
+use super::cluster::Cluster;
+use super::model::ExitKind;
+use super::overrides::Overrides;
+use super::plan::Plan;
+use super::random::{draw, once_in, pause};
+use super::runner::{RunReport, simulate};
+use super::{CANARY_SEEDS, catch, run_seeds_with};
+use workload::{BROKER, Workload};
 
 const SEEDS: u64 = 10;
-/// A run of at least this many seeds must cover every event that the model counts.
-const COVERAGE_SEEDS_MIN: u64 = 100;
-/// Each canary must be caught within this many seeds.
-const CANARY_SEEDS: u64 = 200;
+const COVERAGE: &[&str] = &[
+    "commits without a response",
+    "fenced producers",
+    "late requests",
+    "outputs",
+    "rebalances",
+    "records compacted away",
+    "stale members",
+    "transactions aborted",
+    "transactions committed",
+    "transactions timed out",
+];
 /// Three transactions before the producer epoch is exhausted.
 const LATE_EPOCH: i16 = 32_764;
 /// In virtual time. Ample for everything except a hanging transaction.
@@ -57,19 +66,8 @@ fn the_same_holds_when_epochs_run_out() {
 }
 
 fn run_seeds(first_epoch: i16) {
-    let mut seen = model::Counts::default();
-    let seeds = seeds(SEEDS);
-    let count = seeds.len() as u64;
-    for seed in seeds {
-        let counts = run_seed(seed, first_epoch);
-        seen.add(&counts.unwrap_or_else(|fault| panic!("seed {seed}: {fault}")));
-    }
-    println!("{count} seeds: {seen:?}");
-    assert_eq!(seen.new_ids > 0, first_epoch == LATE_EPOCH);
-    assert!(
-        count < COVERAGE_SEEDS_MIN || seen.has_all(),
-        "too little happened: {seen:?}"
-    );
+    let totals = run_seeds_with(SEEDS, &|seed| run_seed(seed, first_epoch), 1, COVERAGE);
+    assert_eq!(totals.contains_key("exhausted epochs"), first_epoch == LATE_EPOCH);
 }
 
 #[test]
@@ -81,12 +79,9 @@ macro_rules! caught {
     ($($name:ident: $($module:ident)::+, $canary:ident;)+) => {$(
         #[test]
         fn $name() {
-            $($module)::+::canary::plant(Some($($module)::+::canary::Canary::$canary));
-            let caught = (0..CANARY_SEEDS).find_map(|seed| Some((seed, run_seed(seed, 0).err()?)));
-            $($module)::+::canary::plant(None);
-            let (seed, fault) = caught.expect("no seed caught it");
-            println!("{}: seed {seed}: {fault}", stringify!($canary));
-            assert_eq!(run_seed(seed, 0).err(), None, "without the bug");
+            let plant = $($module)::+::canary::plant;
+            let canary = $($module)::+::canary::Canary::$canary;
+            catch(plant, canary, "", CANARY_SEEDS, &|seed| run_seed(seed, 0));
         }
     )+};
 }
@@ -104,104 +99,121 @@ caught! {
     an_old_list_with_a_new_segment_is_caught: corelog_log, StaleTxnIndexKept;
 }
 
-fn run_seed(seed: u64, first_epoch: i16) -> Result<model::Counts, String> {
-    let mut simulator = Simulator::new(seed);
-    let disk = simulator.disk();
-    disk.set_flushes_as_one(seed.is_multiple_of(2));
-    let storage = Storage::simulated(disk.clone());
-    let world = Rc::new(World::new(seed, first_epoch));
-    simulator.run(async {
-        let broker = Broker::start(&storage, &world).await.unwrap();
-        broker.create_topics(&world).await;
-    });
-    simulator.kill();
+fn run_seed(seed: u64, first_epoch: i16) -> Result<RunReport, String> {
+    simulate(seed, Plan::exactly_once, move |cluster| {
+        Box::pin(async move { cluster.check(run(cluster, first_epoch).await) })
+    })
+}
 
-    // The clients await only simulated tasks, so they survive a crash and see their connections
-    // closed.
-    let producers = (0..4).map(|number| producer::run(&world, number).boxed_local());
-    let jobs = (0..job::JOBS).map(|number| job::run(&world, number).boxed_local());
-    let others = [
-        readers::run(&world).boxed_local(),
-        producer::run_without_transactions(&world).boxed_local(),
-    ];
-    let mut clients = join_all(producers.chain(jobs).chain(others));
-    for _ in 0..world.draw(2..4) {
-        let longest = Duration::from_millis(world.draw(20..250));
-        simulator.run_until(longest, async {
-            let disk_fault = inject_disk_fault(&world, &disk);
-            if let Some(broker) = Broker::start(&storage, &world).await {
-                // Only after startup, which would take an unreadable partition offline.
-                if disk_fault == Some(Operation::Read) {
-                    disk.fail_nth(Operation::Read, world.draw(1..100), Fault::Device);
-                }
-                broker.compact(Duration::from_millis(5));
-                world.serve(broker.routers());
-                select(&mut clients, pin!(world.moment_to_stop())).await;
-            } else if disk_fault.is_none_or(|it| it == Operation::Read) {
-                world
-                    .model()
-                    .fail("the broker does not start on a sound disk".to_owned());
-            }
+async fn run(cluster: &Rc<Cluster>, first_epoch: i16) -> Result<(), String> {
+    let start = |cleaner_backoff: Option<Duration>| {
+        cluster.overrides.set(Some(Overrides {
+            first_epoch: ProducerEpoch::new(first_epoch),
+            group_session_timeout: member::SESSION,
+            cleaner_backoff,
+        }));
+        cluster.start(BROKER);
+    };
+    let disk = cluster.machine(BROKER).disk();
+    disk.set_flushes_as_one(cluster.world.seed().is_multiple_of(2));
+    start(None);
+    let workload = timeout(SETTLE_TIMEOUT, Workload::create(cluster)).await;
+    let workload = workload.map_err(|_| "no topic can be created")?;
+    cluster.end(BROKER, ExitKind::Kill);
+
+    cluster.has_client_faults.set(true);
+    let clients = start_clients(&workload);
+    for _ in 0..draw(2..4) {
+        start(Some(Duration::from_millis(5)));
+        // The timeout may also interrupt startup.
+        let uptime = timeout(Duration::from_millis(draw(20..250)), async {
+            inject_disk_fault(cluster).await;
+            cluster.router(BROKER).await;
+            workload.crash_point().await;
         });
-        stop(&mut simulator, &world)?;
+        let _ = uptime.await;
+        crash(&workload)?;
     }
     drop(clients);
+    cluster.has_client_faults.set(false);
 
-    world.disable_faults();
-    let settled = simulator.run_until(SETTLE_TIMEOUT, async {
-        let broker = Broker::start(&storage, &world).await.unwrap();
-        broker.compact(Duration::from_secs(2));
-        world.serve(broker.routers());
-        readers::all_are_stable(&world).await;
-        let jobs = join_all((0..job::JOBS).map(|number| job::run(&world, number)));
-        select(jobs, pin!(readers::all_inputs_are_taken(&world))).await;
-        readers::all_are_stable(&world).await;
+    start(Some(Duration::from_secs(2)));
+    let settled = timeout(SETTLE_TIMEOUT, async {
+        readers::all_are_stable(&workload).await;
+        let jobs = join_all((0..job::JOBS).map(|number| job::run(&workload, number)));
+        select(jobs, pin!(readers::all_inputs_are_taken(&workload))).await;
+        readers::all_are_stable(&workload).await;
     });
-    let stood = world.model().describe_offsets();
-    stop(&mut simulator, &world)?;
-    settled.ok_or(format!(
-        "a transaction stays open, or the jobs make no progress: {stood}"
-    ))?;
+    let is_settled = settled.await.is_ok();
+    crash(&workload)?;
+    if !is_settled {
+        let offsets = workload.model().describe_offsets();
+        return Err(format!("a transaction stays open, or the jobs make no progress: {offsets}"));
+    }
 
-    let read = simulator.run_until(SETTLE_TIMEOUT, async {
-        let broker = Broker::start(&storage, &world).await.unwrap();
-        world.serve(broker.routers());
-        readers::all_are_stable(&world).await;
-        readers::read_everything(&world).await
+    start(None);
+    let read = timeout(SETTLE_TIMEOUT, async {
+        readers::all_are_stable(&workload).await;
+        readers::read_everything(&workload).await
     });
-    let read = read.ok_or("a transaction that had ended is open again")?;
-    let mut counts = world.model().check_final_state(&read)?;
-    counts.trace = simulator.trace();
-    Ok(counts)
+    let read = read.await.map_err(|_| "a transaction that had ended is open again")?;
+    let counts = workload.model().check_final_state(&read)?;
+    cluster.model().counts.extend(counts);
+    Ok(())
 }
 
-/// May schedule a disk fault for this run of the broker. The caller must inject read faults itself.
-fn inject_disk_fault(world: &Rc<World>, disk: &SimulatedDisk) -> Option<Operation> {
+/// Starts the clients, which run until dropped.
+fn start_clients(workload: &Rc<Workload>) -> Vec<Task<()>> {
+    let mut clients = readers::start(workload);
+    for number in 0..4 {
+        let workload = Rc::clone(workload);
+        clients.push(spawn(async move { producer::run(&workload, number).await }));
+    }
+    for number in 0..job::JOBS {
+        let workload = Rc::clone(workload);
+        clients.push(spawn(async move { job::run(&workload, number).await }));
+    }
+    let workload = Rc::clone(workload);
+    clients.push(spawn(async move { producer::run_without_transactions(&workload).await }));
+    clients
+}
+
+/// Gives one in three runs of the broker an I/O error or a full disk.
+async fn inject_disk_fault(cluster: &Cluster) {
     use Operation::{Allocate, Read, SyncData, Write};
-    let operation = *[SyncData, Write, Read, Allocate].get(world.draw(0..12) as usize)?;
+    let Some(&operation) = [SyncData, Write, Read, Allocate].get(draw(0..12) as usize) else {
+        return;
+    };
+    let server = &cluster.servers[BROKER];
+    let disk = server.machine.disk();
+    cluster.tell(BROKER, format_args!("will see a {operation:?} fail"));
+    server.may_fail.set(operation != Read);
     match operation {
-        Read => {}
-        Allocate => {
-            let (world, disk) = (Rc::clone(world), disk.clone());
-            spawn(async move {
-                sleep(Duration::from_millis(world.draw(10..60))).await;
-                disk.leave_room(Some(world.draw(0..100_000)));
-                sleep(Duration::from_millis(world.draw(1..60))).await;
-                disk.leave_room(None);
-            })
-            .detach();
+        Read => {
+            // Only after startup, which would take an unreadable partition offline.
+            cluster.router(BROKER).await;
+            disk.fail_nth(Read, draw(1..100), Fault::Device);
         }
-        _ => disk.fail_nth(operation, world.draw(1..200), Fault::Device),
+        Allocate => server.machine.spawn(async move {
+            pause(10..60).await;
+            disk.leave_room(Some(draw(0..100_000)));
+            pause(1..60).await;
+            disk.leave_room(None);
+        }),
+        _ => disk.fail_nth(operation, draw(1..200), Fault::Device),
     }
-    Some(operation)
 }
 
-fn stop(simulator: &mut Simulator, world: &World) -> Result<(), String> {
-    match world.chance(1, 4) {
-        true => simulator.kill(),
-        false => simulator.crash(),
-    }
-    simulator.disk().clear_faults();
-    simulator.disk().set_capacity(None);
-    world.model().fault()
+/// Crashes the broker and ends its disk faults. Returns the model's first violation, if any.
+fn crash(workload: &Workload) -> Result<(), String> {
+    let exit_kind = match once_in(4) {
+        true => ExitKind::Kill,
+        false => ExitKind::PowerCut,
+    };
+    workload.cluster.end(BROKER, exit_kind);
+    let server = &workload.cluster.servers[BROKER];
+    server.machine.disk().clear_faults();
+    server.machine.disk().set_capacity(None);
+    server.may_fail.set(false);
+    workload.model().fault()
 }

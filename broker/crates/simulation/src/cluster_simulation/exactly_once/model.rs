@@ -8,9 +8,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use corelog_protocol::{ErrorCode, TransactionOutcome};
+use corelog_protocol::TransactionOutcome;
 
-use super::world::{PartitionId, Topic};
+use super::super::model::{Counts, ProcessRun};
+use super::workload::{PartitionId, Topic};
 
 pub(super) type TransactionNumber = usize;
 /// A record of `input`: its partition and its offset.
@@ -61,78 +62,18 @@ struct Record {
     offset: Option<i64>,
 }
 
-/// Coverage counters, so that a run cannot pass vacuously.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Counts {
-    committed: u64,
-    aborted: u64,
-    /// Commits whose outcome the producer never learnt.
-    unanswered: u64,
-    outputs: u64,
-    compacted_away: u64,
-    fenced: u64,
-    timed_out: u64,
-    stale_members: u64,
-    pub(super) rebalances: u64,
-    pub(super) late_requests: u64,
-    /// Producers whose epochs ran out.
-    pub(super) new_ids: u64,
-    /// The simulator's trace digest.
-    pub(super) trace: u64,
-}
-
-impl Counts {
-    pub(super) fn note(&mut self, refused: ErrorCode) {
-        match refused {
-            ErrorCode::ProducerFenced | ErrorCode::InvalidProducerEpoch => self.fenced += 1,
-            ErrorCode::TransactionAbortable => self.timed_out += 1,
-            ErrorCode::IllegalGeneration
-            | ErrorCode::StaleMemberEpoch
-            | ErrorCode::UnknownMemberId => {
-                self.stale_members += 1;
-            }
-            _ => {}
-        }
-    }
-
-    fn all(&mut self) -> [&mut u64; 10] {
-        [
-            &mut self.committed,
-            &mut self.aborted,
-            &mut self.unanswered,
-            &mut self.outputs,
-            &mut self.compacted_away,
-            &mut self.fenced,
-            &mut self.timed_out,
-            &mut self.stale_members,
-            &mut self.rebalances,
-            &mut self.late_requests,
-        ]
-    }
-
-    pub(super) fn add(&mut self, other: &Self) {
-        self.new_ids += other.new_ids;
-        for (sum, count) in self.all().into_iter().zip(other.clone().all()) {
-            *sum += *count;
-        }
-    }
-
-    pub(super) fn has_all(&self) -> bool {
-        self.clone().all().iter().all(|count| **count > 0)
-    }
-}
-
 #[derive(Debug, Default)]
 pub(super) struct Model {
     transactions: Vec<Transaction>,
-    /// The highest last stable offset observed, and the broker incarnation that reported it.
-    stable: BTreeMap<PartitionId, (i64, u32)>,
+    /// The highest last stable offset observed, and the broker process that reported it.
+    stable: BTreeMap<PartitionId, (i64, ProcessRun)>,
     group_offsets: BTreeMap<i32, i64>,
     /// How many committed records readers found between two offsets.
     spans: Vec<(PartitionId, Range<i64>, usize)>,
     /// The first violation.
     fault: Option<String>,
-    pub(super) counts: Counts,
+    /// Commits whose outcome the producer never learnt.
+    commits_in_doubt: u64,
 }
 
 impl Model {
@@ -183,7 +124,7 @@ impl Model {
 
     pub(super) fn commit_sent(&mut self, transaction: TransactionNumber) {
         self.transactions[transaction].is_commit_sent = true;
-        self.counts.unanswered += 1;
+        self.commits_in_doubt += 1;
     }
 
     /// Records the outcome that the producer received.
@@ -192,7 +133,7 @@ impl Model {
         transaction: TransactionNumber,
         outcome: TransactionOutcome,
     ) {
-        self.counts.unanswered -= u64::from(self.transactions[transaction].is_commit_sent);
+        self.commits_in_doubt -= u64::from(self.transactions[transaction].is_commit_sent);
         self.observed(transaction, outcome, || "its producer".to_owned());
     }
 
@@ -236,33 +177,33 @@ impl Model {
 
     /// A lower bound on the last stable offset. For `output` it resets on restart, because
     /// non-transactional records may be lost.
-    pub(super) fn stable(&self, partition_id: PartitionId, incarnation: u32) -> i64 {
+    pub(super) fn stable(&self, partition_id: PartitionId, process_run: ProcessRun) -> i64 {
         let known = self.stable.get(&partition_id);
         let known =
-            known.filter(|(_, then)| partition_id.0 != Topic::Output || *then == incarnation);
+            known.filter(|(_, then)| partition_id.0 != Topic::Output || *then == process_run);
         known.map_or(0, |(stable, _)| *stable)
     }
 
-    /// `least` was the lower bound when the request was sent, in incarnation `asked`.
+    /// `least` was the lower bound when the request was sent, during the run `sent_in`.
     pub(super) fn observe_stable_offset(
         &mut self,
         partition_id: PartitionId,
         stable: i64,
         least: i64,
-        asked: u32,
-        incarnation: u32,
+        sent_in: ProcessRun,
+        process_run: ProcessRun,
     ) {
-        if stable < least && (partition_id.0 != Topic::Output || asked == incarnation) {
+        if stable < least && (partition_id.0 != Topic::Output || sent_in == process_run) {
             self.fail(format!(
                 "the last stable offset of {partition_id:?} went back from {least} to {stable}"
             ));
         }
-        if asked == incarnation {
+        if sent_in == process_run {
             self.stable.insert(
                 partition_id,
                 (
-                    stable.max(self.stable(partition_id, incarnation)),
-                    incarnation,
+                    stable.max(self.stable(partition_id, process_run)),
+                    process_run,
                 ),
             );
         }
@@ -297,7 +238,7 @@ impl Model {
                 ));
             }
         }
-        let mut counts = self.counts.clone();
+        let (mut committed, mut aborted, mut compacted_away) = (0_u64, 0_u64, 0_u64);
         let found: BTreeSet<Value> = everything
             .values()
             .flatten()
@@ -307,17 +248,17 @@ impl Model {
         let mut last: BTreeMap<(PartitionId, u8), (Option<i64>, Value)> = BTreeMap::new();
         for (number, transaction) in self.transactions.iter().enumerate() {
             if !matches!(transaction.outcome, Some((TransactionOutcome::Commit, _))) {
-                counts.aborted += u64::from(transaction.outcome.is_some());
+                aborted += u64::from(transaction.outcome.is_some());
                 continue;
             }
-            counts.committed += 1;
+            committed += 1;
             for (index, record) in transaction.records.iter().enumerate() {
                 let value = Value {
                     transaction: number,
                     index,
                 };
                 if record.partition_id.0 == Topic::Table {
-                    counts.compacted_away += u64::from(!found.contains(&value));
+                    compacted_away += u64::from(!found.contains(&value));
                     let known = last
                         .entry((record.partition_id, record.key))
                         .or_insert((None, value));
@@ -351,7 +292,13 @@ impl Model {
                 "the inputs are {inputs:?}, and the outputs are of {outputs:?}"
             ));
         }
-        counts.outputs = outputs.len() as u64;
-        Ok(counts)
+        let totals = [
+            ("commits without a response", self.commits_in_doubt),
+            ("outputs", outputs.len() as u64),
+            ("records compacted away", compacted_away),
+            ("transactions aborted", aborted),
+            ("transactions committed", committed),
+        ];
+        Ok(totals.into_iter().filter(|(_, count)| *count > 0).collect())
     }
 }

@@ -9,17 +9,18 @@ use bytes::Bytes;
 use corelog_coordinator::group::coordinator::{self, Commit, MemberIdentity};
 use corelog_coordinator::transaction::{Command, Response};
 use corelog_protocol::record::{BatchBuilder, ProducerStamp};
-use corelog_protocol::{Acks, Compression, ErrorCode, Sequence, Timestamp, TransactionOutcome};
+use corelog_protocol::{Acks, Compression, ErrorCode, Sequence, TransactionOutcome};
 use corelog_replica::partition::ProduceCommand;
-use corelog_runtime::{Instant, now, unix_millis};
+use corelog_runtime::{Instant, now};
 use corelog_types::{
     ApiError, GroupId, ProducerIdAndEpoch, Protocol, Sender, TopicPartition, TransactionalId,
 };
 use futures_util::future::join_all;
 
-use super::connection::{ClientConnection, GAVE_UP};
+use super::super::clients::direct::{DirectConnection, GAVE_UP};
+use super::super::random::{draw, once_in, pause_micros, pick};
 use super::model::{Input, TransactionNumber, Value};
-use super::world::{PartitionId, Topic, World};
+use super::workload::{PartitionId, Topic, Workload};
 
 /// The errors that a well-behaved producer may receive.
 const EXPECTED: &[ErrorCode] = &[
@@ -35,74 +36,74 @@ const EXPECTED: &[ErrorCode] = &[
 ];
 
 /// Writes transactions to `input` and `table`, for ever. Producer 3 is a standby of producer 0.
-pub(super) async fn run(world: &Rc<World>, number: u32) {
+pub(super) async fn run(workload: &Rc<Workload>, number: u32) {
     loop {
         if number == 3 {
-            world.pause(5_000..60_000).await;
+            pause_micros(5_000..60_000).await;
         }
-        let Ok(mut producer) = Producer::new(world, &format!("producer-{}", number % 3)).await
+        let Ok(mut producer) = Producer::new(workload, &format!("producer-{}", number % 3)).await
         else {
             continue;
         };
         loop {
-            let transaction = world.model().begin();
-            let written = write_some(world, &producer, transaction).await;
+            let transaction = workload.model().begin();
+            let written = write_some(workload, &producer, transaction).await;
             if producer.end(transaction, written).await.is_err() {
                 break;
             }
-            world.pause(1..1_000).await;
+            pause_micros(1..1_000).await;
         }
-        world.pause(100..10_000).await;
+        pause_micros(100..10_000).await;
     }
 }
 
 /// Always includes `input`, where compaction cannot hide the transaction's outcome.
 async fn write_some(
-    world: &World,
+    workload: &Workload,
     producer: &Producer,
     transaction: TransactionNumber,
 ) -> Result<(), ApiError> {
     let inputs = Topic::Input.partition_ids().collect::<Vec<_>>();
-    let first = world.pick(&inputs);
-    for round in 0..world.draw(1..3) {
+    let first = pick(&inputs);
+    for round in 0..draw(1..3) {
         let partition_ids = Topic::Input
             .partition_ids()
             .chain(Topic::Table.partition_ids());
         let partition_ids = partition_ids
-            .filter(|partition_id| (round == 0 && *partition_id == first) || world.chance(1, 2));
+            .filter(|partition_id| (round == 0 && *partition_id == first) || once_in(2));
         let writes =
-            partition_ids.map(|partition_id| (partition_id, vec![None; world.draw(1..3) as usize]));
+            partition_ids.map(|partition_id| (partition_id, vec![None; draw(1..3) as usize]));
         producer.write(transaction, writes.collect()).await?;
-        if world.should_inject_fault(15) {
+        if workload.cluster.should_inject_fault(15) {
             // Let the transaction span several segments, or time out.
-            world.pause(5_000..60_000).await;
+            pause_micros(5_000..60_000).await;
         }
     }
     Ok(())
 }
 
 /// Writes non-transactional records to `output`. They may be lost as the topic's durability allows.
-pub(super) async fn run_without_transactions(world: &Rc<World>) {
-    let connection = ClientConnection::new(world);
+pub(super) async fn run_without_transactions(workload: &Rc<Workload>) {
+    let connection = workload.connect();
     let partition_ids = Topic::Output.partition_ids().collect::<Vec<_>>();
     loop {
         let mut batch = BatchBuilder::new(Compression::None, 128);
         batch
-            .append(Timestamp::new(unix_millis()), None, None, &[])
+            .append(workload.timestamp(), None, None, &[])
             .unwrap();
-        let (id, batch) = (world.id(world.pick(&partition_ids)), batch.finish(None));
-        let sent = connection.ask(|router, _| {
+        let (id, batch) = (workload.id(pick(&partition_ids)), batch.finish(None));
+        let sent = connection.call(|router, _| {
             let command = produce(id, batch.clone());
             async move { router.produce(command, None).await.result }
         });
         let _ = sent.await;
-        world.pause(1_000..10_000).await;
+        pause_micros(1_000..10_000).await;
     }
 }
 
 pub(super) struct Producer {
-    world: Rc<World>,
-    connection: ClientConnection,
+    workload: Rc<Workload>,
+    connection: DirectConnection,
     id: TransactionalId,
     protocol: Protocol,
     timeout_ms: i32,
@@ -112,12 +113,12 @@ pub(super) struct Producer {
 
 impl Producer {
     /// Initialises the transactional id, which fences its previous owner.
-    pub(super) async fn new(world: &Rc<World>, id: &str) -> Result<Self, ApiError> {
+    pub(super) async fn new(workload: &Rc<Workload>, id: &str) -> Result<Self, ApiError> {
         let (connection, id) = (
-            ClientConnection::with_late_requests(world),
+            workload.connect().with_late_requests(),
             TransactionalId::try_from(id)?,
         );
-        let timeout_ms = if world.should_inject_fault(2) {
+        let timeout_ms = if workload.cluster.should_inject_fault(2) {
             30
         } else {
             500
@@ -127,12 +128,12 @@ impl Producer {
             timeout_ms,
             connected,
         };
-        let answer = ask(world, &connection, &id, init).await?;
+        let answer = ask(workload, &connection, &id, &init).await?;
         Ok(Self {
-            world: Rc::clone(world),
+            workload: Rc::clone(workload),
             connection,
             id,
-            protocol: world.pick(&[Protocol::V1, Protocol::V2]),
+            protocol: pick(&[Protocol::V1, Protocol::V2]),
             timeout_ms,
             identity: identity(answer),
             sequences: RefCell::default(),
@@ -147,7 +148,7 @@ impl Producer {
     ) -> Result<(), ApiError> {
         let partitions = writes
             .iter()
-            .map(|(partition_id, _)| self.world.id(*partition_id));
+            .map(|(partition_id, _)| self.workload.id(*partition_id));
         self.enlist(partitions.collect()).await?;
         let batches = writes.into_iter();
         let batches = batches
@@ -161,14 +162,14 @@ impl Producer {
         partition_id: PartitionId,
         inputs: Vec<Option<Input>>,
     ) -> Result<(), ApiError> {
-        let world = &self.world;
+        let workload = &self.workload;
         let mut batch = BatchBuilder::new(Compression::None, 256);
         let mut values: Vec<Value> = Vec::new();
         for input in inputs {
-            let key = world.draw(0..6) as u8;
-            let value = world.model().write(transaction, partition_id, key, input);
-            let padding = world.pick(&[0, 0, 0, 0, 100, 1_000, 1_000, 9_000]);
-            let time = Timestamp::new(unix_millis());
+            let key = draw(0..6) as u8;
+            let value = workload.model().write(transaction, partition_id, key, input);
+            let padding = pick(&[0, 0, 0, 0, 100, 1_000, 1_000, 9_000]);
+            let time = workload.timestamp();
             let padding = padding / (values.len() + 1).pow(2);
             batch
                 .append(time, Some(&[key]), Some(&value.encode(padding)), &[])
@@ -186,16 +187,16 @@ impl Producer {
             base_sequence,
             transactional: true,
         }));
-        let sent = self.connection.ask(|router, connected| {
+        let sent = self.connection.call(|router, connected| {
             let (command, sender) = (
-                produce(world.id(partition_id), batch.clone()),
+                produce(workload.id(partition_id), batch.clone()),
                 self.sender(connected),
             );
             async move { router.produce(command, Some(sender)).await.result }
         });
-        let produced = expected(world, "a produce", sent.await)?;
+        let produced = expected(workload, "a produce", sent.await)?;
         for (value, offset) in values.into_iter().zip(produced.base_offset.get()..) {
-            world.model().acknowledged(value, offset);
+            workload.model().acknowledged(value, offset);
         }
         Ok(())
     }
@@ -206,9 +207,8 @@ impl Producer {
         by: MemberIdentity,
         commits: Vec<Commit>,
     ) -> Result<(), ApiError> {
-        let partition_id = self.world.router().coordinator(group).await?;
-        self.enlist(vec![partition_id.partition]).await?;
-        let sent = self.connection.ask(|router, connected| {
+        self.enlist(vec![self.workload.offsets_partition]).await?;
+        let sent = self.connection.call(|router, connected| {
             let command = coordinator::Command::CommitInTransaction {
                 by: by.clone(),
                 commits: commits.clone(),
@@ -218,7 +218,7 @@ impl Producer {
             let group = group.clone();
             async move { router.group(group, command, Duration::ZERO).await.result }
         });
-        expected(&self.world, "a commit of offsets", sent.await).map(drop)
+        expected(&self.workload, "a commit of offsets", sent.await).map(drop)
     }
 
     /// Usually commits if `written` is `Ok`, and otherwise aborts. Returns whether it committed.
@@ -228,19 +228,19 @@ impl Producer {
         transaction: TransactionNumber,
         written: Result<(), ApiError>,
     ) -> Result<bool, ApiError> {
-        let world = Rc::clone(&self.world);
+        let workload = Rc::clone(&self.workload);
         if let Err(refusal) = &written
-            && world.should_inject_fault(3)
+            && workload.cluster.should_inject_fault(3)
         {
             return Err(refusal.clone());
         }
-        world.notify_transaction_end();
+        workload.notify_transaction_end();
         let mut is_sound = written.is_ok();
-        if is_sound && !world.should_inject_fault(4) {
-            world.model().commit_sent(transaction);
+        if is_sound && !workload.cluster.should_inject_fault(4) {
+            workload.model().commit_sent(transaction);
             match self.send_end(TransactionOutcome::Commit).await {
                 Ok(()) => {
-                    world
+                    workload
                         .model()
                         .end_acknowledged(transaction, TransactionOutcome::Commit);
                     return Ok(true);
@@ -258,10 +258,10 @@ impl Producer {
                 timeout_ms: self.timeout_ms,
                 connected,
             };
-            let answer = ask(&world, &self.connection, &self.id, init).await?;
+            let answer = ask(&workload, &self.connection, &self.id, &init).await?;
             self.continue_as(identity(answer));
         }
-        world
+        workload
             .model()
             .end_acknowledged(transaction, TransactionOutcome::Abort);
         Ok(false)
@@ -274,7 +274,7 @@ impl Producer {
             protocol: self.protocol,
             connected,
         };
-        let answer = ask(&self.world, &self.connection, &self.id, end).await?;
+        let answer = ask(&self.workload, &self.connection, &self.id, &end).await?;
         if self.protocol == Protocol::V2 {
             self.continue_as(identity(answer));
         }
@@ -282,7 +282,9 @@ impl Producer {
     }
 
     fn continue_as(&mut self, identity: ProducerIdAndEpoch) {
-        self.world.model().counts.new_ids += u64::from(identity.id != self.identity.id);
+        if identity.id != self.identity.id {
+            self.workload.cluster.model().count("exhausted epochs");
+        }
         self.identity = identity;
         self.sequences.take();
     }
@@ -298,7 +300,7 @@ impl Producer {
             protocol: Protocol::V1,
             connected,
         };
-        ask(&self.world, &self.connection, &self.id, enlist)
+        ask(&self.workload, &self.connection, &self.id, &enlist)
             .await
             .map(drop)
     }
@@ -313,29 +315,41 @@ impl Producer {
 }
 
 async fn ask(
-    world: &World,
-    connection: &ClientConnection,
+    workload: &Workload,
+    connection: &DirectConnection,
     id: &TransactionalId,
-    command: impl Fn(Instant) -> Command,
+    command: &dyn Fn(Instant) -> Command,
 ) -> Result<Response, ApiError> {
-    let answer = connection.ask(|router, connected| {
+    let answer = connection.call(|router, connected| {
         let (id, command) = (id.clone(), command(connected));
         async move { router.transaction(id, command).await.result }
     });
-    expected(world, "a command", answer.await)
+    expected(workload, "a command", answer.await)
 }
 
-fn expected<T>(world: &World, what: &str, answer: Result<T, ApiError>) -> Result<T, ApiError> {
+fn expected<T>(workload: &Workload, what: &str, answer: Result<T, ApiError>) -> Result<T, ApiError> {
     match &answer {
         Err(refusal) if !EXPECTED.contains(&refusal.code) => {
-            world.model().fail(format!(
+            workload.model().fail(format!(
                 "{what} that keeps the rules is refused: {refusal:?}"
             ));
         }
-        Err(refusal) => world.model().counts.note(refusal.code),
+        Err(refusal) => workload.cluster.model().count(event_of(refusal.code)),
         Ok(_) => {}
     }
     answer
+}
+
+/// The coverage event that an expected error counts as.
+fn event_of(error: ErrorCode) -> &'static str {
+    match error {
+        ErrorCode::ProducerFenced | ErrorCode::InvalidProducerEpoch => "fenced producers",
+        ErrorCode::TransactionAbortable => "transactions timed out",
+        ErrorCode::IllegalGeneration | ErrorCode::StaleMemberEpoch | ErrorCode::UnknownMemberId => {
+            "stale members"
+        }
+        _ => "other errors",
+    }
 }
 
 fn identity(answer: Response) -> ProducerIdAndEpoch {

@@ -11,14 +11,15 @@ use corelog_protocol::{
     ErrorCode, IsolationLevel, Offset, PartitionIndex, ProducerId, TransactionOutcome,
 };
 use corelog_replica::partition::{FetchCommand, PartitionOffsets};
-use corelog_runtime::now;
+use corelog_runtime::{Task, now, spawn};
 use corelog_types::ApiError;
-use futures_util::future::{join, join_all, join4};
+use futures_util::future::join;
 
-use super::connection::ClientConnection;
+use super::super::clients::direct::DirectConnection;
+use super::super::random::{draw, once_in, pause_micros, pick};
 use super::member::ask_group;
 use super::model::{CommittedRecords, Value};
-use super::world::{PARTITIONS, PartitionId, Topic, World, all_partitions};
+use super::workload::{PARTITIONS, PartitionId, Topic, Workload, all_partitions};
 
 use IsolationLevel::{ReadCommitted, ReadUncommitted};
 
@@ -35,28 +36,27 @@ pub(super) struct Read {
     marks: PartitionOffsets,
 }
 
-pub(super) async fn run(world: &Rc<World>) {
-    let followers = join_all(all_partitions().map(|partition_id| follow(world, partition_id)));
-    let tables = join_all(
-        Topic::Table
-            .partition_ids()
-            .map(|partition_id| read_again(world, partition_id)),
-    );
-    join4(
-        followers,
-        tables,
-        read_randomly(world),
-        watch_offsets(world),
-    )
-    .await;
+/// Starts the consumers, which run until dropped.
+pub(super) fn start(workload: &Rc<Workload>) -> Vec<Task<()>> {
+    let mut readers = vec![
+        spawn(read_randomly(Rc::clone(workload))),
+        spawn(watch_offsets(Rc::clone(workload))),
+    ];
+    for partition_id in all_partitions() {
+        readers.push(spawn(follow(Rc::clone(workload), partition_id)));
+    }
+    for partition_id in Topic::Table.partition_ids() {
+        readers.push(spawn(read_again(Rc::clone(workload), partition_id)));
+    }
+    readers
 }
 
 /// Tails a partition with `read_committed`.
-async fn follow(world: &Rc<World>, partition_id: PartitionId) {
-    let (connection, mut next) = (ClientConnection::new(world), 0);
+async fn follow(workload: Rc<Workload>, partition_id: PartitionId) {
+    let (connection, mut next) = (workload.connect(), 0);
     loop {
         let found = read(
-            world,
+            &workload,
             &connection,
             partition_id,
             next,
@@ -71,11 +71,11 @@ async fn follow(world: &Rc<World>, partition_id: PartitionId) {
 }
 
 /// Rereads a compacted partition from the start, repeatedly.
-async fn read_again(world: &Rc<World>, partition_id: PartitionId) {
-    let (connection, mut next) = (ClientConnection::new(world), 0);
+async fn read_again(workload: Rc<Workload>, partition_id: PartitionId) {
+    let (connection, mut next) = (workload.connect(), 0);
     loop {
         let found = read(
-            world,
+            &workload,
             &connection,
             partition_id,
             next,
@@ -89,24 +89,24 @@ async fn read_again(world: &Rc<World>, partition_id: PartitionId) {
             .map(|it| it.next)
             .filter(|it| *it > next)
             .unwrap_or(0);
-        world.pause(1..4_000).await;
+        pause_micros(1..4_000).await;
     }
 }
 
 /// Fetches with a random size, isolation level and offset, up to just past the last stable offset.
-async fn read_randomly(world: &Rc<World>) {
+async fn read_randomly(workload: Rc<Workload>) {
     let (connection, partition_ids) = (
-        ClientConnection::new(world),
+        workload.connect(),
         all_partitions().collect::<Vec<_>>(),
     );
     loop {
-        let partition_id = world.pick(&partition_ids);
-        let stable = world.model().stable(partition_id, world.incarnation());
-        let from = world.draw(0..stable as u64 + 4) as i64;
-        let isolation = world.pick(&[ReadCommitted, ReadCommitted, ReadUncommitted]);
-        let bytes = 1 << world.draw(0..15);
+        let partition_id = pick(&partition_ids);
+        let stable = workload.model().stable(partition_id, workload.process_run());
+        let from = draw(0..stable as u64 + 4) as i64;
+        let isolation = pick(&[ReadCommitted, ReadCommitted, ReadUncommitted]);
+        let bytes = 1 << draw(0..15);
         let _ = read(
-            world,
+            &workload,
             &connection,
             partition_id,
             from,
@@ -115,36 +115,36 @@ async fn read_randomly(world: &Rc<World>) {
             false,
         )
         .await;
-        world.pause(1..4_000).await;
+        pause_micros(1..4_000).await;
     }
 }
 
-async fn watch_offsets(world: &Rc<World>) {
-    let connection = ClientConnection::new(world);
+async fn watch_offsets(workload: Rc<Workload>) {
+    let connection = workload.connect();
     loop {
-        let partition = world.draw(0..PARTITIONS as u64) as i32;
-        let _ = group_offset(world, &connection, partition, world.chance(1, 2)).await;
-        world.pause(1..5_000).await;
+        let partition = draw(0..PARTITIONS as u64) as i32;
+        let _ = group_offset(&workload, &connection, partition, once_in(2)).await;
+        pause_micros(1..5_000).await;
     }
 }
 
 /// Fetches once, and filters aborted records as a Kafka consumer does.
 pub(super) async fn read(
-    world: &World,
-    connection: &ClientConnection,
+    workload: &Workload,
+    connection: &DirectConnection,
     partition_id: PartitionId,
     from: i64,
     isolation: IsolationLevel,
     max_bytes: usize,
     waits: bool,
 ) -> Result<Read, ApiError> {
-    let (incarnation, least) = (
-        world.incarnation(),
-        world.model().stable(partition_id, world.incarnation()),
+    let (process_run, least) = (
+        workload.process_run(),
+        workload.model().stable(partition_id, workload.process_run()),
     );
-    let answer = connection.ask(|router, _| {
+    let answer = connection.call(|router, _| {
         let command = FetchCommand {
-            topic_partition: world.id(partition_id),
+            topic_partition: workload.id(partition_id),
             leader_epoch: None,
             last_fetched_epoch: None,
             fetch_offset: Offset::new(from),
@@ -179,19 +179,19 @@ pub(super) async fn read(
     });
     let (fetched, marks) = answer.await.inspect_err(|refusal| {
         if refusal.code == WRONGLY_REJECTED {
-            world
+            workload
                 .model()
                 .fail(format!("{partition_id:?} at {from}: {}", refusal.message));
         }
     })?;
-    let mut model = world.model();
+    let mut model = workload.model();
     let stable = marks.last_stable_offset.get();
     model.observe_stable_offset(
         partition_id,
         stable,
         least,
-        incarnation,
-        world.incarnation(),
+        process_run,
+        workload.process_run(),
     );
     let mut found = Read {
         records: Vec::new(),
@@ -255,26 +255,26 @@ pub(super) async fn read(
 
 /// The group's committed offset for a partition of `input`; `None` while it is unstable.
 pub(super) async fn group_offset(
-    world: &World,
-    connection: &ClientConnection,
+    workload: &Workload,
+    connection: &DirectConnection,
     partition: i32,
     require_stable: bool,
 ) -> Result<Option<i64>, ApiError> {
-    let least = world.model().group_offset(partition);
+    let least = workload.model().group_offset(partition);
     let index = PartitionIndex::new(partition);
     let command = Command::FetchOffsets {
         by: MemberIdentity::default(),
         topics: Some(vec![(Topic::Input.name().to_owned(), vec![index])]),
         require_stable,
     };
-    let Response::Offsets(topics) = ask_group(connection, || command.clone()).await? else {
+    let Response::Offsets(topics) = ask_group(connection, &|| command.clone()).await? else {
         panic!("offsets were asked for");
     };
     if topics[0].unstable.contains(&index) {
         return Ok(None);
     }
     let committed = topics[0].partitions[0].1.as_ref();
-    let mut model = world.model();
+    let mut model = workload.model();
     if let Some(committed) = committed {
         let transaction = committed.metadata.parse().unwrap();
         model.observed(transaction, TransactionOutcome::Commit, || {
@@ -287,16 +287,16 @@ pub(super) async fn group_offset(
 }
 
 /// Returns when no transaction is open anywhere.
-pub(super) async fn all_are_stable(world: &Rc<World>) {
-    let connection = ClientConnection::new(world);
+pub(super) async fn all_are_stable(workload: &Rc<Workload>) {
+    let connection = workload.connect();
     let mut backoff = 1_000;
     let mut back_off = async || {
-        world.pause(backoff..backoff + 1).await;
+        pause_micros(backoff..backoff + 1).await;
         backoff = (backoff * 2).min(4_000_000);
     };
     for partition_id in all_partitions() {
         loop {
-            let marks = read(world, &connection, partition_id, 0, ReadCommitted, 0, false)
+            let marks = read(workload, &connection, partition_id, 0, ReadCommitted, 0, false)
                 .await
                 .unwrap()
                 .marks;
@@ -307,7 +307,7 @@ pub(super) async fn all_are_stable(world: &Rc<World>) {
         }
     }
     for partition in 0..PARTITIONS {
-        while group_offset(world, &connection, partition, true)
+        while group_offset(workload, &connection, partition, true)
             .await
             .unwrap()
             .is_none()
@@ -318,32 +318,32 @@ pub(super) async fn all_are_stable(world: &Rc<World>) {
 }
 
 /// Waits until the group has committed offsets past all inputs.
-pub(super) async fn all_inputs_are_taken(world: &Rc<World>) {
-    let connection = ClientConnection::new(world);
+pub(super) async fn all_inputs_are_taken(workload: &Rc<Workload>) {
+    let connection = workload.connect();
     for partition_id in Topic::Input.partition_ids() {
-        let (records, _) = read_all(world, partition_id, ReadCommitted).await;
+        let (records, _) = read_all(workload, partition_id, ReadCommitted).await;
         let last = records.last().map(|(offset, _)| *offset);
         while last.is_some()
-            && group_offset(world, &connection, partition_id.1, true)
+            && group_offset(workload, &connection, partition_id.1, true)
                 .await
                 .unwrap()
                 <= last
         {
-            world.pause(2_000..4_000).await;
+            pause_micros(2_000..4_000).await;
         }
     }
 }
 
-pub(super) async fn read_everything(world: &Rc<World>) -> CommittedRecords {
+pub(super) async fn read_everything(workload: &Rc<Workload>) -> CommittedRecords {
     let mut everything = CommittedRecords::new();
     for partition_id in all_partitions() {
         let both = join(
-            read_all(world, partition_id, ReadCommitted),
-            read_all(world, partition_id, ReadUncommitted),
+            read_all(workload, partition_id, ReadCommitted),
+            read_all(workload, partition_id, ReadUncommitted),
         );
         let ((committed, _), (_, open)) = both.await;
         if let Some(producer) = open {
-            world.model().fail(format!(
+            workload.model().fail(format!(
                 "no marker follows the records of producer {producer} in {partition_id:?}"
             ));
         }
@@ -354,15 +354,15 @@ pub(super) async fn read_everything(world: &Rc<World>) -> CommittedRecords {
 
 /// Returns all records of a partition, and a producer with an open transaction, if any.
 async fn read_all(
-    world: &Rc<World>,
+    workload: &Rc<Workload>,
     partition_id: PartitionId,
     isolation: IsolationLevel,
 ) -> (Vec<(i64, Value)>, Option<ProducerId>) {
-    let (connection, mut next) = (ClientConnection::new(world), 0);
+    let (connection, mut next) = (workload.connect(), 0);
     let (mut records, mut opens) = (Vec::new(), BTreeMap::new());
     loop {
         let found = read(
-            world,
+            workload,
             &connection,
             partition_id,
             next,
