@@ -170,12 +170,12 @@ fn a_large_append_takes_one_flush_where_the_disk_flushes_as_one() {
 }
 
 #[test]
-fn a_berth_without_the_begun_block_is_caught() {
+fn a_reservation_without_the_partial_block_is_caught() {
     assert_is_caught(Canary::PartialBlockNotCopied, |_| true);
 }
 
 #[test]
-fn a_berth_that_is_taken_wherever_the_log_ends_is_caught() {
+fn a_misaligned_reservation_is_caught() {
     assert_is_caught(Canary::AlignmentNotChecked, |_| true);
 }
 
@@ -226,15 +226,15 @@ fn a_start_may_lose_its_power_between_any_two_steps() {
 /// The process dies while creating a partition, and the next run serves it. A power loss must not
 /// then remove `partition.metadata`, or a torn first append would make the partition suspect.
 #[test]
-fn a_folder_is_claimed_for_good_before_its_partition_is_served() {
+fn partition_metadata_is_durable_before_the_partition_is_served() {
     let loses_claim = |seed| {
         let mut simulator = Simulator::new(seed);
         let (disk, configs) = (storage(&simulator), [LogConfig::default()]);
         let claim = Path::new("data/topic-0/partition.metadata");
-        let platter = simulator.disk();
+        let watched_disk = simulator.disk();
         simulator.run(async {
             let is_claimed = pin!(async {
-                while platter.contents(claim).is_none() {
+                while watched_disk.contents(claim).is_none() {
                     sleep(Duration::from_micros(20)).await;
                 }
             });
@@ -247,7 +247,7 @@ fn a_folder_is_claimed_for_good_before_its_partition_is_served() {
         simulator.kill();
         simulator.run(async { drop(start(disk, small_options(), &configs).await) });
         simulator.crash();
-        platter.contents(claim).is_none()
+        watched_disk.contents(claim).is_none()
     };
     assert!(!(0..20).any(loses_claim));
     plant(Some(Canary::ClaimNotSynced));

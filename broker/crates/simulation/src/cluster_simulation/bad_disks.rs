@@ -28,7 +28,7 @@ use super::runner::SETTLE_TIMEOUT;
 const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 const TOPIC: &str = "lasting-sync";
 
-pub(super) async fn tell(cluster: &Rc<Cluster>) {
+pub(super) async fn run(cluster: &Rc<Cluster>) {
     let mut topics = vec![admin::topic(TOPIC, 2, 3, &[])];
     if once_in(4) {
         topics.push(admin::topic("compacted", 1, 3, &admin::COMPACTED));

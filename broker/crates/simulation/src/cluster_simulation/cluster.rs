@@ -275,13 +275,13 @@ impl Cluster {
     /// Terminates the node's process. It stays down until started.
     pub(super) fn end(&self, node: Node, exit_kind: ExitKind) {
         let server = &self.servers[node];
-        let (told, counted) = match exit_kind {
+        let (message, counted) = match exit_kind {
             ExitKind::Stop => ("has stopped", "clean stops"),
             ExitKind::Kill => ("is killed", "kills"),
             ExitKind::PowerCut => ("loses power", "power cuts"),
         };
         self.check_memory(node);
-        self.tell(node, told);
+        self.tell(node, message);
         self.model().count(counted);
         self.model().end(node, exit_kind);
         if exit_kind == ExitKind::Kill && server.will_lose_power.get() {
@@ -325,7 +325,7 @@ impl Cluster {
 
     /// Waits for the next node to apply an image or take on a role, which is when faults do most
     /// harm.
-    pub(super) async fn next_seen(&self) -> Node {
+    pub(super) async fn next_state_change(&self) -> Node {
         self.seen.notified().await;
         self.last_seen.get()
     }
@@ -340,8 +340,8 @@ impl Cluster {
     }
 
     /// Runs a model check, and fails the run on a violation.
-    pub(super) fn verify(&self, tell: impl FnOnce(&mut Model) -> Result<(), String>) {
-        let checked = tell(&mut self.model());
+    pub(super) fn verify(&self, check: impl FnOnce(&mut Model) -> Result<(), String>) {
+        let checked = check(&mut self.model());
         self.check(checked);
     }
 

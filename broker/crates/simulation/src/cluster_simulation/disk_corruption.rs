@@ -96,13 +96,13 @@ impl BadDisk {
             0..5 => self.flip_any_bit(&file),
             5..7 => self.shorten(&file),
             7..9 => self.lose(&file),
-            _ => self.lose(&self.any_folder()),
+            _ => self.lose(&self.any_directory()),
         }
     }
 
     pub(super) fn lose_any(&self) {
         let file = self.any_file().filter(|_| once_in(3));
-        self.lose(&file.unwrap_or_else(|| self.any_folder()));
+        self.lose(&file.unwrap_or_else(|| self.any_directory()));
     }
 
     pub(super) fn corrupt_while_down(&mut self) {
@@ -111,7 +111,7 @@ impl BadDisk {
             0..2 if has_full_scope => self.flip_in_last_write(pick(&["journal", "metadata"])),
             2..5 if has_full_scope => self.roll_back(Path::new("")),
             5 if has_full_scope => self.wipe(),
-            6..9 => self.roll_back(&self.any_folder()),
+            6..9 => self.roll_back(&self.any_directory()),
             _ => self.corrupt_while_running(),
         }
     }
@@ -119,18 +119,18 @@ impl BadDisk {
     /// Loses or misdirects one of the next writes under a chosen directory. The returned event is
     /// set when that happens.
     pub(super) fn lose_a_write(&self) -> Rc<Event> {
-        let folder = match &self.scope {
+        let directory = match &self.scope {
             CorruptionScope::Everything => {
                 PathBuf::from(pick(&["journal", "data", "metadata", ""]))
             }
-            CorruptionScope::Partition(folder) => folder.clone(),
+            CorruptionScope::Partition(directory) => directory.clone(),
         };
         let victim = self.any_file().filter(|_| once_in(2));
         let (cluster, node) = (Rc::downgrade(&self.cluster), self.node);
         let (is_lost, passing) = (Rc::new(Event::new()), Cell::new(draw(0..pick(&[1, 8]))));
-        let told = Rc::clone(&is_lost);
+        let lost_event = Rc::clone(&is_lost);
         self.disk().lose_writes(move |path, position, bytes| {
-            let is_meant = !is_lost.is_set() && path.starts_with(&folder) && !is_zeros(bytes);
+            let is_meant = !is_lost.is_set() && path.starts_with(&directory) && !is_zeros(bytes);
             if !is_meant || passing.replace(passing.get().saturating_sub(1)) > 0 {
                 return false;
             }
@@ -153,7 +153,7 @@ impl BadDisk {
             report_corruption(&cluster, node, "misplaced writes", what);
             true
         });
-        told
+        lost_event
     }
 
     /// Picks a kind of file first, so that rare kinds are hit too. Segments and journals get extra
@@ -168,7 +168,7 @@ impl BadDisk {
                 CorruptionScope::Partition(_) if leaves_partition => {
                     path.ends_with("start.checkpoint")
                 }
-                CorruptionScope::Partition(folder) => path.starts_with(folder),
+                CorruptionScope::Partition(directory) => path.starts_with(directory),
             };
             if is_in_scope && len > 0 {
                 let kind = path.to_str().unwrap().rsplit('/').next().unwrap();
@@ -184,9 +184,9 @@ impl BadDisk {
         any(favourite.or_else(|| any(kinds.into_values()))?)
     }
 
-    fn any_folder(&self) -> PathBuf {
-        if let CorruptionScope::Partition(folder) = &self.scope {
-            return folder.clone();
+    fn any_directory(&self) -> PathBuf {
+        if let CorruptionScope::Partition(directory) = &self.scope {
+            return directory.clone();
         }
         let files = self.disk().files().into_iter();
         let of_partitions = files.filter(|(path, _)| path.starts_with("data"));
@@ -213,10 +213,10 @@ impl BadDisk {
 
     /// Flips a bit in the latest write to a journal or the metadata log. Recovery cannot
     /// distinguish that from a torn write.
-    pub(super) fn flip_in_last_write(&self, folder: &str) {
+    pub(super) fn flip_in_last_write(&self, directory: &str) {
         let is_log = |path: &Path| {
             let name = path.file_name().unwrap().to_str().unwrap();
-            path.starts_with(folder) && (name.ends_with(".journal") || name.starts_with("log-"))
+            path.starts_with(directory) && (name.ends_with(".journal") || name.starts_with("log-"))
         };
         let Some((file, write)) = self.disk().last_write(is_log) else {
             return;
@@ -254,13 +254,13 @@ impl BadDisk {
     }
 
     /// Rolls a directory back to a random [snapshot](Self::take_snapshot) that contains it.
-    pub(super) fn roll_back(&self, folder: &Path) {
+    pub(super) fn roll_back(&self, directory: &Path) {
         let copies = self.copies.iter();
-        let parts = copies.filter_map(|(time, copy)| Some((time, copy.part(folder)?)));
+        let parts = copies.filter_map(|(time, copy)| Some((time, copy.part(directory)?)));
         if let Some((time, copy)) = any(parts) {
             self.disk().restore(&copy).unwrap();
-            let (folder, time) = (Path::new(".").join(folder), time.as_secs_f64());
-            let what = format_args!("takes {folder:?} back to {time:.6}");
+            let (directory, time) = (Path::new(".").join(directory), time.as_secs_f64());
+            let what = format_args!("takes {directory:?} back to {time:.6}");
             self.record_corruption("folders gone back", what);
         }
     }

@@ -15,20 +15,20 @@ use super::random::{any, draw, once_in, pause, pick};
 
 /// Injects faults for the plan's duration.
 pub(super) async fn inject_faults(cluster: &Rc<Cluster>) {
-    let mut under_way: Vec<Task<()>> = Vec::new();
+    let mut active_faults: Vec<Task<()>> = Vec::new();
     if cluster.plan.grows {
         let joiners = 1..cluster.plan.nodes;
-        under_way.extend(joiners.map(|node| spawn(join_later(Rc::clone(cluster), node))));
+        active_faults.extend(joiners.map(|node| spawn(join_later(Rc::clone(cluster), node))));
     }
     cluster.world.set_weather(network_faults());
-    let harm = async {
+    let injection = async {
         loop {
             pause(20..pick(&[100, 600, 1_200])).await;
             let node = victim(cluster).await;
-            under_way.push(spawn(one_fault(Rc::clone(cluster), node)));
+            active_faults.push(spawn(one_fault(Rc::clone(cluster), node)));
         }
     };
-    let _ = timeout(cluster.plan.length, harm).await;
+    let _ = timeout(cluster.plan.length, injection).await;
 }
 
 fn network_faults() -> NetworkFaults {
@@ -69,9 +69,9 @@ async fn victim(cluster: &Cluster) -> Node {
     let chosen = match draw(0..4) {
         0 => None,
         1 => cluster.model().metadata.controller(),
-        2 => weak_leader(cluster),
+        2 => under_replicated_leader(cluster),
         _ => {
-            let seen = timeout(Duration::from_millis(300), cluster.next_seen()).await;
+            let seen = timeout(Duration::from_millis(300), cluster.next_state_change()).await;
             sleep(Duration::from_micros(pick(&[0, 100, 1_000]))).await;
             seen.ok()
         }
@@ -80,7 +80,7 @@ async fn victim(cluster: &Cluster) -> Node {
     chosen.or_else(|| any(cluster.nodes())).unwrap()
 }
 
-fn weak_leader(cluster: &Cluster) -> Option<Node> {
+fn under_replicated_leader(cluster: &Cluster) -> Option<Node> {
     let image = cluster.model().metadata.newest()?;
     let partitions = image.topics().flat_map(|it| &it.partitions);
     let weak = partitions.filter(|it| it.in_sync_replicas.len() < it.replicas.len());
@@ -88,7 +88,7 @@ fn weak_leader(cluster: &Cluster) -> Option<Node> {
 }
 
 /// Sleeps for anything from less than an election timeout to more than a session timeout.
-async fn a_while() {
+async fn fault_duration() {
     pause(1..pick(&[50, 600, 2_500])).await;
 }
 
@@ -108,7 +108,7 @@ async fn one_fault(cluster: Rc<Cluster>, node: Node) {
             cluster.model().count("stalled disks");
             let disk = machine.disk();
             disk.stall();
-            a_while().await;
+            fault_duration().await;
             cluster.tell(node, "has its disk back");
             disk.resume();
         }
@@ -126,18 +126,18 @@ async fn one_fault(cluster: Rc<Cluster>, node: Node) {
             cluster.tell(node, "is paused");
             cluster.model().count("pauses");
             machine.pause();
-            a_while().await;
+            fault_duration().await;
             cluster.tell(node, "goes on");
             machine.resume();
         }
-        13 => die_ahead_of_the_followers(cluster, node).await,
+        13 => crash_ahead_of_the_followers(cluster, node).await,
         _ => inject_network_fault(cluster, node).await,
     }
 }
 
 /// Blocks the node's outgoing traffic and then kills it, so that it must truncate its unreplicated
 /// appends.
-async fn die_ahead_of_the_followers(cluster: &Rc<Cluster>, node: Node) {
+async fn crash_ahead_of_the_followers(cluster: &Rc<Cluster>, node: Node) {
     let (world, here) = (&cluster.world, cluster.machine(node));
     let others = || {
         cluster
@@ -168,7 +168,7 @@ async fn inject_network_fault(cluster: &Cluster, node: Node) {
     let is_all = once_in(2);
     let others = (0..cluster.plan.nodes).filter(|it| *it != node && (is_all || once_in(2)));
     let others: Vec<Node> = others.collect();
-    let harm = pick(&[
+    let kind = pick(&[
         "is cut from",
         "is cut from",
         "cannot send to",
@@ -176,7 +176,7 @@ async fn inject_network_fault(cluster: &Cluster, node: Node) {
         "is far from",
     ]);
     for there in others.iter().map(|other| cluster.machine(*other)) {
-        match harm {
+        match kind {
             "is cut from" => world.cut(here, there),
             "cannot send to" => world.cut_one_way(here, there),
             "cannot hear" => world.cut_one_way(there, here),
@@ -184,9 +184,9 @@ async fn inject_network_fault(cluster: &Cluster, node: Node) {
         }
     }
     let ids: Vec<i32> = others.iter().map(|other| id_of(*other).get()).collect();
-    cluster.tell(node, format_args!("{harm} {ids:?}"));
+    cluster.tell(node, format_args!("{kind} {ids:?}"));
     cluster.model().count("cuts and delays");
-    a_while().await;
+    fault_duration().await;
     cluster.tell(node, format_args!("has its routes to {ids:?} back"));
     for other in others {
         world.heal(here, cluster.machine(other));
@@ -223,14 +223,14 @@ async fn lose_the_disk(cluster: &Rc<Cluster>, node: Node) {
     // A new cluster waits for every listed node, and no simulated operator edits the list.
     let image = cluster.model().metadata.newest();
     let is_formed = image.is_some_and(|it| !it.brokers.is_empty());
-    let is_for_good = cluster.brokers().count() > 3 && once_in(2) && is_formed;
+    let is_permanent = cluster.brokers().count() > 3 && once_in(2) && is_formed;
     replace_the_disk(cluster, node);
-    if is_for_good {
+    if is_permanent {
         cluster.tell(node, "is gone for good");
     }
-    server.is_in_service.set(!is_for_good);
+    server.is_in_service.set(!is_permanent);
     spawn(operator::give_up(Rc::clone(cluster), node)).detach();
-    a_while().await;
+    fault_duration().await;
     cluster.start(node);
 }
 

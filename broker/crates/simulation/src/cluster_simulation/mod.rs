@@ -174,12 +174,12 @@ fn run_seeds_with(
     let mut seeds = seeds(usual);
     let must_see_all = seeds.len() >= COVERAGE_SEEDS_MIN;
     let mut count = seeds.len();
-    let goes_on = std::env::var_os("CORELOG_TEST_KEEP_GOING").is_some();
+    let keeps_going = std::env::var_os("CORELOG_TEST_KEEP_GOING").is_some();
     let mut failed = Vec::new();
     while let Some(seed) = seeds.next() {
         let first = match run(seed) {
-            Ok(told) => told,
-            Err(fault) if goes_on => {
+            Ok(report) => report,
+            Err(fault) if keeps_going => {
                 println!("seed {seed}: {fault}");
                 failed.push(seed);
                 continue;
@@ -245,5 +245,5 @@ macro_rules! caught {
 caught! {
     a_partition_that_is_deleted_with_its_leadership_is_caught: corelog_shard::DeletedWhenNotLed;
     a_leader_before_its_registration_is_caught: corelog_shard::LeadsBeforeRegistration;
-    a_follower_that_counts_before_its_flush_is_caught: partition::CountBeforeDurable;
+    a_follower_that_counts_before_its_fsync_is_caught: partition::CountBeforeDurable;
 }

@@ -45,7 +45,7 @@ pub(super) fn run(seed: u64, plan: fn() -> Plan) -> Result<RunReport, String> {
 
 async fn random_scenario(cluster: &Rc<Cluster>) {
     if cluster.plan.bad_disks > 0 {
-        return bad_disks::tell(cluster).await;
+        return bad_disks::run(cluster).await;
     }
     if cluster.plan.checks_progress {
         return progress::tell(cluster).await;

@@ -19,7 +19,7 @@ use super::stream::{self, FollowerStream};
 use super::{Cluster, draw, one_in, pick, wait_up_to};
 use crate::following::ID;
 
-const FOLDER: &str = "topic-0";
+const DIRECTORY: &str = "topic-0";
 /// `replica.lag.time.max.ms`
 const LAG_MAX: Duration = Duration::from_millis(40);
 
@@ -32,14 +32,14 @@ pub(super) struct BrokerProcess {
     /// The latest metadata it received from the controller.
     pub(super) metadata: RefCell<Metadata>,
     /// Accepts follower connections.
-    pub(super) door: queue::Sender<FollowerStream>,
+    pub(super) acceptor: queue::Sender<FollowerStream>,
     /// It may still delete or compact records.
     pub(super) runs_housekeeping: Cell<bool>,
     shard_log: ShardLog,
 }
 
 /// Runs until the machine ends it.
-pub(super) async fn live(cluster: Rc<Cluster>, id: BrokerId) {
+pub(super) async fn run_process(cluster: Rc<Cluster>, id: BrokerId) {
     let (shard_log, log) = match open(&cluster, id).await {
         Ok(opened) => opened,
         Err(error) => return cluster.fail(format!("broker {id} does not start: {error}")),
@@ -53,42 +53,42 @@ pub(super) async fn live(cluster: Rc<Cluster>, id: BrokerId) {
         Rc::default(),
         16,
     );
-    let (door, mut dials) = queue::bounded(4);
-    let life = Rc::new(BrokerProcess {
+    let (acceptor, mut dials) = queue::bounded(4);
+    let process = Rc::new(BrokerProcess {
         id,
         broker_epoch: cluster.control(|it| it.register(id)),
         partition,
         log,
         verification_queue: Rc::default(),
         metadata: RefCell::new(metadata),
-        door,
+        acceptor,
         runs_housekeeping: Cell::new(true),
         shard_log,
     });
-    cluster.broker(id).life.replace(Some(Rc::clone(&life)));
-    let (cluster, life) = (&cluster, &life);
+    cluster.broker(id).process.replace(Some(Rc::clone(&process)));
+    let (cluster, process) = (&cluster, &process);
     let feed = async {
         while let Some(wire) = dials.recv().await {
-            spawn(stream::feed(Rc::clone(cluster), Rc::clone(life), wire)).detach();
+            spawn(stream::feed(Rc::clone(cluster), Rc::clone(process), wire)).detach();
         }
     };
     let add_to_transaction = async {
         loop {
-            for request in life.verification_queue.take().await {
+            for request in process.verification_queue.take().await {
                 request.answer(&Ok(()));
             }
         }
     };
     join4(
         join4(
-            hear_controller(cluster, life),
-            review(cluster, life),
-            run_housekeeping(cluster, life),
+            apply_metadata(cluster, process),
+            review(cluster, process),
+            run_housekeeping(cluster, process),
             add_to_transaction,
         ),
-        stream::follow(cluster, life),
+        stream::follow(cluster, process),
         feed,
-        cluster.watch(life),
+        cluster.watch(process),
     )
     .await;
 }
@@ -99,7 +99,7 @@ async fn open(
 ) -> Result<(ShardLog, Rc<PartitionLog>), Box<dyn std::error::Error>> {
     let storage = Storage::simulated(cluster.broker(id).machine.disk());
     let mut known = KnownTopics::default();
-    known.partitions.insert(ID, FOLDER.to_owned());
+    known.partitions.insert(ID, DIRECTORY.to_owned());
     let recovered = recover(&storage, &known).await?;
     if let Some(suspect) = recovered.suspects.first() {
         return Err(format!("{suspect:?}").into());
@@ -133,54 +133,54 @@ async fn open(
     .await?;
     let config = LogConfig::from(&cluster.plan.config);
     let start = recovered.partitions.get(&ID).cloned();
-    let log = shard_log.open_partition(ID, FOLDER, config, start).await?;
+    let log = shard_log.open_partition(ID, DIRECTORY, config, start).await?;
     Ok((shard_log, log))
 }
 
 /// Applies metadata changes with a delay, skipping some.
-async fn hear_controller(cluster: &Cluster, life: &BrokerProcess) {
+async fn apply_metadata(cluster: &Cluster, process: &BrokerProcess) {
     loop {
         let changed = cluster.metadata_changed.notified();
         let metadata = cluster.metadata.borrow().clone();
         wait_up_to(if one_in(8) { 30 } else { 3 }).await;
-        if cluster.broker(life.id).is_metadata_stalled.get() {
+        if cluster.broker(process.id).is_metadata_stalled.get() {
             continue;
         }
-        let assignment = metadata.assignment(life.id, Some(life.broker_epoch));
-        life.partition.assign(&assignment, &cluster.plan.config);
-        life.metadata.replace(metadata);
+        let assignment = metadata.assignment(process.id, Some(process.broker_epoch));
+        process.partition.assign(&assignment, &cluster.plan.config);
+        process.metadata.replace(metadata);
         changed.await;
     }
 }
 
 /// Sends the leader's ISR changes to the controller, dropping some.
-async fn review(cluster: &Cluster, life: &BrokerProcess) {
+async fn review(cluster: &Cluster, process: &BrokerProcess) {
     loop {
         sleep(LAG_MAX / 5).await;
-        let is_live = |broker, epoch| life.metadata.borrow().is_live(broker, epoch);
-        let Some(change) = life.partition.review_in_sync(LAG_MAX, is_live) else {
+        let is_live = |broker, epoch| process.metadata.borrow().is_live(broker, epoch);
+        let Some(change) = process.partition.review_in_sync(LAG_MAX, is_live) else {
             continue;
         };
         wait_up_to(10).await;
-        let is_lost = cluster.broker(life.id).is_metadata_stalled.get() || one_in(4);
+        let is_lost = cluster.broker(process.id).is_metadata_stalled.get() || one_in(4);
         if !is_lost && !cluster.control(|it| it.change(&change)) {
-            life.partition.in_sync_change_refused(&change);
+            process.partition.in_sync_change_refused(&change);
         }
     }
 }
 
-async fn run_housekeeping(cluster: &Cluster, life: &BrokerProcess) {
+async fn run_housekeeping(cluster: &Cluster, process: &BrokerProcess) {
     while !cluster.is_healing.get() {
         wait_up_to(50).await;
-        if let Err(rejection) = life.partition.enforce_retention().await {
-            cluster.fail(format!("retention on broker {}: {rejection:?}", life.id));
+        if let Err(rejection) = process.partition.enforce_retention().await {
+            cluster.fail(format!("retention on broker {}: {rejection:?}", process.id));
         }
         if cluster.plan.compacts && !cluster.is_healing.get() {
-            let readable = |_| Some(life.partition.marks().last_stable_offset);
-            if let Err(error) = life.shard_log.compact_next(readable).await {
-                cluster.fail(format!("compaction on broker {}: {error}", life.id));
+            let readable = |_| Some(process.partition.marks().last_stable_offset);
+            if let Err(error) = process.shard_log.compact_next(readable).await {
+                cluster.fail(format!("compaction on broker {}: {error}", process.id));
             }
         }
     }
-    life.runs_housekeeping.set(false);
+    process.runs_housekeeping.set(false);
 }

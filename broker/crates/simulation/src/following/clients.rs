@@ -28,7 +28,7 @@ pub(super) async fn produce_plainly(cluster: &Cluster) {
         let acks = pick(&[Acks::None, Acks::Leader, Acks::Leader, Acks::All]);
         let outcome = attempt(cluster, batch_of(&records, None), acks, false).await;
         if let (Some(outcome), Acks::All) = (outcome, acks) {
-            cluster.answered(&records, &outcome);
+            cluster.record_response(&records, &outcome);
         }
         wait_up_to(12).await;
     }
@@ -62,8 +62,8 @@ pub(super) async fn produce_in_transactions(cluster: &Cluster) {
             coordinator_epoch: None,
             leader_epoch: None,
         };
-        let end = move |life: Rc<BrokerProcess>| life.partition.end_transaction(marker);
-        while ask(cluster, end).await.is_none_or(|it| it.result.is_err()) && !cluster.has_failed() {
+        let end = move |process: Rc<BrokerProcess>| process.partition.end_transaction(marker);
+        while call(cluster, end).await.is_none_or(|it| it.result.is_err()) && !cluster.has_failed() {
             wait_up_to(10).await;
         }
         wait_up_to(30).await;
@@ -72,8 +72,8 @@ pub(super) async fn produce_in_transactions(cluster: &Cluster) {
 
 pub(super) async fn delete_records(cluster: &Cluster) {
     while cluster.plan.deletes && !cluster.is_healing.get() {
-        let delete = async |life: Rc<BrokerProcess>| {
-            let end = life.partition.marks().high_watermark.get();
+        let delete = async |process: Rc<BrokerProcess>| {
+            let end = process.partition.marks().high_watermark.get();
             let below = Offset::new((end - draw(0..30) as i64).max(0));
             let command = DeleteRecordsCommand {
                 topic_partition: ID,
@@ -81,10 +81,10 @@ pub(super) async fn delete_records(cluster: &Cluster) {
                 until: DeleteUntil::Offset(below),
                 deadline: now() + Duration::from_millis(30),
             };
-            let outcome = life.partition.delete_records(command).await;
+            let outcome = process.partition.delete_records(command).await;
             outcome.result.ok().map(|()| below)
         };
-        if let Some(below) = ask(cluster, delete).await.flatten() {
+        if let Some(below) = call(cluster, delete).await.flatten() {
             cluster.deleted(below);
         }
         wait_up_to(200).await;
@@ -107,7 +107,7 @@ async fn deliver(cluster: &Cluster, kind: Kind, stamp: &mut ProducerStamp) -> bo
     while !cluster.has_failed() {
         if let Some(outcome) = attempt(cluster, batch.clone(), Acks::All, stamp.transactional).await
         {
-            cluster.answered(&records, &outcome);
+            cluster.record_response(&records, &outcome);
             let leader_epoch = cluster.metadata.borrow().leader_epoch;
             let is_deposed = outcome
                 .marks
@@ -139,7 +139,7 @@ async fn attempt(
     acks: Acks,
     is_transactional: bool,
 ) -> Option<ProduceOutcome> {
-    let produce = move |life: Rc<BrokerProcess>| {
+    let produce = move |process: Rc<BrokerProcess>| {
         let command = ProduceCommand {
             topic_partition: ID,
             leader_epoch: None,
@@ -152,7 +152,7 @@ async fn attempt(
             protocol: Protocol::V1,
             connected: now(),
         };
-        let verification_queue = Rc::clone(&life.verification_queue);
+        let verification_queue = Rc::clone(&process.verification_queue);
         let origin = match is_transactional {
             true => Origin::Transaction(Box::new(TransactionContext {
                 sender,
@@ -160,27 +160,27 @@ async fn attempt(
             })),
             false => Origin::Client,
         };
-        life.partition.produce_batches(command, origin)
+        process.partition.produce_batches(command, origin)
     };
-    ask(cluster, produce).await
+    call(cluster, produce).await
 }
 
 /// Runs a request on the leader, a stale leader or a random broker. `None` if that broker is or
 /// goes down.
-async fn ask<F: Future<Output: 'static> + 'static>(
+async fn call<F: Future<Output: 'static> + 'static>(
     cluster: &Cluster,
     request: impl FnOnce(Rc<BrokerProcess>) -> F + 'static,
 ) -> Option<F::Output> {
     let (any, leader) = (cluster.any_broker(), cluster.metadata.borrow().leader);
     let claims_to_lead = cluster
-        .life(any)
+        .process(any)
         .is_some_and(|it| it.partition.leads_in().is_some());
-    let asked = leader
+    let target = leader
         .filter(|_| !claims_to_lead && !one_in(20))
         .unwrap_or(any);
-    let life = cluster.life(asked)?;
-    let machine = &cluster.broker(asked).machine;
-    machine.run(async move { request(life).await }).await
+    let process = cluster.process(target)?;
+    let machine = &cluster.broker(target).machine;
+    machine.run(async move { request(process).await }).await
 }
 
 impl Cluster {

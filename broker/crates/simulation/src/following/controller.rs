@@ -99,7 +99,7 @@ impl Metadata {
     }
 
     /// Fences a broker that has lost data, and removes it from the ELR.
-    pub(super) fn disown(&mut self, broker: BrokerId) {
+    pub(super) fn fence_after_data_loss(&mut self, broker: BrokerId) {
         self.fence(broker);
         self.eligible.retain(|it| *it != broker);
     }

@@ -52,7 +52,7 @@ struct Broker {
     id: BrokerId,
     machine: Machine,
     /// Absent while it is down or starting.
-    life: RefCell<Option<Rc<BrokerProcess>>>,
+    process: RefCell<Option<Rc<BrokerProcess>>>,
     /// An injected fault has not healed yet.
     has_fault: Cell<bool>,
     /// Its replication streams are blocked.
@@ -113,7 +113,7 @@ impl Cluster {
         let broker = |id| Broker {
             id: BrokerId::new(id),
             machine: world.add_machine(),
-            life: RefCell::default(),
+            process: RefCell::default(),
             has_fault: Cell::new(false),
             is_cut_off: Cell::new(false),
             is_metadata_stalled: Cell::new(false),
@@ -135,8 +135,8 @@ impl Cluster {
         self.brokers.iter().find(|it| it.id == id).unwrap()
     }
 
-    fn life(&self, id: BrokerId) -> Option<Rc<BrokerProcess>> {
-        self.broker(id).life.borrow().clone()
+    fn process(&self, id: BrokerId) -> Option<Rc<BrokerProcess>> {
+        self.broker(id).process.borrow().clone()
     }
 
     fn any_broker(&self) -> BrokerId {
@@ -172,7 +172,7 @@ async fn wait_up_to(milliseconds: u64) {
 fn run(seed: u64) -> Result<(u64, Vec<Coverage>), String> {
     World::run(seed, async |world| {
         let cluster = Cluster::new(&world);
-        scenario::tell(&cluster).await;
+        scenario::run(&cluster).await;
         let Model { failure, seen, .. } = cluster.model.take();
         failure.map_or_else(|| Ok((world.trace(), seen.into_iter().collect())), Err)
     })

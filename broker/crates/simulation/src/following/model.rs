@@ -164,7 +164,7 @@ impl Cluster {
     }
 
     /// Records the response to an acks=all produce.
-    pub(super) fn answered(&self, records: &[Record], outcome: &ProduceOutcome) {
+    pub(super) fn record_response(&self, records: &[Record], outcome: &ProduceOutcome) {
         let (Ok(produced), Some(marks)) = (&outcome.result, outcome.marks) else {
             return;
         };
@@ -187,16 +187,16 @@ impl Cluster {
     }
 
     /// Checks a replica's offsets, and its newly committed records, on every change.
-    pub(super) async fn watch(&self, life: &BrokerProcess) {
-        let partition = &life.partition;
-        if partition.marks().high_watermark > life.log.log_start_offset() {
+    pub(super) async fn watch(&self, process: &BrokerProcess) {
+        let partition = &process.partition;
+        if partition.marks().high_watermark > process.log.log_start_offset() {
             self.saw(Coverage::HighWatermarkKept);
         }
-        let look = async {
+        let check_offsets = async {
             loop {
-                let news = partition.news();
-                self.check_marks(life);
-                news.await;
+                let changed = partition.news();
+                self.check_marks(process);
+                changed.await;
             }
         };
         let read = async {
@@ -205,23 +205,23 @@ impl Cluster {
                 return;
             }
             loop {
-                let news = partition.news();
+                let changed = partition.news();
                 let until = partition.marks().high_watermark;
-                let bytes = read(&life.log, from, until).await;
+                let bytes = read(&process.log, from, until).await;
                 // The records may be gone if the log was reset meanwhile.
                 self.check_committed(&bytes.unwrap_or_default(), until);
                 from = until;
-                news.await;
+                changed.await;
             }
         };
-        join(look, read).await;
+        join(check_offsets, read).await;
     }
 
-    pub(super) fn check_marks(&self, life: &BrokerProcess) {
-        let marks = life.partition.marks();
+    pub(super) fn check_marks(&self, process: &BrokerProcess) {
+        let marks = process.partition.marks();
         self.check(|model| {
             let (start, end) = (marks.log_start_offset.get(), marks.high_watermark.get());
-            if life.partition.leads_in().is_some() {
+            if process.partition.leads_in().is_some() {
                 model.high_watermark = model.high_watermark.max(end);
             }
             model.log_start = model.log_start.max(start);
@@ -229,7 +229,7 @@ impl Cluster {
                 true => Ok(()),
                 false => Err(format!(
                     "broker {} has {marks:?}, above all that a leader has shown",
-                    life.id
+                    process.id
                 )),
             }
         });
@@ -238,14 +238,14 @@ impl Cluster {
 
     pub(super) fn check_holders(&self) {
         let metadata = self.metadata.borrow();
-        for life in metadata.complete_replicas().filter_map(|id| self.life(id)) {
-            let start = life.log.log_start_offset().get();
-            let end = life.log.end_offset_at(self.plan.config.durability).get();
+        for process in metadata.complete_replicas().filter_map(|id| self.process(id)) {
+            let start = process.log.log_start_offset().get();
+            let end = process.log.end_offset_at(self.plan.config.durability).get();
             self.check(|model| match start >= model.deleted_below && end >= model.high_watermark {
                 true => Ok(()),
                 false => Err(format!(
                     "broker {} holds {start} to {end}, and leaders have shown {} to {}: {metadata:?}",
-                    life.id, model.deleted_below, model.high_watermark
+                    process.id, model.deleted_below, model.high_watermark
                 )),
             });
         }

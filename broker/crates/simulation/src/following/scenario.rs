@@ -8,7 +8,7 @@ use corelog_protocol::{BrokerId, Offset};
 use corelog_runtime::{sleep, spawn, timeout};
 use futures_util::future::{join_all, join5, select};
 
-use super::broker::live;
+use super::broker::run_process;
 use super::model::read;
 use super::{Cluster, clients, draw, one_in, pick, wait_up_to};
 
@@ -24,7 +24,7 @@ enum Crash {
 }
 
 /// Runs the scenario to its end or to the first violation.
-pub(super) async fn tell(cluster: &Rc<Cluster>) {
+pub(super) async fn run(cluster: &Rc<Cluster>) {
     let has_failed = async {
         while !cluster.has_failed() {
             sleep(Duration::from_millis(20)).await;
@@ -34,7 +34,7 @@ pub(super) async fn tell(cluster: &Rc<Cluster>) {
         cluster.brokers.iter().for_each(|it| start(cluster, it.id));
         converge(cluster).await;
         let busy = join5(
-            do_harm(cluster),
+            inject_faults(cluster),
             clients::produce_plainly(cluster),
             clients::produce_idempotently(cluster),
             clients::produce_in_transactions(cluster),
@@ -53,21 +53,21 @@ fn start(cluster: &Rc<Cluster>, id: BrokerId) {
     cluster
         .broker(id)
         .machine
-        .spawn(live(Rc::clone(cluster), id));
+        .spawn(run_process(Rc::clone(cluster), id));
 }
 
-async fn do_harm(cluster: &Rc<Cluster>) {
-    let mut harms = Vec::new();
+async fn inject_faults(cluster: &Rc<Cluster>) {
+    let mut faults = Vec::new();
     for _ in 0..FAULTS {
         wait_up_to(80).await;
         let id = cluster.any_broker();
         if one_in(4) {
             cluster.control(|it| it.elect());
         } else if !cluster.broker(id).has_fault.replace(true) {
-            harms.push(spawn(inject_fault(Rc::clone(cluster), id)));
+            faults.push(spawn(inject_fault(Rc::clone(cluster), id)));
         }
     }
-    join_all(harms).await;
+    join_all(faults).await;
     cluster.is_healing.set(true);
 }
 
@@ -86,11 +86,11 @@ async fn inject_fault(cluster: Rc<Cluster>, id: BrokerId) {
         2 => {
             broker.is_cut_off.set(true);
             broker.is_metadata_stalled.set(one_in(2));
-            be_missed(&cluster, id).await;
+            wait_and_maybe_fence(&cluster, id).await;
         }
         3 => {
             broker.machine.pause();
-            be_missed(&cluster, id).await;
+            wait_and_maybe_fence(&cluster, id).await;
             broker.machine.resume();
         }
         4 => {
@@ -110,7 +110,7 @@ async fn inject_fault(cluster: Rc<Cluster>, id: BrokerId) {
                     Crash::NewDisk,
                 ]),
             );
-            be_missed(&cluster, id).await;
+            wait_and_maybe_fence(&cluster, id).await;
             start(&cluster, id);
             // The next fault may hit it during startup.
             wait_up_to(30).await;
@@ -125,15 +125,15 @@ async fn inject_fault(cluster: Rc<Cluster>, id: BrokerId) {
 }
 
 /// Waits, during which the controller may fence the broker. A live broker is unfenced afterwards.
-async fn be_missed(cluster: &Cluster, id: BrokerId) {
+async fn wait_and_maybe_fence(cluster: &Cluster, id: BrokerId) {
     wait_up_to(30).await;
     if one_in(3) {
         return;
     }
     cluster.control(|it| it.fence(id));
     wait_up_to(pick(&[30, 300])).await;
-    if let Some(life) = cluster.life(id) {
-        cluster.control(|it| it.unfence(id, life.broker_epoch));
+    if let Some(process) = cluster.process(id) {
+        cluster.control(|it| it.unfence(id, process.broker_epoch));
     }
 }
 
@@ -148,7 +148,7 @@ fn crash(cluster: &Cluster, id: BrokerId, mut crash: Crash) {
             .all(|it| it == id);
         match is_the_last {
             true => crash = Crash::Kill,
-            false => cluster.control(|it| it.disown(id)),
+            false => cluster.control(|it| it.fence_after_data_loss(id)),
         }
     }
     match crash {
@@ -156,24 +156,24 @@ fn crash(cluster: &Cluster, id: BrokerId, mut crash: Crash) {
         Crash::PowerCut => broker.machine.cut_power(),
         Crash::NewDisk => broker.machine.replace_disk(),
     }
-    broker.life.take();
+    broker.process.take();
 }
 
 /// Waits until all replicas are in the ISR and have committed the same log.
 async fn converge(cluster: &Cluster) {
     let has_converged = || {
         let metadata = cluster.metadata.borrow();
-        let leader = cluster.life(metadata.leader?)?;
+        let leader = cluster.process(metadata.leader?)?;
         let end = leader.log.log_end_offset();
         let is_there = |id: &BrokerId| {
-            cluster.life(*id).is_some_and(|life| {
-                let marks = life.partition.marks();
+            cluster.process(*id).is_some_and(|process| {
+                let marks = process.partition.marks();
                 // An unclean election may cost a transaction its marker.
                 let is_stable = marks.last_stable_offset == end || cluster.plan.is_unclean;
-                let is_busy = cluster.is_healing.get() && life.runs_housekeeping.get();
-                let agrees = *id == leader.id || life.partition.reached().is_some();
+                let is_busy = cluster.is_healing.get() && process.runs_housekeeping.get();
+                let agrees = *id == leader.id || process.partition.reached().is_some();
                 (marks.leader_epoch, marks.high_watermark) == (metadata.leader_epoch, end)
-                    && life.log.log_end_offset() == end
+                    && process.log.log_end_offset() == end
                     && metadata.in_sync.contains(id)
                     && is_stable
                     && agrees
@@ -204,7 +204,7 @@ async fn compare(cluster: &Rc<Cluster>) {
     else {
         return;
     };
-    let start_of = |id| cluster.life(id).unwrap().log.log_start_offset();
+    let start_of = |id| cluster.process(id).unwrap().log.log_start_offset();
     for broker in &cluster.brokers {
         let start = start_of(broker.id);
         cluster.check_log(
@@ -239,8 +239,8 @@ async fn compare(cluster: &Rc<Cluster>) {
 }
 
 async fn whole_log(cluster: &Cluster, id: BrokerId, from: Offset) -> Vec<u8> {
-    let life = cluster.life(id).unwrap();
-    let read = async move { read(&life.log, from, life.log.log_end_offset()).await };
+    let process = cluster.process(id).unwrap();
+    let read = async move { read(&process.log, from, process.log.log_end_offset()).await };
     cluster
         .broker(id)
         .machine
@@ -251,14 +251,14 @@ async fn whole_log(cluster: &Cluster, id: BrokerId, from: Offset) -> Vec<u8> {
 }
 
 fn describe(cluster: &Cluster) -> String {
-    let lives = cluster.brokers.iter().filter_map(|it| cluster.life(it.id));
-    let replicas = lives.map(|life| {
-        let (marks, end) = (life.partition.marks(), life.log.log_end_offset());
-        let (reached, is_writing) = (life.partition.reached(), life.partition.is_writing());
-        let epochs = life.log.with_epochs(<[_]>::to_vec);
+    let processes = cluster.brokers.iter().filter_map(|it| cluster.process(it.id));
+    let replicas = processes.map(|process| {
+        let (marks, end) = (process.partition.marks(), process.log.log_end_offset());
+        let (reached, is_writing) = (process.partition.reached(), process.partition.is_writing());
+        let epochs = process.log.with_epochs(<[_]>::to_vec);
         format!(
             "\nbroker {}: {marks:?}, log end {end}, writing: {is_writing}, {reached:?}, {epochs:?}",
-            life.id
+            process.id
         )
     });
     format!(

@@ -24,7 +24,7 @@ const CREDIT: usize = 4;
 pub(super) struct FollowerStream {
     follower: BrokerId,
     broker_epoch: i64,
-    heard: queue::Receiver<FollowerMessage>,
+    from_follower: queue::Receiver<FollowerMessage>,
     steps: queue::Sender<FollowerCommand>,
 }
 
@@ -34,14 +34,14 @@ enum FollowerMessage {
 }
 
 /// Follows the current leader, reconnecting whenever the stream ends.
-pub(super) async fn follow(cluster: &Cluster, life: &BrokerProcess) {
+pub(super) async fn follow(cluster: &Cluster, process: &BrokerProcess) {
     loop {
         let (leader, epoch) = {
-            let metadata = life.metadata.borrow();
+            let metadata = process.metadata.borrow();
             (metadata.leader, metadata.leader_epoch)
         };
-        if let Some(leader) = leader.filter(|it| *it != life.id) {
-            copy(cluster, life, leader, epoch).await;
+        if let Some(leader) = leader.filter(|it| *it != process.id) {
+            copy(cluster, process, leader, epoch).await;
         }
         wait_up_to(10).await;
     }
@@ -49,32 +49,32 @@ pub(super) async fn follow(cluster: &Cluster, life: &BrokerProcess) {
 
 async fn copy(
     cluster: &Cluster,
-    life: &BrokerProcess,
+    process: &BrokerProcess,
     leader: BrokerId,
     epoch: LeaderEpoch,
 ) -> Option<()> {
-    let partition = &life.partition;
-    let (words, heard) = queue::bounded(CREDIT);
-    let (steps, mut asked) = queue::bounded(CREDIT);
-    let (follower, broker_epoch) = (life.id, life.broker_epoch);
+    let partition = &process.partition;
+    let (to_leader, from_follower) = queue::bounded(CREDIT);
+    let (steps, mut from_leader) = queue::bounded(CREDIT);
+    let (follower, broker_epoch) = (process.id, process.broker_epoch);
     let wire = FollowerStream {
         follower,
         broker_epoch,
-        heard,
+        from_follower,
         steps,
     };
-    cluster.life(leader)?.door.try_send(wire).ok()?;
-    let take = async |step| taken(cluster, life, partition.follow(step).await);
+    cluster.process(leader)?.acceptor.try_send(wire).ok()?;
+    let take = async |step| taken(cluster, process, partition.follow(step).await);
     let mut position = take(FollowerCommand::Begin(epoch)).await?;
     let mut has_cut = false;
     while partition.reached().is_none() {
-        words
+        to_leader
             .send(FollowerMessage::FollowerPosition(position))
             .await
             .ok()?;
-        let step = receive(cluster, &mut asked, [follower, leader]).await?;
-        if let FollowerCommand::Obey(verdict) = &step {
-            cluster.saw(match verdict.finding {
+        let step = receive(cluster, &mut from_leader, [follower, leader]).await?;
+        if let FollowerCommand::Obey(divergence) = &step {
+            cluster.saw(match divergence.finding {
                 Divergence::Agreed => Coverage::Agreement,
                 Divergence::Diverged { .. } if std::mem::replace(&mut has_cut, true) => {
                     Coverage::SecondCut
@@ -91,23 +91,23 @@ async fn copy(
         position = take(step).await?;
     }
     let append = async {
-        while let Some(step) = receive(cluster, &mut asked, [follower, leader]).await {
+        while let Some(step) = receive(cluster, &mut from_leader, [follower, leader]).await {
             take(step).await?;
         }
         Some(())
     };
     let report = async {
-        let mut told = None;
+        let mut last_sent = None;
         loop {
-            let news = partition.news();
+            let changed = partition.news();
             let reached = partition.reached().filter(|it| it.leader_epoch == epoch)?;
-            if told.replace(reached) != Some(reached) {
-                words
+            if last_sent.replace(reached) != Some(reached) {
+                to_leader
                     .send(FollowerMessage::FollowerOffsets(reached))
                     .await
                     .ok()?;
             }
-            news.await;
+            changed.await;
         }
     };
     select(pin!(append), pin!(report)).await.factor_first().0
@@ -116,12 +116,12 @@ async fn copy(
 /// A follower may get epoch errors, but must never find that its leader has lost committed records.
 fn taken(
     cluster: &Cluster,
-    life: &BrokerProcess,
+    process: &BrokerProcess,
     response: Result<FollowerPosition, ApiError>,
 ) -> Option<FollowerPosition> {
     match &response {
         Err(rejection) if rejection.code == ErrorCode::KafkaStorageError => {
-            cluster.fail(format!("broker {}: {}", life.id, rejection.message));
+            cluster.fail(format!("broker {}: {}", process.id, rejection.message));
         }
         Err(rejection) if rejection.code == ErrorCode::CorruptMessage => {
             cluster.saw(Coverage::DamageRefused)
@@ -134,66 +134,66 @@ fn taken(
 /// Serves one follower until the stream ends.
 pub(super) async fn feed(
     cluster: Rc<Cluster>,
-    life: Rc<BrokerProcess>,
+    process: Rc<BrokerProcess>,
     wire: FollowerStream,
 ) -> Option<()> {
     let FollowerStream {
         follower,
         broker_epoch,
-        mut heard,
+        mut from_follower,
         steps,
     } = wire;
-    let (partition, ends) = (&life.partition, [follower, life.id]);
+    let (partition, ends) = (&process.partition, [follower, process.id]);
     let agreed = loop {
         let FollowerMessage::FollowerPosition(position) =
-            receive(&cluster, &mut heard, ends).await?
+            receive(&cluster, &mut from_follower, ends).await?
         else {
             return None;
         };
-        let verdict = partition.judge(follower, broker_epoch, &position).ok()?;
-        steps.send(FollowerCommand::Obey(verdict)).await.ok()?;
-        if verdict.finding == Divergence::Agreed {
+        let divergence = partition.judge(follower, broker_epoch, &position).ok()?;
+        steps.send(FollowerCommand::Obey(divergence)).await.ok()?;
+        if divergence.finding == Divergence::Agreed {
             break position.reached;
         }
     };
-    let hear = async {
+    let receive_offsets = async {
         while let FollowerMessage::FollowerOffsets(reached) =
-            receive(&cluster, &mut heard, ends).await?
+            receive(&cluster, &mut from_follower, ends).await?
         {
             partition.follower_reached(follower, reached).ok()?;
         }
         Some(())
     };
     let send = async {
-        let (mut from, mut told) = (agreed.log_end_offset, None);
+        let (mut from, mut last_sent) = (agreed.log_end_offset, None);
         loop {
-            let news = partition.news();
-            let share = partition.share(
+            let changed = partition.news();
+            let replica_batch = partition.share(
                 follower,
                 agreed.leader_epoch,
                 from,
                 pick(&[1, 2 << 10, 32 << 10]),
             );
-            let share = share.await.ok()?.map(|read| read.to_bytes());
-            let marks = Some((share.high_watermark, share.urgent_fields()));
-            if std::mem::replace(&mut told, marks) == marks && share.batches.is_empty() {
-                news.await;
+            let replica_batch = replica_batch.await.ok()?.map(|read| read.to_bytes());
+            let marks = Some((replica_batch.high_watermark, replica_batch.urgent_fields()));
+            if std::mem::replace(&mut last_sent, marks) == marks && replica_batch.batches.is_empty() {
+                changed.await;
                 continue;
             }
-            cluster.check_marks(&life);
-            from = end_of(&cluster, &share);
+            cluster.check_marks(&process);
+            from = end_of(&cluster, &replica_batch);
             let is_damaged = !cluster.is_healing.get() && one_in(100);
-            let share = share.map(|batches| {
+            let replica_batch = replica_batch.map(|batches| {
                 if is_damaged {
                     flip_a_bit(&batches)
                 } else {
                     batches
                 }
             });
-            steps.send(FollowerCommand::Take(share)).await.ok()?;
+            steps.send(FollowerCommand::Take(replica_batch)).await.ok()?;
         }
     };
-    select(pin!(hear), pin!(send)).await.factor_first().0
+    select(pin!(receive_offsets), pin!(send)).await.factor_first().0
 }
 
 async fn receive<T>(
@@ -207,8 +207,8 @@ async fn receive<T>(
     (!is_cut).then_some(message)
 }
 
-fn end_of(cluster: &Cluster, share: &ReplicaBatch) -> Offset {
-    split_batches(&share.batches).fold(share.from, |end, batch| {
+fn end_of(cluster: &Cluster, replica_batch: &ReplicaBatch) -> Offset {
+    split_batches(&replica_batch.batches).fold(replica_batch.from, |end, batch| {
         let batch = batch.unwrap();
         match batch.base_offset().cmp(&end) {
             std::cmp::Ordering::Less => cluster.saw(Coverage::StartWithinABatch),

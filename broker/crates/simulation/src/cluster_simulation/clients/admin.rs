@@ -109,7 +109,7 @@ pub(crate) async fn create(client: &mut Client, tries: u32, topics: Vec<NewTopic
             error => error.unwrap_or(ErrorCode::None),
         }
     };
-    let Some(answer) = client
+    let Some(response) = client
         .call(tries, (Target::Any, &request, &[]), error_of)
         .await
     else {
@@ -117,9 +117,9 @@ pub(crate) async fn create(client: &mut Client, tries: u32, topics: Vec<NewTopic
     };
     let possible = [ErrorCode::TopicAlreadyExists];
     let possible = if tries > 1 { &possible[..] } else { &[] };
-    for topic in &answer.message.topics {
+    for topic in &response.message.topics {
         if client.expect("the creation of a topic", topic.error, possible) {
-            answered(client, &topic.name, Change::Created(topic.id));
+            record_response(client, &topic.name, Change::Created(topic.id));
         }
     }
     true
@@ -147,10 +147,10 @@ async fn alter(client: &mut Client, name: &str, retention: u64) {
         .commands
         .asks_for_retention(retention);
     let error_of = |it: &AlterTopicConfigsResponse| it.topics[0].error;
-    if let Some(answer) = client.call(1, (Target::Any, &request, &[]), error_of).await
-        && client.expect("a change of settings", error_of(&answer.message), &[])
+    if let Some(response) = client.call(1, (Target::Any, &request, &[]), error_of).await
+        && client.expect("a change of settings", error_of(&response.message), &[])
     {
-        answered(client, name, Change::Retention(retention));
+        record_response(client, name, Change::Retention(retention));
     }
 }
 
@@ -165,10 +165,10 @@ async fn grow(client: &mut Client, name: &str) {
     };
     let error_of = |it: &CreatePartitionsResponse| it.topics[0].error;
     let possible = [ErrorCode::InvalidReplicationFactor];
-    if let Some(answer) = client.call(1, (Target::Any, &request, &[]), error_of).await
-        && client.expect("a partition more", error_of(&answer.message), &possible)
+    if let Some(response) = client.call(1, (Target::Any, &request, &[]), error_of).await
+        && client.expect("a partition more", error_of(&response.message), &possible)
     {
-        answered(client, name, Change::Partitions(2));
+        record_response(client, name, Change::Partitions(2));
     }
 }
 
@@ -179,13 +179,13 @@ async fn delete(client: &mut Client, name: &str) {
     };
     client.cluster.model().metadata.may_be_deleted(name);
     let error_of = |it: &DeleteTopicsResponse| it.topics[0].error;
-    if let Some(answer) = client.call(2, (Target::Any, &request, &[]), error_of).await
-        && client.expect("the deletion of a topic", error_of(&answer.message), &[])
+    if let Some(response) = client.call(2, (Target::Any, &request, &[]), error_of).await
+        && client.expect("the deletion of a topic", error_of(&response.message), &[])
     {
-        answered(client, name, Change::Deleted);
+        record_response(client, name, Change::Deleted);
     }
 }
 
-fn answered(client: &Client, topic: &str, change: Change) {
-    client.cluster.verify(|model| model.answered(topic, change));
+fn record_response(client: &Client, topic: &str, change: Change) {
+    client.cluster.verify(|model| model.record_response(topic, change));
 }

@@ -107,8 +107,8 @@ fn report_of(
 ) -> Option<&'static str> {
     let name = cluster.model().name_of(partition_id).to_owned();
     let is_in_quarantine = |path: &Path| {
-        let folder = path.strip_prefix("quarantine").ok().and_then(Path::to_str);
-        folder.is_some_and(|it| it.starts_with(&name))
+        let directory = path.strip_prefix("quarantine").ok().and_then(Path::to_str);
+        directory.is_some_and(|it| it.starts_with(&name))
     };
     let mut files = (cluster.nodes()).flat_map(|node| cluster.machine(node).disk().files());
     // A logged error counts if it names this partition, or no topic at all.

@@ -142,9 +142,9 @@ impl Client {
         payload: &[u8],
     ) -> Option<Response<Bytes>> {
         if self.requires_responses {
-            return self.ask_by_deadline(node, request, payload).await;
+            return self.call_by_deadline(node, request, payload).await;
         }
-        let asked = timeout(self.response_timeout(), async {
+        let exchange = timeout(self.response_timeout(), async {
             let (mut connection, by) = self.take_connection(node).await?;
             let (message, payload) = connection.call(request, payload).await?;
             self.idle_connections
@@ -156,12 +156,12 @@ impl Client {
                 by,
             })
         });
-        asked.await.ok()?
+        exchange.await.ok()?
     }
 
     /// As in Kafka, a produce's timeout runs from when the broker has read it, which back-pressure
     /// may delay. A small request must be read at once.
-    async fn ask_by_deadline(
+    async fn call_by_deadline(
         &mut self,
         node: Node,
         request: &dyn Request,
@@ -220,11 +220,11 @@ impl Client {
         target: Target,
         requests: &[(impl EncodeMessage, &[u8])],
     ) -> Vec<Option<Response<A>>> {
-        let mut answers: Vec<_> = requests.iter().map(|_| None).collect();
+        let mut responses: Vec<_> = requests.iter().map(|_| None).collect();
         let Some(node) = self.find(target).await else {
-            return answers;
+            return responses;
         };
-        let asked = timeout(self.response_timeout(), async {
+        let exchange = timeout(self.response_timeout(), async {
             let (mut connection, by) = self.take_connection(node).await?;
             let mut ids = Vec::new();
             for (request, payload) in requests {
@@ -232,8 +232,8 @@ impl Client {
             }
             for _ in requests {
                 let (id, message, payload) = connection.receive().await?;
-                let place = ids.iter().position(|it| *it == id).unwrap();
-                answers[place] = Some(Response {
+                let index = ids.iter().position(|it| *it == id).unwrap();
+                responses[index] = Some(Response {
                     message: A::decode(&message).unwrap(),
                     payload,
                     by,
@@ -244,8 +244,8 @@ impl Client {
                 .insert(node, (connection, by));
             Some(())
         });
-        let _ = asked.await;
-        answers
+        let _ = exchange.await;
+        responses
     }
 
     fn response_timeout(&self) -> Duration {
@@ -307,10 +307,10 @@ impl Client {
     /// Topic metadata, excluding internal topics.
     async fn topics(&mut self) -> Option<&[TopicMetadata]> {
         if self.topics.is_none() {
-            let mut told: MetadataResponse =
+            let mut result: MetadataResponse =
                 self.call_any(&MetadataRequest { topics: None }).await?;
-            told.topics.retain(|topic| !topic.internal);
-            self.topics = Some(told.topics);
+            result.topics.retain(|topic| !topic.internal);
+            self.topics = Some(result.topics);
         }
         self.topics.as_deref()
     }
@@ -330,8 +330,8 @@ impl Client {
                     let led = topic.partitions.iter().filter(|it| it.leader.is_some());
                     led.map(|partition| (topic.id, partition.index))
                 });
-            if let Some(place) = any(partition_ids) {
-                return place;
+            if let Some(partition_id) = any(partition_ids) {
+                return partition_id;
             }
             self.forget_topics();
             pause(30..200).await;

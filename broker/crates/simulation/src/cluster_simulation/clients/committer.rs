@@ -41,9 +41,9 @@ pub(crate) async fn commit(
         topics: commit_of(topic, offset),
     };
     client.cluster.model().groups.sent(group, offset);
-    let answer = client.call(1, (target, &request, &[]), error_of).await;
+    let response = client.call(1, (target, &request, &[]), error_of).await;
     let is_acknowledged =
-        answer.is_some_and(|it| client.expect("a commit", error_of(&it.message), &[]));
+        response.is_some_and(|it| client.expect("a commit", error_of(&it.message), &[]));
     if is_acknowledged {
         client.cluster.model().groups.acknowledged(group, offset);
         client.cluster.model().count("commits acknowledged");
@@ -75,30 +75,30 @@ pub(super) async fn fetch(
         let model = client.cluster.model();
         model.has_lost_a_coordinator() || model.has_lost_some_of(OFFSETS_TOPIC)
     };
-    let told = if may_hang {
-        let asked = (target, &request, &[][..]);
-        client.call(tries, asked, error_of_fetch).await?.message
+    let result = if may_hang {
+        let call = (target, &request, &[][..]);
+        client.call(tries, call, error_of_fetch).await?.message
     } else {
         let request = StableOffsetFetchRequest(request);
         let error_of = |it: &StableOffsetFetchResponse| error_of_fetch(&it.0);
-        let asked = (target, &request, &[][..]);
-        client.call(tries, asked, error_of).await?.message.0
+        let call = (target, &request, &[][..]);
+        client.call(tries, call, error_of).await?.message.0
     };
     client.expect(
         "a fetch of offsets",
-        error_of_fetch(&told),
+        error_of_fetch(&result),
         &[ErrorCode::GroupIdNotFound],
     );
-    let mut partitions = told.topics.iter().flat_map(|topic| &topic.partitions);
+    let mut partitions = result.topics.iter().flat_map(|topic| &topic.partitions);
     Some(partitions.find_map(|it| it.offset).map(Offset::get))
 }
 
-fn error_of_fetch(answer: &OffsetFetchResponse) -> ErrorCode {
-    let partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
+fn error_of_fetch(response: &OffsetFetchResponse) -> ErrorCode {
+    let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
     let mut errors = partitions.map(|it| it.error);
     errors
         .find(|it| *it != ErrorCode::None)
-        .unwrap_or(answer.error)
+        .unwrap_or(response.error)
 }
 
 pub(super) fn commit_of(topic_id: TopicId, offset: i64) -> Vec<OffsetCommitTopic> {
@@ -115,9 +115,9 @@ pub(super) fn commit_of(topic_id: TopicId, offset: i64) -> Vec<OffsetCommitTopic
 }
 
 /// The top-level error, or else the partition's.
-pub(super) fn error_of(answer: &OffsetCommitResponse) -> ErrorCode {
-    match answer.error {
-        ErrorCode::None => answer.topics[0].partitions[0].error,
+pub(super) fn error_of(response: &OffsetCommitResponse) -> ErrorCode {
+    match response.error {
+        ErrorCode::None => response.topics[0].partitions[0].error,
         error => error,
     }
 }

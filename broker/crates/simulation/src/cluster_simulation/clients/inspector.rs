@@ -166,10 +166,10 @@ pub(in super::super) async fn read(
             (Target::Leader(partition_id), partition_id),
             IsolationLevel::ReadUncommitted,
         );
-        let told = reader::fetch(client, source, &mut log, isolation, 200).await;
+        let result = reader::fetch(client, source, &mut log, isolation, 200).await;
         let model = client.cluster.model();
         let is_stable = !log.has_open_transactions() || model.may_hang(partition_id);
-        if told.is_some() && log.end >= model.partitions.committed_end(partition_id) && is_stable {
+        if result.is_some() && log.end >= model.partitions.committed_end(partition_id) && is_stable {
             break;
         }
     }

@@ -35,24 +35,24 @@ pub(super) async fn run(mut client: Client, name: &str) {
             ..ConsumerGroupHeartbeatRequest::default()
         };
         let error_of = |it: &ConsumerGroupHeartbeatResponse| it.error;
-        let Some(answer) = client
+        let Some(response) = client
             .call(1, (Target::Group(GROUP), &request, &[]), error_of)
             .await
         else {
             continue;
         };
-        let told = answer.message;
-        if !client.expect("a member's heartbeat", told.error, &MEMBER_FATAL_ERRORS) || leaves {
+        let result = response.message;
+        if !client.expect("a member's heartbeat", result.error, &MEMBER_FATAL_ERRORS) || leaves {
             epoch = JOINS;
             continue;
         }
-        epoch = told.member_epoch;
-        for topic in told.assignment.iter().flatten() {
+        epoch = result.member_epoch;
+        for topic in result.assignment.iter().flatten() {
             for index in &topic.partitions {
                 (client.cluster)
                     .verify(|model| model.assigned(name, epoch, (topic.topic_id, *index)));
             }
         }
-        owned = told.assignment.unwrap_or(owned);
+        owned = result.assignment.unwrap_or(owned);
     }
 }

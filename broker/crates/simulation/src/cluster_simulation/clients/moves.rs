@@ -121,12 +121,12 @@ pub(crate) async fn reassign(
     client.cluster.model().metadata.has_moves = true;
     client.cluster.note(&what);
     let error_of = |it: &ReassignResponse| it.partitions[0].error;
-    let answer = client.call(1, (Target::Any, &request, &[]), error_of).await;
-    answered(
+    let response = client.call(1, (Target::Any, &request, &[]), error_of).await;
+    record_response(
         client,
         &what,
         "reassignments",
-        answer.map(|it| error_of(&it.message)),
+        response.map(|it| error_of(&it.message)),
     );
 }
 
@@ -156,12 +156,12 @@ pub(crate) async fn elect(client: &mut Client, partition_id: PartitionId, unclea
     }
     client.cluster.note(&what);
     let error_of = |it: &ElectLeadersResponse| it.partitions[0].error;
-    let answer = client.call(1, (Target::Any, &request, &[]), error_of).await;
-    answered(
+    let response = client.call(1, (Target::Any, &request, &[]), error_of).await;
+    record_response(
         client,
         &what,
         "elections by hand",
-        answer.map(|it| error_of(&it.message)),
+        response.map(|it| error_of(&it.message)),
     );
 }
 
@@ -190,12 +190,12 @@ pub(crate) async fn drain(client: &mut Client, node: Node, drain: Drain) -> bool
     client.cluster.model().metadata.has_moves |= request.replicas;
     client.cluster.note(&what);
     let error_of = |it: &DrainBrokerResponse| it.error;
-    let answer = client.call(1, (Target::Any, &request, &[]), error_of).await;
-    answered(
+    let response = client.call(1, (Target::Any, &request, &[]), error_of).await;
+    record_response(
         client,
         &what,
         "drains begun or ended",
-        answer.map(|it| it.message.error),
+        response.map(|it| it.message.error),
     )
 }
 
@@ -205,7 +205,7 @@ fn name_of(client: &Client, (topic, _): PartitionId) -> Option<String> {
 }
 
 /// Counts a success or logs the failure. Returns true on success.
-fn answered(client: &Client, what: &str, counted: &'static str, error: Option<ErrorCode>) -> bool {
+fn record_response(client: &Client, what: &str, counted: &'static str, error: Option<ErrorCode>) -> bool {
     let is_success = error == Some(ErrorCode::None);
     match is_success {
         true => client.cluster.model().count(counted),

@@ -18,7 +18,7 @@ pub(super) async fn change_voters(mut client: Client) {
         pause(100..2_000).await;
         let broker = id_of(any(cluster.nodes()).unwrap());
         let votes = !cluster.model().metadata.voters().contains(&broker);
-        let can_spare_one = cluster.model().metadata.sure_voters().len() > 3;
+        let can_spare_one = cluster.model().metadata.confirmed_voters().len() > 3;
         if votes || can_spare_one || !cluster.plan.loses_a_disk {
             change_voter(&mut client, broker, votes).await;
         }
@@ -34,16 +34,16 @@ pub(crate) async fn change_voter(client: &mut Client, id: BrokerId, votes: bool)
     cluster.note(format_args!("node {id} is to vote: {votes}"));
     let request = ChangeVoterRequest { id, votes };
     let error_of = |it: &ChangeVoterResponse| it.error;
-    let answer = client.call(1, (Target::Any, &request, &[]), error_of).await;
-    let answer = answer.map(|it| (it.message.error, it.message.error_message));
-    cluster.note(format_args!("that is answered with {answer:?}"));
+    let response = client.call(1, (Target::Any, &request, &[]), error_of).await;
+    let response = response.map(|it| (it.message.error, it.message.error_message));
+    cluster.note(format_args!("that is answered with {response:?}"));
 }
 
 /// Removes the broker and abandons the partitions on its lost disk. The node waits for this before
 /// it serves from its new disk.
 pub(in super::super) async fn give_up(cluster: Rc<Cluster>, node: Node) {
     let (mut client, id) = (Client::new(&cluster), id_of(node));
-    let is_for_good = !cluster.servers[node].is_in_service.get();
+    let is_permanent = !cluster.servers[node].is_in_service.get();
     loop {
         pause(100..600).await;
         let image = cluster.model().metadata.newest();
@@ -54,7 +54,7 @@ pub(in super::super) async fn give_up(cluster: Rc<Cluster>, node: Node) {
         } else if !is_there {
             continue;
         }
-        if is_for_good && cluster.model().metadata.voters().contains(&id) {
+        if is_permanent && cluster.model().metadata.voters().contains(&id) {
             change_voter(&mut client, id, false).await;
         }
         let request = RemoveBrokerRequest {
@@ -62,14 +62,14 @@ pub(in super::super) async fn give_up(cluster: Rc<Cluster>, node: Node) {
             abandon_partitions: true,
         };
         let error_of = |it: &RemoveBrokerResponse| it.error;
-        let Some(answer) = client.call(1, (Target::Any, &request, &[]), error_of).await else {
+        let Some(response) = client.call(1, (Target::Any, &request, &[]), error_of).await else {
             continue;
         };
         let RemoveBrokerResponse {
             error,
             error_message,
             ..
-        } = answer.message;
+        } = response.message;
         cluster.tell(
             node,
             format_args!("is to be removed: {error:?} {error_message:?}"),

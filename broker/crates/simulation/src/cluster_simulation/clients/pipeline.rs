@@ -44,14 +44,14 @@ async fn send_all(client: &mut Client, partition_id: PartitionId, mut batches: V
         for _ in 1..requests.len() {
             client.cluster.model().count("batches sent ahead");
         }
-        let asked = client.cluster.model().request_context(partition_id);
-        let answers = client
+        let context = client.cluster.model().request_context(partition_id);
+        let responses = client
             .call_pipelined(Target::Leader(partition_id), &requests)
             .await;
-        let mut answers = answers.into_iter();
+        let mut responses = responses.into_iter();
         batches.retain(|batch| {
-            let answer = answers.next().unwrap();
-            !answer.is_some_and(|it| verify(client, batch, Acks::All, &asked, &it))
+            let response = responses.next().unwrap();
+            !response.is_some_and(|it| verify(client, batch, Acks::All, &context, &it))
         });
         if batches.is_empty() {
             return true;

@@ -74,8 +74,8 @@ pub(super) async fn run_idempotent(mut client: Client) {
 pub(crate) async fn new_producer(client: &mut Client) -> Sequences {
     let request = InitProducerIdRequest { current: None };
     let error_of = |it: &InitProducerIdResponse| it.error;
-    let answer = client.call(UNLIMITED_TRIES, (Target::Any, &request, &[]), error_of);
-    let given = answer.await.unwrap().message;
+    let response = client.call(UNLIMITED_TRIES, (Target::Any, &request, &[]), error_of);
+    let given = response.await.unwrap().message;
     client.expect("the request for a producer id", given.error, &[]);
     client
         .cluster
@@ -192,15 +192,15 @@ pub(crate) async fn send(
         transactional_id: batch.transactional_id,
         partitions: &[batch.partition()],
     };
-    let asked = client.cluster.model().request_context(batch.partition_id);
+    let context = client.cluster.model().request_context(batch.partition_id);
     let error_of = |it: &ProduceResponse| it.partitions[0].error;
-    let Some(answer) = client
+    let Some(response) = client
         .call(tries, (target, &request, &batch.bytes), error_of)
         .await
     else {
         return false;
     };
-    verify(client, batch, acks, &asked, &answer)
+    verify(client, batch, acks, &context, &response)
 }
 
 /// Checks a produce response against the model, and returns whether it acknowledges the batch.
@@ -208,10 +208,10 @@ pub(super) fn verify(
     client: &Client,
     batch: &Batch,
     acks: Acks,
-    asked: &RequestContext,
-    answer: &Response<ProduceResponse>,
+    context: &RequestContext,
+    response: &Response<ProduceResponse>,
 ) -> bool {
-    let (told, cluster) = (&answer.message.partitions[0], &client.cluster);
+    let (result, cluster) = (&response.message.partitions[0], &client.cluster);
     let mut possible = Vec::new();
     if (batch.follows).is_some_and(|last| !cluster.model().must_survive(last)) {
         possible.extend([
@@ -222,7 +222,7 @@ pub(super) fn verify(
     if batch.transactional_id.is_some() {
         possible.extend(super::transactions::PRODUCER_FATAL_ERRORS);
     }
-    if !client.expect("a produce", told.error, &possible) {
+    if !client.expect("a produce", result.error, &possible) {
         return false;
     }
     let kind = match acks {
@@ -230,15 +230,15 @@ pub(super) fn verify(
         _ => ObservationKind::AcksOne,
     };
     if kind == ObservationKind::AcksOne {
-        cluster.verify(|model| model.check_lease(asked, told.leader_epoch));
+        cluster.verify(|model| model.check_lease(context, result.leader_epoch));
     }
-    for (value, offset) in batch.values.iter().zip(told.base_offset.get()..) {
+    for (value, offset) in batch.values.iter().zip(result.base_offset.get()..) {
         let observation = Observation {
             kind,
             offset: Offset::new(offset),
-            epoch: told.leader_epoch,
-            durability: (batch.transactional_id).map_or(told.durability, |_| Durability::Sync),
-            by: answer.by,
+            epoch: result.leader_epoch,
+            durability: (batch.transactional_id).map_or(result.durability, |_| Durability::Sync),
+            by: response.by,
         };
         cluster.verify(|model| model.record_observation(*value, observation));
     }

@@ -63,18 +63,18 @@ pub(super) async fn fetch(
 ) -> Option<Offset> {
     let request = request_for(partition_id, log.end, isolation, max_wait_ms);
     let error_of = |it: &FetchResponse| it.partitions[0].error;
-    let answer = client.call(1, (target, &request, &[]), error_of).await?;
-    let (told, cluster) = (&answer.message.partitions[0], &client.cluster);
-    if !client.expect("a fetch", told.error, &[ErrorCode::OffsetOutOfRange]) {
-        cluster.verify(|model| model.told_start(partition_id, told.log_start_offset));
-        *log = Log::from(told.log_start_offset);
+    let response = client.call(1, (target, &request, &[]), error_of).await?;
+    let (result, cluster) = (&response.message.partitions[0], &client.cluster);
+    if !client.expect("a fetch", result.error, &[ErrorCode::OffsetOutOfRange]) {
+        cluster.verify(|model| model.told_start(partition_id, result.log_start_offset));
+        *log = Log::from(result.log_start_offset);
         return None;
     }
     let known = log.records.len();
     let is_compacted = cluster.model().partitions.is_compacted(partition_id);
     let (taken, broker) = (
-        log.take(partition_id, &answer.payload, is_compacted),
-        id_of(answer.by.node),
+        log.take(partition_id, &response.payload, is_compacted),
+        id_of(response.by.node),
     );
     cluster.verify(|model| {
         taken.map_err(|why| {
@@ -93,17 +93,17 @@ pub(super) async fn fetch(
         let observation = Observation {
             kind: ObservationKind::Read,
             offset: record.offset,
-            epoch: told.leader_epoch,
+            epoch: result.leader_epoch,
             durability,
-            by: answer.by,
+            by: response.by,
         };
         cluster.verify(|model| model.read(record, observation));
         if isolation == IsolationLevel::ReadCommitted && record.status != TransactionStatus::Plain {
-            let status = status_from_response(record, log, told);
+            let status = status_from_response(record, log, result);
             cluster.verify(|model| model.read(&FetchedRecord { status, ..*record }, observation));
         }
     }
-    Some(told.high_watermark)
+    Some(result.high_watermark)
 }
 
 pub(super) fn request_for(
@@ -134,9 +134,9 @@ pub(super) fn request_for(
 fn status_from_response(
     record: &FetchedRecord,
     log: &Log,
-    told: &FetchPartitionResponse,
+    result: &FetchPartitionResponse,
 ) -> TransactionStatus {
-    let aborted = told
+    let aborted = result
         .aborted
         .iter()
         .filter(|it| Some(it.producer_id) == record.producer);
@@ -174,15 +174,15 @@ pub(crate) async fn list_end(
             query: OffsetQuery::Latest,
         }],
     };
-    let asked = client.cluster.model().request_context(partition_id);
+    let context = client.cluster.model().request_context(partition_id);
     let error_of = |it: &ListOffsetsResponse| it.partitions[0].error;
-    let Some(answer) = client.call(tries, (target, &request, &[]), error_of).await else {
+    let Some(response) = client.call(tries, (target, &request, &[]), error_of).await else {
         return false;
     };
-    let told = &answer.message.partitions[0];
-    if client.expect("a ListOffsets request", told.error, &[]) {
+    let result = &response.message.partitions[0];
+    if client.expect("a ListOffsets request", result.error, &[]) {
         (client.cluster)
-            .verify(|model| model.listed(&asked, told.leader_epoch, told.offset.unwrap()));
+            .verify(|model| model.listed(&context, result.leader_epoch, result.offset.unwrap()));
     }
     true
 }
@@ -215,12 +215,12 @@ pub(super) async fn delete_records(mut client: Client) {
         let error_of = |it: &DeleteRecordsResponse| it.partitions[0].error;
         // A new leader's high watermark may be lower.
         let possible = [ErrorCode::OffsetOutOfRange];
-        if let Some(answer) = client
+        if let Some(response) = client
             .call(1, (Target::Leader(partition_id), &request, &[]), error_of)
             .await
             && client.expect(
                 "a deletion of records",
-                error_of(&answer.message),
+                error_of(&response.message),
                 &possible,
             )
         {

@@ -70,16 +70,16 @@ pub(super) async fn read_internal(
 ) -> Offset {
     let request = reader::request_for(partition_id, from, IsolationLevel::ReadUncommitted, 0);
     let error_of = |it: &FetchResponse| it.partitions[0].error;
-    let Some(answer) = client.call(1, (target, &request, &[]), error_of).await else {
+    let Some(response) = client.call(1, (target, &request, &[]), error_of).await else {
         return from;
     };
     let mut next = from;
-    for batch in split_batches(&answer.payload) {
+    for batch in split_batches(&response.payload) {
         match batch.and_then(|it| it.verify_crc().map(|()| it)) {
             Ok(batch) => next = batch.next_offset(),
             Err(error) => client.cluster.fail(format!(
                 "a damaged batch is served: {error}, by broker {} of an internal topic",
-                id_of(answer.by.node)
+                id_of(response.by.node)
             )),
         }
     }

@@ -16,9 +16,9 @@ pub(crate) async fn create(client: &mut Client, target: Target, name: &str) -> O
         validate_only: false,
         topics: vec![topic(name, 1, 2, &[("durability", "sync")])],
     };
-    let never_again = |_: &CreateTopicsResponse| ErrorCode::None;
-    let answer = client.call(1, (target, &request, &[]), never_again).await?;
-    Some(answer.message.topics[0].error)
+    let never_retry = |_: &CreateTopicsResponse| ErrorCode::None;
+    let response = client.call(1, (target, &request, &[]), never_retry).await?;
+    Some(response.message.topics[0].error)
 }
 
 /// Grows a topic to two partitions.
@@ -31,9 +31,9 @@ pub(crate) async fn grow(client: &mut Client, target: Target, name: &str) -> Opt
             count: 2,
         }],
     };
-    let never_again = |_: &CreatePartitionsResponse| ErrorCode::None;
-    let answer = client.call(1, (target, &request, &[]), never_again).await?;
-    Some(answer.message.topics[0].error)
+    let never_retry = |_: &CreatePartitionsResponse| ErrorCode::None;
+    let response = client.call(1, (target, &request, &[]), never_retry).await?;
+    Some(response.message.topics[0].error)
 }
 
 /// The topic's error in the metadata, and the number of its partitions.
@@ -45,8 +45,8 @@ pub(crate) async fn look_up(
     let request = MetadataRequest {
         topics: Some(vec![TopicSelector::Name(name.to_owned())]),
     };
-    let never_again = |_: &MetadataResponse| ErrorCode::None;
-    let answer = client.call(1, (target, &request, &[]), never_again).await?;
-    let told = &answer.message.topics[0];
-    Some((told.error, told.partitions.len()))
+    let never_retry = |_: &MetadataResponse| ErrorCode::None;
+    let response = client.call(1, (target, &request, &[]), never_retry).await?;
+    let result = &response.message.topics[0];
+    Some((result.error, result.partitions.len()))
 }

@@ -47,12 +47,12 @@ pub(super) async fn take_over(client: &mut Client) -> Sequences {
         current: None,
     };
     let error_of = |it: &InitTransactionsResponse| it.error;
-    let answer = client.call(
+    let response = client.call(
         UNLIMITED_TRIES,
         (Target::Transaction(ID), &request, &[]),
         error_of,
     );
-    let given = answer.await.unwrap().message;
+    let given = response.await.unwrap().message;
     client.expect("the start of a transactional producer", given.error, &[]);
     Sequences::new(given.producer_id, given.producer_epoch)
 }
@@ -85,10 +85,10 @@ async fn transact(
         topics: commit_of(topic, number as i64),
     };
     let error_of = |it: &TransactionOffsetCommitResponse| error_of(&it.0);
-    let answer = client
+    let response = client
         .call(TRIES, (Target::Group(GROUP), &request, &[]), error_of)
         .await?;
-    let error = error_of(&answer.message);
+    let error = error_of(&response.message);
     (client.expect("a commit in a transaction", error, &PRODUCER_FATAL_ERRORS)).then_some(())?;
 
     let (outcome, counted) = match once_in(4) {
@@ -105,17 +105,17 @@ async fn transact(
         outcome,
     };
     let error_of = |it: &EndTransactionResponse| it.error;
-    let told = client
+    let result = client
         .call(TRIES, (Target::Transaction(ID), &request, &[]), error_of)
         .await?
         .message;
     (client.expect(
         "the end of a transaction",
-        told.error,
+        result.error,
         &PRODUCER_FATAL_ERRORS,
     ))
     .then_some(())?;
     client.cluster.verify(|model| model.ended(number, outcome));
     client.cluster.model().count(counted);
-    Some(Sequences::new(told.producer_id, told.producer_epoch))
+    Some(Sequences::new(result.producer_id, result.producer_epoch))
 }

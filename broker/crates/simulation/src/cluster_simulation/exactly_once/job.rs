@@ -44,11 +44,11 @@ async fn run_once(workload: &Rc<Workload>, number: u32) -> Result<(), ApiError> 
             let Some(position) = position else {
                 continue;
             };
-            let (place, isolation) = ((Topic::Input, partition), IsolationLevel::ReadCommitted);
+            let (input, isolation) = ((Topic::Input, partition), IsolationLevel::ReadCommitted);
             let found = read(
                 workload,
                 &connection,
-                place,
+                input,
                 position,
                 isolation,
                 READ_BYTES,
@@ -87,15 +87,15 @@ async fn process(
             pause_micros(15_000..50_000).await;
         }
     };
-    let inputs = |place: i32| {
+    let inputs = |output: i32| {
         let offsets = found.records.iter().map(|(offset, _)| *offset);
-        let here = offsets.filter(|offset| (offset % 2) as i32 == place);
+        let here = offsets.filter(|offset| (offset % 2) as i32 == output);
         here.map(|offset| Some((partition, offset)))
             .collect::<Vec<_>>()
     };
     let writes = Topic::Output
         .partition_ids()
-        .map(|place| (place, inputs(place.1)));
+        .map(|output| (output, inputs(output.1)));
     let writes = writes.filter(|(_, inputs)| !inputs.is_empty());
     producer.write(transaction, writes.collect()).await?;
     fall_asleep().await;
@@ -108,7 +108,7 @@ async fn process(
         metadata: transaction.to_string(),
     };
     producer
-        .commit_offsets(&group(), member.claim(), vec![commit])
+        .commit_offsets(&group(), member.identity(), vec![commit])
         .await?;
     fall_asleep().await;
     Ok(())

@@ -25,15 +25,15 @@ pub(super) fn group() -> GroupId {
     GroupId::new("jobs")
 }
 
-pub(super) async fn ask_group(
+pub(super) async fn call_group(
     connection: &DirectConnection,
     command: &dyn Fn() -> Command,
 ) -> Result<Response, ApiError> {
-    let answer = connection.call(|router, _| {
+    let response = connection.call(|router, _| {
         let command = command();
         async move { router.group(group(), command, Duration::ZERO).await.result }
     });
-    answer.await
+    response.await
 }
 
 pub(super) struct Member {
@@ -59,7 +59,7 @@ impl Member {
         &self.owned
     }
 
-    pub(super) fn claim(&self) -> MemberIdentity {
+    pub(super) fn identity(&self) -> MemberIdentity {
         MemberIdentity {
             member_id: self.joined.as_ref().map(|(id, _)| id.clone()),
             instance_id: None,
@@ -77,8 +77,8 @@ impl Member {
         if changed == Ok(true) {
             self.workload.cluster.model().count("rebalances");
         }
-        changed.unwrap_or_else(|refusal| {
-            if refusal.code != ErrorCode::RebalanceInProgress {
+        changed.unwrap_or_else(|error| {
+            if error.code != ErrorCode::RebalanceInProgress {
                 self.joined = None;
             }
             self.owned.clear();
@@ -111,7 +111,7 @@ impl Member {
             classic: None,
         };
         let Response::Heartbeat(reply) =
-            ask_group(&self.connection, &|| Command::Heartbeat(heartbeat.clone())).await?
+            call_group(&self.connection, &|| Command::Heartbeat(heartbeat.clone())).await?
         else {
             panic!("a heartbeat has another answer");
         };
@@ -130,17 +130,17 @@ impl Member {
                 instance_id: None,
                 generation,
             };
-            match ask_group(&self.connection, &|| {
+            match call_group(&self.connection, &|| {
                 Command::ClassicHeartbeat(heartbeat.clone())
             })
             .await
             {
-                Err(refusal) if refusal.code == ErrorCode::RebalanceInProgress => {}
-                answer => return answer.map(|_| false),
+                Err(error) if error.code == ErrorCode::RebalanceInProgress => {}
+                response => return response.map(|_| false),
             }
         }
         let join = JoinRequest {
-            member_id: self.claim().member_id,
+            member_id: self.identity().member_id,
             instance_id: None,
             client_id: String::new(),
             client_host: String::new(),
@@ -155,7 +155,7 @@ impl Member {
             supports_skip_assignment: false,
             reason: None,
         };
-        let Response::Joined(joined) = ask_group(&self.connection, &|| {
+        let Response::Joined(joined) = call_group(&self.connection, &|| {
             Command::Join(join.clone(), random_uuid())
         })
         .await?
@@ -165,8 +165,8 @@ impl Member {
         self.joined = Some((joined.member_id.clone(), joined.generation));
         // Rotate the assignment with every generation.
         let count = joined.members.len() as i32;
-        let assignments = (0..).zip(joined.members).map(|(turn, member)| {
-            let own = (0..PARTITIONS).filter(|it| (it + joined.generation) % count == turn);
+        let assignments = (0..).zip(joined.members).map(|(index, member)| {
+            let own = (0..PARTITIONS).filter(|it| (it + joined.generation) % count == index);
             Assignment {
                 member_id: member.member_id,
                 assignment: own.map(|it| it as u8).collect(),
@@ -181,7 +181,7 @@ impl Member {
             protocol: None,
         };
         let Response::Synced(synced) =
-            ask_group(&self.connection, &|| Command::Sync(sync.clone())).await?
+            call_group(&self.connection, &|| Command::Sync(sync.clone())).await?
         else {
             panic!("a sync has another answer");
         };

@@ -71,7 +71,7 @@ fn run_seeds(first_epoch: i16) {
 }
 
 #[test]
-fn a_seed_takes_the_same_way_twice() {
+fn a_seed_is_deterministic() {
     assert_eq!(run_seed(1, 0), run_seed(1, 0));
 }
 
@@ -88,15 +88,15 @@ macro_rules! caught {
 
 caught! {
     markers_before_the_decision_is_durable_are_caught: transaction, MarkersBeforePrepareIsDurable;
-    a_batch_that_is_not_enlisted_is_caught: partition, VerificationSkipped;
+    an_unverified_batch_is_caught: partition, VerificationSkipped;
     a_stable_offset_past_an_unflushed_marker_is_caught: corelog_log, StablePastUnflushedMarker;
-    an_aborted_list_lost_at_a_checkpoint_is_caught: corelog_log, TxnIndexLostAtCheckpoint;
+    a_transaction_index_lost_at_a_checkpoint_is_caught: corelog_log, TxnIndexLostAtCheckpoint;
     an_open_transaction_lost_at_a_replay_is_caught: corelog_log, OpenTransactionLostAtReplay;
     pending_offsets_that_are_shown_are_caught: group::coordinator, PendingOffsetsShown;
-    a_late_end_that_is_taken_is_caught: transaction, LateEndTaken;
+    an_accepted_late_end_txn_is_caught: transaction, LateEndTaken;
     an_epoch_that_is_not_raised_is_caught: transaction, EpochNotRaised;
     a_marker_compacted_before_its_records_is_caught: corelog_log, MarkerCompactedBeforeItsRecords;
-    an_old_list_with_a_new_segment_is_caught: corelog_log, StaleTxnIndexKept;
+    a_stale_transaction_index_is_caught: corelog_log, StaleTxnIndexKept;
 }
 
 fn run_seed(seed: u64, first_epoch: i16) -> Result<RunReport, String> {
@@ -141,7 +141,7 @@ async fn run(cluster: &Rc<Cluster>, first_epoch: i16) -> Result<(), String> {
     let settled = timeout(SETTLE_TIMEOUT, async {
         readers::all_are_stable(&workload).await;
         let jobs = join_all((0..job::JOBS).map(|number| job::run(&workload, number)));
-        select(jobs, pin!(readers::all_inputs_are_taken(&workload))).await;
+        select(jobs, pin!(readers::all_inputs_are_consumed(&workload))).await;
         readers::all_are_stable(&workload).await;
     });
     let is_settled = settled.await.is_ok();

@@ -128,14 +128,14 @@ impl Producer {
             timeout_ms,
             connected,
         };
-        let answer = ask(workload, &connection, &id, &init).await?;
+        let response = call_coordinator(workload, &connection, &id, &init).await?;
         Ok(Self {
             workload: Rc::clone(workload),
             connection,
             id,
             protocol: pick(&[Protocol::V1, Protocol::V2]),
             timeout_ms,
-            identity: identity(answer),
+            identity: identity(response),
             sequences: RefCell::default(),
         })
     }
@@ -149,7 +149,7 @@ impl Producer {
         let partitions = writes
             .iter()
             .map(|(partition_id, _)| self.workload.id(*partition_id));
-        self.enlist(partitions.collect()).await?;
+        self.add_partitions(partitions.collect()).await?;
         let batches = writes.into_iter();
         let batches = batches
             .map(|(partition_id, inputs)| self.write_batch(transaction, partition_id, inputs));
@@ -207,7 +207,7 @@ impl Producer {
         by: MemberIdentity,
         commits: Vec<Commit>,
     ) -> Result<(), ApiError> {
-        self.enlist(vec![self.workload.offsets_partition]).await?;
+        self.add_partitions(vec![self.workload.offsets_partition]).await?;
         let sent = self.connection.call(|router, connected| {
             let command = coordinator::Command::CommitInTransaction {
                 by: by.clone(),
@@ -229,14 +229,14 @@ impl Producer {
         written: Result<(), ApiError>,
     ) -> Result<bool, ApiError> {
         let workload = Rc::clone(&self.workload);
-        if let Err(refusal) = &written
+        if let Err(error) = &written
             && workload.cluster.should_inject_fault(3)
         {
-            return Err(refusal.clone());
+            return Err(error.clone());
         }
         workload.notify_transaction_end();
-        let mut is_sound = written.is_ok();
-        if is_sound && !workload.cluster.should_inject_fault(4) {
+        let mut is_intact = written.is_ok();
+        if is_intact && !workload.cluster.should_inject_fault(4) {
             workload.model().commit_sent(transaction);
             match self.send_end(TransactionOutcome::Commit).await {
                 Ok(()) => {
@@ -245,11 +245,11 @@ impl Producer {
                         .end_acknowledged(transaction, TransactionOutcome::Commit);
                     return Ok(true);
                 }
-                Err(refusal) if refusal.code == ErrorCode::TransactionAbortable => is_sound = false,
-                Err(refusal) => return Err(refusal),
+                Err(error) if error.code == ErrorCode::TransactionAbortable => is_intact = false,
+                Err(error) => return Err(error),
             }
         }
-        if is_sound || self.protocol == Protocol::V2 {
+        if is_intact || self.protocol == Protocol::V2 {
             self.send_end(TransactionOutcome::Abort).await?;
         } else {
             // The sequences may have gaps, so bump the epoch, which also aborts (KIP-360).
@@ -258,8 +258,8 @@ impl Producer {
                 timeout_ms: self.timeout_ms,
                 connected,
             };
-            let answer = ask(&workload, &self.connection, &self.id, &init).await?;
-            self.continue_as(identity(answer));
+            let response = call_coordinator(&workload, &self.connection, &self.id, &init).await?;
+            self.continue_as(identity(response));
         }
         workload
             .model()
@@ -274,9 +274,9 @@ impl Producer {
             protocol: self.protocol,
             connected,
         };
-        let answer = ask(&self.workload, &self.connection, &self.id, &end).await?;
+        let response = call_coordinator(&self.workload, &self.connection, &self.id, &end).await?;
         if self.protocol == Protocol::V2 {
-            self.continue_as(identity(answer));
+            self.continue_as(identity(response));
         }
         Ok(())
     }
@@ -290,17 +290,17 @@ impl Producer {
     }
 
     /// AddPartitionsToTxn, which only V1 producers send.
-    async fn enlist(&self, partitions: Vec<TopicPartition>) -> Result<(), ApiError> {
+    async fn add_partitions(&self, partitions: Vec<TopicPartition>) -> Result<(), ApiError> {
         if self.protocol == Protocol::V2 || partitions.is_empty() {
             return Ok(());
         }
-        let enlist = |connected| Command::AddPartitions {
+        let add_partitions = |connected| Command::AddPartitions {
             producer: self.identity,
             partitions: partitions.clone(),
             protocol: Protocol::V1,
             connected,
         };
-        ask(&self.workload, &self.connection, &self.id, &enlist)
+        call_coordinator(&self.workload, &self.connection, &self.id, &add_partitions)
             .await
             .map(drop)
     }
@@ -314,30 +314,30 @@ impl Producer {
     }
 }
 
-async fn ask(
+async fn call_coordinator(
     workload: &Workload,
     connection: &DirectConnection,
     id: &TransactionalId,
     command: &dyn Fn(Instant) -> Command,
 ) -> Result<Response, ApiError> {
-    let answer = connection.call(|router, connected| {
+    let response = connection.call(|router, connected| {
         let (id, command) = (id.clone(), command(connected));
         async move { router.transaction(id, command).await.result }
     });
-    expected(workload, "a command", answer.await)
+    expected(workload, "a command", response.await)
 }
 
-fn expected<T>(workload: &Workload, what: &str, answer: Result<T, ApiError>) -> Result<T, ApiError> {
-    match &answer {
-        Err(refusal) if !EXPECTED.contains(&refusal.code) => {
+fn expected<T>(workload: &Workload, what: &str, response: Result<T, ApiError>) -> Result<T, ApiError> {
+    match &response {
+        Err(error) if !EXPECTED.contains(&error.code) => {
             workload.model().fail(format!(
-                "{what} that keeps the rules is refused: {refusal:?}"
+                "{what} that keeps the rules is refused: {error:?}"
             ));
         }
-        Err(refusal) => workload.cluster.model().count(event_of(refusal.code)),
+        Err(error) => workload.cluster.model().count(event_of(error.code)),
         Ok(_) => {}
     }
-    answer
+    response
 }
 
 /// The coverage event that an expected error counts as.
@@ -352,8 +352,8 @@ fn event_of(error: ErrorCode) -> &'static str {
     }
 }
 
-fn identity(answer: Response) -> ProducerIdAndEpoch {
-    match answer {
+fn identity(response: Response) -> ProducerIdAndEpoch {
+    match response {
         Response::Producer(identity) => identity,
         other => panic!("a producer was asked for, and it says {other:?}"),
     }

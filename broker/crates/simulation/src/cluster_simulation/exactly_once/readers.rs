@@ -17,7 +17,7 @@ use futures_util::future::join;
 
 use super::super::clients::direct::DirectConnection;
 use super::super::random::{draw, once_in, pause_micros, pick};
-use super::member::ask_group;
+use super::member::call_group;
 use super::model::{CommittedRecords, Value};
 use super::workload::{PARTITIONS, PartitionId, Topic, Workload, all_partitions};
 
@@ -142,7 +142,7 @@ pub(super) async fn read(
         workload.process_run(),
         workload.model().stable(partition_id, workload.process_run()),
     );
-    let answer = connection.call(|router, _| {
+    let response = connection.call(|router, _| {
         let command = FetchCommand {
             topic_partition: workload.id(partition_id),
             leader_epoch: None,
@@ -157,18 +157,18 @@ pub(super) async fn read(
         };
         async move {
             let outcome = router.fetch(command).await;
-            if let Err(refusal) = &outcome.result {
+            if let Err(error) = &outcome.result {
                 let is_beyond = outcome
                     .marks
                     .is_some_and(|it| from > it.high_watermark.get());
-                let is_wrong = match refusal.code {
+                let is_wrong = match error.code {
                     ErrorCode::OffsetOutOfRange => !is_beyond,
                     // This simulation injects no corruption.
                     ErrorCode::CorruptMessage => true,
                     code => !code.is_retriable(),
                 };
                 if is_wrong {
-                    return Err(ApiError::new(WRONGLY_REJECTED, format!("{refusal:?}")));
+                    return Err(ApiError::new(WRONGLY_REJECTED, format!("{error:?}")));
                 }
             }
             let fetched = outcome
@@ -177,11 +177,11 @@ pub(super) async fn read(
             Ok((fetched, outcome.marks.unwrap()))
         }
     });
-    let (fetched, marks) = answer.await.inspect_err(|refusal| {
-        if refusal.code == WRONGLY_REJECTED {
+    let (fetched, marks) = response.await.inspect_err(|error| {
+        if error.code == WRONGLY_REJECTED {
             workload
                 .model()
-                .fail(format!("{partition_id:?} at {from}: {}", refusal.message));
+                .fail(format!("{partition_id:?} at {from}: {}", error.message));
         }
     })?;
     let mut model = workload.model();
@@ -267,7 +267,7 @@ pub(super) async fn group_offset(
         topics: Some(vec![(Topic::Input.name().to_owned(), vec![index])]),
         require_stable,
     };
-    let Response::Offsets(topics) = ask_group(connection, &|| command.clone()).await? else {
+    let Response::Offsets(topics) = call_group(connection, &|| command.clone()).await? else {
         panic!("offsets were asked for");
     };
     if topics[0].unstable.contains(&index) {
@@ -318,7 +318,7 @@ pub(super) async fn all_are_stable(workload: &Rc<Workload>) {
 }
 
 /// Waits until the group has committed offsets past all inputs.
-pub(super) async fn all_inputs_are_taken(workload: &Rc<Workload>) {
+pub(super) async fn all_inputs_are_consumed(workload: &Rc<Workload>) {
     let connection = workload.connect();
     for partition_id in Topic::Input.partition_ids() {
         let (records, _) = read_all(workload, partition_id, ReadCommitted).await;

@@ -19,7 +19,7 @@ pub(crate) enum Change {
 
 #[derive(Default)]
 pub(crate) struct Commands {
-    answered: Vec<(String, Change)>,
+    acknowledged: Vec<(String, Change)>,
     /// Unacknowledged retention changes, which may take effect at any later time.
     in_doubt: BTreeSet<u64>,
     /// The last acknowledged retention of each topic.
@@ -41,21 +41,21 @@ impl Commands {
 impl Model {
     /// Records an acknowledged change. The responding broker has applied it, so the newest image
     /// must contain it.
-    pub(crate) fn answered(&mut self, topic: &str, change: Change) -> Result<(), String> {
+    pub(crate) fn record_response(&mut self, topic: &str, change: Change) -> Result<(), String> {
         self.count("commands answered");
         if let Change::Retention(millis) = change {
             self.commands.in_doubt.remove(&millis);
             self.commands.retentions.insert(topic.to_owned(), millis);
         }
         self.check_change(&self.metadata.newest().unwrap(), topic, &change)?;
-        self.commands.answered.push((topic.to_owned(), change));
+        self.commands.acknowledged.push((topic.to_owned(), change));
         Ok(())
     }
 
     pub(crate) fn check_commands(&self) -> Result<(), String> {
         let image = self.metadata.newest().unwrap();
-        let mut answered = self.commands.answered.iter();
-        answered.try_for_each(|(topic, change)| self.check_change(&image, topic, change))
+        let mut acknowledged = self.commands.acknowledged.iter();
+        acknowledged.try_for_each(|(topic, change)| self.check_change(&image, topic, change))
     }
 
     fn check_change(

@@ -32,12 +32,12 @@ impl Model {
     /// Checks that the leader of `epoch` could still hold its lease when the request was sent.
     pub(crate) fn check_lease(
         &self,
-        asked: &RequestContext,
+        context: &RequestContext,
         epoch: LeaderEpoch,
     ) -> Result<(), String> {
-        let partition = &self.partitions.0[&asked.partition_id];
+        let partition = &self.partitions.0[&context.partition_id];
         let deposed_at = partition.history.deposed_at(epoch);
-        let late = deposed_at.map_or(Duration::ZERO, |at| asked.at.saturating_sub(at));
+        let late = deposed_at.map_or(Duration::ZERO, |at| context.at.saturating_sub(at));
         // A sole replica needs no lease.
         ensure!(
             late <= LEASE_MAX || partition.was_alone || !partition.is_lossless(),
@@ -50,15 +50,15 @@ impl Model {
     /// Checks that the latest offset from ListOffsets never decreases, even across leaders.
     pub(crate) fn listed(
         &mut self,
-        asked: &RequestContext,
+        context: &RequestContext,
         epoch: LeaderEpoch,
         end: Offset,
     ) -> Result<(), String> {
         self.count("ends listed");
-        self.check_lease(asked, epoch)?;
-        let partition = self.partitions.0.get_mut(&asked.partition_id).unwrap();
+        self.check_lease(context, epoch)?;
+        let partition = self.partitions.0.get_mut(&context.partition_id).unwrap();
         partition.listed_end = partition.listed_end.max(end);
-        let known = asked.listed_end.max(asked.high_watermark);
+        let known = context.listed_end.max(context.high_watermark);
         ensure!(
             end >= known || !partition.is_lossless(),
             "an old end is listed: {end} for {} in epoch {epoch}, after {known} was shown",
@@ -80,7 +80,7 @@ impl Model {
             LeaderEpoch::new(epoch.get() + 1),
         );
         let successor = partition.history.leaderships.get(&next);
-        let successor = successor.filter(|_| partition.handed_over.contains(&next));
+        let successor = successor.filter(|_| partition.transferred_epochs.contains(&next));
         ensure!(
             successor.is_none_or(|it| offset < it.inherited_end) || !partition.is_lossless(),
             "a hand-over loses a record: offset {offset} of {} was acknowledged before {successor:?}",

@@ -26,7 +26,7 @@ pub(crate) struct Metadata {
     /// The latest voter set, with the index of its entry.
     voters: (u64, BTreeSet<BrokerId>),
     /// Voters whose removal was ever requested.
-    doubtful_voters: BTreeSet<BrokerId>,
+    unconfirmed_voters: BTreeSet<BrokerId>,
     lost_disk: Option<Node>,
     deletion_requested: BTreeSet<String>,
     /// Whether a reassignment was ever requested.
@@ -183,16 +183,16 @@ impl Metadata {
     }
 
     /// The voters that no request in flight can remove.
-    pub(crate) fn sure_voters(&self) -> BTreeSet<BrokerId> {
-        self.voters() - &self.doubtful_voters
+    pub(crate) fn confirmed_voters(&self) -> BTreeSet<BrokerId> {
+        self.voters() - &self.unconfirmed_voters
     }
 
     pub(crate) fn may_lose_its_vote(&mut self, broker: BrokerId) {
-        self.doubtful_voters.insert(broker);
+        self.unconfirmed_voters.insert(broker);
     }
 
     pub(crate) fn can_lose_a_disk(&self) -> bool {
-        self.lost_disk.is_none() && self.sure_voters().len() >= 3
+        self.lost_disk.is_none() && self.confirmed_voters().len() >= 3
     }
 
     pub(crate) fn loses_its_disk(&mut self, node: Node) {

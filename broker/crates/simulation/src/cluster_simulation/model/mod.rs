@@ -17,13 +17,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use corelog_controller::observer::ObservedEvent as ControllerSight;
-use corelog_log::observer::ObservedEvent as LogSight;
+use corelog_controller::observer::ObservedEvent as ControllerEvent;
+use corelog_log::observer::ObservedEvent as LogEvent;
 use corelog_metadata::MetadataImage;
 use corelog_protocol::{PartitionIndex, TopicId};
-use corelog_replica::observer::ObservedEvent as ReplicaSight;
+use corelog_replica::observer::ObservedEvent as ReplicaEvent;
 use corelog_runtime::sim::World;
-use corelog_shard::observer::ObservedEvent as ShardSight;
+use corelog_shard::observer::ObservedEvent as ShardEvent;
 
 use super::plan::Node;
 use crate::observer::ObservedEvent;
@@ -68,28 +68,28 @@ impl Model {
 
     /// Checks a broker event, and returns whether it is a notable state change.
     pub(super) fn observe(&mut self, node: Node, event: ObservedEvent) -> Result<bool, String> {
-        if let ObservedEvent::Controller(ControllerSight::Opened(image))
-        | ObservedEvent::Shard(ShardSight::Applied(image)) = &event
+        if let ObservedEvent::Controller(ControllerEvent::Opened(image))
+        | ObservedEvent::Shard(ShardEvent::Applied(image)) = &event
         {
             self.observe_image(image)?;
         }
         let metadata = &mut self.metadata;
-        if matches!(event, ObservedEvent::Controller(ControllerSight::Opened(_)))
+        if matches!(event, ObservedEvent::Controller(ControllerEvent::Opened(_)))
             && self.bad_disks.is_corrupted(node)
         {
             metadata.may_have_forgotten(node);
         }
         let (is_new, what) = match event {
-            ObservedEvent::Controller(ControllerSight::Opened(image)) => {
+            ObservedEvent::Controller(ControllerEvent::Opened(image)) => {
                 return metadata.opened(node, &image).map(|()| true);
             }
-            ObservedEvent::Shard(ShardSight::Applied(image)) => {
+            ObservedEvent::Shard(ShardEvent::Applied(image)) => {
                 (metadata.applied(node, &image), "images applied")
             }
-            ObservedEvent::Log(LogSight::Batch(batch)) => {
+            ObservedEvent::Log(LogEvent::Batch(batch)) => {
                 return self.appended(node, &batch).map(|()| false);
             }
-            ObservedEvent::Replica(ReplicaSight::PartitionOffsets {
+            ObservedEvent::Replica(ReplicaEvent::PartitionOffsets {
                 log,
                 marks,
                 told_start,
@@ -98,20 +98,20 @@ impl Model {
                 let led = leads.then_some(told_start);
                 return self.offsets_changed(node, &log, marks, led).map(|()| false);
             }
-            ObservedEvent::Log(LogSight::Truncated) => (true, "logs cut"),
-            ObservedEvent::Shard(ShardSight::Role(_, None)) => return Ok(false),
-            ObservedEvent::Shard(ShardSight::Role(id, Some(epoch))) => {
+            ObservedEvent::Log(LogEvent::Truncated) => (true, "logs cut"),
+            ObservedEvent::Shard(ShardEvent::Role(_, None)) => return Ok(false),
+            ObservedEvent::Shard(ShardEvent::Role(id, Some(epoch))) => {
                 let process_run = self.process_runs.now(node);
                 metadata.leads_partition(process_run, (id.topic_id, id.partition), epoch)?;
                 (true, "partitions taken over")
             }
-            ObservedEvent::Controller(ControllerSight::LeadsTerm(term)) => {
+            ObservedEvent::Controller(ControllerEvent::LeadsTerm(term)) => {
                 (metadata.leads_term(node, term)?, "elections")
             }
-            ObservedEvent::Controller(ControllerSight::Voters(index, voters)) => {
+            ObservedEvent::Controller(ControllerEvent::Voters(index, voters)) => {
                 (metadata.vote(index, voters), "changes of voters")
             }
-            ObservedEvent::Controller(ControllerSight::SnapshotInstalled) => {
+            ObservedEvent::Controller(ControllerEvent::SnapshotInstalled) => {
                 (true, "snapshots installed")
             }
         };

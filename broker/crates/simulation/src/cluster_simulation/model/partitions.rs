@@ -32,7 +32,7 @@ pub(super) struct Partition {
     /// The leader epochs in which it was recovering, each with the epoch in which that began.
     pub(super) recoveries: BTreeMap<LeaderEpoch, LeaderEpoch>,
     /// The leader epochs that began with a leader transfer.
-    pub(super) handed_over: BTreeSet<LeaderEpoch>,
+    pub(super) transferred_epochs: BTreeSet<LeaderEpoch>,
     /// The highest offset in any DeleteRecords request.
     pub(super) deletable_below: Offset,
     /// The highest latest offset that ListOffsets has returned.
@@ -89,7 +89,7 @@ impl Partition {
             self.recoveries.insert(state.leader_epoch, since);
         }
         if state.is_leader_transferred {
-            self.handed_over.insert(state.leader_epoch);
+            self.transferred_epochs.insert(state.leader_epoch);
         }
     }
 

@@ -142,7 +142,7 @@ impl Model {
             partition.recoveries.contains_key(&epoch) || self.may_lose_unmarked(partition);
         let breaks = partition.awaits_loss_point(epoch) || checked.is_err() && may_lose;
         let cause = self.cause_of_loss(partition, node);
-        let is_leader_transferred = partition.handed_over.contains(&epoch);
+        let is_leader_transferred = partition.transferred_epochs.contains(&epoch);
         let history = &mut self.partitions.0.get_mut(&partition_id).unwrap().history;
         match breaks {
             true => history.record_loss_point(epoch, held, cause),

@@ -19,7 +19,7 @@ use super::super::plan::{Node, id_of};
 use super::super::random::pause;
 use super::fixture::{Fixture, within};
 
-const FOLDER: &str = "data/scene-0";
+const DIRECTORY: &str = "data/scene-0";
 
 /// The two replicas with the newest records lose power. On one, a bit flips in the journal's last
 /// write, which looks like a torn write. It restarts first. If it were elected, the other would
@@ -39,7 +39,7 @@ pub(super) async fn a_bit_flips_in_the_last_write(cluster: &Rc<Cluster>) {
 
 /// All three brokers crash at once. One restarts on a rolled-back data directory, and the old
 /// leader much later.
-pub(super) async fn all_die_and_one_folder_goes_back(cluster: &Rc<Cluster>) {
+pub(super) async fn all_crash_and_one_directory_is_rolled_back(cluster: &Rc<Cluster>) {
     let mut fixture = Fixture::set(cluster, "sync").await;
     let [leader, second, third] = fixture.replicas_leader_first();
     let mut disk = BadDisk::new(cluster, second, CorruptionScope::Everything);
@@ -70,12 +70,12 @@ pub(super) async fn segments_are_lost(cluster: &Rc<Cluster>) {
             fixture.write(4).await;
         }
         fixture.stop(leader).await;
-        disk.lose(&lost.map_or(FOLDER.into(), |it| segments(cluster, leader).remove(it)));
+        disk.lose(&lost.map_or(DIRECTORY.into(), |it| segments(cluster, leader).remove(it)));
         fixture.start(leader).await;
         fixture.until_in_sync(&all).await;
         let waits_for = RefCell::default();
         let compared =
-            inspector::compare_replicas(cluster, fixture.partition_id, FOLDER, &waits_for);
+            inspector::compare_replicas(cluster, fixture.partition_id, DIRECTORY, &waits_for);
         let compared = timeout(Duration::from_secs(3), compared).await;
         let compared = compared.unwrap_or_else(|_| Err(waits_for.take()));
         cluster.check(compared.map_err(|why| format!("an incomplete replica is in sync: {why}")));
@@ -149,7 +149,7 @@ async fn read_from_damaged_leader(cluster: &Rc<Cluster>, damage: impl FnOnce(Nod
 
 /// A partition's only replica moves to a broker, whose `metadata` is then rolled back to before the
 /// move. That broker still has the only copy of the records.
-pub(super) async fn the_metadata_goes_back(cluster: &Rc<Cluster>) {
+pub(super) async fn the_metadata_is_rolled_back(cluster: &Rc<Cluster>) {
     let mut fixture = Fixture::set(cluster, "sync").await;
     let topic = admin::topic("single", 1, 1, &[]);
     admin::create(&mut fixture.client, UNLIMITED_TRIES, vec![topic]).await;
@@ -205,6 +205,6 @@ pub(super) async fn a_bit_flips_in_the_format_of_a_checkpoint(cluster: &Rc<Clust
 fn segments(cluster: &Cluster, node: Node) -> Vec<PathBuf> {
     let files = cluster.machine(node).disk().files().into_iter();
     let is_segment =
-        |it: &PathBuf| it.starts_with(FOLDER) && it.extension() == Some(OsStr::new("log"));
+        |it: &PathBuf| it.starts_with(DIRECTORY) && it.extension() == Some(OsStr::new("log"));
     files.map(|(path, _)| path).filter(is_segment).collect()
 }

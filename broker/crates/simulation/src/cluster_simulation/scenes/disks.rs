@@ -39,7 +39,7 @@ pub(super) async fn a_new_disk_is_down_at_the_removal(cluster: &Rc<Cluster>) {
     fixture.until_in_sync(&[leader, second]).await;
     cluster.start(third);
     within(cluster, "the new disk to join", async {
-        while cluster.next_seen().await != third {}
+        while cluster.next_state_change().await != third {}
     })
     .await;
     fixture.kill(third);
@@ -119,7 +119,7 @@ pub(super) async fn a_flipped_bit_stays_alone(cluster: &Rc<Cluster>) {
 
 /// lavinmq#2151. The leader keeps sending heartbeats while its disk hangs. It cannot apply the
 /// image that deposes it, but must still give up its lease.
-pub(super) async fn a_disk_that_never_answers(cluster: &Rc<Cluster>) {
+pub(super) async fn a_disk_stalls_forever(cluster: &Rc<Cluster>) {
     let mut fixture = Fixture::set(cluster, "sync").await;
     let leader = fixture.replicas_leader_first()[0];
     cluster.tell(leader, "has a stalled disk");

@@ -120,13 +120,13 @@ impl Fixture {
         reader::list_end(&mut self.client, 1, Target::Node(node), self.partition_id).await;
     }
 
-    pub(super) async fn until(&self, what: &str, has_come: impl Fn(&PartitionImage) -> bool) {
-        self.poll_state(what, &has_come).await;
+    pub(super) async fn until(&self, what: &str, condition: impl Fn(&PartitionImage) -> bool) {
+        self.poll_state(what, &condition).await;
     }
 
-    async fn poll_state(&self, what: &str, has_come: &dyn Fn(&PartitionImage) -> bool) {
+    async fn poll_state(&self, what: &str, condition: &dyn Fn(&PartitionImage) -> bool) {
         within(&self.cluster, what, async {
-            while !has_come(&self.state()) {
+            while !condition(&self.state()) {
                 pause(1..3).await;
             }
         })
@@ -134,18 +134,18 @@ impl Fixture {
     }
 
     pub(super) async fn until_in_sync(&self, nodes: &[Node]) {
-        let is_so = |it: &PartitionImage| {
+        let condition = |it: &PartitionImage| {
             let in_sync = &it.in_sync_replicas;
             in_sync.len() == nodes.len() && nodes.iter().all(|it| in_sync.contains(&id_of(*it)))
         };
-        self.until(&format!("{} replicas in sync", nodes.len()), is_so)
+        self.until(&format!("{} replicas in sync", nodes.len()), condition)
             .await;
     }
 
     /// Waits for and returns a leader other than `node`.
     pub(super) async fn until_deposed(&self, node: Node) -> Node {
-        let is_so = |it: &PartitionImage| it.leader.is_some_and(|it| it != id_of(node));
-        self.until("the next leader", is_so).await;
+        let condition = |it: &PartitionImage| it.leader.is_some_and(|it| it != id_of(node));
+        self.until("the next leader", condition).await;
         self.replicas_leader_first()[0]
     }
 

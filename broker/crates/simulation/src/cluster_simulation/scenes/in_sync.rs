@@ -23,7 +23,7 @@ pub(super) async fn the_last_replica_loses_power(cluster: &Rc<Cluster>) {
 
 /// Jepsen's 2013 finding in Kafka 0.8. The ISR shrinks to the leader, which keeps acknowledging,
 /// and then dies.
-pub(super) async fn a_lonely_leader_dies(cluster: &Rc<Cluster>) {
+pub(super) async fn the_only_isr_member_crashes(cluster: &Rc<Cluster>) {
     let mut fixture = Fixture::set(cluster, "sync").await;
     let [leader, second, third] = fixture.replicas_leader_first();
     fixture.cut(leader, [second, third]);
@@ -73,7 +73,7 @@ pub(super) async fn joining_below_the_minimum(cluster: &Rc<Cluster>) {
 
 /// Jepsen's finding in Bufstream 0.1.0: even without faults, offsets are acknowledged before they
 /// are committed.
-pub(super) async fn an_offset_is_told_after_its_commit(cluster: &Rc<Cluster>) {
+pub(super) async fn an_offset_is_exposed_only_after_its_commit(cluster: &Rc<Cluster>) {
     let mut fixture = Fixture::set(cluster, "memory").await;
     let [leader, second, _] = fixture.replicas_leader_first();
     fixture.delay(leader, second, 20);

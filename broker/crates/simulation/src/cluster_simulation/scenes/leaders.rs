@@ -121,7 +121,7 @@ pub(super) async fn a_paused_leader_wakes_up(cluster: &Rc<Cluster>) {
 
 /// A leader is partitioned from the controller, but its followers keep renewing its lease. It
 /// learns late that they follow a new leader.
-pub(super) async fn a_leader_hears_late_of_the_next(cluster: &Rc<Cluster>) {
+pub(super) async fn a_leader_learns_late_of_its_successor(cluster: &Rc<Cluster>) {
     let mut fixture = Fixture::set(cluster, "sync").await;
     let replicas_leader_first = fixture.replicas_leader_first();
     let [leader, second, third] = replicas_leader_first;
@@ -146,7 +146,7 @@ pub(super) async fn a_leader_hears_late_of_the_next(cluster: &Rc<Cluster>) {
 
 /// Likewise for a coordinator, which serves reads on its lease alone. Its successor must accept no
 /// commit until that lease has expired.
-pub(super) async fn a_coordinator_hears_late_of_the_next(cluster: &Rc<Cluster>) {
+pub(super) async fn a_coordinator_learns_late_of_its_successor(cluster: &Rc<Cluster>) {
     let mut fixture = Fixture::set(cluster, "sync").await;
     let topic = fixture.partition_id;
     commit_all(&mut fixture, topic, 0..1).await;
@@ -204,7 +204,7 @@ pub(super) async fn a_slow_start_leads_nothing(cluster: &Rc<Cluster>) {
 
 /// KAFKA-20554. A leader is drained while records acknowledged with acks=1 are still being
 /// replicated.
-pub(super) async fn a_hand_over_loses_nothing(cluster: &Rc<Cluster>) {
+pub(super) async fn a_leader_transfer_loses_nothing(cluster: &Rc<Cluster>) {
     let mut fixture = Fixture::set(cluster, "sync").await;
     let [leader, second, third] = fixture.replicas_leader_first();
     fixture.delay(leader, second, 60);

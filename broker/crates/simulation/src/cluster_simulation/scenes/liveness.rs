@@ -96,7 +96,7 @@ pub(super) async fn nobody_can_dial_the_controller(cluster: &Rc<Cluster>) {
 }
 
 /// Producers use the Java client's 30 s timeout, while a new leader is elected after 3 s.
-pub(super) async fn a_leader_is_cut_off_under_a_patient_producer(cluster: &Rc<Cluster>) {
+pub(super) async fn a_leader_is_isolated_under_a_long_produce_timeout(cluster: &Rc<Cluster>) {
     let mut producers = Producers::start(cluster, SMALL).await;
     producers.set_timeout_ms(30_000);
     for other in [0, 2] {

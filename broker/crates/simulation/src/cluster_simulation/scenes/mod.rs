@@ -63,19 +63,19 @@ scenes! {
         corelog_controller::DegradedSuccessor => "circles";
     liveness::the_controller_cannot_dial_a_broker, progress:
         corelog_controller::StalledMetadataIgnored => "stands still";
-    liveness::a_leader_is_cut_off_under_a_patient_producer, progress:
+    liveness::a_leader_is_isolated_under_a_long_produce_timeout, progress:
         partition::LeaseNeverExpires => "stands still";
     liveness::nobody_can_dial_the_controller, progress:
         corelog_controller::UnreachableControllerStays => "stands still";
     in_sync::the_last_replica_loses_power, dedicated_controllers:
         corelog_controller::LostTailStaysElectable => "lacks committed records";
-    in_sync::a_lonely_leader_dies, dedicated_controllers:
+    in_sync::the_only_isr_member_crashes, dedicated_controllers:
         partition::MinimumIgnored => "lacks committed records";
     in_sync::a_shrink_is_awaited, dedicated_controllers:
         partition::ShrinkNotAwaited => "lacks committed records";
     in_sync::joining_below_the_minimum, dedicated_controllers:
         partition::JoinBelowHighWatermark => "lacks committed records";
-    in_sync::an_offset_is_told_after_its_commit, combined_nodes:
+    in_sync::an_offset_is_exposed_only_after_its_commit, combined_nodes:
         partition::AcknowledgedAtOnce => "told before its commit";
     epochs::two_restarts_in_a_row, dedicated_controllers:
         partition::TruncationByHighWatermark => "lacks committed records";
@@ -94,19 +94,19 @@ scenes! {
         corelog_shard::GroupsLoadedShort => "a commit is lost";
     leaders::a_paused_leader_wakes_up, dedicated_controllers:
         partition::LeaseNeverExpires => "a deposed leader answers";
-    leaders::a_leader_hears_late_of_the_next, dedicated_controllers:
+    leaders::a_leader_learns_late_of_its_successor, dedicated_controllers:
         partition::EndNotConfirmed => "an old end is listed";
-    leaders::a_coordinator_hears_late_of_the_next, dedicated_controllers:
+    leaders::a_coordinator_learns_late_of_its_successor, dedicated_controllers:
         partition::LeaseWaitSkipped => "a commit is lost";
     leaders::a_new_leader_lists_no_old_end, dedicated_controllers:
         partition::EndListedEarly => "an old end is listed";
     leaders::a_slow_start_leads_nothing, dedicated_controllers:
         corelog_shard::LeadsBeforeRegistration => "two leaders of epoch";
-    leaders::a_hand_over_loses_nothing, dedicated_controllers:
+    leaders::a_leader_transfer_loses_nothing, dedicated_controllers:
         partition::SuccessorNotAwaited => "a hand-over loses a record";
     quorum::the_controller_alone, combined_nodes:
         corelog_controller::OneVoterConfirms => "a deposed leader answers";
-    quorum::votes_survive_power, combined_nodes:
+    quorum::votes_survive_power_loss, combined_nodes:
         corelog_controller::EntryNotFlushed => "is lost",
         corelog_controller::ImageBeforeFlush => "ahead of its disk";
     quorum::members_change_while_links_break, dedicated_controllers:
@@ -119,11 +119,11 @@ scenes! {
         partition::CountBeforeDurable => "lacks committed records";
     disks::a_flipped_bit_stays_alone, dedicated_controllers:
         corelog_log::ChecksumNotChecked => "damaged";
-    disks::a_disk_that_never_answers, dedicated_controllers:
+    disks::a_disk_stalls_forever, dedicated_controllers:
         corelog_controller::ShardHealthIgnored => "the next leader";
     corrupt_disks::a_bit_flips_in_the_last_write, dedicated_controllers:
         corelog_controller::LogsNotCompared => "lacks committed records";
-    corrupt_disks::all_die_and_one_folder_goes_back, combined_nodes:
+    corrupt_disks::all_crash_and_one_directory_is_rolled_back, combined_nodes:
         corelog_controller::LogsNotCompared => "lacks committed records";
     corrupt_disks::segments_are_lost, dedicated_controllers:
         corelog_log::ManifestNotChecked => "an incomplete replica is in sync";
@@ -133,7 +133,7 @@ scenes! {
         corelog_log::FirstCrcNotChecked => "nobody";
     corrupt_disks::a_sector_of_the_leader_is_unreadable, dedicated_controllers:
         corelog_log::MediaErrorIgnored => "in vain for all records";
-    corrupt_disks::the_metadata_goes_back, dedicated_controllers:
+    corrupt_disks::the_metadata_is_rolled_back, dedicated_controllers:
         corelog_controller::OldMetadataTrusted => "lacks committed records";
 }
 

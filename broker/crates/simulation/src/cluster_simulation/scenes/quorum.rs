@@ -57,7 +57,7 @@ pub(super) async fn the_controller_alone(cluster: &Rc<Cluster>) {
 /// hold an election.
 ///
 /// The quorum's test of the same name cuts the power during a vote.
-pub(super) async fn votes_survive_power(cluster: &Rc<Cluster>) {
+pub(super) async fn votes_survive_power_loss(cluster: &Rc<Cluster>) {
     let fixture = Fixture::set(cluster, "sync").await;
     for round in 0..2 {
         let (mut client, name) = (Client::new(cluster), format!("last-{round}"));
@@ -65,7 +65,7 @@ pub(super) async fn votes_survive_power(cluster: &Rc<Cluster>) {
         let _asking = spawn(async move { admin::create(&mut client, 20, vec![topic]).await });
         let first = within(cluster, "the topic", async {
             loop {
-                let node = cluster.next_seen().await;
+                let node = cluster.next_state_change().await;
                 if cluster
                     .model()
                     .metadata

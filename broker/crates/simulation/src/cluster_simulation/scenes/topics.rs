@@ -33,8 +33,8 @@ pub(super) async fn partitions_are_added_beside_a_slow_disk(cluster: &Rc<Cluster
         pause(800..900).await;
         cluster.machine(third).disk().resume();
     };
-    let (told, ()) = join(asking, resuming).await;
-    assert_eq!(told, Some((ErrorCode::None, 2)));
+    let (result, ()) = join(asking, resuming).await;
+    assert_eq!(result, Some((ErrorCode::None, 2)));
 }
 
 /// The disk stalls for longer than a creation waits.
