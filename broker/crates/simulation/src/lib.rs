@@ -18,7 +18,7 @@ mod following;
 mod log_power_cuts;
 mod observer;
 
-/// The simulations do little but allocate.
+/// Measures each machine's heap. Uses mimalloc, because allocation dominates the run time.
 #[global_allocator]
 static ALLOCATOR: corelog_runtime::sim::MeteredAllocator<mimalloc::MiMalloc> =
     corelog_runtime::sim::MeteredAllocator(mimalloc::MiMalloc);

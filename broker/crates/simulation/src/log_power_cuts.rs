@@ -26,7 +26,7 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 const SEEDS: u64 = 500;
-/// Few starts take more.
+/// Few startups take more steps.
 const STEPS_OF_A_START: u64 = 400;
 
 #[test]
@@ -50,9 +50,8 @@ fn no_death_of_the_process_takes_a_written_record() {
     }
 }
 
-/// What the seeds after the usual ones found, when the first 1,000, and then the first 100,000,
-/// were run with everything that rearranges a log in the workload. Each has a test of its own too,
-/// because a seed finds nothing any more once the workload has changed.
+/// Seeds that once found a bug. Each bug also has its own test, because any change to the workload
+/// changes what a seed does.
 ///
 /// * 2129: a checkpoint came between the closing of an idle segment and the group that says so,
 ///   when the segment's last block had left the memory. See `rearranging`.
@@ -283,7 +282,7 @@ fn a_flush_that_is_asked_for_covers_more_than_the_next_group() {
     }
 }
 
-/// Whatever the durability of their topics, no power loss takes records for longer than
+/// Whatever the durability of their topics, a power loss drops no record older than
 /// `flush_age`.
 #[test]
 fn what_was_written_for_long_is_durable() {
@@ -334,7 +333,7 @@ fn assert_is_caught(canary: Canary, is_caught: impl Fn(&Fault) -> bool) {
     assert_is_caught_after(Stop::PowerCut, canary, is_caught);
 }
 
-/// Some seed shows the fault with the planted bug, and not without it.
+/// Asserts that some seed fails with the canary and passes without it.
 fn assert_is_caught_after(stop: Stop, canary: Canary, is_caught: impl Fn(&Fault) -> bool) {
     // The bug may also make the workload panic on what it reads. Such a seed does not count.
     let shows = |seed: &u64| matches!(std::panic::catch_unwind(|| run_seed(*seed, stop)), Ok(Err(fault)) if is_caught(&fault));
@@ -370,7 +369,7 @@ struct Machine {
 }
 
 impl Machine {
-    /// One whose records are to survive `worst`.
+    /// A machine whose records must survive `worst`.
     fn new(seed: u64, worst: Stop) -> Machine {
         let mut random = StdRng::seed_from_u64(seed);
         let plan = plan(&mut random, worst);
@@ -384,7 +383,7 @@ impl Machine {
         }
     }
 
-    /// Starts, checks the logs and appends, for so long.
+    /// Starts, checks the logs and appends for the given time.
     fn work(&mut self, millis: u64, when: &str) -> Result<(), Fault> {
         let (disk, context) = (storage(&self.simulator), self.context(when));
         let seed = self.random.random();

@@ -246,7 +246,7 @@ impl BadDisk {
     pub(super) fn lose(&self, path: &Path) {
         let kind = match self.disk().contents(path) {
             Some(_) => "lost files",
-            None => "lost folders",
+            None => "lost directories",
         };
         if self.disk().lose(path).is_ok() {
             self.record_corruption(kind, format_args!("loses {path:?}"));
@@ -261,7 +261,7 @@ impl BadDisk {
             self.disk().restore(&copy).unwrap();
             let (directory, time) = (Path::new(".").join(directory), time.as_secs_f64());
             let what = format_args!("takes {directory:?} back to {time:.6}");
-            self.record_corruption("folders gone back", what);
+            self.record_corruption("directories rolled back", what);
         }
     }
 

@@ -79,7 +79,7 @@ impl Load {
                 "small loads"
             }
         };
-        // A partition that waits for its turn on a connection would meet the fault late.
+        // A partition queued behind others on a connection would reach the fault late.
         load.connections = load.connections.max(load.partitions.min(30));
         (kind, load)
     }

@@ -49,7 +49,7 @@ const CANARY_SEEDS: u64 = 200;
 
 const BROKER_COVERAGE: &[&str] = &[
     "clean stops",
-    "commands answered",
+    "commands acknowledged",
     "commits acknowledged",
     "deletions of records",
     "ends listed",
@@ -66,7 +66,7 @@ const CLUSTER_COVERAGE: &[&str] = &[
     "brokers removed",
     "changes of voters",
     "elections",
-    "logs cut",
+    "logs truncated",
     "lost disks",
     "records compacted away",
     "records lost at acks=1",
@@ -76,7 +76,7 @@ const MOVES_COVERAGE: &[&str] = &[
     "clean stops",
     "drains begun or ended",
     "elections by hand",
-    "hand-overs",
+    "leader transfers",
     "reassignments",
     "records acknowledged at acks=1",
 ];
@@ -86,9 +86,9 @@ const BAD_DISK_COVERAGE: &[&str] = &[
     "deaths of all brokers",
     "emptied disks",
     "flipped bits",
-    "folders gone back",
+    "directories rolled back",
     "lost files",
-    "lost folders",
+    "lost directories",
     "lost writes",
     "misplaced writes",
     "reads from followers",
@@ -134,7 +134,7 @@ fn one_bad_disk_loses_nothing() {
 
 #[test]
 fn a_broker_that_loses_files_while_it_runs_heals_by_itself() {
-    let expected = ["lost files", "lost folders"];
+    let expected = ["lost files", "lost directories"];
     run_seeds(3, Plan::files_lost_while_running, 1, &expected);
 }
 

@@ -24,7 +24,7 @@ use super::random::{any, draw, once_in, pause, pick};
 use super::scenes::within;
 
 const TOPIC: &str = "lasting-sync";
-/// `controlled.shutdown.timeout.ms`, and time for the steps behind it.
+/// `controlled.shutdown.timeout.ms`, plus time for the later shutdown phases.
 const STOP_TIMEOUT: Duration = Duration::from_secs(45);
 /// A connection sends one batch at a time. With thousands of partitions, the last may first be sent
 /// when the three session timeouts are over. It then has this long, which no failover fits in.
@@ -46,7 +46,7 @@ pub(super) struct Producers {
     load: Load,
     pub(super) topic: TopicId,
     producers: Vec<(Client, Sequences)>,
-    /// All are connected to the first broker.
+    /// Mostly idle clients, all connected to the first broker.
     bystanders: Vec<Client>,
 }
 
@@ -65,7 +65,7 @@ pub(super) async fn tell(cluster: &Rc<Cluster>) {
         [LastingFault::StalledDisk] => 3 * cluster.plan.session_ms as u32,
         _ => 1_500,
     };
-    // It may hit batches that are under way.
+    // The fault may hit batches in flight.
     let harm = async {
         pause(0..pick(&[1, 20])).await;
         faults
@@ -126,7 +126,7 @@ async fn must_stop(cluster: &Cluster, node: Node) {
 }
 
 impl LastingFault {
-    /// Of the disk, of the link to one other broker, or of the links to both.
+    /// Draws a fault of the disk, or of the link to one or both other brokers.
     fn draw(cluster: &Cluster, node: Node) -> (&'static str, Vec<Self>) {
         let (kind, of_link): (_, fn(Node) -> Self) = match draw(0..7) {
             0..2 => return ("full disks", vec![Self::FullDisk]),
@@ -143,7 +143,7 @@ impl LastingFault {
         (kind, others.map(of_link).collect())
     }
 
-    /// It lasts until everything heals.
+    /// Injects the fault, which lasts until everything heals.
     pub(super) fn begin(self, cluster: &Cluster, node: Node) {
         let (world, here) = (&cluster.world, cluster.machine(node));
         let there = |what, other| {
@@ -170,7 +170,7 @@ impl LastingFault {
 }
 
 impl Producers {
-    /// Creates the topic, whose segments are so small that most batches need room on the disk.
+    /// Creates the topic, whose segments are so small that most batches need new disk space.
     pub(super) async fn start(cluster: &Rc<Cluster>, load: Load) -> Self {
         cluster.note(format_args!("{load:?}"));
         cluster.load.set(Some(load));

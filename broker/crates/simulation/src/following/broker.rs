@@ -38,7 +38,7 @@ pub(super) struct BrokerProcess {
     shard_log: ShardLog,
 }
 
-/// Runs until the machine ends it.
+/// Runs until its machine crashes.
 pub(super) async fn run_process(cluster: Rc<Cluster>, id: BrokerId) {
     let (shard_log, log) = match open(&cluster, id).await {
         Ok(opened) => opened,

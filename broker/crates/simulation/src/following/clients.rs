@@ -121,7 +121,7 @@ async fn deliver(cluster: &Cluster, kind: Kind, stamp: &mut ProducerStamp) -> bo
                 ErrorCode::NotLeaderOrFollower
                 | ErrorCode::NotEnoughReplicas
                 | ErrorCode::NotEnoughReplicasAfterAppend => {}
-                _ => cluster.fail(format!("a producer was told {:?}", outcome.result)),
+                _ => cluster.fail(format!("a producer received {:?}", outcome.result)),
             }
         }
         wait_up_to(10).await;

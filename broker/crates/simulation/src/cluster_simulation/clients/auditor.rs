@@ -126,7 +126,7 @@ fn report_of(
     } else if cluster.nodes().any(|node| cluster.has_given_up_on(node)) {
         Some("losses reported by a broker that does not start")
     } else if files.any(|(path, _)| is_in_quarantine(&path)) {
-        Some("losses reported by a folder in quarantine")
+        Some("losses reported by a directory in quarantine")
     } else {
         let is_logged = cluster.event_log.errors().iter().any(is_about_it);
         is_logged.then_some("losses reported by an error")

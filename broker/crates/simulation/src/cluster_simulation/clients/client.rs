@@ -199,7 +199,7 @@ impl Client {
     fn miss_deadline<T>(&self, node: Node) -> Option<T> {
         let broker = id_of(node);
         self.cluster.fail(format!(
-            "broker {broker} does not answer a request by its deadline"
+            "broker {broker} does not respond to a request by its deadline"
         ));
         None
     }
@@ -343,7 +343,7 @@ impl Client {
     pub(super) fn expect(&self, what: &str, error: ErrorCode, possible: &[ErrorCode]) -> bool {
         if error != ErrorCode::None && !is_transient(error) && !possible.contains(&error) {
             self.cluster
-                .fail(format!("{what} is answered with {error:?}"));
+                .fail(format!("{what} fails with {error:?}"));
         }
         error == ErrorCode::None
     }

@@ -211,7 +211,7 @@ fn record_response(client: &Client, what: &str, counted: &'static str, error: Op
         true => client.cluster.model().count(counted),
         false => client
             .cluster
-            .note(format_args!("{what}: that is answered with {error:?}")),
+            .note(format_args!("{what}: the response is {error:?}")),
     }
     is_success
 }

@@ -36,7 +36,7 @@ pub(crate) async fn change_voter(client: &mut Client, id: BrokerId, votes: bool)
     let error_of = |it: &ChangeVoterResponse| it.error;
     let response = client.call(1, (Target::Any, &request, &[]), error_of).await;
     let response = response.map(|it| (it.message.error, it.message.error_message));
-    cluster.note(format_args!("that is answered with {response:?}"));
+    cluster.note(format_args!("the response is {response:?}"));
 }
 
 /// Removes the broker and abandons the partitions on its lost disk. The node waits for this before

@@ -113,7 +113,7 @@ impl Member {
         let Response::Heartbeat(reply) =
             call_group(&self.connection, &|| Command::Heartbeat(heartbeat.clone())).await?
         else {
-            panic!("a heartbeat has another answer");
+            panic!("a heartbeat has an unexpected response");
         };
         self.joined = Some((reply.member_id, reply.member_epoch));
         let Some(assigned) = reply.assignment else {
@@ -148,7 +148,7 @@ impl Member {
             rebalance_timeout: SESSION,
             protocol_type: "jobs".to_owned(),
             protocols: vec![classic::Protocol {
-                name: "in turn".to_owned(),
+                name: "rotating".to_owned(),
                 metadata: Bytes::new(),
             }],
             requires_known_member_id: false,
@@ -160,7 +160,7 @@ impl Member {
         })
         .await?
         else {
-            panic!("a join has another answer");
+            panic!("a join has an unexpected response");
         };
         self.joined = Some((joined.member_id.clone(), joined.generation));
         // Rotate the assignment with every generation.
@@ -183,7 +183,7 @@ impl Member {
         let Response::Synced(synced) =
             call_group(&self.connection, &|| Command::Sync(sync.clone())).await?
         else {
-            panic!("a sync has another answer");
+            panic!("a sync has an unexpected response");
         };
         self.owned = synced.assignment.iter().map(|it| i32::from(*it)).collect();
         Ok(true)

@@ -331,7 +331,7 @@ fn expected<T>(workload: &Workload, what: &str, response: Result<T, ApiError>) -
     match &response {
         Err(error) if !EXPECTED.contains(&error.code) => {
             workload.model().fail(format!(
-                "{what} that keeps the rules is refused: {error:?}"
+                "{what} is valid but rejected: {error:?}"
             ));
         }
         Err(error) => workload.cluster.model().count(event_of(error.code)),
@@ -355,7 +355,7 @@ fn event_of(error: ErrorCode) -> &'static str {
 fn identity(response: Response) -> ProducerIdAndEpoch {
     match response {
         Response::Producer(identity) => identity,
-        other => panic!("a producer was asked for, and it says {other:?}"),
+        other => panic!("expected a producer id, got {other:?}"),
     }
 }
 

@@ -268,7 +268,7 @@ pub(super) async fn group_offset(
         require_stable,
     };
     let Response::Offsets(topics) = call_group(connection, &|| command.clone()).await? else {
-        panic!("offsets were asked for");
+        panic!("expected offsets");
     };
     if topics[0].unstable.contains(&index) {
         return Ok(None);

@@ -42,7 +42,7 @@ impl Model {
     /// Records an acknowledged change. The responding broker has applied it, so the newest image
     /// must contain it.
     pub(crate) fn record_response(&mut self, topic: &str, change: Change) -> Result<(), String> {
-        self.count("commands answered");
+        self.count("commands acknowledged");
         if let Change::Retention(millis) = change {
             self.commands.in_doubt.remove(&millis);
             self.commands.retentions.insert(topic.to_owned(), millis);
@@ -80,7 +80,7 @@ impl Model {
         };
         ensure!(
             holds,
-            "{change:?} of {name} was answered, and the image at offset {} lacks it",
+            "{change:?} of {name} was acknowledged, but the image at offset {} lacks it",
             image.offset
         );
         Ok(())

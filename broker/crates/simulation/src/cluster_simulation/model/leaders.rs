@@ -41,7 +41,7 @@ impl Model {
         // A sole replica needs no lease.
         ensure!(
             late <= LEASE_MAX || partition.was_alone || !partition.is_lossless(),
-            "a deposed leader answers: that of {} in epoch {epoch}, {late:?} after the next took over",
+            "a deposed leader responds: that of {} in epoch {epoch}, {late:?} after the next took over",
             partition.name
         );
         Ok(())
@@ -83,7 +83,7 @@ impl Model {
         let successor = successor.filter(|_| partition.transferred_epochs.contains(&next));
         ensure!(
             successor.is_none_or(|it| offset < it.inherited_end) || !partition.is_lossless(),
-            "a hand-over loses a record: offset {offset} of {} was acknowledged before {successor:?}",
+            "a leader transfer loses a record: offset {offset} of {} was acknowledged before {successor:?}",
             partition.name
         );
         Ok(())

@@ -98,7 +98,7 @@ impl Model {
                 let led = leads.then_some(told_start);
                 return self.offsets_changed(node, &log, marks, led).map(|()| false);
             }
-            ObservedEvent::Log(LogEvent::Truncated) => (true, "logs cut"),
+            ObservedEvent::Log(LogEvent::Truncated) => (true, "logs truncated"),
             ObservedEvent::Shard(ShardEvent::Role(_, None)) => return Ok(false),
             ObservedEvent::Shard(ShardEvent::Role(id, Some(epoch))) => {
                 let process_run = self.process_runs.now(node);

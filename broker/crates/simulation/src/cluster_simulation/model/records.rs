@@ -103,7 +103,7 @@ impl Model {
             observation.kind == ObservationKind::AcksOne
                 || observation.offset < committed_end
                 || !partition.is_lossless(),
-            "an offset is told before its commit: {} is committed below {committed_end}, and {value} has \
+            "an offset is exposed before its commit: {} is committed below {committed_end}, and {value} has \
              {observation:?}",
             partition.name
         );

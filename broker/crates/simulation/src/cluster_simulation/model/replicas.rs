@@ -153,7 +153,7 @@ impl Model {
             self.count("leaders that may lack records");
         }
         if is_leader_transferred {
-            self.count("hand-overs");
+            self.count("leader transfers");
         }
         Ok(())
     }

@@ -75,7 +75,7 @@ pub(super) async fn retries_across_a_failover(cluster: &Rc<Cluster>) {
             batch,
             Acks::All,
         );
-        within(cluster, "the answer to a retry", sent).await;
+        within(cluster, "the response to a retry", sent).await;
     };
     let copied = Batch::new(&fixture.client, partition_id, Some(&mut sequences), None);
     repeat(&mut fixture, &copied).await;

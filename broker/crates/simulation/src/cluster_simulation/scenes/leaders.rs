@@ -213,6 +213,6 @@ pub(super) async fn a_leader_transfer_loses_nothing(cluster: &Rc<Cluster>) {
     let mut operator = Client::new(cluster);
     let draining = async { while !drain(&mut operator, leader, Drain::OfLeaders).await {} };
     let writing = async { while fixture.try_write(leader, Acks::Leader).await {} };
-    within(cluster, "the hand-over", join(draining, writing)).await;
+    within(cluster, "the leader transfer", join(draining, writing)).await;
     fixture.until_deposed(leader).await;
 }

@@ -76,7 +76,7 @@ scenes! {
     in_sync::joining_below_the_minimum, dedicated_controllers:
         partition::JoinBelowHighWatermark => "lacks committed records";
     in_sync::an_offset_is_exposed_only_after_its_commit, combined_nodes:
-        partition::AcknowledgedAtOnce => "told before its commit";
+        partition::AcknowledgedAtOnce => "exposed before its commit";
     epochs::two_restarts_in_a_row, dedicated_controllers:
         partition::TruncationByHighWatermark => "lacks committed records";
     epochs::three_leaders_in_three_epochs, dedicated_controllers:
@@ -87,13 +87,13 @@ scenes! {
     epochs::retries_across_a_failover, dedicated_controllers:
         corelog_log::CopiedProducersNotNoted => "twice",
         corelog_log::ProducersNotTruncated => "is lost",
-        partition::RetryNotAwaited => "told before its commit";
+        partition::RetryNotAwaited => "exposed before its commit";
     leaders::a_demoted_coordinator_confirms_nothing, dedicated_controllers:
         partition::WaitersNotRejected => "is lost";
     leaders::a_new_coordinator_knows_the_last_commit, dedicated_controllers:
         corelog_shard::GroupsLoadedShort => "a commit is lost";
     leaders::a_paused_leader_wakes_up, dedicated_controllers:
-        partition::LeaseNeverExpires => "a deposed leader answers";
+        partition::LeaseNeverExpires => "a deposed leader responds";
     leaders::a_leader_learns_late_of_its_successor, dedicated_controllers:
         partition::EndNotConfirmed => "an old end is listed";
     leaders::a_coordinator_learns_late_of_its_successor, dedicated_controllers:
@@ -103,9 +103,9 @@ scenes! {
     leaders::a_slow_start_leads_nothing, dedicated_controllers:
         corelog_shard::LeadsBeforeRegistration => "two leaders of epoch";
     leaders::a_leader_transfer_loses_nothing, dedicated_controllers:
-        partition::SuccessorNotAwaited => "a hand-over loses a record";
+        partition::SuccessorNotAwaited => "a leader transfer loses a record";
     quorum::the_controller_alone, combined_nodes:
-        corelog_controller::OneVoterConfirms => "a deposed leader answers";
+        corelog_controller::OneVoterConfirms => "a deposed leader responds";
     quorum::votes_survive_power_loss, combined_nodes:
         corelog_controller::EntryNotFlushed => "is lost",
         corelog_controller::ImageBeforeFlush => "ahead of its disk";
