@@ -8,7 +8,7 @@ use std::process::{Output, Stdio};
 
 use serde_json::{Value, json};
 
-use crate::harness::{BrokerProcess, corelog};
+use crate::harness::{TestBroker, corelog};
 
 fn recover(folders: &[&Path], options: &[&str], answer: &str) -> Output {
     let mut command = corelog(&[&["cluster", "recover"], options].concat());
@@ -47,7 +47,7 @@ fn copy_metadata(from: &Path, to: &Path) {
 fn the_furthest_copy_is_recovered_once_somebody_has_said_yes() {
     let root = tempfile::tempdir().unwrap();
     let [folder, behind] = ["data", "behind"].map(|name| root.path().join(name));
-    let mut broker = BrokerProcess::start(&folder);
+    let mut broker = TestBroker::start(&folder);
     broker.run(&["topic", "create", "first"]);
     copy_metadata(&folder, &behind);
     broker.run(&["topic", "create", "second"]);
@@ -73,7 +73,7 @@ fn the_furthest_copy_is_recovered_once_somebody_has_said_yes() {
         "no `meta.properties`",
     );
     let other = root.path().join("other");
-    BrokerProcess::start(&other).kill();
+    TestBroker::start(&other).kill();
     assert_refused(
         &recover(&[&folder, &other], &["--yes"], ""),
         "folders of one cluster",
@@ -92,7 +92,7 @@ fn the_furthest_copy_is_recovered_once_somebody_has_said_yes() {
         said.contains("Lost: ") && said.contains("Done. Start broker 1"),
         "{said}"
     );
-    let broker = BrokerProcess::start(&folder);
+    let broker = TestBroker::start(&folder);
     broker.run(&["topic", "describe", "first", "second"]);
     broker.run(&["topic", "create", "third"]);
 }

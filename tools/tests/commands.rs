@@ -4,7 +4,7 @@ use std::process::{Output, Stdio};
 
 use serde_json::Value;
 
-use crate::harness::{BrokerProcess, Running, corelog};
+use crate::harness::{TestBroker, Running, corelog};
 
 fn json(output: &[u8]) -> Value {
     serde_json::from_slice(output).unwrap()
@@ -14,7 +14,7 @@ fn stderr(output: &Output) -> String {
     String::from_utf8(output.stderr.clone()).unwrap()
 }
 
-fn produce(broker: &BrokerProcess, arguments: &[&str], input: &str) -> Vec<String> {
+fn produce(broker: &TestBroker, arguments: &[&str], input: &str) -> Vec<String> {
     let arguments = [&["produce"], arguments].concat();
     let mut producing = Running::start(broker.corelog(&arguments));
     producing.feed(input.as_bytes());
@@ -25,7 +25,7 @@ fn produce(broker: &BrokerProcess, arguments: &[&str], input: &str) -> Vec<Strin
 #[test]
 fn without_a_broker_every_command_says_so_and_ends() {
     let folder = tempfile::tempdir().unwrap();
-    let mut broker = BrokerProcess::start(folder.path());
+    let mut broker = TestBroker::start(folder.path());
     broker.kill();
     let commands: [&[&str]; 3] = [&["topic", "list"], &["produce", "t"], &["consume", "t"]];
     // Side by side: each gives up after some seconds.
@@ -55,7 +55,7 @@ fn next_about_connections(command: &mut Running) -> String {
 #[test]
 fn produce_and_consume_tell_that_the_broker_is_gone_and_that_it_is_back() {
     let folder = tempfile::tempdir().unwrap();
-    let mut broker = BrokerProcess::start(folder.path());
+    let mut broker = TestBroker::start(folder.path());
     broker.run(&["topic", "create", "orders", "--partitions", "1"]);
     let start = |command: &[&str]| {
         let mut command = broker.corelog(command);
@@ -71,7 +71,7 @@ fn produce_and_consume_tell_that_the_broker_is_gone_and_that_it_is_back() {
     assert_eq!(consuming.next_line(), "before");
     assert_eq!(member.next_line(), "before");
     let address = broker.address.to_string();
-    for kill in [BrokerProcess::kill, BrokerProcess::terminate] {
+    for kill in [TestBroker::kill, TestBroker::terminate] {
         kill(&mut broker);
         let watching = [&mut producing, &mut consuming, &mut member];
         for command in watching {
@@ -102,7 +102,7 @@ fn produce_and_consume_tell_that_the_broker_is_gone_and_that_it_is_back() {
 #[test]
 fn consume_and_produce_tell_why_a_partition_is_not_served() {
     let folder = tempfile::tempdir().unwrap();
-    let mut broker = BrokerProcess::start(folder.path());
+    let mut broker = TestBroker::start(folder.path());
     broker.run(&["topic", "create", "orders", "--partitions", "1"]);
     // More than a block: of the last one there is a copy.
     produce(&broker, &["orders", "--quiet"], &"lost\n".repeat(10_000));
@@ -128,7 +128,7 @@ fn consume_and_produce_tell_why_a_partition_is_not_served() {
 #[test]
 fn a_topic_lives_from_create_to_delete() {
     let folder = tempfile::tempdir().unwrap();
-    let broker = BrokerProcess::start(folder.path());
+    let broker = TestBroker::start(folder.path());
     let create = [
         "topic",
         "create",
@@ -186,7 +186,7 @@ fn a_topic_lives_from_create_to_delete() {
 #[test]
 fn a_topic_gets_more_partitions_and_never_fewer() {
     let folder = tempfile::tempdir().unwrap();
-    let broker = BrokerProcess::start(folder.path());
+    let broker = TestBroker::start(folder.path());
     broker.run(&["topic", "create", "orders", "--partitions", "2"]);
     produce(&broker, &["orders", "--partition", "1"], "old\n");
     let add = |count: &str, more: &[&str]| {
@@ -234,7 +234,7 @@ fn a_topic_gets_more_partitions_and_never_fewer() {
 #[test]
 fn settings_are_shown_with_their_source_set_and_unset() {
     let folder = tempfile::tempdir().unwrap();
-    let broker = BrokerProcess::start(folder.path());
+    let broker = TestBroker::start(folder.path());
     broker.run(&["topic", "create", "orders"]);
     let describe = |arguments: &[&str]| {
         let arguments = [&["config", "describe"], arguments].concat();
@@ -326,7 +326,7 @@ fn settings_are_shown_with_their_source_set_and_unset() {
 #[test]
 fn the_oldest_records_are_deleted_partition_by_partition() {
     let folder = tempfile::tempdir().unwrap();
-    let broker = BrokerProcess::start(folder.path());
+    let broker = TestBroker::start(folder.path());
     broker.run(&["topic", "create", "orders", "--partitions", "2"]);
     produce(&broker, &["orders", "--partition", "0"], "a\nb\nc\nd\n");
     produce(&broker, &["orders", "--partition", "1"], "e\n");
@@ -359,7 +359,7 @@ fn the_oldest_records_are_deleted_partition_by_partition() {
 #[test]
 fn lines_are_read_from_the_place_asked_for() {
     let folder = tempfile::tempdir().unwrap();
-    let broker = BrokerProcess::start(folder.path());
+    let broker = TestBroker::start(folder.path());
     broker.run(&["topic", "create", "orders", "--partitions", "2"]);
     let acknowledged = produce(&broker, &["orders", "--partition", "1"], "a\nb\nc\nd\n");
     assert_eq!(acknowledged, ["1\t0", "1\t1", "1\t2", "1\t3"]);
@@ -385,7 +385,7 @@ fn lines_are_read_from_the_place_asked_for() {
 #[test]
 fn keys_are_split_from_lines_and_printed() {
     let folder = tempfile::tempdir().unwrap();
-    let broker = BrokerProcess::start(folder.path());
+    let broker = TestBroker::start(folder.path());
     broker.run(&["topic", "create", "orders", "--partitions", "8"]);
     let arguments = ["orders", "--key-separator", ": ", "--compression", "lz4"];
     let input = "foobar: 1\nfoobar: 2\n21: 3\n";
@@ -402,7 +402,7 @@ fn keys_are_split_from_lines_and_printed() {
 #[test]
 fn an_interrupt_ends_produce_with_its_acknowledgements_and_consume_with_success() {
     let folder = tempfile::tempdir().unwrap();
-    let broker = BrokerProcess::start(folder.path());
+    let broker = TestBroker::start(folder.path());
     broker.run(&["topic", "create", "orders", "--partitions", "1"]);
     let mut producing = Running::start(broker.corelog(&["produce", "orders"]));
     producing.feed(b"a\nb\n");
@@ -419,7 +419,7 @@ fn an_interrupt_ends_produce_with_its_acknowledgements_and_consume_with_success(
 #[test]
 fn what_does_not_exist_is_named_at_once() {
     let folder = tempfile::tempdir().unwrap();
-    let broker = BrokerProcess::start(folder.path());
+    let broker = TestBroker::start(folder.path());
     for arguments in [&["produce", "absent"], &["consume", "absent"]] {
         let output = broker.output(arguments);
         assert_eq!(output.status.code(), Some(1));
@@ -437,7 +437,7 @@ fn what_does_not_exist_is_named_at_once() {
 #[test]
 fn a_port_for_others_is_told_at_once_with_the_right_one() {
     let folder = tempfile::tempdir().unwrap();
-    let mut broker = BrokerProcess::start_with_kafka(folder.path());
+    let mut broker = TestBroker::start_with_kafka(folder.path());
     // With ports of their own choice, as most have them.
     broker.terminate();
     broker.start_again();
@@ -460,7 +460,7 @@ fn a_port_for_others_is_told_at_once_with_the_right_one() {
 #[test]
 fn the_cluster_is_shown_with_its_cores_and_what_they_hold() {
     let folder = tempfile::tempdir().unwrap();
-    let broker = BrokerProcess::start(folder.path());
+    let broker = TestBroker::start(folder.path());
     broker.run(&["topic", "create", "orders", "-p", "5"]);
     produce(&broker, &["orders", "-q"], "one\n");
     let cluster = json(&broker.run(&["cluster", "describe", "--format", "json"]));
@@ -485,7 +485,7 @@ fn the_cluster_is_shown_with_its_cores_and_what_they_hold() {
 #[test]
 fn a_setting_that_was_mistyped_is_answered_with_the_one_that_was_meant() {
     let folder = tempfile::tempdir().unwrap();
-    let broker = BrokerProcess::start(folder.path());
+    let broker = TestBroker::start(folder.path());
     broker.run(&["topic", "create", "orders"]);
     for (setting, meant) in [
         ("retention.byte=5", "did you mean `retention.bytes`?"),

@@ -4,7 +4,7 @@ use std::process::Output;
 
 use serde_json::Value;
 
-use crate::harness::{BrokerProcess, Running};
+use crate::harness::{TestBroker, Running};
 
 fn json(output: &[u8]) -> Value {
     serde_json::from_slice(output).unwrap()
@@ -16,7 +16,7 @@ fn stderr(output: &Output) -> String {
 
 /// A broker with a topic `orders` of two partitions.
 struct Fixture {
-    broker: BrokerProcess,
+    broker: TestBroker,
     /// Dropped after the broker.
     _folder: tempfile::TempDir,
 }
@@ -24,7 +24,7 @@ struct Fixture {
 impl Fixture {
     fn open() -> Self {
         let folder = tempfile::tempdir().unwrap();
-        let broker = BrokerProcess::start(folder.path());
+        let broker = TestBroker::start(folder.path());
         broker.run(&["topic", "create", "orders", "--partitions", "2"]);
         Self {
             broker,

@@ -8,7 +8,7 @@ use std::process::Stdio;
 
 use serde::Deserialize;
 
-use crate::harness::{BrokerProcess, Running};
+use crate::harness::{TestBroker, Running};
 
 const LINES: usize = 500_000;
 
@@ -39,7 +39,7 @@ struct Consumed {
 #[test]
 fn every_acknowledged_line_is_read_back_where_it_was_acknowledged() {
     let folder = tempfile::tempdir().unwrap();
-    let mut broker = BrokerProcess::start(folder.path());
+    let mut broker = TestBroker::start(folder.path());
     broker.run(&["topic", "create", "lines", "--partitions", "8"]);
 
     let mut producing = Running::start(broker.corelog(&["produce", "lines"]));
@@ -95,7 +95,7 @@ fn every_acknowledged_line_is_read_back_where_it_was_acknowledged() {
 #[test]
 fn with_one_partition_and_no_kill_the_output_is_the_input_byte_for_byte() {
     let folder = tempfile::tempdir().unwrap();
-    let broker = BrokerProcess::start(folder.path());
+    let broker = TestBroker::start(folder.path());
     let mut input = text(0..LINES).into_bytes();
     // Lines may be binary.
     input.extend_from_slice(b"\xff\x00\xfe\r\n\n");

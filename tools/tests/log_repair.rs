@@ -10,7 +10,7 @@ use corelog_broker::log::inspect::{BLOCK, GROUP_HEADER_BYTES, JournalGroup};
 use corelog_protocol::Compression;
 use corelog_protocol::record::split_batches;
 
-use crate::harness::{BrokerProcess, Running};
+use crate::harness::{TestBroker, Running};
 use crate::log_folder;
 use crate::log_folder::{
     batch, batches, flip, positions, segment, verify, write_partition, write_segment,
@@ -371,7 +371,7 @@ fn a_damaged_swap_whose_sources_are_gone_is_the_segment() {
 #[test]
 fn a_partition_that_only_the_journal_knows_is_left_to_the_broker() {
     let folder = tempfile::tempdir().unwrap();
-    let mut broker = BrokerProcess::start(folder.path());
+    let mut broker = TestBroker::start(folder.path());
     broker.run(&["topic", "create", "events", "--partitions", "1"]);
     produce(&broker, 0..100);
     broker.kill();
@@ -394,7 +394,7 @@ fn a_partition_that_only_the_journal_knows_is_left_to_the_broker() {
         assert!(said.to_lowercase().contains("start"), "{said}");
         assert!(files_below(&partition) == before, "{said}");
     }
-    broker = BrokerProcess::start(folder.path());
+    broker = TestBroker::start(folder.path());
     assert_eq!(consumed(&broker).len(), 100);
 }
 
@@ -440,7 +440,7 @@ fn mistakes_of_the_command_line_are_told() {
     }
 }
 
-fn produce(broker: &BrokerProcess, lines: std::ops::Range<u32>) {
+fn produce(broker: &TestBroker, lines: std::ops::Range<u32>) {
     let arguments = ["produce", "events", "--partition", "0"];
     let mut producing = Running::start(broker.corelog(&arguments));
     let text: String = lines.map(|n| format!("line {n}\n")).collect();
@@ -448,7 +448,7 @@ fn produce(broker: &BrokerProcess, lines: std::ops::Range<u32>) {
     producing.finish();
 }
 
-fn consumed(broker: &BrokerProcess) -> Vec<String> {
+fn consumed(broker: &TestBroker) -> Vec<String> {
     let output = broker.run(&["consume", "events", "--exit-at-end"]);
     let text = String::from_utf8(output).unwrap();
     text.lines().map(str::to_owned).collect()
@@ -457,7 +457,7 @@ fn consumed(broker: &BrokerProcess) -> Vec<String> {
 #[test]
 fn a_folder_in_use_is_refused() {
     let folder = tempfile::tempdir().unwrap();
-    let _broker = BrokerProcess::start(folder.path());
+    let _broker = TestBroker::start(folder.path());
     let (code, said) = repair(folder.path(), &["--apply"]);
     assert_eq!(code, 1);
     assert!(said.contains("is in use by process"), "{said}");
@@ -468,17 +468,17 @@ fn a_folder_in_use_is_refused() {
 #[test]
 fn a_suspect_partition_is_accepted_by_the_command_that_the_broker_names() {
     let folder = tempfile::tempdir().unwrap();
-    let mut broker = BrokerProcess::start(folder.path());
+    let mut broker = TestBroker::start(folder.path());
     broker.run(&["topic", "create", "events", "--partitions", "1"]);
     produce(&broker, 0..100);
     broker.terminate();
-    broker = BrokerProcess::start(folder.path());
+    broker = TestBroker::start(folder.path());
     assert_eq!(consumed(&broker).len(), 100);
     produce(&broker, 100..150);
     produce(&broker, 150..200);
     broker.kill();
     damage_first_group(folder.path());
-    broker = BrokerProcess::start(folder.path());
+    broker = TestBroker::start(folder.path());
     let refused = broker.output(&["consume", "events", "--exit-at-end"]);
     assert!(!refused.status.success());
     broker.terminate();
@@ -501,13 +501,13 @@ fn a_suspect_partition_is_accepted_by_the_command_that_the_broker_names() {
     let (code, said) = repair(&path, &options);
     assert_eq!(code, 0, "{said}");
 
-    broker = BrokerProcess::start(folder.path());
+    broker = TestBroker::start(folder.path());
     let lines = consumed(&broker);
     let expected: Vec<String> = (0..100).map(|n| format!("line {n}")).collect();
     assert_eq!(lines[..100], expected, "what the segments held");
     produce(&broker, 500..510);
     broker.kill();
-    broker = BrokerProcess::start(folder.path());
+    broker = TestBroker::start(folder.path());
     let lines = consumed(&broker);
     assert_eq!(lines.last().unwrap(), "line 509", "it goes on, and lasts");
 }

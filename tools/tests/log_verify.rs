@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use corelog_broker::log::inspect::Checkpoint;
 use corelog_protocol::Compression;
 
-use crate::harness::{BrokerProcess, Running};
+use crate::harness::{TestBroker, Running};
 use crate::log_folder::{
     assert_damage, batch, batches, flip, log, positions, segment, verify, write_partition,
     write_segment,
@@ -187,8 +187,8 @@ fn swapped_overlapping_and_missing_segments_are_found() {
 }
 
 /// A broker's directory in which the log has several segments, written and read again at a start.
-fn with_segments(folder: &Path) -> BrokerProcess {
-    let mut broker = BrokerProcess::start(folder);
+fn with_segments(folder: &Path) -> TestBroker {
+    let mut broker = TestBroker::start(folder);
     broker.run(&[
         "topic",
         "create",
@@ -210,7 +210,7 @@ fn with_segments(folder: &Path) -> BrokerProcess {
         assert_eq!(producing.finish().len(), 60);
     }
     broker.terminate();
-    BrokerProcess::start(folder)
+    TestBroker::start(folder)
 }
 
 fn bases(partition: &Path) -> Vec<i64> {
@@ -263,7 +263,7 @@ fn a_folder_that_lost_closed_segments_is_served_after_a_repair() {
         .collect();
     let served = || {
         assert_eq!(verify(root).0, 0, "{:#}", verify(root).1);
-        let mut broker = BrokerProcess::start(root);
+        let mut broker = TestBroker::start(root);
         let lines = broker.run(&["consume", "events", "-e", "-f", "%o\\n"]);
         broker.terminate();
         assert_eq!(verify(root).0, 0, "{:#}", verify(root).1);
@@ -304,7 +304,7 @@ fn a_folder_that_lost_closed_segments_is_served_after_a_repair() {
 fn swapped_folders_are_damage_that_no_repair_accepts() {
     let folder = tempfile::tempdir().unwrap();
     let root = folder.path();
-    let mut broker = BrokerProcess::start(root);
+    let mut broker = TestBroker::start(root);
     broker.run(&["topic", "create", "events", "--partitions", "2"]);
     for index in ["0", "0", "1", "1"] {
         let mut producing =
@@ -384,7 +384,7 @@ fn what_a_start_would_refuse_is_damage() {
 fn metadata_that_is_older_than_the_records_is_damage() {
     let (folder, older) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let metadata = folder.path().join("metadata");
-    BrokerProcess::start(folder.path()).terminate();
+    TestBroker::start(folder.path()).terminate();
     for file in fs::read_dir(&metadata).unwrap().map(Result::unwrap) {
         fs::copy(file.path(), older.path().join(file.file_name())).unwrap();
     }
@@ -447,7 +447,7 @@ fn what_a_power_cut_leaves_is_no_damage() {
         let (code, report) = verify(folder.path());
         assert_eq!(code, 0, "{report:#}");
     }
-    BrokerProcess::start(folder.path()).terminate();
+    TestBroker::start(folder.path()).terminate();
     let (code, report) = verify(folder.path());
     assert_eq!(code, 0, "{report:#}");
 }
@@ -596,7 +596,7 @@ fn foreign_files_are_noted_and_are_no_damage() {
 #[test]
 fn a_brokers_folder_is_checked_with_its_journals_and_checkpoints() {
     let folder = tempfile::tempdir().unwrap();
-    let mut broker = BrokerProcess::start(folder.path());
+    let mut broker = TestBroker::start(folder.path());
     broker.run(&["topic", "create", "events", "--partitions", "2"]);
     for round in 0..2 {
         let produce = ["produce", "events", "--partition", "0"];

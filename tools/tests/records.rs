@@ -6,10 +6,10 @@ use std::process::Stdio;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::harness::{BrokerProcess, Running};
+use crate::harness::{TestBroker, Running};
 
 struct Fixture {
-    broker: BrokerProcess,
+    broker: TestBroker,
     /// Dropped after the broker.
     _folder: TempDir,
 }
@@ -17,7 +17,7 @@ struct Fixture {
 impl Fixture {
     fn open(topics: &[(&str, &str)]) -> Self {
         let folder = tempfile::tempdir().unwrap();
-        let broker = BrokerProcess::start(folder.path());
+        let broker = TestBroker::start(folder.path());
         for (topic, partitions) in topics {
             // Some records are of last month.
             let keep = ["--config", "retention.ms=-1"];

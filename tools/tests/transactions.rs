@@ -6,20 +6,20 @@ use corelog_client::{ClientConfig, PartitionIndex, Producer, ProducerRecord};
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 
-use crate::harness::{BrokerProcess, corelog};
+use crate::harness::{TestBroker, corelog};
 
 /// A broker with a topic `orders` of two partitions.
 struct Fixture {
     /// The producers' runtime, which runs only while the test blocks on it.
     runtime: Runtime,
-    broker: BrokerProcess,
+    broker: TestBroker,
     folder: tempfile::TempDir,
 }
 
 impl Fixture {
     fn open() -> Self {
         let folder = tempfile::tempdir().unwrap();
-        let broker = BrokerProcess::start(folder.path());
+        let broker = TestBroker::start(folder.path());
         broker.run(&["topic", "create", "orders", "--partitions", "2"]);
         let mut runtime = tokio::runtime::Builder::new_current_thread();
         Self {

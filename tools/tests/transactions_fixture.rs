@@ -24,7 +24,7 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::harness::BrokerProcess;
+use crate::harness::TestBroker;
 use crate::log_folder::{assert_damage, flip, log, positions, segment, verify};
 
 const BEFORE_THE_OPEN_ONE: &str = "0 committed 1\n3 committed 2\n";
@@ -40,23 +40,23 @@ fn unpack(name: &str) -> TempDir {
 }
 
 /// Offset and value of each record, a line each.
-fn consume(broker: &BrokerProcess, topic: &str, partition: &str, isolation: &str) -> String {
+fn consume(broker: &TestBroker, topic: &str, partition: &str, isolation: &str) -> String {
     let mut arguments = vec!["consume", topic, "--partition", partition, "-e"];
     arguments.extend(["--isolation-level", isolation, "-f", "%o %s\\n"]);
     String::from_utf8(broker.run(&arguments)).unwrap()
 }
 
-fn ask(broker: &BrokerProcess, arguments: &[&str]) -> Value {
+fn ask(broker: &TestBroker, arguments: &[&str]) -> Value {
     let answer = broker.run(&[arguments, &["--format", "json"]].concat());
     serde_json::from_slice(&answer).unwrap()
 }
 
-fn committed_offset(broker: &BrokerProcess) -> Value {
+fn committed_offset(broker: &TestBroker) -> Value {
     ask(broker, &["group", "describe", "billing"])[0]["offsets"][0]["committed"].clone()
 }
 
 /// Commits the open transaction as its producer would, and waits for its markers.
-fn commit_the_open_one(broker: &BrokerProcess) {
+fn commit_the_open_one(broker: &TestBroker) {
     let request = [
         &[0, 26, 0, 0, 0, 0, 0, 1, 0xff, 0xff][..], // EndTxn 0, correlation id 1, no client id
         b"\0\x04open",
@@ -79,7 +79,7 @@ fn commit_the_open_one(broker: &BrokerProcess) {
 fn assert_holds_what_was_written(name: &str) {
     let folder = unpack(name);
     assert_eq!(verify(folder.path()).0, 0);
-    let mut broker = BrokerProcess::start_with_kafka(folder.path());
+    let mut broker = TestBroker::start_with_kafka(folder.path());
     let ids = json!([
         {"transactional_id": "aborted-last", "producer_id": 1, "state": "complete-abort"},
         {"transactional_id": "committed-last", "producer_id": 0, "state": "complete-commit"},
@@ -210,7 +210,7 @@ fn a_transaction_whose_marker_is_given_up_is_committed_again_and_an_open_one_goe
     assert_eq!(lists(root), json!([[3, 1]]));
     assert_eq!(verify(root).1["findings"], json!([]));
 
-    let broker = BrokerProcess::start_with_kafka(root);
+    let broker = TestBroker::start_with_kafka(root);
     ask(&broker, &["transaction", "describe", "open"]);
     commit_the_open_one(&broker);
     let read = consume(&broker, "orders", "0", "read_committed");
@@ -248,7 +248,7 @@ fn a_commit_that_only_the_coordinator_recorded_is_kept() {
         said.contains("commit the transaction of producer 0"),
         "{said}"
     );
-    let broker = BrokerProcess::start_with_kafka(folder.path());
+    let broker = TestBroker::start_with_kafka(folder.path());
     commit_the_open_one(&broker);
     let read = consume(&broker, "orders", "0", "read_committed");
     assert_eq!(
@@ -297,7 +297,7 @@ fn aborted_records_stay_hidden_when_their_marker_is_damaged() {
     let output = log(&["repair", "--apply"], folder.path());
     assert_eq!(output.status.code(), Some(0));
     assert_eq!(verify(folder.path()).1["findings"], json!([]));
-    let broker = BrokerProcess::start(folder.path());
+    let broker = TestBroker::start(folder.path());
     let read = consume(&broker, "orders", "0", "read_committed");
     assert_eq!(read, BEFORE_THE_OPEN_ONE);
 }

@@ -1,4 +1,6 @@
-//! One broker process.
+//! Starts, stops and kills one broker process.
+//!
+//! `tools/tests` includes this file too, so it takes only `broker_binary` from its parent module.
 
 use std::io::{BufRead, BufReader, Read};
 use std::net::SocketAddr;
@@ -11,23 +13,13 @@ use std::time::Duration;
 
 use serde::Deserialize;
 
-use super::connection::Connection;
-use super::metrics::{Health, Metrics};
+use super::broker_binary;
 
 /// Far beyond what a stop takes: its bounds add up to ten seconds with the default settings.
 const STOP_PATIENCE: Duration = Duration::from_secs(40);
 
 /// Far beyond what startup takes, also that of a whole cluster on a busy machine.
 const START_PATIENCE: Duration = Duration::from_secs(180);
-
-/// The broker built with the tests, or the one that `CORELOG_TEST_BROKER` names: a release build,
-/// which then need not be built for the tests as well.
-fn binary() -> PathBuf {
-    match std::env::var_os("CORELOG_TEST_BROKER") {
-        Some(path) => path.into(),
-        None => env!("CARGO_BIN_EXE_corelog-broker").into(),
-    }
-}
 
 /// Defaults unless a test overrides them: setting prefix, environment variable and value.
 const DEFAULTS: [(&str, &str, &str); 2] = [
@@ -67,7 +59,7 @@ pub(crate) struct BrokerProcess {
     readers: Vec<JoinHandle<()>>,
 }
 
-/// A broker that ended instead of starting.
+/// A broker that exited during startup.
 #[derive(Debug)]
 pub(crate) struct Refused {
     pub(crate) status: ExitStatus,
@@ -78,7 +70,7 @@ pub(crate) struct Refused {
 #[derive(Deserialize)]
 struct Ports {
     native: SocketAddr,
-    kafka: SocketAddr,
+    kafka: Option<SocketAddr>,
     http: SocketAddr,
 }
 
@@ -111,7 +103,7 @@ impl BrokerProcess {
     /// As [`BrokerProcess::try_start`], without waiting: a broker of a cluster serves only when
     /// others run.
     pub(crate) fn spawn(data_dir: &Path, cores: usize, options: &[&str]) -> Self {
-        Self::launch(Command::new(binary()), data_dir, cores, options)
+        Self::launch(Command::new(broker_binary()), data_dir, cores, options)
     }
 
     /// As [`BrokerProcess::try_start`], in a process that may open this many files.
@@ -123,7 +115,7 @@ impl BrokerProcess {
     ) -> Result<Self, Refused> {
         let mut limited = Command::new("prlimit");
         limited.arg(format!("--nofile={open_files}:{open_files}"));
-        limited.arg(binary());
+        limited.arg(broker_binary());
         Self::launch(limited, data_dir, cores, options).serving()
     }
 
@@ -210,9 +202,14 @@ impl BrokerProcess {
         self.ports().native
     }
 
-    /// Where Kafka's clients connect first.
+    /// The bootstrap address for Kafka clients.
     pub(crate) fn kafka(&self) -> SocketAddr {
-        self.ports().kafka
+        self.ports().kafka.expect("the Kafka listener is enabled")
+    }
+
+    /// The address of `/metrics` and `/health`.
+    pub(crate) fn http(&self) -> SocketAddr {
+        self.ports().http
     }
 
     pub(crate) fn pid(&self) -> u32 {
@@ -248,35 +245,13 @@ impl BrokerProcess {
         kilobytes * 1024
     }
 
-    /// A connection served by whichever shard accepted it.
-    pub(crate) fn connect(&self) -> Connection {
-        Connection::open(self.native(), None)
-    }
-
-    /// A connection served by this shard.
-    pub(crate) fn connect_to_shard(&self, shard: u16) -> Connection {
-        Connection::open(self.native(), Some(shard))
-    }
-
-    pub(crate) fn metrics(&self) -> Metrics {
-        Metrics::read(self.ports().http)
-    }
-
-    pub(crate) fn health(&self) -> Health {
-        Health::read(self.ports().http)
-    }
-
-    pub(crate) fn readiness(&self) -> u16 {
-        super::metrics::readiness(self.ports().http)
-    }
-
-    /// Asks for a clean shutdown (SIGTERM) and waits for the end. A broker that does not come to it
-    /// is killed, which its status tells.
+    /// Sends SIGTERM and waits for the exit. A broker that does not stop in time is killed, which
+    /// shows in its exit status.
     pub(crate) fn stop(self) -> ExitStatus {
         self.stop_and_tell().0
     }
 
-    /// As [`BrokerProcess::stop`], with what the broker said.
+    /// As [`BrokerProcess::stop`], but also returns its standard error.
     pub(crate) fn stop_and_tell(mut self) -> (ExitStatus, String) {
         let pid = self.pid();
         signal(pid, "TERM");
@@ -316,7 +291,7 @@ impl Drop for BrokerProcess {
         drop(self.child.kill());
         drop(self.child.wait());
         let text = self.last_words();
-        // A failing test shows what its broker said.
+        // A failing test prints its broker's log.
         if std::thread::panicking() {
             eprintln!("{}:\n{text}", self.data_dir.display());
         }

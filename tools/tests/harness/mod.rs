@@ -1,7 +1,9 @@
 //! A real broker process, and the `corelog` binary against it.
-#![allow(dead_code, reason = "each test file uses its part")]
+#![allow(dead_code, reason = "only the broker's tests use all of `broker_process`")]
 
-use std::collections::BTreeMap;
+#[path = "../../../broker/tests/harness/broker_process.rs"]
+mod broker_process;
+
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -9,18 +11,21 @@ use std::process::{Child, ChildStdin, Command, Output, Stdio};
 use std::sync::{LazyLock, mpsc};
 use std::thread::{self, JoinHandle};
 
+use broker_process::BrokerProcess;
+
 const ANY_PORT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
-/// A broker in its own process. Dropping it kills it.
-pub(crate) struct BrokerProcess {
+/// A broker that keeps its directory and ports across restarts. Dropping it kills it.
+pub(crate) struct TestBroker {
     data_dir: PathBuf,
-    child: Child,
+    /// `None` while the broker is down.
+    process: Option<BrokerProcess>,
     pub(crate) address: SocketAddr,
     /// Where Kafka's clients are served, if they are.
     pub(crate) kafka: Option<SocketAddr>,
 }
 
-impl BrokerProcess {
+impl TestBroker {
     pub(crate) fn start(data_dir: &Path) -> Self {
         Self::start_on(data_dir, None)
     }
@@ -31,33 +36,33 @@ impl BrokerProcess {
     }
 
     fn start_on(data_dir: &Path, kafka: Option<SocketAddr>) -> Self {
-        let (child, address, kafka) = spawn(data_dir, ANY_PORT, kafka);
+        let process = start_process(data_dir, ANY_PORT, kafka);
         Self {
             data_dir: data_dir.to_owned(),
-            child,
-            address,
-            kafka,
+            address: process.native(),
+            kafka: kafka.map(|_| process.kafka()),
+            process: Some(process),
         }
     }
 
-    /// The power stays on, the process is gone at once: kill -9.
+    /// Kills the broker with SIGKILL.
     pub(crate) fn kill(&mut self) {
-        self.child.kill().unwrap();
-        self.child.wait().unwrap();
+        self.process.take().expect("the broker runs").kill();
     }
 
     /// A clean shutdown: SIGTERM.
     pub(crate) fn terminate(&mut self) {
-        let pid = self.child.id().to_string();
-        assert!(Command::new("kill").arg(pid).status().unwrap().success());
-        assert!(self.child.wait().unwrap().success());
+        let process = self.process.take().expect("the broker runs");
+        let (status, log) = process.stop_and_tell();
+        assert!(status.success(), "{status}: {log}");
     }
 
     /// Starts it again on the same directory and ports, and waits until it serves.
     pub(crate) fn start_again(&mut self) {
-        let (child, address, kafka) = spawn(&self.data_dir, self.address, self.kafka);
-        assert_eq!((address, kafka), (self.address, self.kafka));
-        self.child = child;
+        let process = start_process(&self.data_dir, self.address, self.kafka);
+        assert_eq!(process.native(), self.address);
+        assert_eq!(self.kafka.map(|_| process.kafka()), self.kafka);
+        self.process = Some(process);
     }
 
     /// `corelog` with this broker's address.
@@ -84,14 +89,6 @@ impl BrokerProcess {
     }
 }
 
-impl Drop for BrokerProcess {
-    fn drop(&mut self) {
-        // It may be dead already.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
-}
-
 /// `corelog`, with no more than these arguments.
 pub(crate) fn corelog(arguments: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_corelog"));
@@ -99,47 +96,17 @@ pub(crate) fn corelog(arguments: &[&str]) -> Command {
     command
 }
 
-fn spawn(
-    data_dir: &Path,
-    listen: SocketAddr,
-    kafka: Option<SocketAddr>,
-) -> (Child, SocketAddr, Option<SocketAddr>) {
+fn start_process(data_dir: &Path, listen: SocketAddr, kafka: Option<SocketAddr>) -> BrokerProcess {
+    let listen = listen.to_string();
+    // An empty address disables the listener.
     let kafka_listen = kafka.map(|kafka| kafka.to_string()).unwrap_or_default();
-    let mut child = Command::new(broker_binary())
-        .arg("--data-dir")
-        .arg(data_dir)
-        .args(["--listen", &listen.to_string()])
-        .args(["--kafka-listen", &kafka_listen])
-        .args(["--http-listen", "127.0.0.1:0"])
-        .args(["--cores", "2"])
-        // Startup fills the journals with zeros: no test needs those of a machine in service.
-        .args([
-            "--set",
-            "journal.file.bytes=4MiB",
-            "--set",
-            "journal.files=2",
-        ])
-        // The first check comes at any moment of its interval, and would delete the old records of
-        // fixtures.
-        .args(["--set", "log.retention.check.interval.ms=86400000"])
-        .env("RUST_LOG", "error")
-        .stdout(Stdio::piped())
-        .spawn()
-        .unwrap();
-    // It prints where it listens once it does, and `http` last.
-    let stdout = BufReader::new(child.stdout.take().unwrap());
-    let mut addresses = BTreeMap::new();
-    for line in stdout.lines() {
-        let line = line.unwrap();
-        let (name, address) = line.split_once(' ').unwrap();
-        addresses.insert(name.to_owned(), address.parse().unwrap());
-        if name == "http" {
-            let kafka = addresses.get("kafka").copied();
-            return (child, addresses["native"], kafka);
-        }
-    }
-    let status = child.wait().unwrap();
-    panic!("the broker ended with {status} instead of starting; it printed {addresses:?}");
+    let options = [
+        ["--listen", listen.as_str()],
+        ["--kafka-listen", kafka_listen.as_str()],
+        ["--set", "journal.file.bytes=4MiB"],
+        ["--set", "journal.files=2"],
+    ];
+    BrokerProcess::try_start(data_dir, 2, options.as_flattened()).expect("the broker starts")
 }
 
 /// The broker that `CORELOG_TEST_BROKER` names, as for the broker's own tests. Otherwise cargo
