@@ -5,12 +5,15 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use corelog_client::{Delivery, Producer, ProducerMetrics, ProducerRecord};
+use corelog_client::{
+    Delivery, ProduceError, Producer, ProducerMetrics, ProducerRecord, RecordMetadata,
+};
+use corelog_protocol::partition_for_key;
 use futures_util::FutureExt;
 
-use super::Run;
-use super::faults::{FaultKind, Faults};
-use super::log::Sent;
+use super::faults::FaultKind;
+use super::history::{History, Moment, Outcome, RecordId};
+use super::{Run, index};
 use crate::workload::payload::{Payloads, Stamp};
 
 /// Records of one producer that wait to be acknowledged, at most.
@@ -20,23 +23,14 @@ const TICK: Duration = Duration::from_millis(2);
 /// How long a producer may take to end: records wait for two minutes at most.
 const CLOSING: Duration = Duration::from_secs(130);
 
-pub(super) struct Produced {
-    /// Indexed by key. Entries for other producers' keys stay empty.
-    pub(super) sent: Vec<Sent>,
-    pub(super) metrics: ProducerMetrics,
-    pub(super) faults: Faults,
-}
-
 struct Load<'a> {
     run: &'a Run,
-    /// Not settled yet: key and sequence number, in the order in which they were sent.
-    in_flight: VecDeque<(u32, u64, Delivery)>,
-    sent: Vec<Sent>,
-    faults: Faults,
+    /// Unacknowledged records, in send order.
+    in_flight: VecDeque<(RecordId, Delivery)>,
 }
 
 /// Sends at the run's pace until it ends, and waits for every acknowledgement.
-pub(super) async fn produce(run: &Run, number: usize) -> Result<Produced> {
+pub(super) async fn produce(run: &Run, number: usize) -> Result<ProducerMetrics> {
     let config = run.config().set("enable.idempotence", true);
     let producer = Producer::new(&config)
         .await
@@ -44,8 +38,6 @@ pub(super) async fn produce(run: &Run, number: usize) -> Result<Produced> {
     let mut load = Load {
         run,
         in_flight: VecDeque::new(),
-        sent: vec![Sent::default(); run.plan.keys],
-        faults: Faults::default(),
     };
     let mut payloads = Payloads::new(run.plan.record_size);
     let mut keys = (number..run.plan.keys).step_by(run.plan.producers).cycle();
@@ -68,15 +60,32 @@ pub(super) async fn produce(run: &Run, number: usize) -> Result<Produced> {
         .close(CLOSING)
         .await
         .context("cannot end a producer")?;
-    Ok(Produced {
-        sent: load.sent,
-        metrics: producer.metrics(),
-        faults: load.faults,
-    })
+    Ok(producer.metrics())
 }
 
 pub(super) fn key_name(key: u32) -> String {
     format!("key-{key}")
+}
+
+/// Records a send's result. Any failure is a fault: the client retries for two minutes, longer than
+/// any injected outage.
+pub(super) fn record_delivery(
+    history: &mut History,
+    record: RecordId,
+    result: Result<RecordMetadata, ProduceError>,
+    at: Moment,
+) {
+    match result.map(|it| it.offset.and_then(|it| u32::try_from(it.get()).ok())) {
+        Ok(Some(offset)) => history.settle(record, Outcome::Acknowledged { offset, at }),
+        Ok(None) => {
+            let what = || format!("at {at}: {record} was acknowledged without its offset");
+            history.faults().note(FaultKind::InconsistentOffsets, what);
+        }
+        Err(error) => {
+            let what = || format!("at {at}: {record}: {error}");
+            history.faults().note(FaultKind::NotAcknowledged, what);
+        }
+    }
 }
 
 impl Load<'_> {
@@ -87,20 +96,22 @@ impl Load<'_> {
         key: usize,
     ) -> Result<()> {
         let number = u32::try_from(key).context("too many keys")?;
-        let sequence = self.sent[key].sent;
+        let name = key_name(number);
+        // The producer chooses the partition itself; the history checks that it chooses this one.
+        let partition = index(partition_for_key(name.as_bytes(), self.run.plan.partitions));
+        let now = self.run.epoch.elapsed();
+        let id = self.run.history().send(number, partition, now.into());
         let value = payloads.stamped(Stamp {
             producer: number,
-            sequence,
-            due: self.run.epoch.elapsed(),
+            sequence: id.number.into(),
+            due: now,
         });
-        let name = key_name(number);
         let record = ProducerRecord::to(&self.run.topic).key(&name).value(value);
         let delivery = producer
             .send(record)
             .await
             .context("cannot send a record")?;
-        self.sent[key].sent += 1;
-        self.in_flight.push_back((number, sequence, delivery));
+        self.in_flight.push_back((id, delivery));
         if self.in_flight.len() > IN_FLIGHT
             && let Some(oldest) = self.in_flight.pop_front()
         {
@@ -111,31 +122,26 @@ impl Load<'_> {
 
     /// Settles those at the front that are acknowledged.
     async fn settle_ready(&mut self) {
-        while let Some((_, _, delivery)) = self.in_flight.front_mut() {
+        while let Some((_, delivery)) = self.in_flight.front_mut() {
             let Some(outcome) = delivery.now_or_never() else {
                 return;
             };
-            if let Some((key, sequence, _)) = self.in_flight.pop_front() {
-                self.note(key, sequence, outcome.map(drop));
+            if let Some((record, _)) = self.in_flight.pop_front() {
+                self.note(record, outcome);
             }
         }
     }
 
-    async fn settle(&mut self, (key, sequence, delivery): (u32, u64, Delivery)) {
-        let outcome = delivery.await.map(drop);
-        self.note(key, sequence, outcome);
+    async fn settle(&mut self, (record, delivery): (RecordId, Delivery)) {
+        let outcome = delivery.await;
+        self.note(record, outcome);
     }
 
-    fn note(&mut self, key: u32, sequence: u64, outcome: Result<(), corelog_client::ProduceError>) {
-        match outcome {
-            Ok(()) => {
-                self.sent[key as usize].acknowledged = sequence + 1;
-                self.run.acknowledged.fetch_add(1, Ordering::Relaxed);
-            }
-            Err(error) => {
-                let what = || format!("key {key}, record {sequence}: {error}");
-                self.faults.note(FaultKind::NotAcknowledged, what);
-            }
+    fn note(&self, record: RecordId, outcome: Result<RecordMetadata, ProduceError>) {
+        if outcome.is_ok() {
+            self.run.acknowledged.fetch_add(1, Ordering::Relaxed);
         }
+        let now = self.run.epoch.elapsed();
+        record_delivery(&mut self.run.history(), record, outcome, now.into());
     }
 }

@@ -11,10 +11,9 @@ use corelog_client::{
     ConsumerRecord, GroupConsumer, GroupError, Listening, Offset, Rebalance, RebalanceListener,
     SeekTo, TopicPartition,
 };
-use corelog_protocol::PartitionIndex;
 
-use super::Run;
 use super::faults::FaultKind;
+use super::{Run, index, place};
 use crate::workload::payload::Payloads;
 
 /// Poll timeout, which bounds how long a member takes to notice a command to leave.
@@ -157,17 +156,6 @@ fn store(run: &Run, payloads: &Payloads, records: &[ConsumerRecord]) {
             }
         }
     }
-}
-
-fn place(record: &ConsumerRecord) -> (usize, usize) {
-    (
-        index(record.partition),
-        usize::try_from(record.offset.get()).unwrap_or(0),
-    )
-}
-
-fn index(partition: PartitionIndex) -> usize {
-    usize::try_from(partition.get()).unwrap_or(0)
 }
 
 struct Listener {

@@ -10,11 +10,13 @@
 //! | `broker` | the killable broker process |
 //! | `load` | producers |
 //! | `members`, `churn` | consumers and membership changes |
-//! | `log`, `processed`, `store`, `faults` | the checkers, without I/O |
+//! | `history` | the log checker, for one broker and for a cluster |
+//! | `processed`, `store` | what the two groups have processed |
+//! | `faults` | the violations found |
 //! | `report` | the report |
 //! | `transactions` | clients and checker for `--transactions` |
 //! | `cluster` | several brokers with fault injection |
-//! | `replicated`, `history` | clients and checker for `--cluster` |
+//! | `replicated` | clients for `--cluster` |
 
 mod broker;
 mod churn;
@@ -22,7 +24,6 @@ mod cluster;
 mod faults;
 mod history;
 mod load;
-mod log;
 mod members;
 mod plan;
 mod processed;
@@ -51,7 +52,7 @@ use crate::scratch::Scratch;
 use crate::workload::payload::{Epoch, Payloads};
 use broker::{BrokerProcess, Setup};
 use faults::Faults;
-use log::{LogChecker, Sent};
+use history::{History, RecordId, Stream};
 use members::Group;
 use processed::Processed;
 use store::Store;
@@ -81,6 +82,7 @@ struct Run {
     rebalances: AtomicU64,
     consumer_errors: AtomicU64,
     commits_refused: AtomicU64,
+    history: Mutex<History>,
     processed: Mutex<Processed>,
     store: Mutex<Store>,
     faults: Mutex<Faults>,
@@ -94,6 +96,10 @@ impl Run {
     /// True when nothing more is to be sent.
     fn is_over(&self) -> bool {
         self.over.load(Ordering::Relaxed) || interrupt::requested()
+    }
+
+    fn history(&self) -> MutexGuard<'_, History> {
+        self.history.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn processed(&self) -> MutexGuard<'_, Processed> {
@@ -165,6 +171,7 @@ pub(crate) fn run(plan: VerifyPlan) -> Result<VerifyReport> {
         rebalances: AtomicU64::new(0),
         consumer_errors: AtomicU64::new(0),
         commits_refused: AtomicU64::new(0),
+        history: Mutex::new(History::keyed(partitions, keys)),
         processed: Mutex::new(Processed::new(partitions)),
         store: Mutex::new(Store::new(partitions, keys)),
         faults: Mutex::default(),
@@ -227,15 +234,9 @@ async fn verify(
 
     progress.step("catching up and reading the log", run.plan.duration / 10);
     let mut report = VerifyReport::new(&run.plan);
-    let mut sent = vec![Sent::default(); run.plan.keys];
     for task in producing {
-        let produced = task.await.context("a producer panicked")??;
-        for (all, of_one) in sent.iter_mut().zip(&produced.sent) {
-            all.sent += of_one.sent;
-            all.acknowledged += of_one.acknowledged;
-        }
-        report.retries += produced.metrics.retries;
-        run.faults().add(produced.faults);
+        let metrics = task.await.context("a producer panicked")??;
+        report.retries += metrics.retries;
     }
     let groups = churning.await.context("the churn panicked")?;
     ensure!(!interrupt::requested(), "interrupted: nothing was judged");
@@ -245,9 +246,9 @@ async fn verify(
     for group in groups {
         report.add_churn(group.end().await?);
     }
-    let (in_log, records) = read_log(&run, &ends, &sent).await?;
-    report.records = records;
-    report.acknowledged = sent.iter().map(|sent| sent.acknowledged).sum();
+    report.records = read_log(&run, &ends).await?;
+    let verdict = run.history().judge();
+    report.acknowledged = verdict.acknowledged;
     report.records_per_s = report.acknowledged as f64 / producing_time.as_secs_f64();
     report.rebalances = run.rebalances.load(Ordering::Relaxed);
     report.consumer_errors = run.consumer_errors.load(Ordering::Relaxed);
@@ -258,7 +259,7 @@ async fn verify(
     report.processed_again = again;
     report.refused_by_store = refused;
     let mut faults = std::mem::take(&mut *run.faults());
-    for of_part in [in_log, processing, storing] {
+    for of_part in [verdict.faults, processing, storing] {
         faults.add(of_part);
     }
     report.faults = faults;
@@ -397,8 +398,8 @@ async fn catch_up(run: &Run, ends: &[usize]) -> Duration {
     began.elapsed()
 }
 
-/// Reads the whole log; the verdict, and how many records there are.
-async fn read_log(run: &Run, ends: &[usize], sent: &[Sent]) -> Result<(Faults, u64)> {
+/// Reads the final log into the history, and returns the number of records.
+async fn read_log(run: &Run, ends: &[usize]) -> Result<u64> {
     let mut consumer = reader(run).await?;
     let partitions = run.partitions();
     consumer.assign(&partitions).await?;
@@ -406,7 +407,6 @@ async fn read_log(run: &Run, ends: &[usize], sent: &[Sent]) -> Result<(Faults, u
         consumer.seek(partition, SeekTo::Beginning).await?;
     }
     let payloads = Payloads::new(run.plan.record_size);
-    let mut judge = LogChecker::new(run.plan.keys);
     let total: usize = ends.iter().sum();
     let mut read = 0;
     let mut last = Instant::now();
@@ -418,11 +418,27 @@ async fn read_log(run: &Run, ends: &[usize], sent: &[Sent]) -> Result<(Faults, u
         );
         last = Instant::now();
         for record in &records {
-            let found = run.stamp(&payloads, record);
-            judge.read(record.partition.get(), record.offset.get(), found);
+            let id = run.stamp(&payloads, record).and_then(|(key, sequence)| {
+                Some(RecordId {
+                    stream: Stream::Key(key),
+                    number: sequence.try_into().ok()?,
+                })
+            });
+            run.history().find(place(record), id, record.leader_epoch);
         }
         read += records.len();
     }
-    let (faults, records) = judge.finish(sent);
-    Ok((faults, records))
+    Ok(read as u64)
+}
+
+/// A record's partition and offset.
+fn place(record: &ConsumerRecord) -> (usize, usize) {
+    (
+        index(record.partition),
+        usize::try_from(record.offset.get()).unwrap_or(0),
+    )
+}
+
+fn index(partition: PartitionIndex) -> usize {
+    usize::try_from(partition.get()).unwrap_or(0)
 }

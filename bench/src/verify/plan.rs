@@ -23,7 +23,7 @@ const LARGEST_RECORD: ByteSize = ByteSize(1 << 20);
 const LARGEST_LOG: u64 = 3 << 30;
 /// Bytes of a record beyond its value, about.
 const OVERHEAD: u64 = 32;
-/// Bounds the groups' checkers, which need up to a byte per record.
+/// The history holds about 52 bytes for each when it is checked.
 const MOST_RECORDS: u64 = 100_000_000;
 
 /// Defaults and limits for `--transactions`.

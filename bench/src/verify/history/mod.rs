@@ -1,4 +1,5 @@
-//! Records the operations of a cluster's clients, and checks that a single log explains them.
+//! The log checker, for one broker and for a cluster: records the clients' operations, and checks
+//! that a single log explains them.
 //!
 //! A partition is modelled as a list that sends append to and polls read. The history keeps every
 //! send and the first read of every offset, with their times: 56 bytes per record. Polls, end
@@ -9,6 +10,8 @@
 //! Intervals are thus only ever too wide, and a slow machine causes no false positives.
 
 mod ends;
+#[cfg(test)]
+mod keyed_tests;
 #[cfg(test)]
 mod tests;
 mod verdict;
@@ -27,17 +30,36 @@ pub(super) use ends::LeaderChange;
 /// table.
 const LARGEST_LEAP: usize = 1 << 20;
 
+/// A series of records that are numbered from zero, and must keep their order in a partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Stream {
+    /// A producer's records, across all partitions.
+    Producer(u32),
+    /// A key's records. They must also stay in one partition, and have no gaps.
+    Key(u32),
+}
+
+impl Stream {
+    fn index(self) -> usize {
+        let (Self::Producer(index) | Self::Key(index)) = self;
+        index as usize
+    }
+}
+
 /// The identity stamped into a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct RecordId {
-    pub(super) producer: u16,
-    /// Counts the producer's records, of all partitions.
+    pub(super) stream: Stream,
     pub(super) number: u32,
 }
 
 impl fmt::Display for RecordId {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "record {} of producer {}", self.number, self.producer)
+        let number = self.number;
+        match self.stream {
+            Stream::Producer(producer) => write!(out, "record {number} of producer {producer}"),
+            Stream::Key(key) => write!(out, "key {key}, record {number}"),
+        }
     }
 }
 
@@ -157,7 +179,9 @@ pub(super) struct CommittedOffsetQuery {
 
 pub(super) struct History {
     acks: Acks,
-    /// By producer and number.
+    /// Whether the streams are keys rather than producers.
+    is_keyed: bool,
+    /// By stream and number.
     sends: Vec<Vec<Send>>,
     partitions: Vec<Partition>,
     readers: Vec<Reader>,
@@ -165,6 +189,7 @@ pub(super) struct History {
 }
 
 impl History {
+    /// A history with one stream per producer.
     pub(super) fn new(
         partitions: usize,
         producers: usize,
@@ -173,10 +198,19 @@ impl History {
     ) -> Self {
         Self {
             acks,
+            is_keyed: false,
             sends: vec![Vec::new(); producers],
             partitions: vec![Partition::new(succession); partitions],
             readers: Vec::new(),
             faults: Faults::default(),
+        }
+    }
+
+    /// A history of idempotent producers, with one stream per key.
+    pub(super) fn keyed(partitions: usize, keys: usize) -> Self {
+        Self {
+            is_keyed: true,
+            ..Self::new(partitions, keys, Acks::All, LeaderChange::Transfer)
         }
     }
 
@@ -185,19 +219,21 @@ impl History {
         &mut self.faults
     }
 
-    pub(super) fn send(&mut self, producer: u16, partition: usize, at: Moment) -> RecordId {
-        let sends = &mut self.sends[usize::from(producer)];
+    /// Records a send in the stream with this index.
+    pub(super) fn send(&mut self, stream: u32, partition: usize, at: Moment) -> RecordId {
+        let stream = self.stream(stream);
+        let sends = &mut self.sends[stream.index()];
         let number = u32::try_from(sends.len()).expect("the plan bounds the records");
         sends.push(Send {
             partition,
             at,
             outcome: Outcome::Unknown,
         });
-        RecordId { producer, number }
+        RecordId { stream, number }
     }
 
     pub(super) fn settle(&mut self, record: RecordId, outcome: Outcome) {
-        let send = &mut self.sends[usize::from(record.producer)][record.number as usize];
+        let send = &mut self.sends[record.stream.index()][record.number as usize];
         send.outcome = outcome;
         if let Outcome::Acknowledged { offset, at } = outcome {
             let (state, end) = (&mut self.partitions[send.partition], offset as usize + 1);
@@ -246,7 +282,7 @@ impl History {
             let reader = reader.0;
             format!("partition {partition}, offset {offset}, reader {reader}, at {at}: {what}")
         };
-        let record = record.filter(|it| self.was_sent_to(partition, *it));
+        let record = record.filter(|it| self.partition_of(*it) == Some(partition));
         let (state, faults) = (&mut self.partitions[partition], &mut self.faults);
         if offset > state.reads.len() + LARGEST_LEAP {
             return faults.note(FaultKind::Stranger, || told("no log is so long"));
@@ -367,7 +403,18 @@ impl History {
         record: Option<RecordId>,
         epoch: Option<LeaderEpoch>,
     ) {
-        let record = record.filter(|it| self.was_sent_to(partition, *it));
+        let record = record.filter(|record| match self.partition_of(*record) {
+            Some(expected) if self.is_keyed && expected != partition => {
+                self.faults.note(FaultKind::KeyMoved, || {
+                    format!(
+                        "partition {partition}, offset {offset}: {record} belongs in partition \
+                         {expected}"
+                    )
+                });
+                true
+            }
+            expected => expected == Some(partition),
+        });
         let state = &mut self.partitions[partition];
         if let Some(epoch) = epoch.filter(|it| *it > state.epoch) {
             state.epoch = epoch;
@@ -407,10 +454,17 @@ impl History {
         first.min().map(|at| at.since(moment))
     }
 
-    fn was_sent_to(&self, partition: usize, record: RecordId) -> bool {
-        let sends = self.sends.get(usize::from(record.producer));
-        let send = sends.and_then(|sends| sends.get(record.number as usize));
-        send.is_some_and(|send| send.partition == partition)
+    fn stream(&self, index: u32) -> Stream {
+        match self.is_keyed {
+            true => Stream::Key(index),
+            false => Stream::Producer(index),
+        }
+    }
+
+    /// The partition that a record was sent to, or `None` if this run did not send it.
+    fn partition_of(&self, record: RecordId) -> Option<usize> {
+        let sends = self.sends.get(record.stream.index())?;
+        sends.get(record.number as usize).map(|send| send.partition)
     }
 
     fn read_by_all(&self, partition: usize) -> usize {

@@ -23,7 +23,7 @@ pub(crate) struct Verdict {
     pub(crate) faults: Faults,
 }
 
-/// By producer and number: the first offset at which each record stands.
+/// By stream and number: each record's first offset in the log.
 type RecordOffsets = Vec<Vec<Option<u32>>>;
 
 impl History {
@@ -45,7 +45,7 @@ impl History {
         verdict
     }
 
-    /// Checks for duplicates and per-producer order. That implies per-key order, since a key has
+    /// Checks for duplicates and per-stream order. That implies per-key order, since a key has
     /// one producer and one partition.
     fn judge_log(&self, partition: usize, places: &mut RecordOffsets, verdict: &mut Verdict) {
         verdict.new_epochs += self.partitions[partition].epoch_starts.len() as u64;
@@ -53,19 +53,19 @@ impl History {
         for (offset, record) in (0..).zip(&self.partitions[partition].last) {
             let Some(record) = *record else { continue };
             let told = |what: String| format!("partition {partition}, offset {offset}: {what}");
-            let producer = usize::from(record.producer);
+            let stream = record.stream.index();
             verdict.in_the_log += 1;
-            let first = *places[producer][record.number as usize].get_or_insert(offset);
+            let first = *places[stream][record.number as usize].get_or_insert(offset);
             if first != offset && self.acks == Acks::All {
                 let what = || told(format!("{record} stands at {first} too"));
                 verdict.faults.note(FaultKind::Duplicate, what);
             } else if first != offset {
                 verdict.written_again += 1;
-            } else if record.number < newest[producer] {
-                let what = || told(format!("{record} stands behind {}", newest[producer]));
+            } else if record.number < newest[stream] {
+                let what = || told(format!("{record} stands behind {}", newest[stream]));
                 verdict.faults.note(FaultKind::OutOfOrder, what);
             }
-            newest[producer] = newest[producer].max(record.number);
+            newest[stream] = newest[stream].max(record.number);
             if self.send_of(record).outcome == Outcome::Refused {
                 let what = || told(format!("{record} was refused"));
                 verdict.faults.note(FaultKind::AbortedRead, what);
@@ -73,17 +73,24 @@ impl History {
         }
     }
 
-    /// Checks that every acknowledged record is at its acknowledged offset.
+    /// Checks that every acknowledged record is at its acknowledged offset, and that no key has a
+    /// gap.
     fn judge_sends(&self, places: &RecordOffsets, verdict: &mut Verdict) {
-        for (producer, (sends, places)) in (0..).zip(self.sends.iter().zip(places)) {
+        for (index, (sends, places)) in (0..).zip(self.sends.iter().zip(places)) {
+            let stream = self.stream(index);
+            let last_found = places.iter().rposition(Option::is_some).unwrap_or(0);
             for (number, (send, place)) in (0..).zip(sends.iter().zip(places)) {
                 verdict.sent += 1;
+                let (record, partition) = (RecordId { stream, number }, send.partition);
                 let Outcome::Acknowledged { offset, at } = send.outcome else {
+                    if self.is_keyed && place.is_none() && last_found > record.number as usize {
+                        let what = || format!("{record}: later ones are there");
+                        verdict.faults.note(FaultKind::Lost, what);
+                    }
                     continue;
                 };
                 verdict.acknowledged += 1;
                 verdict.longest_wait = verdict.longest_wait.max(at.since(send.at));
-                let (record, partition) = (RecordId { producer, number }, send.partition);
                 if self.last_at(partition, offset as usize) == Some(record) {
                     continue;
                 }
@@ -188,7 +195,7 @@ impl History {
     }
 
     fn send_of(&self, record: RecordId) -> &Send {
-        &self.sends[usize::from(record.producer)][record.number as usize]
+        &self.sends[record.stream.index()][record.number as usize]
     }
 
     fn last_at(&self, partition: usize, offset: usize) -> Option<RecordId> {

@@ -5,9 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use corelog_client::{
-    Acks, Delivery, PartitionIndex, ProduceError, Producer, ProducerRecord, RecordMetadata,
-};
+use corelog_client::{Acks, Delivery, PartitionIndex, Producer, ProducerRecord};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use tokio::task::JoinSet;
@@ -15,7 +13,7 @@ use tokio::task::JoinSet;
 use super::Run;
 use crate::verify::faults::FaultKind;
 use crate::verify::history::{Outcome, RecordId};
-use crate::verify::load::key_name;
+use crate::verify::load::{key_name, record_delivery};
 use crate::workload::payload::{Payloads, Stamp};
 
 /// Records of one producer that wait to be acknowledged, at most.
@@ -60,7 +58,7 @@ async fn produce(run: Arc<Run>, producer: Producer, number: u16) -> Result<()> {
     while !is_last {
         tokio::select! {
             Some((record, answer)) = in_flight.next() => {
-                settle(&run, record, answer);
+                record_delivery(&mut run.history(), record, answer, run.now());
                 continue;
             }
             _ = ticks.tick() => {}
@@ -81,7 +79,7 @@ async fn produce(run: Arc<Run>, producer: Producer, number: u16) -> Result<()> {
         run.fault(FaultKind::NotTested, what);
     }
     while let Some((record, answer)) = in_flight.next().await {
-        settle(&run, record, answer);
+        record_delivery(&mut run.history(), record, answer, run.now());
     }
     run.retries
         .fetch_add(producer.metrics().retries, Ordering::Relaxed);
@@ -97,7 +95,7 @@ async fn send(
 ) -> Result<(RecordId, Option<Delivery>)> {
     // So that every producer has keys in every partition.
     let partition = key / run.plan.producers % usize::try_from(run.plan.partitions)?;
-    let record = run.history().send(number, partition, run.now());
+    let record = run.history().send(number.into(), partition, run.now());
     let value = payloads.stamped(Stamp {
         producer: number.into(),
         sequence: record.number.into(),
@@ -112,21 +110,4 @@ async fn send(
         run.fault(FaultKind::NotAcknowledged, format!("{record}: {error}"));
     }
     Ok((record, sent.ok()))
-}
-
-/// Any failed delivery is a fault: the client retries for two minutes, longer than any injected
-/// outage.
-fn settle(run: &Run, record: RecordId, answer: Result<RecordMetadata, ProduceError>) {
-    match answer.map(|it| it.offset.and_then(|it| u32::try_from(it.get()).ok())) {
-        Ok(Some(offset)) => {
-            let at = run.now();
-            run.history()
-                .settle(record, Outcome::Acknowledged { offset, at });
-        }
-        Ok(None) => {
-            let what = format!("{record} was acknowledged without its offset");
-            run.fault(FaultKind::InconsistentOffsets, what);
-        }
-        Err(error) => run.fault(FaultKind::NotAcknowledged, format!("{record}: {error}")),
-    }
 }

@@ -8,14 +8,15 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use corelog_client::{
     Admin, ClientConfig, CommittedOffset, Consumer, ConsumerRecord, GroupConsumer, Listening,
-    Offset, PartitionIndex, Rebalance, RebalanceListener, SeekTo, TopicPartition,
+    Offset, Rebalance, RebalanceListener, SeekTo, TopicPartition,
 };
 use tokio::task::JoinSet;
 
 use super::errors::ReaderError;
 use super::{CATCHING_UP, Run};
 use crate::verify::faults::FaultKind;
-use crate::verify::history::{ReaderId, ReaderKind, RecordId};
+use crate::verify::history::{ReaderId, ReaderKind, RecordId, Stream};
+use crate::verify::{index, place};
 use crate::workload::payload::Payloads;
 
 /// Poll timeout, which bounds how long a reader takes to stop. Also the backoff after an error.
@@ -246,17 +247,9 @@ async fn note_error(run: &Run, call: &str, error: impl ReaderError) {
 fn id_in(payloads: &Payloads, record: &ConsumerRecord) -> Option<RecordId> {
     let stamp = payloads.check(record.value.as_deref()?)?;
     Some(RecordId {
-        producer: stamp.producer.try_into().ok()?,
+        stream: Stream::Producer(stamp.producer),
         number: stamp.sequence.try_into().ok()?,
     })
-}
-
-fn place(record: &ConsumerRecord) -> (usize, usize) {
-    (index(record.partition), position(record.offset))
-}
-
-fn index(partition: PartitionIndex) -> usize {
-    usize::try_from(partition.get()).unwrap_or(0)
 }
 
 fn position(offset: Offset) -> usize {
