@@ -85,11 +85,11 @@ fn sources() -> Vec<String> {
 
 /// The folders of the broker's inner crates, which all three programs link. `simulation` holds only tests.
 fn broker_crates() -> impl Iterator<Item = String> {
-    let folders = std::fs::read_dir("../broker/crates").into_iter().flatten();
-    folders
+    let directories = std::fs::read_dir("../broker/crates").into_iter().flatten();
+    directories
         .flatten()
-        .filter(|folder| folder.file_name() != "simulation")
-        .map(|folder| folder.path().display().to_string())
+        .filter(|dir| dir.file_name() != "simulation")
+        .map(|dir| dir.path().display().to_string())
 }
 
 fn git(arguments: &[&str]) -> Option<String> {

@@ -317,8 +317,8 @@ mod tests {
     }
 
     #[test]
-    fn contradictions_and_values_out_of_range_are_refused() {
-        let refused: [&[&str]; 20] = [
+    fn contradictions_and_values_out_of_range_are_rejected() {
+        let rejected: [&[&str]; 20] = [
             &["--records", "10", "--duration", "10"],
             &["--records", "0"],
             &["--duration", "1"],
@@ -348,7 +348,7 @@ mod tests {
             &["--workload", "produce", "--transactions"],
             &["--keys", "4", "--verify", "--transactions"],
         ];
-        for arguments in refused {
+        for arguments in rejected {
             let error = parse(arguments).unwrap_err().to_string();
             assert!(error.contains(arguments[0]), "{arguments:?}: {error}");
         }

@@ -9,7 +9,7 @@ use anyhow::{Context, Result, ensure};
 /// A larger response is an error.
 const LARGEST_PAGE: u64 = 16 << 20;
 
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// One sample of the page.
 #[derive(Clone, Debug, PartialEq)]
@@ -89,9 +89,9 @@ fn sample(line: &str) -> Option<Sample> {
 
 /// HTTP/1.0: the reply ends with the connection, so no framing is to be read.
 pub(crate) fn get(address: SocketAddr, path: &str) -> Result<String> {
-    let mut socket = TcpStream::connect_timeout(&address, PATIENCE)?;
-    socket.set_read_timeout(Some(PATIENCE))?;
-    socket.set_write_timeout(Some(PATIENCE))?;
+    let mut socket = TcpStream::connect_timeout(&address, TIMEOUT)?;
+    socket.set_read_timeout(Some(TIMEOUT))?;
+    socket.set_write_timeout(Some(TIMEOUT))?;
     let request = format!("GET {path} HTTP/1.0\r\nHost: {address}\r\nConnection: close\r\n\r\n");
     socket.write_all(request.as_bytes())?;
     let mut reply = String::new();

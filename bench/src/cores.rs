@@ -183,10 +183,10 @@ mod tests {
         assert_eq!(choice("2"), Some(CoreChoice::Count(2)));
         assert_eq!(choice("5,0-2"), Some(CoreChoice::Named(vec![0, 1, 2, 5])));
         assert_eq!(choice("1,"), Some(CoreChoice::Named(vec![1])));
-        for refused in ["", "0", "x", "3-1", "1,1", "0-99999", ","] {
+        for rejected in ["", "0", "x", "3-1", "1,1", "0-99999", ","] {
             assert!(
-                refused.parse::<CoreChoice>().is_err(),
-                "{refused:?} was accepted"
+                rejected.parse::<CoreChoice>().is_err(),
+                "{rejected:?} was accepted"
             );
         }
     }
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn cores_that_do_not_exist_are_refused_by_name() {
+    fn cores_that_do_not_exist_are_rejected_by_name() {
         let error = CoreLayout::choose(&[0, 1], choice("3").as_ref(), None).unwrap_err();
         assert!(error.to_string().contains("--cores 3"), "{error}");
         let error = CoreLayout::choose(&[0, 1], None, choice("1,7").as_ref()).unwrap_err();

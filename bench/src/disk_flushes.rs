@@ -12,8 +12,8 @@ pub(crate) struct DiskFlushes {
 
 impl DiskFlushes {
     /// `None` if the directory is on no disk, or on one whose flushes the kernel does not count.
-    pub(crate) fn beneath(folder: &Path) -> Option<Self> {
-        let device = fs::metadata(folder).ok()?.dev();
+    pub(crate) fn beneath(dir: &Path) -> Option<Self> {
+        let device = fs::metadata(dir).ok()?.dev();
         let (major, minor) = (libc::major(device), libc::minor(device));
         let device = PathBuf::from(format!("/sys/dev/block/{major}:{minor}"));
         // Flushes are counted for whole disks only; a partition lies in the directory of its disk.

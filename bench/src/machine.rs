@@ -29,8 +29,8 @@ pub(crate) struct Machine {
 }
 
 impl Machine {
-    /// `folder` is the run's directory, if the broker is local.
-    pub(crate) fn observe(folder: Option<&Path>) -> Self {
+    /// `dir` is the run's directory, if the broker is local.
+    pub(crate) fn observe(dir: Option<&Path>) -> Self {
         let governor = line_of("/sys/devices/system/cpu/cpu0/cpufreq/scaling_governor");
         Self {
             cores: thread::available_parallelism().map_or(1, usize::from),
@@ -38,7 +38,7 @@ impl Machine {
             kernel: line_of("/proc/sys/kernel/osrelease").unwrap_or_else(|| "unknown".into()),
             governor,
             memory_bytes: bytes_of("/proc/meminfo", "MemTotal"),
-            disk: folder.and_then(disk_of),
+            disk: dir.and_then(disk_of),
         }
     }
 }
@@ -59,8 +59,8 @@ fn bytes_of(path: &str, name: &str) -> Option<u64> {
 
 /// `/dev/vda (ext4)`, from the line of `/proc/self/mountinfo` (proc_pid_mountinfo(5)) with the
 /// directory's device number.
-fn disk_of(folder: &Path) -> Option<String> {
-    let device = fs::metadata(folder).ok()?.dev();
+fn disk_of(dir: &Path) -> Option<String> {
+    let device = fs::metadata(dir).ok()?.dev();
     let number = format!("{}:{}", libc::major(device), libc::minor(device));
     let mounts = fs::read_to_string("/proc/self/mountinfo").ok()?;
     mounted(&mounts, &number)

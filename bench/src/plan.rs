@@ -385,7 +385,7 @@ mod tests {
     }
 
     #[test]
-    fn sizes_out_of_range_are_refused_with_the_range() {
+    fn sizes_out_of_range_are_rejected_with_the_range() {
         for (flag, size) in [
             ("--record-size", "31"),
             ("--record-size", "17MiB"),

@@ -92,7 +92,7 @@ mod tests {
         assert_eq!(read("1 MiB"), 1 << 20);
         assert_eq!(read("2mb"), 2_000_000);
         assert_eq!(read("7B"), 7);
-        for refused in [
+        for rejected in [
             "",
             "k",
             "-1",
@@ -102,8 +102,8 @@ mod tests {
             "99999999999999gib",
         ] {
             assert!(
-                refused.parse::<ByteSize>().is_err(),
-                "{refused:?} was accepted"
+                rejected.parse::<ByteSize>().is_err(),
+                "{rejected:?} was accepted"
             );
         }
     }

@@ -24,7 +24,7 @@ pub(crate) struct Scratch {
 impl Scratch {
     /// Creates the directory below `parent`, if there is room.
     pub(crate) fn create(parent: &Path) -> Result<Self> {
-        ensure_room(free_space(parent)?, parent)?;
+        ensure_free_space(free_space(parent)?, parent)?;
         let folder = tempfile::Builder::new()
             .prefix(".corelog-bench-")
             .tempdir_in(parent)
@@ -40,10 +40,10 @@ impl Scratch {
     pub(crate) fn keep_as_evidence(self) {
         let is_empty = fs::read_dir(self.path()).is_ok_and(|mut files| files.next().is_none());
         if !is_empty && !crate::interrupt::requested() {
-            let folder = self.folder.keep();
+            let dir = self.folder.keep();
             eprintln!(
                 "corelog-bench: the brokers' files and logs stay in {}",
-                folder.display()
+                dir.display()
             );
         }
     }
@@ -75,8 +75,8 @@ impl Scratch {
     /// Waits until the file system has nothing left to write, such as the
     /// removal of a large file, so that it does not disturb what comes next.
     pub(crate) fn settle(&self) -> Result<()> {
-        let folder = fs::File::open(self.path()).context("cannot open the run's folder")?;
-        rustix::fs::syncfs(folder).context("cannot sync the file system")
+        let dir = fs::File::open(self.path()).context("cannot open the run's folder")?;
+        rustix::fs::syncfs(dir).context("cannot sync the file system")
     }
 
     pub(crate) fn remove_file(&self, name: &str) -> Result<()> {
@@ -89,22 +89,22 @@ impl Scratch {
     }
 }
 
-fn ensure_room(free: u64, folder: &Path) -> Result<()> {
+fn ensure_free_space(free: u64, dir: &Path) -> Result<()> {
     let gib = |bytes: u64| bytes as f64 / (1u64 << 30) as f64;
     ensure!(
         free >= FREE_SPACE_NEEDED,
         "{} has {:.1} GiB free, a run needs {:.0}: name another file system with --data-dir",
-        folder.display(),
+        dir.display(),
         gib(free),
         gib(FREE_SPACE_NEEDED),
     );
     Ok(())
 }
 
-/// Bytes that a user may still write to the file system of `folder`.
-fn free_space(folder: &Path) -> Result<u64> {
-    let found = rustix::fs::statvfs(folder)
-        .with_context(|| format!("cannot tell the free space of {}", folder.display()))?;
+/// Bytes that a user may still write to the file system of `dir`.
+fn free_space(dir: &Path) -> Result<u64> {
+    let found = rustix::fs::statvfs(dir)
+        .with_context(|| format!("cannot tell the free space of {}", dir.display()))?;
     Ok(found.f_bavail.saturating_mul(found.f_frsize))
 }
 
@@ -115,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_folder_goes_with_its_owner() {
+    fn the_directory_goes_with_its_owner() {
         let parent = tempfile::tempdir().unwrap();
         let folder = tempfile::Builder::new().tempdir_in(parent.path()).unwrap();
         let scratch = Scratch { folder };
@@ -129,10 +129,10 @@ mod tests {
     }
 
     #[test]
-    fn a_run_is_refused_where_there_is_too_little_room() {
-        let folder = Path::new("/data");
-        assert!(ensure_room(FREE_SPACE_NEEDED, folder).is_ok());
-        let error = ensure_room(FREE_SPACE_NEEDED - 1, folder).unwrap_err();
+    fn a_run_is_rejected_where_there_is_too_little_space() {
+        let dir = Path::new("/data");
+        assert!(ensure_free_space(FREE_SPACE_NEEDED, dir).is_ok());
+        let error = ensure_free_space(FREE_SPACE_NEEDED - 1, dir).unwrap_err();
         assert!(
             error.to_string().contains("/data has 4.0 GiB free"),
             "{error}"
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn the_free_space_of_a_folder_that_does_not_exist_is_an_error() {
+    fn the_free_space_of_a_directory_that_does_not_exist_is_an_error() {
         assert!(free_space(Path::new("/")).unwrap() > 0);
         let error = free_space(Path::new("/does/not/exist")).unwrap_err();
         assert!(error.to_string().contains("/does/not/exist"), "{error}");

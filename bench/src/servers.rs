@@ -142,16 +142,16 @@ mod tests {
     #[test]
     fn the_protocol_stands_before_the_brokers() {
         assert_eq!("a:1,b:2".parse(), Ok(Servers::Native("a:1,b:2".to_owned())));
-        let told = |text: &str| text.parse::<Servers>().map(|it| it.to_string());
-        assert!(told("http://a:1").is_err_and(|error| error.contains("`http://` is no protocol")));
-        assert!(told("").is_err());
+        let reported = |text: &str| text.parse::<Servers>().map(|it| it.to_string());
+        assert!(reported("http://a:1").is_err_and(|error| error.contains("`http://` is no protocol")));
+        assert!(reported("").is_err());
         for (protocol, is_in) in [
             ("kafka", cfg!(feature = "kafka")),
             ("nats", cfg!(feature = "nats")),
             ("redis", cfg!(feature = "redis")),
         ] {
             let text = format!("{protocol}://a:1");
-            match told(&text) {
+            match reported(&text) {
                 Ok(shown) => assert!(is_in && shown == text),
                 Err(error) => {
                     let cure = format!("--features {protocol}");

@@ -148,14 +148,14 @@ mod tests {
     fn what_is_moved_in_a_step_is_its_rate() {
         let bytes = AtomicU64::new(500);
         let began = Instant::now();
-        let (told, course) = Timelines::of(&bytes, None, || {
+        let (reported, course) = Timelines::of(&bytes, None, || {
             while began.elapsed() < 3 * STEP {
                 bytes.fetch_add(1_000, Ordering::Relaxed);
                 thread::yield_now();
             }
             "done"
         });
-        assert_eq!(told, "done");
+        assert_eq!(reported, "done");
         let timeline = course.mb_per_s;
         assert!(!timeline.0.is_empty());
         assert_eq!(course.flushed_s, Timeline::default());

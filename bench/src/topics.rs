@@ -9,7 +9,7 @@ use corelog_client::{Admin, AdminError, ErrorCode, NewTopic};
 use tokio::time::{Instant, sleep, timeout_at};
 
 /// Retry timeout.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 const PAUSE: Duration = Duration::from_millis(20);
 
 pub(crate) async fn create(admin: &Admin, topic: &NewTopic) -> Result<()> {
@@ -63,9 +63,9 @@ impl Change {
             Self::CreateTaken => return ask().await,
             Self::Delete => ErrorCode::UnknownTopicOrPartition,
         };
-        let mut answer = ask().await;
-        let (deadline, mut may_be_done) = (Instant::now() + PATIENCE, false);
-        while let Err(error) = answer {
+        let mut response = ask().await;
+        let (deadline, mut may_be_done) = (Instant::now() + TIMEOUT, false);
+        while let Err(error) = response {
             match code_of(&error) {
                 Some(code) if code == done_already && may_be_done => break,
                 Some(ErrorCode::RequestTimedOut) => may_be_done = true,
@@ -76,7 +76,7 @@ impl Change {
                 sleep(PAUSE).await;
                 ask().await
             };
-            answer = timeout_at(deadline, again).await.map_err(|_| error)?;
+            response = timeout_at(deadline, again).await.map_err(|_| error)?;
         }
         Ok(())
     }
@@ -98,15 +98,15 @@ mod tests {
     /// Runs `change` against these errors, followed by a success.
     async fn after(
         change: Change,
-        refusals: impl IntoIterator<Item = ErrorCode>,
+        rejections: impl IntoIterator<Item = ErrorCode>,
     ) -> Result<(), ErrorCode> {
-        let refusals = RefCell::new(refusals.into_iter());
-        let ask = || ready(refusals.borrow_mut().next().map_or(Ok(()), Err));
+        let rejections = RefCell::new(rejections.into_iter());
+        let ask = || ready(rejections.borrow_mut().next().map_or(Ok(()), Err));
         change.carry_out(ask, |code| Some(*code)).await
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_change_without_an_answer_is_carried_out_whether_or_not_it_was_before() {
+    async fn a_change_without_a_response_is_carried_out_whether_or_not_it_was_before() {
         for (change, done) in [
             (Change::Create, TopicAlreadyExists),
             (Change::Delete, UnknownTopicOrPartition),
@@ -116,15 +116,15 @@ mod tests {
             assert_eq!(after(change, [RequestTimedOut, done]).await, Ok(()));
             assert_eq!(after(change, [done]).await, Err(done));
             assert_eq!(after(change, [NotController, done]).await, Err(done));
-            let refused = [RequestTimedOut, PolicyViolation];
-            assert_eq!(after(change, refused).await, Err(PolicyViolation));
+            let rejected = [RequestTimedOut, PolicyViolation];
+            assert_eq!(after(change, rejected).await, Err(PolicyViolation));
         }
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_topic_that_was_there_is_not_taken_for_the_runs_own() {
-        let refusals = [RequestTimedOut, TopicAlreadyExists];
-        let created = after(Change::CreateTaken, refusals).await;
+        let rejections = [RequestTimedOut, TopicAlreadyExists];
+        let created = after(Change::CreateTaken, rejections).await;
         assert_eq!(created, Err(RequestTimedOut));
     }
 

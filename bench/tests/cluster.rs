@@ -7,19 +7,19 @@ use serde_json::Value;
 
 /// The report of a run that must find no fault, and leave nothing behind.
 fn verified(arguments: &str) -> Value {
-    let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let output = Command::new(env!("CARGO_BIN_EXE_corelog-bench"))
         .args(
             "--verify --cluster 3 --duration 3 --rate 300 --partitions 3 --format json".split(' '),
         )
         .args(arguments.split(' '))
         .arg("--data-dir")
-        .arg(folder.path())
+        .arg(dir.path())
         .output()
         .unwrap();
-    let [report, said] = [output.stdout, output.stderr].map(|it| String::from_utf8(it).unwrap());
-    assert!(output.status.success(), "{report}{said}");
-    assert!(folder.path().read_dir().unwrap().next().is_none());
+    let [report, message] = [output.stdout, output.stderr].map(|it| String::from_utf8(it).unwrap());
+    assert!(output.status.success(), "{report}{message}");
+    assert!(dir.path().read_dir().unwrap().next().is_none());
     let report: Value = serde_json::from_str(&report).unwrap();
     assert_eq!(report["acknowledged"], report["sent"]);
     assert_eq!(report["cluster"]["replicas"], 9);
@@ -54,7 +54,7 @@ fn a_rolling_restart_and_a_drain_lose_nothing_that_the_leader_alone_has_acknowle
 }
 
 #[test]
-fn a_damaged_and_a_rolled_back_folder_lose_nothing() {
+fn a_damaged_and_a_rolled_back_directory_lose_nothing() {
     let report = verified("--damage-every 2 --roll-back-every 3 --seed 2");
     assert_eq!(report["records"], report["acknowledged"]);
     assert!(times(&report, "roll_back") > 0);

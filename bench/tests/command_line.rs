@@ -6,9 +6,9 @@ use std::process::{Command, Output, Stdio};
 
 use serde_json::Value;
 
-fn bench(folder: &Path, arguments: &[&str]) -> Command {
+fn bench(dir: &Path, arguments: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_corelog-bench"));
-    command.arg("--data-dir").arg(folder).args(arguments);
+    command.arg("--data-dir").arg(dir).args(arguments);
     command
 }
 
@@ -23,20 +23,20 @@ fn report_of(command: &mut Command) -> Value {
     serde_json::from_slice(&output.stdout).unwrap()
 }
 
-fn is_empty(folder: &Path) -> bool {
-    folder.read_dir().unwrap().next().is_none()
+fn is_empty(dir: &Path) -> bool {
+    dir.read_dir().unwrap().next().is_none()
 }
 
 /// A directory on the file system of the repository, which supports direct I/O where `/tmp` may
 /// not.
-fn folder() -> tempfile::TempDir {
+fn dir() -> tempfile::TempDir {
     tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap()
 }
 
 #[test]
-fn a_value_out_of_range_is_refused_with_its_range() {
-    let folder = folder();
-    let output = bench(folder.path(), &["--record-size", "8"])
+fn a_value_out_of_range_is_rejected_with_its_range() {
+    let dir = dir();
+    let output = bench(dir.path(), &["--record-size", "8"])
         .output()
         .unwrap();
     assert_eq!(output.status.code(), Some(1));
@@ -45,13 +45,13 @@ fn a_value_out_of_range_is_refused_with_its_range() {
         error.contains("--record-size 8 B is out of range: 32 B to 16 MiB"),
         "{error}"
     );
-    assert!(is_empty(folder.path()));
+    assert!(is_empty(dir.path()));
 }
 
 #[test]
 fn verifying_one_broker_at_acks_1_is_a_wrong_command_line() {
-    let folder = folder();
-    let output = bench(folder.path(), &["--verify", "--acks", "1"])
+    let dir = dir();
+    let output = bench(dir.path(), &["--verify", "--acks", "1"])
         .output()
         .unwrap();
     assert_eq!(output.status.code(), Some(2));
@@ -75,7 +75,7 @@ fn a_broker_that_does_not_answer_is_an_error_with_its_address() {
 
 #[test]
 fn a_short_run_reads_every_record_back_and_leaves_nothing_behind() {
-    let folder = folder();
+    let dir = dir();
     let arguments = [
         "--records",
         "3000",
@@ -88,7 +88,7 @@ fn a_short_run_reads_every_record_back_and_leaves_nothing_behind() {
         "--format",
         "json",
     ];
-    let report = report_of(&mut bench(folder.path(), &arguments));
+    let report = report_of(&mut bench(dir.path(), &arguments));
     let verdict = &report["verdict"];
     // Four produce figures, and the latency part's records.
     assert!(verdict["sent"].as_u64().unwrap() > 4 * 3000, "{verdict}");
@@ -104,12 +104,12 @@ fn a_short_run_reads_every_record_back_and_leaves_nothing_behind() {
     }
     assert_eq!(report["latency"].as_array().unwrap().len(), 2);
     assert_eq!(report.get("group"), None);
-    assert!(is_empty(folder.path()), "files were left behind");
+    assert!(is_empty(dir.path()), "files were left behind");
 }
 
 #[test]
 fn a_run_leaves_a_page_and_a_log_of_histograms_and_its_report_can_be_compared() {
-    let (folder, results) = (folder(), folder());
+    let (dir, results) = (dir(), dir());
     let path = |name: &str| results.path().join(name).display().to_string();
     let [report, page, log, comparison] = [
         "report.json",
@@ -134,7 +134,7 @@ fn a_run_leaves_a_page_and_a_log_of_histograms_and_its_report_can_be_compared() 
         "--histograms",
         &log,
     ];
-    let run = bench(folder.path(), &arguments).output().unwrap();
+    let run = bench(dir.path(), &arguments).output().unwrap();
     assert_eq!(run.status.code(), Some(0), "{}", stderr(&run));
     let shown = std::fs::read_to_string(&page).unwrap();
     assert!(shown.contains("--records 300") && shown.contains("<svg"));
@@ -160,7 +160,7 @@ fn a_run_leaves_a_page_and_a_log_of_histograms_and_its_report_can_be_compared() 
 
 #[test]
 fn the_knee_lies_below_a_rate_that_was_not_sustained() {
-    let folder = folder();
+    let dir = dir();
     let arguments = [
         "--records",
         "300",
@@ -173,7 +173,7 @@ fn the_knee_lies_below_a_rate_that_was_not_sustained() {
         "--format",
         "json",
     ];
-    let report = report_of(&mut bench(folder.path(), &arguments));
+    let report = report_of(&mut bench(dir.path(), &arguments));
     let knee = &report["knees"][0];
     let highest = knee["highest_rate"].as_u64().unwrap();
     let steps = knee["steps"].as_array().unwrap();
@@ -208,13 +208,13 @@ fn a_workload_that_was_printed_is_a_file_to_run() {
         "{list}"
     );
 
-    let (folder, files) = (folder(), folder());
+    let (dir, files) = (dir(), dir());
     let file = files.path().join("mine.toml");
     let changed = print(&["commit-latency"]).replace("duration = 10", "duration = 0.5");
     let changed = changed.replace("warm-up = 1", "warm-up = 0.1\nname = \"mine\"");
     std::fs::write(&file, changed).unwrap();
     let arguments = ["--workload", file.to_str().unwrap(), "--format", "json"];
-    let report = report_of(&mut bench(folder.path(), &arguments));
+    let report = report_of(&mut bench(dir.path(), &arguments));
     let lines = report["latency"].as_array().unwrap();
     assert_eq!(lines.len(), 3, "{lines:?}");
     let mut measured = 0;
@@ -234,7 +234,7 @@ fn a_workload_that_was_printed_is_a_file_to_run() {
     assert_eq!(verdict["read_back"], verdict["sent"], "{verdict}");
     // What is due in the warm-up is sent and not measured.
     assert!(verdict["sent"].as_u64().unwrap() > measured, "{verdict}");
-    assert!(is_empty(folder.path()), "files were left behind");
+    assert!(is_empty(dir.path()), "files were left behind");
 }
 
 #[test]
@@ -274,19 +274,19 @@ kind = "mixed"
 rate = 1000
 duration = 0.4
 "#;
-    let (folder, files) = (folder(), folder());
+    let (dir, files) = (dir(), dir());
     let file = files.path().join("all.toml");
     std::fs::write(&file, FILE).unwrap();
     let arguments = ["--workload", file.to_str().unwrap(), "--format", "json"];
-    let report = report_of(&mut bench(folder.path(), &arguments));
-    let told = |table: &str| {
+    let report = report_of(&mut bench(dir.path(), &arguments));
+    let reported = |table: &str| {
         let lines = report[table].as_array().unwrap().iter();
         lines
             .map(|line| line["what"].as_str().unwrap().to_owned())
             .collect::<Vec<_>>()
     };
     assert_eq!(
-        told("throughput"),
+        reported("throughput"),
         [
             "produce, written, 1 MiB",
             "many-partitions, sync, 512 KiB",
@@ -297,7 +297,7 @@ duration = 0.4
         ]
     );
     assert_eq!(
-        told("latency"),
+        reported("latency"),
         [
             "end-to-end, sync, 2000 records/s",
             "mixed, sync, 1000 records/s"
@@ -317,17 +317,17 @@ duration = 0.4
     let verdict = &report["verdict"];
     assert!(verdict["sent"].as_u64().unwrap() > 3000 + 2 * 4000);
     assert_eq!(verdict["read_back"], verdict["sent"], "{verdict}");
-    assert!(is_empty(folder.path()), "files were left behind");
+    assert!(is_empty(dir.path()), "files were left behind");
 }
 
 #[test]
-fn a_workload_that_cannot_be_is_refused_before_anything_starts() {
-    let folder = folder();
+fn a_workload_that_cannot_be_is_rejected_before_anything_starts() {
+    let dir = dir();
     let files = tempfile::tempdir().unwrap();
     let file = files.path().join("odd.toml");
     std::fs::write(&file, "[[workload]]\nkind = \"mixed\"\nrate = 9").unwrap();
     let file = file.to_str().unwrap();
-    let output = bench(folder.path(), &["--workload", file])
+    let output = bench(dir.path(), &["--workload", file])
         .output()
         .unwrap();
     assert_eq!(output.status.code(), Some(1));
@@ -336,20 +336,20 @@ fn a_workload_that_cannot_be_is_refused_before_anything_starts() {
         error.contains(file) && error.contains("rate = 9 without a duration"),
         "{error}"
     );
-    assert!(is_empty(folder.path()));
+    assert!(is_empty(dir.path()));
 }
 
 #[test]
-fn what_cannot_be_written_or_read_is_told_with_its_path() {
-    let folder = folder();
-    let nowhere = folder.path().join("nowhere").join("page.html");
+fn what_cannot_be_written_or_read_is_reported_with_its_path() {
+    let dir = dir();
+    let nowhere = dir.path().join("nowhere").join("page.html");
     let nowhere = nowhere.to_str().unwrap();
     for flag in ["--html", "--histograms"] {
-        let output = bench(folder.path(), &[flag, nowhere]).output().unwrap();
+        let output = bench(dir.path(), &[flag, nowhere]).output().unwrap();
         assert_eq!(output.status.code(), Some(1));
         assert!(stderr(&output).contains(nowhere), "{}", stderr(&output));
     }
-    let no_report = folder.path().join("no.json");
+    let no_report = dir.path().join("no.json");
     std::fs::write(&no_report, "{\"a\": 1}").unwrap();
     let no_report = no_report.to_str().unwrap();
     let output = Command::new(env!("CARGO_BIN_EXE_corelog-bench"))
@@ -357,10 +357,10 @@ fn what_cannot_be_written_or_read_is_told_with_its_path() {
         .output()
         .unwrap();
     assert_eq!(output.status.code(), Some(1));
-    let told = stderr(&output);
+    let reported = stderr(&output);
     assert!(
-        told.contains(no_report) && told.contains("--format json"),
-        "{told}"
+        reported.contains(no_report) && reported.contains("--format json"),
+        "{reported}"
     );
 }
 
@@ -371,7 +371,7 @@ fn two_cores_share_the_load_and_no_request_meets_the_wrong_one() {
         println!("skipped: two cores are needed, this machine has {cores}");
         return;
     }
-    let folder = folder();
+    let dir = dir();
     let arguments = [
         "--cores",
         "2",
@@ -386,7 +386,7 @@ fn two_cores_share_the_load_and_no_request_meets_the_wrong_one() {
         "--format",
         "json",
     ];
-    let report = report_of(&mut bench(folder.path(), &arguments));
+    let report = report_of(&mut bench(dir.path(), &arguments));
     let broker = &report["broker"];
     assert_eq!(broker["mesh_hops"], 0, "{broker}");
     let shards = broker["bytes_by_shard"].as_array().unwrap();
@@ -398,22 +398,22 @@ fn two_cores_share_the_load_and_no_request_meets_the_wrong_one() {
 }
 
 #[test]
-fn a_group_without_a_partition_for_the_member_that_joins_is_refused() {
-    let folder = folder();
+fn a_group_without_a_partition_for_the_member_that_joins_is_rejected() {
+    let dir = dir();
     let arguments = ["--group", "4", "--partitions", "4"];
-    let output = bench(folder.path(), &arguments).output().unwrap();
+    let output = bench(dir.path(), &arguments).output().unwrap();
     assert_eq!(output.status.code(), Some(1));
     let error = stderr(&output);
     assert!(
         error.contains("--group 4 with --partitions 4: one more member joins"),
         "{error}"
     );
-    assert!(is_empty(folder.path()));
+    assert!(is_empty(dir.path()));
 }
 
 #[test]
 fn a_group_reads_everything_while_a_member_joins_and_leaves() {
-    let folder = folder();
+    let dir = dir();
     let arguments = [
         "--group",
         "3",
@@ -432,7 +432,7 @@ fn a_group_reads_everything_while_a_member_joins_and_leaves() {
         "--format",
         "json",
     ];
-    let report = report_of(&mut bench(folder.path(), &arguments));
+    let report = report_of(&mut bench(dir.path(), &arguments));
     let group = &report["group"];
     assert_eq!(
         (&group["members"], &group["partitions"]),
@@ -469,14 +469,14 @@ fn a_group_reads_everything_while_a_member_joins_and_leaves() {
     // The produce figure's records, and those that plain consumers read beside the group.
     let sent = report["verdict"]["sent"].as_u64().unwrap();
     assert!(sent >= 2 * 4000, "{}", report["verdict"]);
-    assert!(is_empty(folder.path()), "files were left behind");
+    assert!(is_empty(dir.path()), "files were left behind");
 }
 
 /// At acks=0 a producer is done once its bytes are in the socket. Reading the end offsets right
 /// away would miss the records in flight and report them as lost.
 #[test]
 fn records_sent_without_acknowledgements_are_waited_for() {
-    let folder = folder();
+    let dir = dir();
     let arguments = [
         "--acks",
         "0",
@@ -489,7 +489,7 @@ fn records_sent_without_acknowledgements_are_waited_for() {
         "--format",
         "json",
     ];
-    let report = report_of(&mut bench(folder.path(), &arguments));
+    let report = report_of(&mut bench(dir.path(), &arguments));
     let verdict = &report["verdict"];
     assert!(verdict["sent"].as_u64().unwrap() > 20_000, "{verdict}");
     assert_eq!(verdict["read_back"], verdict["sent"]);
@@ -497,13 +497,13 @@ fn records_sent_without_acknowledgements_are_waited_for() {
 
 #[test]
 fn an_interrupted_run_leaves_nothing_behind() {
-    let folder = folder();
-    let mut child = bench(folder.path(), &["--duration", "600"])
+    let dir = dir();
+    let mut child = bench(dir.path(), &["--duration", "600"])
         .stdout(Stdio::null())
         .stderr(Stdio::piped())
         .spawn()
         .unwrap();
-    while is_empty(folder.path()) {
+    while is_empty(dir.path()) {
         assert!(child.try_wait().unwrap().is_none(), "it ended by itself");
         std::thread::yield_now();
     }
@@ -512,22 +512,22 @@ fn an_interrupted_run_leaves_nothing_behind() {
         .status()
         .unwrap();
     assert!(interrupt.success());
-    let mut said = String::new();
+    let mut message = String::new();
     child
         .stderr
         .take()
         .unwrap()
-        .read_to_string(&mut said)
+        .read_to_string(&mut message)
         .unwrap();
-    assert_eq!(child.wait().unwrap().code(), Some(130), "{said}");
-    assert!(is_empty(folder.path()), "files were left behind");
+    assert_eq!(child.wait().unwrap().code(), Some(130), "{message}");
+    assert!(is_empty(dir.path()), "files were left behind");
 }
 
 #[test]
 fn transactions_are_measured_beside_the_same_work_without_them() {
-    let folder = folder();
+    let dir = dir();
     let arguments = ["--transactions", "--duration", "3", "--format", "json"];
-    let report = report_of(&mut bench(folder.path(), &arguments));
+    let report = report_of(&mut bench(dir.path(), &arguments));
     let rows = report["rows"].as_array().unwrap();
     assert_eq!(rows.len(), 6);
     for row in rows {
@@ -536,5 +536,5 @@ fn transactions_are_measured_beside_the_same_work_without_them() {
         assert!(with > 0.0 && without > 0.0, "{row}");
         assert!((ratio * without / with - 1.0).abs() < 1e-9, "{row}");
     }
-    assert!(is_empty(folder.path()));
+    assert!(is_empty(dir.path()));
 }

@@ -39,9 +39,9 @@ async fn grow(broker: &BrokerProcess, count: i32) {
 
 /// What was acknowledged: for each partition its records' values, by offset.
 #[derive(Default)]
-struct Ledger(BTreeMap<i32, BTreeMap<i64, String>>);
+struct ExpectedRecords(BTreeMap<i32, BTreeMap<i64, String>>);
 
-impl Ledger {
+impl ExpectedRecords {
     fn note(&mut self, written: &RecordMetadata, value: &str) {
         let offset = written.offset.expect("acks=all tells the offset").get();
         let log = self.0.entry(written.partition.get()).or_default();
@@ -49,10 +49,10 @@ impl Ledger {
     }
 
     fn read(records: &[ConsumerRecord]) -> Self {
-        let mut ledger = Self::default();
+        let mut expected = Self::default();
         for record in records {
             let value = String::from_utf8(record.value.as_deref().unwrap().to_vec()).unwrap();
-            let log = ledger.0.entry(record.partition.get()).or_default();
+            let log = expected.0.entry(record.partition.get()).or_default();
             let last = log.last_key_value().map(|(offset, _)| *offset);
             assert!(
                 last < Some(record.offset.get()),
@@ -60,7 +60,7 @@ impl Ledger {
             );
             log.insert(record.offset.get(), value);
         }
-        ledger
+        expected
     }
 
     fn len(&self) -> usize {
@@ -76,8 +76,8 @@ async fn read_until(consumer: &mut Consumer, records: &mut Vec<ConsumerRecord>, 
 
 #[test]
 fn producers_and_consumers_go_on_and_use_the_added_partitions() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 2);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 2);
     let create = NewTopicBuilder::new(TOPIC, 2);
     broker.connect().create_topic(create);
     let runtime = tokio::runtime::Runtime::new().unwrap();
@@ -99,7 +99,7 @@ fn producers_and_consumers_go_on_and_use_the_added_partitions() {
                 .find(|key| partition_for_key(key.as_bytes(), 4).get() == wanted);
             found.expect("a hundred keys meet every partition")
         };
-        let mut written = Ledger::default();
+        let mut written = ExpectedRecords::default();
         let mut count = 0;
         let mut send = async |producer: &Producer, key: Option<&str>| {
             let value = format!("value {count}");
@@ -132,7 +132,7 @@ fn producers_and_consumers_go_on_and_use_the_added_partitions() {
         }
 
         let mut records = Vec::new();
-        let of_old = |written: &Ledger| written.0[&0].len() + written.0[&1].len();
+        let of_old = |written: &ExpectedRecords| written.0[&0].len() + written.0[&1].len();
         read_until(&mut consumer, &mut records, of_old(&written)).await;
         let all = [partition(0), partition(1), partition(2), partition(3)];
         consumer.assign(&all).await.unwrap();
@@ -140,15 +140,15 @@ fn producers_and_consumers_go_on_and_use_the_added_partitions() {
             consumer.seek(new, SeekTo::Beginning).await.unwrap();
         }
         read_until(&mut consumer, &mut records, written.len()).await;
-        assert_eq!(Ledger::read(&records).0, written.0);
+        assert_eq!(ExpectedRecords::read(&records).0, written.0);
     });
 }
 
 /// The clients' next periodic metadata refresh is minutes away.
 #[test]
 fn who_names_an_added_partition_need_not_wait_for_it() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 2);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 2);
     let create = NewTopicBuilder::new(TOPIC, 1);
     broker.connect().create_topic(create);
     let runtime = tokio::runtime::Runtime::new().unwrap();

@@ -44,9 +44,9 @@ impl Bystander {
 
     fn assert_unharmed(&mut self) {
         let batch = batch_of([format!("record {}", self.produced).as_str()]);
-        let answer = self.connection.produce(self.topic_id, 0, &batch);
-        assert_eq!(answer.error, ErrorCode::None, "{:?}", answer.error_message);
-        assert_eq!(answer.base_offset, Offset::new(self.produced));
+        let response = self.connection.produce(self.topic_id, 0, &batch);
+        assert_eq!(response.error, ErrorCode::None, "{:?}", response.error_message);
+        assert_eq!(response.base_offset, Offset::new(self.produced));
         self.produced += 1;
     }
 }
@@ -117,20 +117,20 @@ fn broken_frames() -> Vec<(Vec<u8>, ErrorCode, &'static str)> {
 
 #[test]
 fn bytes_that_are_no_frame_get_an_error_and_a_close() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 1);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut bystander = Bystander::new(&broker);
     let peers: [fn(std::net::SocketAddr) -> RawClient; 2] =
         [RawClient::connect, RawClient::greeted];
     for connect in peers {
         for (bytes, code, reason) in broken_frames() {
             let before = bad_frames(&broker, reason);
-            let mut stranger = connect(broker.native());
-            stranger.send(&bytes);
+            let mut raw_client = connect(broker.native());
+            raw_client.send(&bytes);
             bystander.assert_unharmed();
-            let (error, _) = stranger.error();
+            let (error, _) = raw_client.error();
             assert_eq!(error.code, code, "{reason}: {}", error.message);
-            stranger.assert_closed();
+            raw_client.assert_closed();
             assert_eq!(bad_frames(&broker, reason) - before, 1.0, "{reason}");
             bystander.assert_unharmed();
         }
@@ -140,27 +140,27 @@ fn bytes_that_are_no_frame_get_an_error_and_a_close() {
 
 #[test]
 fn an_error_names_what_was_found_and_what_is_allowed() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 1);
-    let mut stranger = RawClient::greeted(broker.native());
-    stranger.send(&altered(0, &(200_u32 << 20).to_le_bytes()));
-    let (error, _) = stranger.error();
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
+    let mut raw_client = RawClient::greeted(broker.native());
+    raw_client.send(&altered(0, &(200_u32 << 20).to_le_bytes()));
+    let (error, _) = raw_client.error();
     assert!(error.message.contains("104857600"), "{}", error.message);
 }
 
 #[test]
 fn a_frame_cut_short_is_counted_and_closed() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 1);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut bystander = Bystander::new(&broker);
     let whole = frame(7, &MetadataRequest { topics: None }, &[]);
     for cut in [1, 23, 24, whole.len() - 1] {
         let before = bad_frames(&broker, "truncated");
-        let mut stranger = RawClient::greeted(broker.native());
-        stranger.send(&whole[..cut]);
+        let mut raw_client = RawClient::greeted(broker.native());
+        raw_client.send(&whole[..cut]);
         bystander.assert_unharmed();
-        stranger.finish();
-        stranger.assert_closed();
+        raw_client.finish();
+        raw_client.assert_closed();
         assert_eq!(
             bad_frames(&broker, "truncated") - before,
             1.0,
@@ -172,82 +172,82 @@ fn a_frame_cut_short_is_counted_and_closed() {
 }
 
 #[test]
-fn a_first_frame_other_than_hello_is_refused() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 1);
-    let mut stranger = RawClient::connect(broker.native());
-    stranger.send(&frame(7, &MetadataRequest { topics: None }, &[]));
-    let (error, id) = stranger.error();
+fn a_first_frame_other_than_hello_is_rejected() {
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
+    let mut raw_client = RawClient::connect(broker.native());
+    raw_client.send(&frame(7, &MetadataRequest { topics: None }, &[]));
+    let (error, id) = raw_client.error();
     assert_eq!((error.code, id), (ErrorCode::InvalidRequest, 7));
     assert!(error.message.contains("Hello"), "{}", error.message);
-    stranger.assert_closed();
+    raw_client.assert_closed();
     assert_eq!(bad_frames(&broker, "hello_expected"), 1.0);
 }
 
 #[test]
-fn an_unknown_api_is_refused_and_the_connection_goes_on() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 1);
-    let mut stranger = RawClient::greeted(broker.native());
-    stranger.send(&raw_frame(FrameKind::Request, 999, 31, &[]));
-    let (error, id) = stranger.error();
+fn an_unknown_api_is_rejected_and_the_connection_goes_on() {
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
+    let mut raw_client = RawClient::greeted(broker.native());
+    raw_client.send(&raw_frame(FrameKind::Request, 999, 31, &[]));
+    let (error, id) = raw_client.error();
     assert_eq!((error.code, id), (ErrorCode::UnsupportedVersion, 31));
     assert!(error.message.contains("999"), "{}", error.message);
-    assert_still_answered(&mut stranger);
-    let refused = broker.metrics().sum_or_zero(
+    assert_still_answered(&mut raw_client);
+    let rejected = broker.metrics().sum_or_zero(
         "corelog_request_errors_total",
         "error=\"UNSUPPORTED_VERSION\"",
     );
-    assert_eq!(refused, 1.0);
+    assert_eq!(rejected, 1.0);
 }
 
 /// A handler rejects an empty request as invalid. An API without one gets UNSUPPORTED_VERSION.
 #[test]
 fn every_api_has_a_handler() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 1);
-    let mut stranger = RawClient::greeted(broker.native());
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
+    let mut raw_client = RawClient::greeted(broker.native());
     for api in ApiKey::ALL {
-        stranger.send(&raw_frame(FrameKind::Request, api.code(), 5, &[]));
-        let (error, _) = stranger.error();
+        raw_client.send(&raw_frame(FrameKind::Request, api.code(), 5, &[]));
+        let (error, _) = raw_client.error();
         assert_eq!(error.code, ErrorCode::InvalidRequest, "{api}");
     }
 }
 
 #[test]
-fn metadata_that_is_no_table_is_refused_and_the_connection_goes_on() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 1);
-    let mut stranger = RawClient::greeted(broker.native());
-    stranger.send(&frame(4, &ApiVersionsRequest {}, &[]));
-    let answer = stranger.receive().expect("an answer");
-    let listed = ApiVersionsResponse::decode(&answer.metadata).unwrap().apis;
+fn metadata_that_is_no_table_is_rejected_and_the_connection_goes_on() {
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
+    let mut raw_client = RawClient::greeted(broker.native());
+    raw_client.send(&frame(4, &ApiVersionsRequest {}, &[]));
+    let response = raw_client.receive().expect("an answer");
+    let listed = ApiVersionsResponse::decode(&response.metadata).unwrap().apis;
     let listed = listed.into_iter().map(|listed| listed.api);
     for api in listed.chain([ApiKey::Goodbye.code()]) {
         for metadata in [&[][..], &[9], &[0xFF; 64]] {
-            stranger.send(&raw_frame(FrameKind::Request, api, 5, metadata));
-            let (error, id) = stranger.error();
+            raw_client.send(&raw_frame(FrameKind::Request, api, 5, metadata));
+            let (error, id) = raw_client.error();
             assert_eq!((error.code, id), (ErrorCode::InvalidRequest, 5), "{api}");
         }
     }
-    assert_still_answered(&mut stranger);
+    assert_still_answered(&mut raw_client);
     assert!(broker.stop().success());
 }
 
-fn assert_still_answered(stranger: &mut RawClient) {
-    stranger.send(&frame(99, &MetadataRequest { topics: None }, &[]));
-    let answer = stranger.receive().expect("the connection goes on");
-    assert_eq!(answer.header.kind, FrameKind::Response);
-    assert_eq!(answer.header.correlation_id, 99);
-    MetadataResponse::decode(&answer.metadata).unwrap();
+fn assert_still_answered(raw_client: &mut RawClient) {
+    raw_client.send(&frame(99, &MetadataRequest { topics: None }, &[]));
+    let response = raw_client.receive().expect("the connection goes on");
+    assert_eq!(response.header.kind, FrameKind::Response);
+    assert_eq!(response.header.correlation_id, 99);
+    MetadataResponse::decode(&response.metadata).unwrap();
 }
 
 #[test]
-fn payload_lengths_that_do_not_add_up_are_refused_and_append_nothing() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 1);
+fn payload_lengths_that_do_not_add_up_are_rejected_and_append_nothing() {
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut bystander = Bystander::new(&broker);
-    let mut stranger = RawClient::greeted(broker.native());
+    let mut raw_client = RawClient::greeted(broker.native());
     let batch = batch_of(["never"]);
     let length = u32::try_from(batch.len()).unwrap();
     for lengths in [
@@ -272,8 +272,8 @@ fn payload_lengths_that_do_not_add_up_are_refused_and_append_nothing() {
             transactional_id: None,
             partitions: &partitions,
         };
-        stranger.send(&frame(3, &request, &batch));
-        let (error, id) = stranger.error();
+        raw_client.send(&frame(3, &request, &batch));
+        let (error, id) = raw_client.error();
         assert_eq!(
             (error.code, id),
             (ErrorCode::InvalidRequest, 3),
@@ -295,9 +295,9 @@ fn altered_batch(position: usize, bytes: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn batches_that_lie_are_refused_one_by_one_and_append_nothing() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 1);
+fn batches_that_lie_are_rejected_one_by_one_and_append_nothing() {
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut bystander = Bystander::new(&broker);
     let mut liar = broker.connect();
     let good = batch_of(["one", "two", "three"]);
@@ -373,9 +373,9 @@ fn batches_that_lie_are_refused_one_by_one_and_append_nothing() {
         ),
     ];
     for (what, batch, code) in cases {
-        let answer = liar.produce(bystander.topic_id, 0, &batch);
-        assert_eq!(answer.error, code, "{what}: {:?}", answer.error_message);
-        assert!(answer.error_message.is_some(), "{what}");
+        let response = liar.produce(bystander.topic_id, 0, &batch);
+        assert_eq!(response.error, code, "{what}: {:?}", response.error_message);
+        assert!(response.error_message.is_some(), "{what}");
         bystander.assert_unharmed();
     }
     let errors = broker
@@ -386,9 +386,9 @@ fn batches_that_lie_are_refused_one_by_one_and_append_nothing() {
 }
 
 #[test]
-fn unknown_topics_and_oversized_records_are_refused_and_the_connection_goes_on() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 1);
+fn unknown_topics_and_oversized_records_are_rejected_and_the_connection_goes_on() {
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut bystander = Bystander::new(&broker);
     let mut client = broker.connect();
     let small =
@@ -396,13 +396,13 @@ fn unknown_topics_and_oversized_records_are_refused_and_the_connection_goes_on()
     let batch = batch_of(["fine"]);
     let large = batch_of(["x".repeat(2000).as_str()]);
 
-    let answer = client.produce(TopicId::random(), 0, &batch);
-    assert_eq!(answer.error, ErrorCode::UnknownTopicId);
-    let answer = client.produce(small, 1, &batch);
-    assert_eq!(answer.error, ErrorCode::UnknownTopicOrPartition);
-    let answer = client.produce(small, 0, &large);
-    assert_eq!(answer.error, ErrorCode::MessageTooLarge);
-    let message = answer.error_message.unwrap();
+    let response = client.produce(TopicId::random(), 0, &batch);
+    assert_eq!(response.error, ErrorCode::UnknownTopicId);
+    let response = client.produce(small, 1, &batch);
+    assert_eq!(response.error, ErrorCode::UnknownTopicOrPartition);
+    let response = client.produce(small, 0, &large);
+    assert_eq!(response.error, ErrorCode::MessageTooLarge);
+    let message = response.error_message.unwrap();
     assert!(message.contains("2000"), "{message}");
     // The limit is the topic's, not the connection's.
     assert_eq!(
@@ -416,9 +416,9 @@ fn unknown_topics_and_oversized_records_are_refused_and_the_connection_goes_on()
 }
 
 #[test]
-fn one_refused_partition_does_not_refuse_the_others_of_its_request() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 1);
+fn one_rejected_partition_does_not_reject_the_others_of_its_request() {
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut client = broker.connect();
     let topic_id = client.create_topic(NewTopicBuilder::new("pair", 2));
     let good = batch_of(["good"]);
@@ -438,15 +438,15 @@ fn one_refused_partition_does_not_refuse_the_others_of_its_request() {
         partitions: &partitions,
     };
     let payload = [&bad[..], &good[..]].concat();
-    let (answer, _): (ProduceResponse, _) = client.exchange(&request, &payload);
-    let codes: Vec<_> = answer.partitions.iter().map(|it| it.error).collect();
+    let (response, _): (ProduceResponse, _) = client.exchange(&request, &payload);
+    let codes: Vec<_> = response.partitions.iter().map(|it| it.error).collect();
     assert_eq!(codes, [ErrorCode::CorruptMessage, ErrorCode::None]);
 }
 
 #[test]
 fn a_failed_produce_without_acks_closes_the_connection() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 1);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut bystander = Bystander::new(&broker);
     let mut client = broker.connect();
     client.send_produce(Acks::None, bystander.topic_id, 0, &batch_of(["silent"]));
@@ -464,18 +464,18 @@ fn a_failed_produce_without_acks_closes_the_connection() {
 
 #[test]
 fn a_silent_connection_is_told_and_closed() {
-    let folder = TempDir::new().unwrap();
+    let dir = TempDir::new().unwrap();
     let broker =
-        BrokerProcess::start_with(folder.path(), 1, "connection.hello.timeout.ms = 1000\n");
+        BrokerProcess::start_with(dir.path(), 1, "connection.hello.timeout.ms = 1000\n");
     let mut bystander = Bystander::new(&broker);
     let mut silent = RawClient::connect(broker.native());
     // Bytes that never make a Hello do not count as one.
     let mut dawdler = RawClient::connect(broker.native());
     dawdler.send(&frame(1, &hello(), &[])[..30]);
-    for stranger in [&mut silent, &mut dawdler] {
-        let (error, _) = stranger.error();
+    for raw_client in [&mut silent, &mut dawdler] {
+        let (error, _) = raw_client.error();
         assert_eq!(error.code, ErrorCode::RequestTimedOut);
-        stranger.assert_closed();
+        raw_client.assert_closed();
     }
     let rejected = broker.metrics().sum_or_zero(
         "corelog_connections_rejected_total",
@@ -487,42 +487,42 @@ fn a_silent_connection_is_told_and_closed() {
 
 #[test]
 fn a_frame_that_stands_still_is_told_and_closed() {
-    let folder = TempDir::new().unwrap();
+    let dir = TempDir::new().unwrap();
     let broker =
-        BrokerProcess::start_with(folder.path(), 1, "connection.stall.timeout.ms = 1000\n");
+        BrokerProcess::start_with(dir.path(), 1, "connection.stall.timeout.ms = 1000\n");
     let mut bystander = Bystander::new(&broker);
-    let mut stranger = RawClient::greeted(broker.native());
-    stranger.send(&frame(7, &MetadataRequest { topics: None }, &[])[..30]);
-    let (error, _) = stranger.error();
+    let mut raw_client = RawClient::greeted(broker.native());
+    raw_client.send(&frame(7, &MetadataRequest { topics: None }, &[])[..30]);
+    let (error, _) = raw_client.error();
     assert_eq!(error.code, ErrorCode::RequestTimedOut);
-    stranger.assert_closed();
+    raw_client.assert_closed();
     assert_eq!(bad_frames(&broker, "timed_out"), 1.0);
     bystander.assert_unharmed();
 }
 
 #[test]
 fn a_frame_that_trickles_is_told_and_closed() {
-    let folder = TempDir::new().unwrap();
+    let dir = TempDir::new().unwrap();
     let settings = "connection.stall.timeout.ms = 200\n";
-    let broker = BrokerProcess::start_with(folder.path(), 1, settings);
-    let mut stranger = RawClient::greeted(broker.native());
+    let broker = BrokerProcess::start_with(dir.path(), 1, settings);
+    let mut raw_client = RawClient::greeted(broker.native());
     let whole = frame(7, &MetadataRequest { topics: None }, &[0; 10_000]);
     let mut sent = 0;
     until(|| {
         // Send one byte per metrics poll, never completing the frame.
-        sent += usize::from(stranger.try_send(&whole[sent..=sent]));
+        sent += usize::from(raw_client.try_send(&whole[sent..=sent]));
         bad_frames(&broker, "timed_out") == 1.0
     });
     assert!(sent < whole.len());
-    assert_eq!(stranger.error().0.code, ErrorCode::RequestTimedOut);
+    assert_eq!(raw_client.error().0.code, ErrorCode::RequestTimedOut);
 }
 
 #[test]
 fn a_thousand_promises_of_100_mib_cost_nothing_and_keep_nobody_waiting() {
-    let folder = TempDir::new().unwrap();
+    let dir = TempDir::new().unwrap();
     // A quarter of this is for received frames: 16 KiB for each promise.
     let settings = "shard.memory.bytes = 67108864\nsocket.request.max.bytes = 33554432\n";
-    let broker = BrokerProcess::start_with(folder.path(), 1, settings);
+    let broker = BrokerProcess::start_with(dir.path(), 1, settings);
     let mut bystander = Bystander::new(&broker);
     let promise = {
         let partitions = [ProducePartition {
@@ -549,10 +549,10 @@ fn a_thousand_promises_of_100_mib_cost_nothing_and_keep_nobody_waiting() {
     }
     bystander.assert_unharmed();
     let large = "x".repeat(1_000_000);
-    let answer = bystander
+    let response = bystander
         .connection
         .produce(bystander.topic_id, 0, &batch_of([large.as_str()]));
-    assert_eq!(answer.error, ErrorCode::None);
+    assert_eq!(response.error, ErrorCode::None);
     let cost = broker.resident_bytes().saturating_sub(before);
     assert!(cost < 32 << 20, "{cost} bytes for promises");
     drop(liars);
@@ -562,15 +562,15 @@ fn a_thousand_promises_of_100_mib_cost_nothing_and_keep_nobody_waiting() {
 
 #[test]
 fn a_connection_that_asks_for_nothing_is_closed_and_one_that_waits_is_not() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start_with(folder.path(), 1, "connections.max.idle.ms = 1000\n");
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start_with(dir.path(), 1, "connections.max.idle.ms = 1000\n");
     let mut waiting = broker.connect();
     let topic_id = waiting.create_topic(NewTopicBuilder::new("quiet", 1));
     let mut idle = RawClient::greeted(broker.native());
     // Twice as long as a connection may be idle.
     let wait = std::time::Duration::from_secs(2);
-    let (answer, _) = waiting.fetch(topic_id, 0, Offset::ZERO, wait);
-    assert_eq!(answer.error, ErrorCode::None);
+    let (response, _) = waiting.fetch(topic_id, 0, Offset::ZERO, wait);
+    assert_eq!(response.error, ErrorCode::None);
     idle.assert_closed();
     assert_eq!(
         broker
@@ -582,9 +582,9 @@ fn a_connection_that_asks_for_nothing_is_closed_and_one_that_waits_is_not() {
 
 #[test]
 fn a_peer_that_takes_nothing_is_dropped() {
-    let folder = TempDir::new().unwrap();
+    let dir = TempDir::new().unwrap();
     let broker = BrokerProcess::start_with(
-        folder.path(),
+        dir.path(),
         1,
         "connection.stall.timeout.ms = 1000\nconnection.requests.max = 4\n",
     );
@@ -592,8 +592,8 @@ fn a_peer_that_takes_nothing_is_dropped() {
     let topic_id = bystander.topic_id;
     let value = "x".repeat(900_000);
     let large = batch_of([value.as_str()]);
-    let answer = bystander.connection.produce(topic_id, 0, &large);
-    assert_eq!(answer.error, ErrorCode::None, "{:?}", answer.error_message);
+    let response = bystander.connection.produce(topic_id, 0, &large);
+    assert_eq!(response.error, ErrorCode::None, "{:?}", response.error_message);
     bystander.produced += 1;
     // Asks for ten times what the sockets' buffers hold and reads none of it.
     let mut greedy = broker.connect();
@@ -608,8 +608,8 @@ fn a_peer_that_takes_nothing_is_dropped() {
 
 #[test]
 fn only_the_first_hundred_duplicate_topics_are_described() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 1);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut client = broker.connect();
     client.create_topic(NewTopicBuilder::new("orders", 1));
     for (requested, answered) in [(2, 2), (101, 101), (1000, 101)] {

@@ -26,8 +26,8 @@ fn stderr(output: &Output) -> String {
 
 #[test]
 fn wrong_usage_and_wrong_settings_exit_with_2_and_name_the_mistake() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("corelog.toml");
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("corelog.toml");
     std::fs::write(&file, "[journal]\nfiles = 100\n").unwrap();
     let file = file.to_str().expect("test folders have plain names");
 
@@ -69,8 +69,8 @@ fn wrong_usage_and_wrong_settings_exit_with_2_and_name_the_mistake() {
 
 #[test]
 fn a_start_that_fails_exits_with_1_and_says_why() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("file");
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("file");
     std::fs::write(&file, "").unwrap();
     let file = file.to_str().expect("test folders have plain names");
     let output = broker(&["--data-dir", file], &[]);
@@ -80,8 +80,8 @@ fn a_start_that_fails_exits_with_1_and_says_why() {
 
 #[test]
 fn the_settings_in_force_are_printed_and_nothing_is_started() {
-    let folder = tempfile::tempdir().unwrap();
-    let data = folder.path().join("data");
+    let dir = tempfile::tempdir().unwrap();
+    let data = dir.path().join("data");
     let data = data.to_str().expect("test folders have plain names");
     let output = broker(
         &["--data-dir", data, "--print-config"],

@@ -12,8 +12,8 @@ use crate::harness::{BrokerProcess, Connection, NewTopicBuilder, batch_of};
 const HARMED: i32 = 0;
 const WHOLE: i32 = 1;
 
-fn journal_files(folder: &Path) -> Vec<PathBuf> {
-    let files = std::fs::read_dir(folder).unwrap();
+fn journal_files(dir: &Path) -> Vec<PathBuf> {
+    let files = std::fs::read_dir(dir).unwrap();
     files
         .map(|entry| entry.unwrap().path())
         .filter(|path| path.extension().is_some_and(|it| it == "journal"))
@@ -21,8 +21,8 @@ fn journal_files(folder: &Path) -> Vec<PathBuf> {
 }
 
 /// Flips a bit of the first place where a journal file holds `text`.
-fn damage(folder: &Path, text: &str) {
-    for path in journal_files(folder) {
+fn damage(dir: &Path, text: &str) {
+    for path in journal_files(dir) {
         let mut bytes = std::fs::read(&path).unwrap();
         let found = bytes
             .windows(text.len())
@@ -44,14 +44,14 @@ fn produce(connection: &mut Connection, topic: TopicId, partition: i32, value: &
 
 fn assert_only_one_is_refused(broker: &BrokerProcess, topic: TopicId, expected: &mut Vec<String>) {
     let mut connection = broker.connect();
-    let refused = connection.produce(topic, HARMED, &batch_of(["more"]));
-    assert_eq!(refused.error, ErrorCode::KafkaStorageError);
-    let message = refused.error_message.unwrap_or_default();
+    let rejected = connection.produce(topic, HARMED, &batch_of(["more"]));
+    assert_eq!(rejected.error, ErrorCode::KafkaStorageError);
+    let message = rejected.error_message.unwrap_or_default();
     assert!(message.contains("group 1 at byte 0"), "{message}");
     assert!(message.contains("journal/set-aside-1"), "{message}");
     assert!(message.contains("restore it from a backup"), "{message}");
-    let (refused, _) = connection.fetch(topic, HARMED, Offset::ZERO, Duration::ZERO);
-    assert_eq!(refused.error, ErrorCode::KafkaStorageError);
+    let (rejected, _) = connection.fetch(topic, HARMED, Offset::ZERO, Duration::ZERO);
+    assert_eq!(rejected.error, ErrorCode::KafkaStorageError);
     assert!((broker.metrics().total("corelog_partitions_unusable") - 1.0).abs() < 0.1);
 
     let value = format!("record {}", expected.len());
@@ -66,10 +66,10 @@ fn assert_only_one_is_refused(broker: &BrokerProcess, topic: TopicId, expected: 
 }
 
 #[test]
-fn a_damaged_group_refuses_its_partition_until_its_topic_is_deleted() {
-    let folder = TempDir::new().unwrap();
-    let journals = folder.path().join("journal");
-    let broker = BrokerProcess::start(folder.path(), 1);
+fn a_damaged_group_rejects_its_partition_until_its_topic_is_deleted() {
+    let dir = TempDir::new().unwrap();
+    let journals = dir.path().join("journal");
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut connection = broker.connect();
     let topic = connection.create_topic(NewTopicBuilder::new("harmed", 2));
     assert_eq!(
@@ -88,13 +88,13 @@ fn a_damaged_group_refuses_its_partition_until_its_topic_is_deleted() {
     broker.kill();
     damage(&journals, "the only record of its log");
 
-    let broker = BrokerProcess::start(folder.path(), 1);
+    let broker = BrokerProcess::start(dir.path(), 1);
     assert_only_one_is_refused(&broker, topic, &mut expected);
     let kept = journal_files(&journals.join("set-aside-1"));
     assert!(!kept.is_empty(), "what was damaged is kept");
     assert!(broker.stop().success());
 
-    let broker = BrokerProcess::start(folder.path(), 1);
+    let broker = BrokerProcess::start(dir.path(), 1);
     assert_only_one_is_refused(&broker, topic, &mut expected);
     assert!(
         !journals.join("set-aside-2").exists(),
@@ -112,7 +112,7 @@ fn a_damaged_group_refuses_its_partition_until_its_topic_is_deleted() {
     assert!((broker.metrics().total("corelog_partitions_unusable")).abs() < 0.1);
     assert!(broker.stop().success());
 
-    let broker = BrokerProcess::start(folder.path(), 1);
+    let broker = BrokerProcess::start(dir.path(), 1);
     let read = broker.connect().read_all(topic, HARMED);
     assert_eq!(read, [(Offset::ZERO, "anew".to_owned())]);
     assert!(broker.stop().success());

@@ -207,8 +207,8 @@ fn thousands_of_damaged_requests_harm_nobody() {
     let seed: u64 = rand::random();
     println!("seed {seed}");
     let mut random = StdRng::seed_from_u64(seed);
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 2);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 2);
     let mut bystander = broker.connect();
     let mine = bystander.create_topic(NewTopicBuilder::new("mine", 1));
     for round in 0..CONNECTIONS {
@@ -223,9 +223,9 @@ fn thousands_of_damaged_requests_harm_nobody() {
             .flat_map(|_| damaged(&good[random.random_range(0..good.len())], &mut random))
             .collect();
         attacker.send(&requests);
-        let answer = bystander.produce(mine, 0, &batch_of(["unharmed"]));
-        assert_eq!(answer.error, ErrorCode::None, "{:?}", answer.error_message);
-        assert_eq!(answer.base_offset.get(), round as i64);
+        let response = bystander.produce(mine, 0, &batch_of(["unharmed"]));
+        assert_eq!(response.error, ErrorCode::None, "{:?}", response.error_message);
+        assert_eq!(response.base_offset.get(), round as i64);
     }
     until(|| broker.metrics().total("corelog_connections") == 1.0);
     assert_eq!(bystander.read_all(mine, 0).len(), CONNECTIONS);

@@ -28,9 +28,9 @@ fn small_segments(name: &str) -> NewTopicBuilder {
 fn fill(connection: &mut Connection, topic: TopicId, offsets: std::ops::Range<i64>) {
     for offset in offsets {
         let text = format!("{offset} {}", "p".repeat(900));
-        let answer = connection.produce(topic, 0, &batch_of([text.as_str()]));
-        assert_eq!(answer.error, ErrorCode::None, "{:?}", answer.error_message);
-        assert_eq!(answer.base_offset, Offset::new(offset));
+        let response = connection.produce(topic, 0, &batch_of([text.as_str()]));
+        assert_eq!(response.error, ErrorCode::None, "{:?}", response.error_message);
+        assert_eq!(response.base_offset, Offset::new(offset));
     }
 }
 
@@ -42,8 +42,8 @@ fn offsets_from_start(connection: &mut Connection, topic: TopicId) -> Vec<i64> {
     read.into_iter().map(|(offset, _)| offset.get()).collect()
 }
 
-fn segment_files(folder: &Path) -> Vec<String> {
-    let mut names: Vec<String> = std::fs::read_dir(folder)
+fn segment_files(dir: &Path) -> Vec<String> {
+    let mut names: Vec<String> = std::fs::read_dir(dir)
         .unwrap()
         .map(|entry| entry.unwrap().file_name().into_string().unwrap())
         .filter(|name| name.contains(".log") || name.contains("index"))
@@ -58,8 +58,8 @@ fn until_offset(offset: i64) -> DeleteUntil {
 
 #[test]
 fn the_log_starts_where_it_was_told_to_over_every_restart() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start_with(folder.path(), 1, SETTINGS);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start_with(dir.path(), 1, SETTINGS);
     let mut connection = broker.connect();
     let topic = connection.create_topic(small_segments("short"));
     fill(&mut connection, topic, 0..100);
@@ -88,7 +88,7 @@ fn the_log_starts_where_it_was_told_to_over_every_restart() {
     assert!(message.contains("range 33 to 100"), "{message}");
     broker.kill();
 
-    let broker = BrokerProcess::start_with(folder.path(), 2, SETTINGS);
+    let broker = BrokerProcess::start_with(dir.path(), 2, SETTINGS);
     let mut connection = broker.connect();
     assert_eq!(
         offsets_from_start(&mut connection, topic),
@@ -98,7 +98,7 @@ fn the_log_starts_where_it_was_told_to_over_every_restart() {
     assert_eq!(all.log_start_offset, Some(Offset::new(100)));
     assert!(broker.stop().success());
 
-    let broker = BrokerProcess::start_with(folder.path(), 1, SETTINGS);
+    let broker = BrokerProcess::start_with(dir.path(), 1, SETTINGS);
     let mut connection = broker.connect();
     assert_eq!(connection.log_start(topic, 0), Offset::new(100));
     assert_eq!(offsets_from_start(&mut connection, topic), [] as [i64; 0]);
@@ -112,12 +112,12 @@ fn the_log_starts_where_it_was_told_to_over_every_restart() {
 
 #[test]
 fn the_files_of_segments_below_the_start_are_removed_and_no_others() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start_with(folder.path(), 1, SETTINGS);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start_with(dir.path(), 1, SETTINGS);
     let mut connection = broker.connect();
     let topic = connection.create_topic(small_segments("short"));
     fill(&mut connection, topic, 0..100);
-    let partition = folder.path().join("data/data/short-0");
+    let partition = dir.path().join("data/data/short-0");
     let deleted = connection.delete_records(topic, 0, until_offset(50));
     assert_eq!(deleted.error, ErrorCode::None);
     // The segment that holds offset 50 begins at or before it.
@@ -137,9 +137,9 @@ fn the_files_of_segments_below_the_start_are_removed_and_no_others() {
 }
 
 #[test]
-fn what_cannot_be_deleted_is_refused_with_the_valid_range_or_the_reason() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 2);
+fn what_cannot_be_deleted_is_rejected_with_the_valid_range_or_the_reason() {
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 2);
     let mut connection = broker.connect();
     let topic = connection.create_topic(small_segments("short"));
     fill(&mut connection, topic, 0..10);
@@ -158,9 +158,9 @@ fn what_cannot_be_deleted_is_refused_with_the_valid_range_or_the_reason() {
 
     let compacted = NewTopicBuilder::new("compacted", 1).config("cleanup.policy", "compact");
     let compacted = connection.create_topic(compacted);
-    let refused = connection.delete_records(compacted, 0, DeleteUntil::HighWatermark);
-    assert_eq!(refused.error, ErrorCode::PolicyViolation);
-    let message = refused.error_message.unwrap_or_default();
+    let rejected = connection.delete_records(compacted, 0, DeleteUntil::HighWatermark);
+    assert_eq!(rejected.error, ErrorCode::PolicyViolation);
+    let message = rejected.error_message.unwrap_or_default();
     assert!(message.contains("cleanup.policy"), "{message}");
 
     let missing = connection.delete_records(topic, 7, DeleteUntil::HighWatermark);
@@ -177,8 +177,8 @@ fn a_leader_of_another_epoch_deletes_nothing() {
     use corelog_protocol::native::{
         DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsResponse,
     };
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 1);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut connection = broker.connect();
     let topic = connection.create_topic(small_segments("short"));
     fill(&mut connection, topic, 0..10);
@@ -198,8 +198,8 @@ fn a_leader_of_another_epoch_deletes_nothing() {
 /// `auto.offset.reset` applies when the consumer's position was deleted.
 #[test]
 fn a_consumer_below_the_start_goes_on_as_its_reset_says() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 1);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut connection = broker.connect();
     let topic = connection.create_topic(small_segments("short"));
     fill(&mut connection, topic, 0..30);
@@ -229,6 +229,6 @@ fn a_consumer_below_the_start_goes_on_as_its_reset_says() {
         })
     };
     assert_eq!(first_of("earliest").unwrap(), Some(20));
-    let refused = first_of("none").unwrap_err().to_string();
-    assert!(refused.contains('3'), "{refused}");
+    let rejected = first_of("none").unwrap_err().to_string();
+    assert!(rejected.contains('3'), "{rejected}");
 }

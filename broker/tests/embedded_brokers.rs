@@ -23,10 +23,10 @@ fn config(data_dir: &Path) -> BrokerConfig {
 
 #[test]
 fn two_brokers_of_one_process_keep_apart() {
-    let folders = [TempDir::new().unwrap(), TempDir::new().unwrap()];
-    let brokers = folders
+    let directories = [TempDir::new().unwrap(), TempDir::new().unwrap()];
+    let brokers = directories
         .each_ref()
-        .map(|folder| Broker::start(config(folder.path())).unwrap());
+        .map(|dir| Broker::start(config(dir.path())).unwrap());
     for (number, broker) in brokers.iter().enumerate() {
         let mut connection = Connection::open(broker.addresses().native, None);
         let name = format!("topic-{number}");
@@ -41,10 +41,10 @@ fn two_brokers_of_one_process_keep_apart() {
 }
 
 #[test]
-fn a_broker_starts_again_on_its_folder_in_the_same_process() {
-    let folder = TempDir::new().unwrap();
+fn a_broker_starts_again_on_its_directory_in_the_same_process() {
+    let dir = TempDir::new().unwrap();
     for run in 0..3 {
-        let broker = Broker::start(config(folder.path())).unwrap();
+        let broker = Broker::start(config(dir.path())).unwrap();
         let mut connection = Connection::open(broker.addresses().native, None);
         let topic = match run {
             0 => connection.create_topic(NewTopicBuilder::new("again", 1)),
@@ -63,16 +63,16 @@ fn a_broker_starts_again_on_its_folder_in_the_same_process() {
 #[test]
 fn a_failed_start_gives_everything_back() {
     let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let folder = TempDir::new().unwrap();
-    let refused = Broker::start(BrokerConfig {
+    let dir = TempDir::new().unwrap();
+    let rejected = Broker::start(BrokerConfig {
         http_listen: taken.local_addr().unwrap().into(),
-        ..config(folder.path())
+        ..config(dir.path())
     });
-    assert!(matches!(refused, Err(StartError::Listen { .. })));
-    assert!(!folder.path().join("ports.json").exists());
-    let broker = Broker::start(config(folder.path())).unwrap();
+    assert!(matches!(rejected, Err(StartError::Listen { .. })));
+    assert!(!dir.path().join("ports.json").exists());
+    let broker = Broker::start(config(dir.path())).unwrap();
     assert!(matches!(
-        Broker::start(config(folder.path())),
+        Broker::start(config(dir.path())),
         Err(StartError::DataDir(_))
     ));
     broker.stop().unwrap();

@@ -40,9 +40,9 @@ struct Embedded {
 
 impl Embedded {
     fn start() -> Self {
-        let folder = TempDir::new().unwrap();
+        let dir = TempDir::new().unwrap();
         let broker = Broker::start(BrokerConfig {
-            data_dir: folder.path().to_owned(),
+            data_dir: dir.path().to_owned(),
             listen: ListenAddress::new("127.0.0.1", 0),
             kafka_listen: Some(ListenAddress::new("127.0.0.1", 0)),
             http_listen: ListenAddress::new("127.0.0.1", 0),
@@ -54,7 +54,7 @@ impl Embedded {
         Self {
             servers: broker.addresses().native.to_string(),
             broker,
-            _folder: folder,
+            _folder: dir,
         }
     }
 
@@ -128,7 +128,7 @@ async fn what_one_example_sends_the_others_read_and_commit() {
 async fn transfers_count_whole_or_not_at_all() {
     let embedded = Embedded::start();
     create(&embedded.servers, &["debits", "credits"]).await;
-    let balances = patiently(transfers::transfer_and_add_up(&embedded.servers))
+    let balances = with_timeout(transfers::transfer_and_add_up(&embedded.servers))
         .await
         .unwrap();
     let expected = [("alice", -30), ("bob", 20), ("carol", 10)];
@@ -170,12 +170,12 @@ async fn what_one_example_splits_the_other_sums_exactly_once() {
         done.send_replace(true);
         Ok(total)
     };
-    let all = patiently(async { tokio::try_join!(splitting, summing, adding) }).await;
+    let all = with_timeout(async { tokio::try_join!(splitting, summing, adding) }).await;
     assert_eq!(all.unwrap().2, 500_500, "the sum of 1 to 1,000");
     embedded.stop().await;
 }
 
-async fn patiently<T>(work: impl Future<Output = T>) -> T {
+async fn with_timeout<T>(work: impl Future<Output = T>) -> T {
     tokio::time::timeout(Duration::from_secs(120), work)
         .await
         .unwrap()

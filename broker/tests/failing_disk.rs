@@ -14,17 +14,17 @@ const SETTINGS: &str = "
 
 /// Sends numbered records of 50 kB until one is rejected; returns how many were acknowledged, and
 /// the rejection.
-fn produce_until_refused(connection: &mut Connection, topic: TopicId) -> (i64, String) {
+fn produce_until_rejected(connection: &mut Connection, topic: TopicId) -> (i64, String) {
     let padding = "p".repeat(50_000);
     for number in 0.. {
         let text = format!("{number} {padding}");
-        let answer = connection.produce(topic, 0, &batch_of([text.as_str()]));
-        if answer.error != ErrorCode::None {
-            let message = answer.error_message.unwrap_or_default();
-            assert_eq!(answer.error, ErrorCode::KafkaStorageError, "{message}");
+        let response = connection.produce(topic, 0, &batch_of([text.as_str()]));
+        if response.error != ErrorCode::None {
+            let message = response.error_message.unwrap_or_default();
+            assert_eq!(response.error, ErrorCode::KafkaStorageError, "{message}");
             return (number, message);
         }
-        assert_eq!(answer.base_offset, Offset::new(number));
+        assert_eq!(response.base_offset, Offset::new(number));
     }
     unreachable!("the disk fails")
 }
@@ -51,9 +51,9 @@ fn assert_stopped(broker: &BrokerProcess, topic: TopicId, acknowledged: i64, mes
     );
     // Any other connection gets the same response, at once.
     let mut connection = broker.connect();
-    let refused = connection.produce(topic, 0, &batch_of(["late"]));
-    assert_eq!(refused.error, ErrorCode::KafkaStorageError);
-    assert_eq!(refused.error_message.as_deref(), Some(message));
+    let rejected = connection.produce(topic, 0, &batch_of(["late"]));
+    assert_eq!(rejected.error, ErrorCode::KafkaStorageError);
+    assert_eq!(rejected.error_message.as_deref(), Some(message));
     assert_holds(&mut connection, topic, acknowledged);
     let (at_end, _) = connection.fetch(
         topic,
@@ -73,7 +73,7 @@ fn a_file_system_that_turns_read_only_stops_the_log_and_not_the_broker() {
     let mut connection = broker.connect();
     let topic = connection.create_topic(NewTopicBuilder::new("kept", 1));
     let (acknowledged, message) = std::thread::scope(|scope| {
-        let load = scope.spawn(|| produce_until_refused(&mut connection, topic));
+        let load = scope.spawn(|| produce_until_rejected(&mut connection, topic));
         let written = || broker.metrics().total("corelog_produce_records_total");
         until(|| written() >= 50.0 || load.is_finished());
         disk.turn_read_only();
@@ -101,12 +101,12 @@ fn a_device_that_fails_stops_the_log_and_the_next_start_finds_what_was_acknowled
     let mut connection = broker.connect();
     let topic = connection.create_topic(NewTopicBuilder::new("kept", 1));
     thin.fill_but(8 << 10);
-    let (acknowledged, message) = produce_until_refused(&mut connection, topic);
+    let (acknowledged, message) = produce_until_rejected(&mut connection, topic);
     assert!(acknowledged > 0);
     assert_stopped(&broker, topic, acknowledged, &message);
     broker.kill();
 
-    thin.make_room();
+    thin.free_space();
     let broker = BrokerProcess::start_with(&disk.path(), 1, SETTINGS);
     let mut connection = broker.connect();
     assert_holds(&mut connection, topic, acknowledged);

@@ -59,23 +59,23 @@ impl Acknowledged {
     ) -> Result<(), String> {
         let number = self.next_number;
         self.next_number += 1;
-        let answer = connection.produce(topic, partition, &batch_of([value(number).as_str()]));
-        if answer.error == ErrorCode::None {
+        let response = connection.produce(topic, partition, &batch_of([value(number).as_str()]));
+        if response.error == ErrorCode::None {
             let before =
-                self.partitions[partition as usize].insert(answer.base_offset.get(), number);
+                self.partitions[partition as usize].insert(response.base_offset.get(), number);
             assert_eq!(
                 before, None,
                 "offset {} was promised twice",
-                answer.base_offset
+                response.base_offset
             );
             return Ok(());
         }
-        let message = answer.error_message.unwrap_or_default();
-        if answer.error == ErrorCode::RequestTimedOut {
+        let message = response.error_message.unwrap_or_default();
+        if response.error == ErrorCode::RequestTimedOut {
             // Appended a moment before the disk was full: it becomes durable when there is room.
             return Err(message);
         }
-        assert_eq!(answer.error, ErrorCode::KafkaStorageError, "{message}");
+        assert_eq!(response.error, ErrorCode::KafkaStorageError, "{message}");
         assert!(message.contains("no space left"), "{message}");
         Err(message)
     }
@@ -101,7 +101,7 @@ impl Acknowledged {
     }
 }
 
-fn produce_until_refused(
+fn produce_until_rejected(
     acknowledged: &mut Acknowledged,
     connection: &mut Connection,
     topic: TopicId,
@@ -121,7 +121,7 @@ fn produce_until_accepted(
 }
 
 #[test]
-fn a_full_disk_refuses_produces_serves_reads_and_recovers_by_itself() {
+fn a_full_disk_rejects_produces_serves_reads_and_recovers_by_itself() {
     let Some(disk) = SmallDisk::mount(96) else {
         return;
     };
@@ -134,7 +134,7 @@ fn a_full_disk_refuses_produces_serves_reads_and_recovers_by_itself() {
     }
     for kibibytes_left in [0, 100, 1000, 5000] {
         disk.fill_but(kibibytes_left);
-        produce_until_refused(&mut acknowledged, &mut connection, topic);
+        produce_until_rejected(&mut acknowledged, &mut connection, topic);
         // Some partitions have room in their segments for a while; soon none has.
         for _ in 0..200 {
             let _refused = acknowledged.produce(&mut connection, topic);
@@ -147,15 +147,15 @@ fn a_full_disk_refuses_produces_serves_reads_and_recovers_by_itself() {
         assert_eq!(metrics.total("corelog_disk_full"), 1.0);
         assert!(metrics.total("corelog_disk_free_bytes") < 16e6);
         assert!(metrics.total("corelog_appends_refused_disk_full_total") > 0.0);
-        disk.make_room();
+        disk.free_space();
         produce_until_accepted(&mut acknowledged, &mut connection, topic);
         until(|| broker.health().body.contains("\"ok\""));
     }
-    let (status, said) = broker.stop_and_tell();
+    let (status, message) = broker.stop_with_stderr();
     assert!(status.success());
-    let begins = said.matches("no space left on the disk").count();
-    let ends = said.matches("there is space on the disk again").count();
-    assert!((4..12).contains(&begins) && begins == ends, "{said}");
+    let begins = message.matches("no space left on the disk").count();
+    let ends = message.matches("there is space on the disk again").count();
+    assert!((4..12).contains(&begins) && begins == ends, "{message}");
 
     let broker = start(&disk);
     let mut connection = broker.connect();
@@ -183,7 +183,7 @@ fn a_disk_that_fills_up_again_and_again_under_load_loses_nothing() {
     let broker = start(&disk);
     let mut admin = broker.connect();
     let topic = admin.create_topic(topic().config("retention.bytes", "4 MiB"));
-    let (accepted, refused, stop) = (AtomicU64::new(0), AtomicU64::new(0), AtomicBool::new(false));
+    let (accepted, rejected, stop) = (AtomicU64::new(0), AtomicU64::new(0), AtomicBool::new(false));
     let acknowledged = std::thread::scope(|scope| {
         let load = scope.spawn(|| {
             let mut connection = broker.connect();
@@ -191,7 +191,7 @@ fn a_disk_that_fills_up_again_and_again_under_load_loses_nothing() {
             while !stop.load(Ordering::Relaxed) {
                 let count = match acknowledged.produce(&mut connection, topic) {
                     Ok(()) => &accepted,
-                    Err(_) => &refused,
+                    Err(_) => &rejected,
                 };
                 count.fetch_add(1, Ordering::Relaxed);
             }
@@ -208,7 +208,7 @@ fn a_disk_that_fills_up_again_and_again_under_load_loses_nothing() {
             disk.fill_but(round * 37 % 400);
             // Retention frees space from time to time, so produces may be both rejected and
             // accepted.
-            let goals = [(&refused, 10), (&accepted, 100)];
+            let goals = [(&rejected, 10), (&accepted, 100)];
             let goals = goals.map(|(count, more)| (count, count.load(Ordering::Relaxed) + more));
             let reached = || {
                 goals
@@ -216,7 +216,7 @@ fn a_disk_that_fills_up_again_and_again_under_load_loses_nothing() {
                     .any(|(count, goal)| count.load(Ordering::Relaxed) >= *goal)
             };
             until(|| reached() || load.is_finished());
-            disk.make_room();
+            disk.free_space();
         }
         more(&accepted, 30);
         stop.store(true, Ordering::Relaxed);
@@ -251,7 +251,7 @@ fn a_start_on_a_full_disk_serves_reads_and_deletions() {
         in_other.produce_to(&mut connection, other, 0).unwrap();
     }
     disk.fill_but(0);
-    produce_until_refused(&mut acknowledged, &mut connection, topic);
+    produce_until_rejected(&mut acknowledged, &mut connection, topic);
     broker.kill();
 
     disk.fill_but(0);
@@ -261,20 +261,20 @@ fn a_start_on_a_full_disk_serves_reads_and_deletions() {
     connection.delete_topic("other");
     produce_until_accepted(&mut acknowledged, &mut connection, topic);
     disk.fill_but(0);
-    produce_until_refused(&mut acknowledged, &mut connection, topic);
+    produce_until_rejected(&mut acknowledged, &mut connection, topic);
     assert!(broker.stop().success());
 
     let broker = start(&disk);
     let mut connection = broker.connect();
     acknowledged.assert_read(&mut connection, topic);
-    disk.make_room();
+    disk.free_space();
     produce_until_accepted(&mut acknowledged, &mut connection, topic);
     assert!(broker.stop().success());
 }
 
 /// Another writer takes all free space, including any that the broker briefly releases.
 #[test]
-fn deleting_a_topic_makes_room_on_a_full_disk() {
+fn deleting_a_topic_frees_space_on_a_full_disk() {
     let Some(disk) = SmallDisk::mount(96) else {
         return;
     };
@@ -290,11 +290,11 @@ fn deleting_a_topic_makes_room_on_a_full_disk() {
             in_it.produce_to(&mut connection, goes, 0).unwrap();
         }
         disk.fill_but(0);
-        produce_until_refused(&mut acknowledged, &mut connection, topic);
+        produce_until_rejected(&mut acknowledged, &mut connection, topic);
         disk.fill_but(0);
         connection.delete_topic(&name);
         produce_until_accepted(&mut acknowledged, &mut connection, topic);
-        disk.make_room();
+        disk.free_space();
         until(|| acknowledged.produce(&mut connection, topic).is_ok());
         until(|| broker.health().body.contains("\"ok\""));
     }
@@ -304,7 +304,7 @@ fn deleting_a_topic_makes_room_on_a_full_disk() {
 
 /// The journals of a broker with the usual settings are larger than this disk.
 #[test]
-fn a_small_disk_gets_small_journals_and_a_tiny_one_is_refused() {
+fn a_small_disk_gets_small_journals_and_a_tiny_one_is_rejected() {
     let Some(disk) = SmallDisk::mount(64) else {
         return;
     };
@@ -318,18 +318,18 @@ fn a_small_disk_gets_small_journals_and_a_tiny_one_is_refused() {
     }
     let health = broker.health();
     assert!(health.body.contains("\"ok\""), "{}", health.body);
-    let (status, said) = broker.stop_and_tell();
+    let (status, message) = broker.stop_with_stderr();
     assert!(status.success());
-    assert!(said.contains("journal.file.bytes=64 MiB"), "{said}");
+    assert!(message.contains("journal.file.bytes=64 MiB"), "{message}");
 
     let Some(tiny) = SmallDisk::mount(8) else {
         return;
     };
-    let refused = BrokerProcess::try_start(&tiny.path().join("data"), 2, &[]).err();
-    let refused = refused.expect("two journals do not fit 8 MiB").errors;
+    let rejected = BrokerProcess::try_start(&tiny.path().join("data"), 2, &[]).err();
+    let rejected = rejected.expect("two journals do not fit 8 MiB").errors;
     assert!(
-        refused.contains("they take 8 MiB at least (journal.files=4"),
-        "{refused}"
+        rejected.contains("they take 8 MiB at least (journal.files=4"),
+        "{rejected}"
     );
 }
 
@@ -342,7 +342,7 @@ fn a_clean_stop_on_a_full_disk_ends_soon_and_loses_nothing() {
     };
     let mut acknowledged = Acknowledged::default();
     let mut topic_id = None;
-    for makes_room in [false, true, false, true] {
+    for frees_space in [false, true, false, true] {
         let broker = start(&disk);
         let mut connection = broker.connect();
         let topic = *topic_id.get_or_insert_with(|| connection.create_topic(topic()));
@@ -351,16 +351,16 @@ fn a_clean_stop_on_a_full_disk_ends_soon_and_loses_nothing() {
             acknowledged.produce(&mut connection, topic).unwrap();
         }
         disk.fill_but(0);
-        produce_until_refused(&mut acknowledged, &mut connection, topic);
+        produce_until_rejected(&mut acknowledged, &mut connection, topic);
         let stopped = std::thread::scope(|scope| {
-            if makes_room {
-                scope.spawn(|| disk.make_room());
+            if frees_space {
+                scope.spawn(|| disk.free_space());
             }
             broker.stop()
         });
         assert!(stopped.success());
-        if !makes_room {
-            disk.make_room();
+        if !frees_space {
+            disk.free_space();
         }
     }
     let broker = start(&disk);
@@ -371,7 +371,7 @@ fn a_clean_stop_on_a_full_disk_ends_soon_and_loses_nothing() {
 
 /// This remedy needs neither shell access nor a closed segment.
 #[test]
-fn deleting_records_makes_room_on_a_full_disk() {
+fn deleting_records_frees_space_on_a_full_disk() {
     let Some(disk) = SmallDisk::mount(64) else {
         return;
     };
@@ -379,7 +379,7 @@ fn deleting_records_makes_room_on_a_full_disk() {
     let mut connection = broker.connect();
     let topic = connection.create_topic(NewTopicBuilder::new("kept", PARTITIONS));
     let mut acknowledged = Acknowledged::default();
-    produce_until_refused(&mut acknowledged, &mut connection, topic);
+    produce_until_rejected(&mut acknowledged, &mut connection, topic);
     disk.fill_but(0);
     for partition in 0..PARTITIONS {
         let deleted = connection.delete_records(topic, partition, DeleteUntil::HighWatermark);
@@ -416,8 +416,8 @@ fn retention_keeps_a_disk_from_filling_up() {
     assert!(held < 24 << 20, "{held} bytes are held");
 }
 
-fn files_below(folder: &Path) -> u64 {
-    let entries = std::fs::read_dir(folder).unwrap();
+fn files_below(dir: &Path) -> u64 {
+    let entries = std::fs::read_dir(dir).unwrap();
     entries
         .map(|entry| {
             let entry = entry.unwrap();

@@ -95,8 +95,8 @@ fn states(connection: &mut Connection) -> Vec<(String, GroupKind, GroupState)> {
 
 #[test]
 fn committed_offsets_are_there_after_a_kill() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 2);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 2);
     let mut connection = broker.connect();
     let topic = connection.create_topic(NewTopicBuilder::new("orders", 3));
     // This many groups that both shards coordinate some.
@@ -108,7 +108,7 @@ fn committed_offsets_are_there_after_a_kill() {
         }
     }
     broker.kill();
-    let broker = BrokerProcess::start(folder.path(), 1);
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut connection = broker.connect();
     for (number, group) in groups.iter().enumerate() {
         let offset = 10 + number as i64;
@@ -129,8 +129,8 @@ fn committed_offsets_are_there_after_a_kill() {
 
 #[test]
 fn every_core_answers_for_every_group_and_says_whose_it_is() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 2);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 2);
     let topic = broker
         .connect()
         .create_topic(NewTopicBuilder::new("orders", 1));
@@ -157,8 +157,8 @@ fn every_core_answers_for_every_group_and_says_whose_it_is() {
 
 #[test]
 fn two_members_share_the_partitions_and_one_that_leaves_gives_its_own_back() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 2);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 2);
     let mut connection = broker.connect();
     connection.create_topic(NewTopicBuilder::new("orders", 4));
     let count = |assignment: &Option<Vec<TopicPartitions>>| {
@@ -183,12 +183,12 @@ fn two_members_share_the_partitions_and_one_that_leaves_gives_its_own_back() {
         member_epoch: first.member_epoch,
         ..ConsumerGroupHeartbeatRequest::default()
     };
-    let told = heartbeat(&mut connection, &going_on);
-    assert_eq!(count(&told.assignment), 2);
+    let reported = heartbeat(&mut connection, &going_on);
+    assert_eq!(count(&reported.assignment), 2);
     // It has given up two.
-    going_on.owned = told.assignment.clone();
+    going_on.owned = reported.assignment.clone();
     let first = heartbeat(&mut connection, &going_on);
-    assert!(first.member_epoch > told.member_epoch);
+    assert!(first.member_epoch > reported.member_epoch);
     going_on.member_id = "b".to_owned();
     going_on.member_epoch = second.member_epoch;
     going_on.owned = None;
@@ -227,13 +227,13 @@ fn two_members_share_the_partitions_and_one_that_leaves_gives_its_own_back() {
 
 #[test]
 fn a_member_survives_a_kill_and_commits_at_its_epoch() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 2);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 2);
     let mut connection = broker.connect();
     let topic = connection.create_topic(NewTopicBuilder::new("orders", 1));
     let joined = heartbeat(&mut connection, &join("g", "a", "orders"));
     broker.kill();
-    let broker = BrokerProcess::start(folder.path(), 2);
+    let broker = BrokerProcess::start(dir.path(), 2);
     let mut connection = broker.connect();
     let mut request = commit_of("g", topic, &[(0, 5)]);
     assert_eq!(
@@ -263,9 +263,9 @@ fn a_member_survives_a_kill_and_commits_at_its_epoch() {
 }
 
 #[test]
-fn what_cannot_be_committed_is_refused_partition_by_partition() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 1);
+fn what_cannot_be_committed_is_rejected_partition_by_partition() {
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut connection = broker.connect();
     let topic = connection.create_topic(NewTopicBuilder::new("orders", 2));
     let mut request = commit_of("g", topic, &[(0, 1), (2, 1), (1, 1)]);
@@ -295,9 +295,9 @@ fn what_cannot_be_committed_is_refused_partition_by_partition() {
 
 /// Duplicate entries would multiply the stored state and the response.
 #[test]
-fn what_is_named_twice_in_one_request_is_refused() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 1);
+fn what_is_named_twice_in_one_request_is_rejected() {
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut connection = broker.connect();
     let topic = connection.create_topic(NewTopicBuilder::new("orders", 2));
     let twice = commit_of("g", topic, &[(0, 1), (1, 1), (0, 2)]);
@@ -331,8 +331,8 @@ fn what_is_named_twice_in_one_request_is_refused() {
 
 #[test]
 fn a_deleted_topic_takes_its_offsets_along_also_when_its_name_comes_back() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 2);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 2);
     let mut connection = broker.connect();
     let topic = connection.create_topic(NewTopicBuilder::new("orders", 1));
     assert_eq!(
@@ -346,8 +346,8 @@ fn a_deleted_topic_takes_its_offsets_along_also_when_its_name_comes_back() {
 
 #[test]
 fn groups_and_offsets_are_deleted() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 2);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 2);
     let mut connection = broker.connect();
     let topic = connection.create_topic(NewTopicBuilder::new("orders", 2));
     commit(&mut connection, &commit_of("g", topic, &[(0, 7), (1, 8)]));
@@ -370,8 +370,8 @@ fn groups_and_offsets_are_deleted() {
 
 #[test]
 fn nobody_but_the_coordinators_makes_the_topic_of_offsets_writes_to_it_or_deletes_it() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 2);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 2);
     let mut connection = broker.connect();
     let new_topic = |name: &str| NewTopic {
         name: name.to_owned(),
@@ -398,8 +398,8 @@ fn nobody_but_the_coordinators_makes_the_topic_of_offsets_writes_to_it_or_delete
     commit(&mut connection, &commit_of("g", topic, &[(0, 7)]));
     let offsets = connection.topic(OFFSETS_TOPIC);
     assert!(offsets.internal);
-    let refused = connection.produce(offsets.id, 0, &batch_of(["not a group's"]));
-    assert_eq!(refused.error, ErrorCode::InvalidTopicException);
+    let rejected = connection.produce(offsets.id, 0, &batch_of(["not a group's"]));
+    assert_eq!(rejected.error, ErrorCode::InvalidTopicException);
     let kept: DeleteTopicsResponse = connection.ask(&DeleteTopicsRequest {
         timeout_ms: 10_000,
         topics: vec![TopicSelector::Name(OFFSETS_TOPIC.to_owned())],

@@ -13,8 +13,8 @@ use crate::harness::{BrokerProcess, NewTopicBuilder, RawClient, frame, hello};
 
 #[test]
 fn a_client_that_means_another_broker_or_speaks_another_version_is_told() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 1);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
     let right = broker.connect().hello;
     let cases = [
         (
@@ -49,11 +49,11 @@ fn a_client_that_means_another_broker_or_speaks_another_version_is_told() {
     ];
     let count = cases.len() as f64;
     for (request, code) in cases {
-        let mut stranger = RawClient::connect(broker.native());
-        stranger.send(&frame(12, &request, &[]));
-        let (error, id) = stranger.error();
+        let mut raw_client = RawClient::connect(broker.native());
+        raw_client.send(&frame(12, &request, &[]));
+        let (error, id) = raw_client.error();
         assert_eq!((error.code, id), (code, 12), "{}", error.message);
-        stranger.assert_closed();
+        raw_client.assert_closed();
     }
     let label = "reason=\"hello_refused\"";
     let rejected = broker
@@ -70,14 +70,14 @@ fn a_client_that_means_another_broker_or_speaks_another_version_is_told() {
         ..hello()
     };
     welcome.send(&frame(1, &request, &[]));
-    let answer = HelloResponse::decode(&welcome.receive().unwrap().metadata).unwrap();
-    assert_eq!(answer, right);
+    let response = HelloResponse::decode(&welcome.receive().unwrap().metadata).unwrap();
+    assert_eq!(response, right);
 }
 
 #[test]
 fn the_shard_asked_for_serves_the_connection_and_what_came_with_the_hello() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 2);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 2);
     for shard in 0..2 {
         let mut client = RawClient::connect(broker.native());
         let request = HelloRequest {
@@ -87,9 +87,9 @@ fn the_shard_asked_for_serves_the_connection_and_what_came_with_the_hello() {
         // The next request is read by the accepting core, together with the Hello.
         let metadata = MetadataRequest { topics: None };
         client.send(&[frame(1, &request, &[]), frame(2, &metadata, &[])].concat());
-        let answer = client.receive().unwrap();
-        let answer = HelloResponse::decode(&answer.metadata).unwrap();
-        assert_eq!((answer.shard.get(), answer.shards), (shard, 2));
+        let response = client.receive().unwrap();
+        let response = HelloResponse::decode(&response.metadata).unwrap();
+        assert_eq!((response.shard.get(), response.shards), (shard, 2));
         assert_eq!(client.receive().unwrap().header.correlation_id, 2);
     }
     let metrics = broker.metrics();
@@ -98,17 +98,17 @@ fn the_shard_asked_for_serves_the_connection_and_what_came_with_the_hello() {
 }
 
 #[test]
-fn a_shard_that_does_not_exist_is_no_reason_to_refuse() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 1);
+fn a_shard_that_does_not_exist_is_no_reason_to_reject() {
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
     let served_by = broker.connect_to_shard(40).hello.shard;
     assert_eq!(served_by.get(), 0);
 }
 
 #[test]
 fn connections_that_want_no_shard_are_spread() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 2);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 2);
     let clients: Vec<_> = (0..6).map(|_| broker.connect()).collect();
     for shard in 0..2 {
         let here = clients
@@ -120,9 +120,9 @@ fn connections_that_want_no_shard_are_spread() {
 }
 
 #[test]
-fn a_second_hello_is_refused_and_the_connection_goes_on() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 1);
+fn a_second_hello_is_rejected_and_the_connection_goes_on() {
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut client = RawClient::greeted(broker.native());
     client.send(&frame(5, &hello(), &[]));
     assert_eq!(client.error().0.code, ErrorCode::InvalidRequest);
@@ -132,9 +132,9 @@ fn a_second_hello_is_refused_and_the_connection_goes_on() {
 
 #[test]
 fn a_stopping_broker_says_goodbye_and_waits_for_no_reader() {
-    let folder = TempDir::new().unwrap();
+    let dir = TempDir::new().unwrap();
     let settings = "shutdown.drain.ms = 600000\n";
-    let broker = BrokerProcess::start_with(folder.path(), 2, settings);
+    let broker = BrokerProcess::start_with(dir.path(), 2, settings);
     let mut clients: Vec<_> = (0..4).map(|_| broker.connect()).collect();
     let topic_id = clients[0].create_topic(NewTopicBuilder::new("unread", 1));
     for client in &mut clients {

@@ -59,8 +59,8 @@ fn values(connection: &mut Connection, topic: TopicId) -> Vec<String> {
 /// shutdown, each time with a different shard count.
 #[test]
 fn a_batch_sent_again_after_kill_9_is_there_once_and_where_it_was() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 1);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut connection = broker.connect();
     let topic = connection.create_topic(NewTopicBuilder::new("once", 1));
     let producer = new_identity(&mut connection);
@@ -78,7 +78,7 @@ fn a_batch_sent_again_after_kill_9_is_there_once_and_where_it_was() {
     broker.kill();
 
     for (cores, stops_clean) in [(2, false), (1, true), (2, true), (1, false)] {
-        let broker = BrokerProcess::start(folder.path(), cores);
+        let broker = BrokerProcess::start(dir.path(), cores);
         let mut connection = broker.connect();
         for (batch, expected) in batches.iter().zip([(0, 1), (2, 2), (3, 5)]) {
             let again = connection.produce(topic, 0, batch);
@@ -96,7 +96,7 @@ fn a_batch_sent_again_after_kill_9_is_there_once_and_where_it_was() {
         }
     }
 
-    let broker = BrokerProcess::start(folder.path(), 1);
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut connection = broker.connect();
     let next = connection.produce(topic, 0, &batch(producer, 6, &["g"]));
     assert_eq!(offsets(&next), (6, 6));
@@ -106,8 +106,8 @@ fn a_batch_sent_again_after_kill_9_is_there_once_and_where_it_was() {
 /// loses neither.
 #[test]
 fn at_durability_written_a_killed_broker_remembers_what_it_wrote() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 1);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut connection = broker.connect();
     let topic = NewTopicBuilder::new("once", 1).config("durability", "written");
     let topic = connection.create_topic(topic);
@@ -118,7 +118,7 @@ fn at_durability_written_a_killed_broker_remembers_what_it_wrote() {
     }
     broker.kill();
 
-    let broker = BrokerProcess::start(folder.path(), 1);
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut connection = broker.connect();
     for (offset, batch) in (0..).zip(&batches).skip(15) {
         let again = connection.produce(topic, 0, batch);
@@ -129,10 +129,10 @@ fn at_durability_written_a_killed_broker_remembers_what_it_wrote() {
 
 #[test]
 fn no_producer_id_is_given_out_twice() {
-    let folder = TempDir::new().unwrap();
+    let dir = TempDir::new().unwrap();
     let mut given = Vec::new();
     for cores in [1, 2, 2] {
-        let broker = BrokerProcess::start(folder.path(), cores);
+        let broker = BrokerProcess::start(dir.path(), cores);
         for shard in 0..cores {
             let mut connection = broker.connect_to_shard(shard as u16);
             given.extend((0..10).map(|_| new_identity(&mut connection).0));
@@ -140,7 +140,7 @@ fn no_producer_id_is_given_out_twice() {
         broker.kill();
     }
     // Allocate more than one block of producer ids.
-    let broker = BrokerProcess::start(folder.path(), 1);
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut connection = broker.connect();
     given.extend((0..1001).map(|_| new_identity(&mut connection).0));
     let count = given.len();
@@ -151,8 +151,8 @@ fn no_producer_id_is_given_out_twice() {
 
 #[test]
 fn the_next_epoch_of_a_producer_fences_the_one_before() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 1);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut connection = broker.connect();
     let topic = connection.create_topic(NewTopicBuilder::new("fenced", 1));
     let producer = new_identity(&mut connection);
@@ -176,8 +176,8 @@ fn the_next_epoch_of_a_producer_fences_the_one_before() {
     assert_ne!(other.producer_id, producer.0);
     assert_eq!(other.producer_epoch, ProducerEpoch::ZERO);
 
-    let stranger = (ProducerId::new(1_000_000), ProducerEpoch::ZERO);
-    let unknown = init(&mut connection, Some(stranger));
+    let raw_client = (ProducerId::new(1_000_000), ProducerEpoch::ZERO);
+    let unknown = init(&mut connection, Some(raw_client));
     assert_eq!(unknown.error, ErrorCode::UnknownProducerId);
     let message = unknown.error_message.unwrap();
     assert!(message.contains("1000000: ask for a new one"), "{message}");

@@ -19,21 +19,21 @@ const THEIR_ID: &str = "uxRC4BlhTvqiSqLrrZbv4g";
 
 /// A partition's directory as Kafka leaves it: one segment that begins at an offset, and small
 /// files.
-fn partition(folder: &Path, topic_id: &str, batch: &[u8]) {
-    fs::create_dir_all(folder).unwrap();
-    fs::write(folder.join("00000000000000000000.log"), batch).unwrap();
-    fs::write(folder.join("00000000000000000000.index"), "").unwrap();
-    fs::write(folder.join("leader-epoch-checkpoint"), "0\n1\n0 0\n").unwrap();
+fn partition(dir: &Path, topic_id: &str, batch: &[u8]) {
+    fs::create_dir_all(dir).unwrap();
+    fs::write(dir.join("00000000000000000000.log"), batch).unwrap();
+    fs::write(dir.join("00000000000000000000.index"), "").unwrap();
+    fs::write(dir.join("leader-epoch-checkpoint"), "0\n1\n0 0\n").unwrap();
     let metadata = format!("version: 0\ntopic_id: {topic_id}");
-    fs::write(folder.join("partition.metadata"), metadata).unwrap();
+    fs::write(dir.join("partition.metadata"), metadata).unwrap();
 }
 
 /// What lies in `log.dirs` beside the partitions.
-fn kafkas_own_files(folder: &Path) {
-    partition(&folder.join("__cluster_metadata-0"), THEIR_ID, b"not ours");
-    fs::write(folder.join("meta.properties"), "version=1\ncluster.id=x\n").unwrap();
-    fs::write(folder.join("recovery-point-offset-checkpoint"), "0\n0\n").unwrap();
-    fs::write(folder.join(".lock"), "").unwrap();
+fn kafkas_own_files(dir: &Path) {
+    partition(&dir.join("__cluster_metadata-0"), THEIR_ID, b"not ours");
+    fs::write(dir.join("meta.properties"), "version=1\ncluster.id=x\n").unwrap();
+    fs::write(dir.join("recovery-point-offset-checkpoint"), "0\n0\n").unwrap();
+    fs::write(dir.join(".lock"), "").unwrap();
 }
 
 /// A batch of one record at an offset.
@@ -96,9 +96,9 @@ fn goes_on_from(connection: &mut Connection) -> Option<Offset> {
 /// Kafka's directories lie in `data/` before the first start. They are served with the offsets of
 /// their groups, and after a crash they are partitions like any others.
 #[test]
-fn what_kafka_left_in_a_new_data_folder_is_served() {
-    let folder = TempDir::new().unwrap();
-    let data = folder.path().join("data");
+fn what_kafka_left_in_a_new_data_directory_is_served() {
+    let dir = TempDir::new().unwrap();
+    let data = dir.path().join("data");
     partition(&data.join("orders-0"), THEIR_ID, &batch_of(["a", "b"]));
     partition(&data.join("orders-1"), THEIR_ID, b"");
     partition(&data.join("orders-2"), THEIR_ID, &batch_of(["c"]));
@@ -120,7 +120,7 @@ fn what_kafka_left_in_a_new_data_folder_is_served() {
     );
     kafkas_own_files(&data);
 
-    let mut broker = BrokerProcess::start(folder.path(), 2);
+    let mut broker = BrokerProcess::start(dir.path(), 2);
     for records in [2, 3] {
         let mut connection = broker.connect();
         let topic = connection.topic("orders");
@@ -129,54 +129,54 @@ fn what_kafka_left_in_a_new_data_folder_is_served() {
         assert_eq!(goes_on_from(&mut connection), Some(Offset::new(1)));
         assert_eq!(connection.read_all(topic.id, 0).len(), records);
         assert_eq!(connection.read_all(topic.id, 2).len(), 1);
-        let answer = connection.produce(topic.id, 0, &batch_of(["new"]));
-        assert_eq!(answer.error, ErrorCode::None, "{:?}", answer.error_message);
-        assert_eq!(answer.base_offset.get(), records as i64);
+        let response = connection.produce(topic.id, 0, &batch_of(["new"]));
+        assert_eq!(response.error, ErrorCode::None, "{:?}", response.error_message);
+        assert_eq!(response.base_offset.get(), records as i64);
         broker.kill();
-        broker = BrokerProcess::start(folder.path(), 2);
+        broker = BrokerProcess::start(dir.path(), 2);
     }
-    let import = folder.path().join("import");
+    let import = dir.path().join("import");
     assert!(!import.join("orders-0").exists());
     assert!(import.join("__cluster_metadata-0").exists());
 }
 
 #[test]
 fn a_broker_that_has_topics_takes_over_others() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 1);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut connection = broker.connect();
     let ours = connection.create_topic(NewTopicBuilder::new("ours", 1));
     connection.produce(ours, 0, &batch_of(["kept"]));
     assert!(broker.stop().success());
-    let import = folder.path().join("import");
+    let import = dir.path().join("import");
     partition(&import.join("ours-0"), THEIR_ID, &batch_of(["another"]));
     partition(&import.join("theirs-0"), THEIR_ID, &batch_of(["a", "b"]));
-    for folder in ["gap-1", "gap-3", "data/deeper-0"] {
-        partition(&import.join(folder), THEIR_ID, &batch_of(["waits"]));
+    for dir in ["gap-1", "gap-3", "data/deeper-0"] {
+        partition(&import.join(dir), THEIR_ID, &batch_of(["waits"]));
     }
 
-    let broker = BrokerProcess::start(folder.path(), 1);
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut connection = broker.connect();
     let theirs = connection.topic("theirs").id;
     assert_eq!(connection.read_all(theirs, 0).len(), 2);
     let kept = [(Offset::ZERO, "kept".to_owned())];
     assert_eq!(connection.read_all(ours, 0), kept);
     assert!(import.join("refused/ours-0").exists());
-    let (_, told) = broker.stop_and_tell();
+    let (_, reported) = broker.stop_with_stderr();
     for expected in [
         "ours-0",
         "import/refused",
         "missing=\"gap-0, gap-2\"",
         "data (partitions lie in it, such as deeper-0",
     ] {
-        assert!(told.contains(expected), "no {expected} in {told}");
+        assert!(reported.contains(expected), "no {expected} in {reported}");
     }
 }
 
 #[test]
 fn nothing_is_taken_from_a_kafka_that_runs() {
-    let folder = TempDir::new().unwrap();
-    let data = folder.path().join("data");
+    let dir = TempDir::new().unwrap();
+    let data = dir.path().join("data");
     partition(&data.join("orders-0"), THEIR_ID, &batch_of(["a"]));
     kafkas_own_files(&data);
     // As Kafka does it.
@@ -185,12 +185,12 @@ fn nothing_is_taken_from_a_kafka_that_runs() {
         .open(data.join(".lock"))
         .unwrap();
     fcntl_lock(&lock, FlockOperation::NonBlockingLockExclusive).unwrap();
-    let Err(refused) = BrokerProcess::try_start(folder.path(), 1, &[]) else {
+    let Err(rejected) = BrokerProcess::try_start(dir.path(), 1, &[]) else {
         panic!("the broker started");
     };
-    assert!(refused.errors.contains("Kafka is at work"), "{refused:?}");
+    assert!(rejected.errors.contains("Kafka is at work"), "{rejected:?}");
     assert!(data.join("orders-0/partition.metadata").exists());
     drop(lock);
-    let broker = BrokerProcess::start(folder.path(), 1);
+    let broker = BrokerProcess::start(dir.path(), 1);
     broker.connect().topic("orders");
 }

@@ -32,7 +32,7 @@ use crate::harness::{BrokerProcess, until};
 const TOPIC: &str = "killed";
 const PARTITIONS: i32 = 6;
 /// What a slow disk may take for deliveries, for reading everything, or for background work.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// One wait for records.
 const POLL: Duration = Duration::from_millis(500);
 
@@ -118,13 +118,13 @@ fn clients_runtime() -> Runtime {
 fn kill_again_and_again(mode: &Mode, seed: u64) {
     println!("seed {seed:#x}");
     let mut random = StdRng::seed_from_u64(seed);
-    let folder = TempDir::new().unwrap();
+    let dir = TempDir::new().unwrap();
     let runtime = clients_runtime();
     let mut expected: Vec<Expected> = (0..PARTITIONS).map(|_| Expected::default()).collect();
     let mut next_value = 0;
     for round in 0..rounds() {
         let cores = random.random_range(1..=2);
-        let broker = BrokerProcess::start_with(folder.path(), cores, mode.settings);
+        let broker = BrokerProcess::start_with(dir.path(), cores, mode.settings);
         let config = ClientConfig::new().set("bootstrap.servers", broker.native().to_string());
         let batch_size = if random.random_bool(0.5) {
             "4096"
@@ -176,7 +176,7 @@ fn kill_again_and_again(mode: &Mode, seed: u64) {
             );
         }
     }
-    let broker = BrokerProcess::start_with(folder.path(), 2, mode.settings);
+    let broker = BrokerProcess::start_with(dir.path(), 2, mode.settings);
     let config = ClientConfig::new().set("bootstrap.servers", broker.native().to_string());
     for partition in &mut expected {
         partition.verified = 0;
@@ -262,7 +262,7 @@ async fn load(config: ClientConfig, seed: u64, first_value: u64) -> (Vec<(i32, i
     }
     let mut acknowledged = Vec::new();
     for (partition, value, delivery) in deliveries {
-        let outcome = tokio::time::timeout(PATIENCE, delivery).await;
+        let outcome = tokio::time::timeout(TIMEOUT, delivery).await;
         if let Ok(Ok(stored)) = outcome {
             let offset = stored.offset.expect("acks=all names the offset");
             acknowledged.push((partition.get(), offset.get(), value));

@@ -52,8 +52,8 @@ fn values(connection: &mut Connection, topic: TopicId, partition: usize) -> Vec<
 /// share.
 #[test]
 fn shares_of_every_size_come_back_whole_also_after_a_kill() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 2);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 2);
     let mut connection = broker.connect();
     let topic = connection.create_topic(NewTopicBuilder::new("large", 4));
     let mut sent = vec![Vec::new(); 4];
@@ -71,14 +71,14 @@ fn shares_of_every_size_come_back_whole_also_after_a_kill() {
             payload.extend(batches);
             sent.extend(two);
         }
-        let (answer, _): (ProduceResponse, Bytes) =
+        let (response, _): (ProduceResponse, Bytes) =
             connection.exchange(&request(&shares), &payload);
         assert!(
-            answer
+            response
                 .partitions
                 .iter()
                 .all(|it| it.error == ErrorCode::None),
-            "{answer:?}"
+            "{response:?}"
         );
     }
     until(|| broker.metrics().total("corelog_berths_adopted_total") > 0.0);
@@ -87,13 +87,13 @@ fn shares_of_every_size_come_back_whole_also_after_a_kill() {
     };
     assert!(has_all(&broker));
     broker.kill();
-    assert!(has_all(&BrokerProcess::start(folder.path(), 2)));
+    assert!(has_all(&BrokerProcess::start(dir.path(), 2)));
 }
 
 #[test]
 fn a_sender_that_stops_half_way_or_sends_damage_harms_nobody() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 1);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut other = broker.connect();
     let topic = other.create_topic(NewTopicBuilder::new("large", 1));
     let (large, small) = (value(1, 200_000), value(2, 100));
@@ -130,10 +130,10 @@ fn a_sender_that_stops_half_way_or_sends_damage_harms_nobody() {
 /// Together the senders request more append reservations than there are.
 #[test]
 fn senders_that_stand_still_are_closed_and_their_berths_are_given_out_again() {
-    let folder = TempDir::new().unwrap();
+    let dir = TempDir::new().unwrap();
     // A reservation takes at most an eighth of a journal file.
     let settings = "connection.stall.timeout.ms = 3000\njournal.file.bytes = 8388608\n";
-    let broker = BrokerProcess::start_with(folder.path(), 1, settings);
+    let broker = BrokerProcess::start_with(dir.path(), 1, settings);
     let mut other = broker.connect();
     let topic = other.create_topic(NewTopicBuilder::new("large", 1));
     let batch = batch_of([value(1, 1_000_000).as_str()]);

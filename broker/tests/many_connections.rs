@@ -54,15 +54,15 @@ impl Idle for KafkaClient {
 /// Opens connections until this many are there, and has an honest client work all the while.
 fn hold_connections<C: Idle>(count: usize) {
     raise_open_files_limit().unwrap();
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 2);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 2);
     let mut client = broker.connect();
     let topic_id = client.create_topic(NewTopicBuilder::new("crowd", 2));
     let mut produce = |round: i64| {
         for partition in 0..2 {
-            let answer = client.produce(topic_id, partition, &batch_of(["still here"]));
-            assert_eq!(answer.error, ErrorCode::None, "{:?}", answer.error_message);
-            assert_eq!(answer.base_offset.get(), round);
+            let response = client.produce(topic_id, partition, &batch_of(["still here"]));
+            assert_eq!(response.error, ErrorCode::None, "{:?}", response.error_message);
+            assert_eq!(response.base_offset.get(), round);
         }
     };
     produce(0);
@@ -113,8 +113,8 @@ fn ten_thousand_connections_are_held_and_harm_nobody() {
 
 #[test]
 fn one_connection_too_many_is_told_and_closed_and_a_freed_place_is_given_again() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start_with(folder.path(), 2, "max.connections = 4\n");
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start_with(dir.path(), 2, "max.connections = 4\n");
     let mut client = broker.connect();
     let topic_id = client.create_topic(NewTopicBuilder::new("full-house", 1));
     let mut others: Vec<_> = (0..3)

@@ -16,8 +16,8 @@ use crate::harness::{BrokerProcess, Connection, NewTopicBuilder, batch_of, until
 use crate::kafka::KafkaClient;
 
 fn produce(connection: &mut Connection, topic: TopicId, partition: i32, values: &[&str]) {
-    let answer = connection.produce(topic, partition, &batch_of(values.iter().copied()));
-    assert_eq!(answer.error, ErrorCode::None, "{:?}", answer.error_message);
+    let response = connection.produce(topic, partition, &batch_of(values.iter().copied()));
+    assert_eq!(response.error, ErrorCode::None, "{:?}", response.error_message);
 }
 
 fn commit(connection: &mut Connection, group: &str, topic_id: TopicId, offset: i64) {
@@ -38,8 +38,8 @@ fn commit(connection: &mut Connection, group: &str, topic_id: TopicId, offset: i
 }
 
 /// A broker with records in a topic of two partitions, some of which were read, and a group.
-fn used_broker(folder: &TempDir) -> BrokerProcess {
-    let broker = BrokerProcess::start(folder.path(), 2);
+fn used_broker(dir: &TempDir) -> BrokerProcess {
+    let broker = BrokerProcess::start(dir.path(), 2);
     let mut connection = broker.connect();
     let topic = connection.create_topic(NewTopicBuilder::new("orders", 2));
     produce(&mut connection, topic, 0, &["a", "b"]);
@@ -56,9 +56,9 @@ fn used_broker(folder: &TempDir) -> BrokerProcess {
 }
 
 #[test]
-fn traffic_sizes_and_lag_are_told_by_name() {
-    let folder = TempDir::new().unwrap();
-    let broker = used_broker(&folder);
+fn traffic_sizes_and_lag_are_reported_by_name() {
+    let dir = TempDir::new().unwrap();
+    let broker = used_broker(&dir);
     let metrics = broker.metrics();
     let of_orders = |name: &str| metrics.sum(name, "topic=\"orders\"");
     assert_eq!(of_orders("corelog_topic_produce_records_total"), 5.0);
@@ -105,8 +105,8 @@ fn traffic_sizes_and_lag_are_told_by_name() {
 /// A delayed fetch reads its partitions repeatedly, but sends only the last result.
 #[test]
 fn what_a_waiting_fetch_saw_is_counted_when_it_is_sent() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 2);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 2);
     let (mut reader, mut writer) = (broker.connect(), broker.connect());
     let topic_id = writer.create_topic(NewTopicBuilder::new("orders", 2));
     produce(&mut writer, topic_id, 0, &["a"]);
@@ -140,9 +140,9 @@ fn what_a_waiting_fetch_saw_is_counted_when_it_is_sent() {
 
 #[test]
 fn series_by_name_are_bounded_by_a_setting() {
-    let folder = TempDir::new().unwrap();
+    let dir = TempDir::new().unwrap();
     let options = ["--set", "metrics.series.max=8"];
-    let broker = BrokerProcess::try_start(folder.path(), 1, &options).unwrap();
+    let broker = BrokerProcess::try_start(dir.path(), 1, &options).unwrap();
     let mut connection = broker.connect();
     connection.create_topic(NewTopicBuilder::new("one", 1));
     connection.create_topic(NewTopicBuilder::new("two", 1));
@@ -169,8 +169,8 @@ fn names_in(text: &str) -> BTreeSet<&str> {
 
 #[test]
 fn the_dashboard_and_the_alerts_ask_for_metrics_that_there_are() {
-    let folder = TempDir::new().unwrap();
-    let broker = used_broker(&folder);
+    let dir = TempDir::new().unwrap();
+    let broker = used_broker(&dir);
     // An error, which the dashboard counts by its name.
     let unknown = TopicId::random();
     let mut connection = broker.connect();
@@ -200,8 +200,8 @@ fn the_dashboard_and_the_alerts_ask_for_metrics_that_there_are() {
 /// Strict parsers refuse the whole page otherwise.
 #[test]
 fn no_metric_is_declared_twice() {
-    let folder = TempDir::new().unwrap();
-    let metrics = used_broker(&folder).metrics();
+    let dir = TempDir::new().unwrap();
+    let metrics = used_broker(&dir).metrics();
     let mut names = BTreeSet::new();
     for name in metrics.declared() {
         assert!(names.insert(name), "{name} is declared twice");
@@ -210,11 +210,11 @@ fn no_metric_is_declared_twice() {
 }
 
 #[test]
-fn folders_in_the_quarantine_are_counted_for_as_long_as_they_lie_there() {
-    let folder = TempDir::new().unwrap();
-    let broker = used_broker(&folder);
+fn directories_in_the_quarantine_are_counted_for_as_long_as_they_lie_there() {
+    let dir = TempDir::new().unwrap();
+    let broker = used_broker(&dir);
     let count = || broker.metrics().total("corelog_quarantined_folders");
-    let quarantine = folder.path().join("quarantine");
+    let quarantine = dir.path().join("quarantine");
     for name in [
         "orders-0.1.cut",
         "orders-1.1.diverged",

@@ -21,27 +21,27 @@ fn produce_to_all(connection: &mut Connection, topic: TopicId, partitions: i32) 
     for _ in sent {
         let frame = connection.receive().expect("the connection stays");
         let response = ProduceResponse::decode(&frame.metadata).unwrap();
-        let answer = &response.partitions[0];
-        assert_eq!(answer.error, ErrorCode::None, "{:?}", answer.error_message);
+        let reply = &response.partitions[0];
+        assert_eq!(reply.error, ErrorCode::None, "{:?}", reply.error_message);
     }
 }
 
 /// A new connection, or why there is none.
 fn try_to_connect(broker: &BrokerProcess) -> Result<RawClient, ErrorResponse> {
-    let mut stranger = RawClient::connect(broker.native());
-    stranger.send(&frame(0, &hello(), &[]));
-    let answer = stranger.receive().expect("an answer comes before the end");
-    match answer.header.kind {
-        FrameKind::Error => Err(ErrorResponse::decode(&answer.metadata).unwrap()),
-        _ => Ok(stranger),
+    let mut raw_client = RawClient::connect(broker.native());
+    raw_client.send(&frame(0, &hello(), &[]));
+    let response = raw_client.receive().expect("an answer comes before the end");
+    match response.header.kind {
+        FrameKind::Error => Err(ErrorResponse::decode(&response.metadata).unwrap()),
+        _ => Ok(raw_client),
     }
 }
 
 /// Idle connections must not take every descriptor, or a failed segment open would stop all writes.
 #[test]
 fn idle_connections_leave_the_log_its_files_and_one_too_many_is_told_why() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::try_start_with_files(OPEN_FILES, folder.path(), 2, &[]).unwrap();
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::try_start_with_files(OPEN_FILES, dir.path(), 2, &[]).unwrap();
     let mut client = broker.connect();
     let topic = client.create_topic(NewTopicBuilder::new("crowd", 200));
     let mut idle = Vec::new();
@@ -53,8 +53,8 @@ fn idle_connections_leave_the_log_its_files_and_one_too_many_is_told_why() {
         assert!(idle.len() < OPEN_FILES as usize);
     };
     assert_eq!(refused.code, ErrorCode::ThrottlingQuotaExceeded);
-    for told in [&*OPEN_FILES.to_string(), "ulimit -n", "LimitNOFILE"] {
-        assert!(refused.message.contains(told), "{}", refused.message);
+    for reported in [&*OPEN_FILES.to_string(), "ulimit -n", "LimitNOFILE"] {
+        assert!(refused.message.contains(reported), "{}", refused.message);
     }
     // More connections than can be rejected with an error response at once.
     let others: Vec<_> = (0..50)
@@ -76,8 +76,8 @@ fn idle_connections_leave_the_log_its_files_and_one_too_many_is_told_why() {
 #[test]
 fn more_partitions_than_open_files_are_written_replayed_and_read() {
     const PARTITIONS: i32 = 500;
-    let folder = TempDir::new().unwrap();
-    let start = || BrokerProcess::try_start_with_files(OPEN_FILES, folder.path(), 1, &[]).unwrap();
+    let dir = TempDir::new().unwrap();
+    let start = || BrokerProcess::try_start_with_files(OPEN_FILES, dir.path(), 1, &[]).unwrap();
     let broker = start();
     let mut connection = broker.connect();
     let topic = connection.create_topic(NewTopicBuilder::new("many", PARTITIONS));
@@ -98,8 +98,8 @@ fn more_partitions_than_open_files_are_written_replayed_and_read() {
 /// reached.
 #[test]
 fn a_log_without_a_free_file_gives_up_idle_ones_waits_and_goes_on() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 1);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut connection = broker.connect();
     let topic = connection.create_topic(NewTopicBuilder::new("patient", 20));
     produce_to_all(&mut connection, topic, 10);
@@ -110,8 +110,8 @@ fn a_log_without_a_free_file_gives_up_idle_ones_waits_and_goes_on() {
         until(|| broker.open_segments() == 0);
         assert!(!produced.is_finished());
         broker.limit_open_files(1000);
-        let answer = produced.join().unwrap();
-        assert_eq!(answer.error, ErrorCode::None, "{:?}", answer.error_message);
+        let response = produced.join().unwrap();
+        assert_eq!(response.error, ErrorCode::None, "{:?}", response.error_message);
     });
     produce_to_all(&mut connection, topic, 20);
     assert!(broker.stop().success());

@@ -14,8 +14,8 @@ const LONG: Duration = Duration::from_secs(25);
 
 #[test]
 fn produces_of_one_partition_are_appended_and_answered_in_the_order_sent() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 2);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 2);
     let mut client = broker.connect();
     let topic_id = client.create_topic(NewTopicBuilder::new("ordered", 2));
     let mut sent = Vec::new();
@@ -30,11 +30,11 @@ fn produces_of_one_partition_are_appended_and_answered_in_the_order_sent() {
     let mut answered = [Vec::new(), Vec::new()];
     for _ in 0..sent.len() {
         let frame = client.receive().expect("every request is answered");
-        let answer = ProduceResponse::decode(&frame.metadata).unwrap();
-        let answer = &answer.partitions[0];
-        assert_eq!(answer.error, ErrorCode::None, "{:?}", answer.error_message);
-        let partition = answer.partition.get() as usize;
-        answered[partition].push((frame.header.correlation_id, answer.base_offset.get()));
+        let response = ProduceResponse::decode(&frame.metadata).unwrap();
+        let response = &response.partitions[0];
+        assert_eq!(response.error, ErrorCode::None, "{:?}", response.error_message);
+        let partition = response.partition.get() as usize;
+        answered[partition].push((frame.header.correlation_id, response.base_offset.get()));
     }
     for partition in 0..2 {
         let expected: Vec<(u32, i64)> = sent
@@ -54,8 +54,8 @@ fn produces_of_one_partition_are_appended_and_answered_in_the_order_sent() {
 
 #[test]
 fn a_reply_does_not_wait_for_another_partitions() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 1);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut client = broker.connect();
     let topic_id = client.create_topic(NewTopicBuilder::new("overtaken", 2));
     let waiting = client.send_fetch(topic_id, 0, Offset::ZERO, LONG);
@@ -75,8 +75,8 @@ fn a_reply_does_not_wait_for_another_partitions() {
 
 #[test]
 fn a_fetch_does_not_overtake_an_earlier_one_of_its_partition() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 1);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut client = broker.connect();
     let topic_id = client.create_topic(NewTopicBuilder::new("in-line", 1));
     client.produce(topic_id, 0, &batch_of(["there"]));
@@ -89,16 +89,16 @@ fn a_fetch_does_not_overtake_an_earlier_one_of_its_partition() {
     for (id, value) in [(waiting, "awaited"), (ready, "there")] {
         let frame = client.receive().unwrap();
         assert_eq!(frame.header.correlation_id, id);
-        let answer = FetchResponse::decode(&frame.metadata).unwrap();
-        assert_eq!(answer.partitions[0].error, ErrorCode::None);
+        let response = FetchResponse::decode(&frame.metadata).unwrap();
+        assert_eq!(response.partitions[0].error, ErrorCode::None);
         assert_eq!(values_in(&frame.payload)[0].1, value);
     }
 }
 
 #[test]
 fn at_the_bound_of_requests_in_flight_the_connection_is_read_no_further() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start_with(folder.path(), 1, "connection.requests.max = 2\n");
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start_with(dir.path(), 1, "connection.requests.max = 2\n");
     let mut client = broker.connect();
     let topic_id = client.create_topic(NewTopicBuilder::new("bounded", 2));
     let waiting =
@@ -114,8 +114,8 @@ fn at_the_bound_of_requests_in_flight_the_connection_is_read_no_further() {
 
 #[test]
 fn at_the_bound_of_bytes_in_flight_the_connection_is_read_no_further() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start_with(folder.path(), 1, "connection.memory.bytes = 65536\n");
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start_with(dir.path(), 1, "connection.memory.bytes = 65536\n");
     let mut client = broker.connect();
     let topic_id = client.create_topic(NewTopicBuilder::new("bounded", 1));
     // A fetch's maximum response size is charged when it starts.
@@ -130,9 +130,9 @@ fn at_the_bound_of_bytes_in_flight_the_connection_is_read_no_further() {
 
 #[test]
 fn more_requests_than_the_bound_are_all_answered() {
-    let folder = TempDir::new().unwrap();
+    let dir = TempDir::new().unwrap();
     let broker = BrokerProcess::start_with(
-        folder.path(),
+        dir.path(),
         1,
         "connection.requests.max = 3\npartition.mailbox.commands = 2\n",
     );
@@ -144,15 +144,15 @@ fn more_requests_than_the_bound_are_all_answered() {
     }
     for number in 0..500 {
         let frame = client.receive().unwrap();
-        let answer = ProduceResponse::decode(&frame.metadata).unwrap();
-        assert_eq!(answer.partitions[0].base_offset, Offset::new(number));
+        let response = ProduceResponse::decode(&frame.metadata).unwrap();
+        assert_eq!(response.partitions[0].base_offset, Offset::new(number));
     }
 }
 
 #[test]
 fn requests_sent_before_the_end_of_the_stream_are_answered() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 1);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut client = broker.connect();
     let topic_id = client.create_topic(NewTopicBuilder::new("half-closed", 1));
     for _ in 0..20 {
@@ -163,16 +163,16 @@ fn requests_sent_before_the_end_of_the_stream_are_answered() {
         let frame = client
             .receive()
             .expect("answered although the client sends no more");
-        let answer = ProduceResponse::decode(&frame.metadata).unwrap();
-        assert_eq!(answer.partitions[0].base_offset, Offset::new(number));
+        let response = ProduceResponse::decode(&frame.metadata).unwrap();
+        assert_eq!(response.partitions[0].base_offset, Offset::new(number));
     }
     assert!(client.receive().is_none());
 }
 
 #[test]
 fn a_fetch_of_several_partitions_waits_for_any_and_gives_what_each_has() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 2);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 2);
     let mut client = broker.connect();
     let topic_id = client.create_topic(NewTopicBuilder::new("several", 4));
     let waiting = client.send_fetch_all(topic_id, 0..4, LONG);
@@ -180,16 +180,16 @@ fn a_fetch_of_several_partitions_waits_for_any_and_gives_what_each_has() {
     other.produce(topic_id, 2, &batch_of(["two"]));
     let frame = client.receive().unwrap();
     assert_eq!(frame.header.correlation_id, waiting);
-    let answer = FetchResponse::decode(&frame.metadata).unwrap();
-    let lengths: Vec<_> = answer.partitions.iter().map(|it| it.length > 0).collect();
+    let response = FetchResponse::decode(&frame.metadata).unwrap();
+    let lengths: Vec<_> = response.partitions.iter().map(|it| it.length > 0).collect();
     assert_eq!(lengths, [false, false, true, false]);
     assert_eq!(values_in(&frame.payload)[0].1, "two");
 
     other.produce(topic_id, 0, &batch_of(["zero"]));
     client.send_fetch_all(topic_id, 0..4, LONG);
     let frame = client.receive().unwrap();
-    let answer = FetchResponse::decode(&frame.metadata).unwrap();
-    let parts = answer.split_payload(&frame.payload).unwrap();
+    let response = FetchResponse::decode(&frame.metadata).unwrap();
+    let parts = response.split_payload(&frame.payload).unwrap();
     let values: Vec<Vec<(Offset, String)>> = parts.map(|(_, it)| values_in(&it)).collect();
     let one = |value: &str| vec![(Offset::ZERO, value.to_owned())];
     assert_eq!(values, [one("zero"), vec![], one("two"), vec![]]);

@@ -10,8 +10,8 @@ use crate::harness::{BrokerProcess, NewTopicBuilder, batch_of, values_in};
 
 #[test]
 fn produced_records_come_back_in_order_with_their_offsets() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 1);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut connection = broker.connect();
     let topic = connection.create_topic(NewTopicBuilder::new("lines", 1));
     for round in 0..10 {
@@ -39,8 +39,8 @@ fn produced_records_come_back_in_order_with_their_offsets() {
 
 #[test]
 fn the_bytes_of_a_batch_come_back_as_they_were_sent() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 1);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut connection = broker.connect();
     let topic = connection.create_topic(NewTopicBuilder::new("bytes", 1));
     let batch = batch_of(["one", "two"]);
@@ -56,8 +56,8 @@ fn the_bytes_of_a_batch_come_back_as_they_were_sent() {
 
 #[test]
 fn every_level_of_durability_acknowledges_and_says_which_it_is() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 1);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut connection = broker.connect();
     for level in Durability::ALL {
         let name = format!("at-{level}");
@@ -79,8 +79,8 @@ fn every_level_of_durability_acknowledges_and_says_which_it_is() {
 
 #[test]
 fn without_acks_nothing_is_answered_and_the_records_arrive() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 1);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut connection = broker.connect();
     let topic = connection.create_topic(NewTopicBuilder::new("unanswered", 1));
     connection.send_produce(Acks::None, topic, 0, &batch_of(["silent"]));
@@ -97,14 +97,14 @@ fn without_acks_nothing_is_answered_and_the_records_arrive() {
 
 #[test]
 fn a_fetch_at_the_end_waits_for_the_next_record() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 1);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut producer = broker.connect();
     let topic = producer.create_topic(NewTopicBuilder::new("tail", 1));
     let mut consumer = broker.connect();
     let reader = std::thread::spawn(move || {
-        let patience = Duration::from_secs(20);
-        consumer.fetch(topic, 0, Offset::ZERO, patience).1
+        let timeout = Duration::from_secs(20);
+        consumer.fetch(topic, 0, Offset::ZERO, timeout).1
     });
     producer.produce(topic, 0, &batch_of(["news"]));
     let payload = reader.join().unwrap();
@@ -113,8 +113,8 @@ fn a_fetch_at_the_end_waits_for_the_next_record() {
 
 #[test]
 fn a_fetch_at_the_end_returns_empty_when_its_time_is_over() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 1);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut connection = broker.connect();
     let topic = connection.create_topic(NewTopicBuilder::new("quiet", 1));
     let (response, payload) = connection.fetch(topic, 0, Offset::ZERO, Duration::from_millis(50));
@@ -126,8 +126,8 @@ fn a_fetch_at_the_end_returns_empty_when_its_time_is_over() {
 #[test]
 fn pipelined_produces_keep_their_order() {
     const REQUESTS: i64 = 500;
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 1);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut connection = broker.connect();
     let topic = connection.create_topic(NewTopicBuilder::new("pipeline", 1));
     // More than one mailbox holds, so that back-pressure has its part.
@@ -152,9 +152,9 @@ fn pipelined_produces_keep_their_order() {
 }
 
 #[test]
-fn offsets_out_of_range_and_unknown_topics_are_refused_by_name() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 1);
+fn offsets_out_of_range_and_unknown_topics_are_rejected_by_name() {
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut connection = broker.connect();
     let topic = connection.create_topic(NewTopicBuilder::new("short", 1));
     connection.produce(topic, 0, &batch_of(["only"]));

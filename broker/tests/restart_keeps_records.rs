@@ -48,10 +48,10 @@ fn assert_holds(connection: &mut Connection, topic: TopicId, expected: &[Vec<Str
 
 #[test]
 fn a_clean_stop_keeps_everything() {
-    let folder = TempDir::new().unwrap();
+    let dir = TempDir::new().unwrap();
     let mut expected = vec![Vec::new(); PARTITIONS as usize];
     for run in 0..3 {
-        let broker = BrokerProcess::start(folder.path(), 1);
+        let broker = BrokerProcess::start(dir.path(), 1);
         let mut connection = broker.connect();
         let topic = if run == 0 {
             connection.create_topic(NewTopicBuilder::new("kept", PARTITIONS))
@@ -63,10 +63,10 @@ fn a_clean_stop_keeps_everything() {
         assert!(broker.stop().success());
     }
     assert!(
-        !folder.path().join("ports.json").exists(),
+        !dir.path().join("ports.json").exists(),
         "a stopped broker has no ports"
     );
-    let broker = BrokerProcess::start(folder.path(), 1);
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut connection = broker.connect();
     let topic = connection.topic("kept").id;
     assert_holds(&mut connection, topic, &expected);
@@ -77,10 +77,10 @@ fn a_clean_stop_keeps_everything() {
 #[test]
 fn kill_9_keeps_what_was_acknowledged_at_sync_and_at_written() {
     for level in ["sync", "written"] {
-        let folder = TempDir::new().unwrap();
+        let dir = TempDir::new().unwrap();
         let mut expected = vec![Vec::new(); PARTITIONS as usize];
         for run in 0..3 {
-            let broker = BrokerProcess::start(folder.path(), 1);
+            let broker = BrokerProcess::start(dir.path(), 1);
             let mut connection = broker.connect();
             let topic = if run == 0 {
                 let topic = NewTopicBuilder::new("kept", PARTITIONS).config("durability", level);
@@ -92,7 +92,7 @@ fn kill_9_keeps_what_was_acknowledged_at_sync_and_at_written() {
             fill(&mut connection, topic, run * 10, &mut expected);
             broker.kill();
         }
-        let broker = BrokerProcess::start(folder.path(), 1);
+        let broker = BrokerProcess::start(dir.path(), 1);
         let mut connection = broker.connect();
         let topic = connection.topic("kept").id;
         assert_holds(&mut connection, topic, &expected);
@@ -103,15 +103,15 @@ fn kill_9_keeps_what_was_acknowledged_at_sync_and_at_written() {
 /// their journals are replayed wherever they lie.
 #[test]
 fn another_number_of_cores_finds_the_same_records() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 2);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 2);
     let mut connection = broker.connect();
     let topic = connection.create_topic(NewTopicBuilder::new("moved", PARTITIONS));
     let mut expected = vec![Vec::new(); PARTITIONS as usize];
     fill(&mut connection, topic, 0, &mut expected);
     broker.kill();
     for (run, cores) in [1, 2].into_iter().enumerate() {
-        let broker = BrokerProcess::start(folder.path(), cores);
+        let broker = BrokerProcess::start(dir.path(), cores);
         let mut connection = broker.connect();
         assert_holds(&mut connection, topic, &expected);
         fill(&mut connection, topic, 10 * (run as i64 + 1), &mut expected);
@@ -121,10 +121,10 @@ fn another_number_of_cores_finds_the_same_records() {
 
 #[test]
 fn every_start_raises_the_leader_epoch() {
-    let folder = TempDir::new().unwrap();
+    let dir = TempDir::new().unwrap();
     let mut epochs = Vec::new();
     for run in 0..3 {
-        let broker = BrokerProcess::start(folder.path(), 1);
+        let broker = BrokerProcess::start(dir.path(), 1);
         let mut connection = broker.connect();
         if run == 0 {
             connection.create_topic(NewTopicBuilder::new("led", 1));

@@ -21,8 +21,8 @@ fn small_segments(name: &str) -> NewTopicBuilder {
 
 fn fill(connection: &mut Connection, topic: TopicId, count: usize) {
     for _ in 0..count {
-        let answer = connection.produce(topic, 0, &batch_of(["p".repeat(1000).as_str()]));
-        assert_eq!(answer.error, ErrorCode::None, "{:?}", answer.error_message);
+        let response = connection.produce(topic, 0, &batch_of(["p".repeat(1000).as_str()]));
+        assert_eq!(response.error, ErrorCode::None, "{:?}", response.error_message);
     }
 }
 
@@ -34,16 +34,16 @@ fn fill_aged(connection: &mut Connection, topic: TopicId, count: usize, age_ms: 
         builder
             .append(time, None, Some(&[b'p'; 1000]), &[])
             .unwrap();
-        let answer = connection.produce(topic, 0, &builder.finish(None));
-        assert_eq!(answer.error, ErrorCode::None, "{:?}", answer.error_message);
+        let response = connection.produce(topic, 0, &builder.finish(None));
+        assert_eq!(response.error, ErrorCode::None, "{:?}", response.error_message);
     }
 }
 
 /// Bytes of `.log` files, and whether any file waits to be removed.
-fn log_files(folder: &Path) -> (u64, bool) {
+fn log_files(dir: &Path) -> (u64, bool) {
     let mut bytes = 0;
     let mut waiting = false;
-    for entry in std::fs::read_dir(folder).unwrap() {
+    for entry in std::fs::read_dir(dir).unwrap() {
         let Ok(entry) = entry else { continue };
         let name = entry.file_name().into_string().unwrap();
         waiting |= name.ends_with(".deleted");
@@ -58,8 +58,8 @@ fn log_files(folder: &Path) -> (u64, bool) {
 
 #[test]
 fn retention_bytes_keeps_the_newest_segments() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start_with(folder.path(), 1, SETTINGS);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start_with(dir.path(), 1, SETTINGS);
     let mut connection = broker.connect();
     let topic = connection.create_topic(small_segments("sized").config("retention.bytes", "50000"));
     fill(&mut connection, topic, 300);
@@ -71,11 +71,11 @@ fn retention_bytes_keeps_the_newest_segments() {
     let read = connection.read_from_start(topic, 0);
     assert_eq!(read[0].0, start);
     assert_eq!(read.len() as i64, 300 - start.get());
-    let partition = folder.path().join("data/data/sized-0");
+    let partition = dir.path().join("data/data/sized-0");
     until(|| log_files(&partition) < (100_000, false));
     broker.kill();
 
-    let broker = BrokerProcess::start_with(folder.path(), 1, SETTINGS);
+    let broker = BrokerProcess::start_with(dir.path(), 1, SETTINGS);
     let mut connection = broker.connect();
     assert!(
         connection.log_start(topic, 0) >= start,
@@ -86,8 +86,8 @@ fn retention_bytes_keeps_the_newest_segments() {
 
 #[test]
 fn retention_ms_drops_what_is_old_and_an_idle_log_empties() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start_with(folder.path(), 1, SETTINGS);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start_with(dir.path(), 1, SETTINGS);
     let mut connection = broker.connect();
     let hour = 3_600_000;
     let aged = small_segments("aged").config("retention.ms", &(2 * hour).to_string());
@@ -110,7 +110,7 @@ fn retention_ms_drops_what_is_old_and_an_idle_log_empties() {
     fill_aged(&mut connection, idle, 1, 0);
     let read = connection.read_from_start(idle, 0);
     assert_eq!(read[0].0, Offset::new(3));
-    let partition = folder.path().join("data/data/idle-0");
+    let partition = dir.path().join("data/data/idle-0");
     until(|| log_files(&partition).0 < 100_000 && !log_files(&partition).1);
     assert!(broker.stop().success());
 }
@@ -120,9 +120,9 @@ fn a_changed_retention_counts_at_once_and_a_compacted_topic_has_none() {
     use corelog_protocol::native::{
         AlterTopic, AlterTopicConfigsRequest, AlterTopicConfigsResponse, ConfigChange,
     };
-    let folder = TempDir::new().unwrap();
+    let dir = TempDir::new().unwrap();
     let settings = format!("{SETTINGS}\n    log.retention.ms = 1");
-    let broker = BrokerProcess::start_with(folder.path(), 1, &settings);
+    let broker = BrokerProcess::start_with(dir.path(), 1, &settings);
     let mut connection = broker.connect();
     let compacted = small_segments("compacted").config("cleanup.policy", "compact");
     let compacted = connection.create_topic(compacted);
@@ -134,8 +134,8 @@ fn a_changed_retention_counts_at_once_and_a_compacted_topic_has_none() {
             builder
                 .append(old, Some(b"key"), Some(&[b'p'; 1000]), &[])
                 .unwrap();
-            let answer = connection.produce(topic, 0, &builder.finish(None));
-            assert_eq!(answer.error, ErrorCode::None, "{:?}", answer.error_message);
+            let response = connection.produce(topic, 0, &builder.finish(None));
+            assert_eq!(response.error, ErrorCode::None, "{:?}", response.error_message);
         }
     }
     let checks = || broker.metrics().total("corelog_retention_checks_total");
@@ -163,8 +163,8 @@ fn a_changed_retention_counts_at_once_and_a_compacted_topic_has_none() {
 /// up, which a crash does not undo: what comes afterwards goes to a new segment.
 #[test]
 fn an_idle_segment_is_closed_when_its_time_is_up() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start_with(folder.path(), 1, SETTINGS);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start_with(dir.path(), 1, SETTINGS);
     let mut connection = broker.connect();
     let timed = NewTopicBuilder::new("timed", 1)
         .config("segment.ms", "50")
@@ -177,12 +177,12 @@ fn an_idle_segment_is_closed_when_its_time_is_up() {
     until(|| checks() >= seen + 10.0);
     broker.kill();
 
-    let broker = BrokerProcess::start_with(folder.path(), 1, "");
+    let broker = BrokerProcess::start_with(dir.path(), 1, "");
     let mut connection = broker.connect();
     fill(&mut connection, topic, 1);
     assert_eq!(connection.read_all(topic, 0).len(), 4);
     assert!(broker.stop().success());
-    let partition = folder.path().join("data/data/timed-0");
+    let partition = dir.path().join("data/data/timed-0");
     assert!(partition.join("00000000000000000000.log").exists());
     assert!(partition.join("00000000000000000003.log").exists());
 }

@@ -12,8 +12,8 @@ const PARTITIONS: i32 = 64;
 
 #[test]
 fn requests_to_the_owning_shard_make_no_hop_and_both_shards_get_their_share() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 2);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 2);
     let mut shards = [broker.connect_to_shard(0), broker.connect_to_shard(1)];
     for (wanted, connection) in (0..).zip(&shards) {
         assert_eq!(connection.hello.shard.get(), wanted);
@@ -49,8 +49,8 @@ fn requests_to_the_owning_shard_make_no_hop_and_both_shards_get_their_share() {
 
 #[test]
 fn a_misrouted_request_makes_one_hop_and_is_answered_with_a_hint() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 2);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 2);
     let mut shards = [broker.connect_to_shard(0), broker.connect_to_shard(1)];
     let topic_id = shards[0].create_topic(NewTopicBuilder::new("astray", 2));
     for partition in shards[0].topic("astray").partitions {
@@ -90,8 +90,8 @@ fn a_misrouted_request_makes_one_hop_and_is_answered_with_a_hint() {
 
 #[test]
 fn a_misrouted_fetch_waits_on_the_other_shard() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 2);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 2);
     let mut admin = broker.connect();
     let topic_id = admin.create_topic(NewTopicBuilder::new("far", 1));
     let owner = admin.topic("far").partitions[0].leader_shard.get();

@@ -57,8 +57,8 @@ fn produce_round(broker: &BrokerProcess, topic_id: TopicId, round: usize) -> Dur
     let mut longest = Duration::ZERO;
     for partition in 0..PARTITIONS {
         let before = Instant::now();
-        let answer = producer.produce(topic_id, partition, &batch);
-        assert_eq!(answer.error, ErrorCode::None, "{:?}", answer.error_message);
+        let response = producer.produce(topic_id, partition, &batch);
+        assert_eq!(response.error, ErrorCode::None, "{:?}", response.error_message);
         longest = longest.max(before.elapsed());
     }
     longest
@@ -75,8 +75,8 @@ fn lent(broker: &BrokerProcess) -> (f64, f64) {
 
 #[test]
 fn subscribers_that_do_not_read_hold_up_no_producer() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start_with(folder.path(), 1, SETTINGS);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start_with(dir.path(), 1, SETTINGS);
     let topic = NewTopicBuilder::new("ignored", PARTITIONS);
     let topic_id = broker.connect().create_topic(topic);
     let mut silent = Vec::new();
@@ -115,8 +115,8 @@ fn subscribers_that_do_not_read_hold_up_no_producer() {
 /// The same for fetch responses that are never read.
 #[test]
 fn fetchers_that_do_not_read_hold_up_neither_producers_nor_other_fetchers() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start_with(folder.path(), 1, SETTINGS);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start_with(dir.path(), 1, SETTINGS);
     let mut client = broker.connect();
     let topic_id = client.create_topic(NewTopicBuilder::new("unread", PARTITIONS));
     produce_round(&broker, topic_id, 0);
@@ -145,8 +145,8 @@ fn fetchers_that_do_not_read_hold_up_neither_producers_nor_other_fetchers() {
 /// the rest.
 #[test]
 fn a_fetch_of_more_than_readers_may_hold_brings_a_part() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start_with(folder.path(), 1, SETTINGS);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start_with(dir.path(), 1, SETTINGS);
     let mut client = broker.connect();
     let topic_id = client.create_topic(NewTopicBuilder::new("wide", PARTITIONS));
     produce_round(&broker, topic_id, 0);

@@ -17,14 +17,14 @@ fn free_address() -> SocketAddr {
 /// The start waits for a file that gives its bytes only when the test wants it to.
 #[test]
 fn a_broker_that_starts_says_so_before_it_serves() {
-    let folder = TempDir::new().unwrap();
-    BrokerProcess::start(folder.path(), 1).stop();
-    let slow = folder.path().join("journal/start.blocks");
+    let dir = TempDir::new().unwrap();
+    BrokerProcess::start(dir.path(), 1).stop();
+    let slow = dir.path().join("journal/start.blocks");
     let made = Command::new("mkfifo").arg(&slow).status().unwrap();
     assert!(made.success());
 
     let http = free_address();
-    let data = folder.path().to_owned();
+    let data = dir.path().to_owned();
     let start = std::thread::spawn(move || {
         BrokerProcess::try_start(&data, 1, &["--http-listen", &http.to_string()])
     });
@@ -35,7 +35,7 @@ fn a_broker_that_starts_says_so_before_it_serves() {
         health.body,
         "{\"status\":\"starting\",\"reasons\":[\"reading the journals\"]}\n"
     );
-    assert!(!folder.path().join("ports.json").exists());
+    assert!(!dir.path().join("ports.json").exists());
 
     drop(OpenOptions::new().write(true).open(&slow).unwrap());
     let broker = start.join().unwrap().unwrap();
@@ -44,11 +44,11 @@ fn a_broker_that_starts_says_so_before_it_serves() {
 }
 
 #[test]
-fn a_limit_on_the_time_of_a_start_that_the_disk_cannot_keep_is_told_with_the_figure() {
+fn a_limit_on_the_time_of_a_start_that_the_disk_cannot_keep_is_reported_with_the_figure() {
     let log_with = |millis: u32| {
-        let folder = TempDir::new().unwrap();
+        let dir = TempDir::new().unwrap();
         let setting = format!("\"journal.recovery.ms\" = {millis}\n");
-        let (status, log) = BrokerProcess::start_with(folder.path(), 1, &setting).stop_and_tell();
+        let (status, log) = BrokerProcess::start_with(dir.path(), 1, &setting).stop_with_stderr();
         assert!(status.success(), "{log}");
         log
     };

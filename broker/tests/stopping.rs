@@ -33,16 +33,16 @@ fn subscribe_to(connection: &mut Connection, topic_id: TopicId, offset: Offset) 
 
 #[test]
 fn clients_that_never_read_do_not_keep_the_broker_from_stopping() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start_with(folder.path(), 2, "shutdown.drain.ms = 500\n");
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start_with(dir.path(), 2, "shutdown.drain.ms = 500\n");
     let mut honest = broker.connect();
     let topic_id = honest.create_topic(NewTopicBuilder::new("events", 1));
     let value = "x".repeat(VALUE_BYTES);
     let large = batch_of([value.as_str()]);
     let mut acknowledged = 0;
     while acknowledged * VALUE_BYTES < UNREAD_BYTES {
-        let answer = honest.produce(topic_id, 0, &large);
-        assert_eq!(answer.error, ErrorCode::None, "{:?}", answer.error_message);
+        let response = honest.produce(topic_id, 0, &large);
+        assert_eq!(response.error, ErrorCode::None, "{:?}", response.error_message);
         acknowledged += 1;
     }
     let end = Offset::new(i64::try_from(acknowledged).unwrap());
@@ -71,9 +71,9 @@ fn clients_that_never_read_do_not_keep_the_broker_from_stopping() {
         &frame(0, &hello(), &[]),
     ]
     .map(|bytes| {
-        let mut stranger = RawClient::connect(broker.native());
-        stranger.send(bytes);
-        stranger
+        let mut raw_client = RawClient::connect(broker.native());
+        raw_client.send(bytes);
+        raw_client
     });
     // The produces that nobody awaits are there, so what was sent before them is in progress.
     let readable = || {
@@ -89,7 +89,7 @@ fn clients_that_never_read_do_not_keep_the_broker_from_stopping() {
     assert!(broker.stop().success());
     drop((silent, unfinished));
 
-    let broker = BrokerProcess::start(&folder.path().join("data"), 1);
+    let broker = BrokerProcess::start(&dir.path().join("data"), 1);
     let kept = broker.connect().read_all(topic_id, 0);
     assert!(
         kept.len() >= acknowledged,

@@ -84,8 +84,8 @@ fn assert_no_push(client: &mut Connection) {
 
 #[test]
 fn what_is_there_is_pushed_and_then_what_comes() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 2);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 2);
     let mut producer = broker.connect();
     let topic_id = producer.create_topic(NewTopicBuilder::new("pushed", 2));
     // One of the partitions is forwarded from the other core.
@@ -111,8 +111,8 @@ fn what_is_there_is_pushed_and_then_what_comes() {
 
 #[test]
 fn a_subscription_goes_on_behind_the_epoch_that_it_began_in() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 1);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut producer = broker.connect();
     let topic_id = producer.create_topic(NewTopicBuilder::new("pushed", 1));
     for value in ["zero", "one"] {
@@ -120,7 +120,7 @@ fn a_subscription_goes_on_behind_the_epoch_that_it_began_in() {
     }
     assert!(broker.stop().success());
     // Every start begins an epoch.
-    let broker = BrokerProcess::start(folder.path(), 1);
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut producer = broker.connect();
     producer.produce(topic_id, 0, &batch_of(["two"]));
     let mut reader = broker.connect();
@@ -140,8 +140,8 @@ fn a_subscription_goes_on_behind_the_epoch_that_it_began_in() {
 
 #[test]
 fn many_partitions_share_a_subscription() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 2);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 2);
     let mut producer = broker.connect();
     let topic_id = producer.create_topic(NewTopicBuilder::new("many", 16));
     let mut reader = broker.connect();
@@ -173,8 +173,8 @@ fn many_partitions_share_a_subscription() {
 
 #[test]
 fn pushes_stop_at_the_credit_and_go_on_when_more_is_granted() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 1);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut producer = broker.connect();
     let topic_id = producer.create_topic(NewTopicBuilder::new("credit", 1));
     let value = "x".repeat(1000);
@@ -218,8 +218,8 @@ fn pushes_stop_at_the_credit_and_go_on_when_more_is_granted() {
 
 #[test]
 fn partitions_of_a_subscription_share_its_credit() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 1);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut producer = broker.connect();
     let topic_id = producer.create_topic(NewTopicBuilder::new("shared", 8));
     let value = "x".repeat(1000);
@@ -247,8 +247,8 @@ fn partitions_of_a_subscription_share_its_credit() {
 
 #[test]
 fn nothing_is_pushed_without_credit() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 1);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut producer = broker.connect();
     let topic_id = producer.create_topic(NewTopicBuilder::new("penniless", 1));
     producer.produce(topic_id, 0, &batch_of(["there"]));
@@ -260,8 +260,8 @@ fn nothing_is_pushed_without_credit() {
 
 #[test]
 fn nothing_is_pushed_after_unsubscribe() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 1);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut producer = broker.connect();
     let topic_id = producer.create_topic(NewTopicBuilder::new("left", 1));
     let mut reader = broker.connect();
@@ -289,8 +289,8 @@ fn nothing_is_pushed_after_unsubscribe() {
 
 #[test]
 fn a_partitions_error_is_pushed_and_the_others_go_on() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 1);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut producer = broker.connect();
     let topic_id = producer.create_topic(NewTopicBuilder::new("half", 2));
     let mut reader = broker.connect();
@@ -313,8 +313,8 @@ fn a_partitions_error_is_pushed_and_the_others_go_on() {
 
 #[test]
 fn a_subscription_ends_with_its_topic() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 1);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut admin = broker.connect();
     let topic_id = admin.create_topic(NewTopicBuilder::new("doomed", 1));
     let mut reader = broker.connect();
@@ -327,9 +327,9 @@ fn a_subscription_ends_with_its_topic() {
 
 #[test]
 fn a_reader_that_grants_credit_and_does_not_read_holds_little_and_is_dropped() {
-    let folder = TempDir::new().unwrap();
+    let dir = TempDir::new().unwrap();
     let broker =
-        BrokerProcess::start_with(folder.path(), 1, "connection.stall.timeout.ms = 1000\n");
+        BrokerProcess::start_with(dir.path(), 1, "connection.stall.timeout.ms = 1000\n");
     let mut producer = broker.connect();
     let topic_id = producer.create_topic(NewTopicBuilder::new("flood", 1));
     let value = "x".repeat(1_000_000);

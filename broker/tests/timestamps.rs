@@ -29,8 +29,8 @@ fn now() -> i64 {
 
 /// The timestamp and timestamp type of every record.
 fn stored(connection: &mut Connection, topic: TopicId) -> Vec<(i64, TimestampType)> {
-    let (answer, payload) = connection.fetch(topic, 0, Offset::ZERO, Duration::ZERO);
-    assert_eq!(answer.error, ErrorCode::None, "{:?}", answer.error_message);
+    let (response, payload) = connection.fetch(topic, 0, Offset::ZERO, Duration::ZERO);
+    assert_eq!(response.error, ErrorCode::None, "{:?}", response.error_message);
     let mut stored = Vec::new();
     for batch in split_batches(&payload) {
         let batch = batch.unwrap();
@@ -47,9 +47,9 @@ fn stored(connection: &mut Connection, topic: TopicId) -> Vec<(i64, TimestampTyp
     stored
 }
 
-fn assert_refused(answer: &ProducePartitionResponse, named: &[&str]) {
-    assert_eq!(answer.error, ErrorCode::InvalidTimestamp);
-    let message = answer.error_message.as_deref().unwrap_or_default();
+fn assert_rejected(response: &ProducePartitionResponse, named: &[&str]) {
+    assert_eq!(response.error, ErrorCode::InvalidTimestamp);
+    let message = response.error_message.as_deref().unwrap_or_default();
     for name in named {
         assert!(message.contains(name), "no {name:?} in {message:?}");
     }
@@ -57,14 +57,14 @@ fn assert_refused(answer: &ProducePartitionResponse, named: &[&str]) {
 
 #[test]
 fn create_time_is_the_producers() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 1);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut connection = broker.connect();
     let topic = connection.create_topic(NewTopicBuilder::new("created", 1));
     let times = [now(), 5, Timestamp::NONE.get(), now() + HOUR / 2];
-    let answer = connection.produce(topic, 0, &batch_at(&times));
-    assert_eq!(answer.error, ErrorCode::None, "{:?}", answer.error_message);
-    assert_eq!(answer.log_append_time, None);
+    let response = connection.produce(topic, 0, &batch_at(&times));
+    assert_eq!(response.error, ErrorCode::None, "{:?}", response.error_message);
+    assert_eq!(response.log_append_time, None);
     let expected: Vec<_> = times
         .iter()
         .map(|time| (*time, TimestampType::CreateTime))
@@ -74,8 +74,8 @@ fn create_time_is_the_producers() {
 
 #[test]
 fn log_append_time_is_the_leaders_whatever_the_producer_says() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 1);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut connection = broker.connect();
     let stamped = NewTopicBuilder::new("stamped", 1)
         .config("message.timestamp.type", "LogAppendTime")
@@ -83,15 +83,15 @@ fn log_append_time_is_the_leaders_whatever_the_producer_says() {
         .config("message.timestamp.after.max.ms", "1000");
     let topic = connection.create_topic(stamped);
     let before = now();
-    let answer = connection.produce(topic, 0, &batch_at(&[5, -1, now() + 100 * HOUR]));
-    assert_eq!(answer.error, ErrorCode::None, "{:?}", answer.error_message);
-    let time = answer.log_append_time.unwrap().get();
+    let response = connection.produce(topic, 0, &batch_at(&[5, -1, now() + 100 * HOUR]));
+    assert_eq!(response.error, ErrorCode::None, "{:?}", response.error_message);
+    let time = response.log_append_time.unwrap().get();
     assert!((before..=now()).contains(&time), "{time}");
     let expected = [(time, TimestampType::LogAppendTime); 3];
     assert_eq!(stored(&mut connection, topic), expected);
     // The stamp is what time lookups go by, also after a restart.
     assert!(broker.stop().success());
-    let broker = BrokerProcess::start(folder.path(), 1);
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut connection = broker.connect();
     let found = connection.list_offset(topic, 0, OffsetQuery::Timestamp(Timestamp::new(time)));
     assert_eq!(found.offset, Some(Offset::ZERO));
@@ -102,21 +102,21 @@ fn log_append_time_is_the_leaders_whatever_the_producer_says() {
 }
 
 #[test]
-fn a_record_too_far_ahead_is_refused_with_its_whole_produce() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 1);
+fn a_record_too_far_ahead_is_rejected_with_its_whole_produce() {
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut connection = broker.connect();
     // The default: one hour, as in Kafka.
     let topic = connection.create_topic(NewTopicBuilder::new("ahead", 1));
     let far = now() + 2 * HOUR;
-    let answer = connection.produce(topic, 0, &batch_at(&[now(), far, now()]));
+    let response = connection.produce(topic, 0, &batch_at(&[now(), far, now()]));
     let named = [
         far.to_string(),
         "message.timestamp.after.max.ms=3600000".to_owned(),
     ];
-    assert_refused(&answer, &[&named[0], &named[1]]);
+    assert_rejected(&response, &[&named[0], &named[1]]);
     let two = [batch_at(&[now()]), batch_at(&[far])].concat();
-    assert_refused(&connection.produce(topic, 0, &two), &[&named[0]]);
+    assert_rejected(&connection.produce(topic, 0, &two), &[&named[0]]);
     assert_eq!(
         stored(&mut connection, topic),
         [],
@@ -125,24 +125,24 @@ fn a_record_too_far_ahead_is_refused_with_its_whole_produce() {
 }
 
 #[test]
-fn a_record_too_far_behind_is_refused_wherever_it_stands_in_its_batch() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 1);
+fn a_record_too_far_behind_is_rejected_wherever_it_stands_in_its_batch() {
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut connection = broker.connect();
     let behind =
         NewTopicBuilder::new("behind", 1).config("message.timestamp.before.max.ms", "60000");
     let topic = connection.create_topic(behind);
     let old = now() - HOUR;
     for (times, place) in [([old, now(), now()], ""), ([now(), now(), old], "record 2")] {
-        let answer = connection.produce(topic, 0, &batch_at(&times));
+        let response = connection.produce(topic, 0, &batch_at(&times));
         let named = [
             old.to_string(),
             "message.timestamp.before.max.ms=60000".to_owned(),
         ];
-        assert_refused(&answer, &[&named[0], &named[1], place]);
+        assert_rejected(&response, &[&named[0], &named[1], place]);
     }
     let fine = [now() - 1000, Timestamp::NONE.get(), now()];
-    let answer = connection.produce(topic, 0, &batch_at(&fine));
-    assert_eq!(answer.error, ErrorCode::None, "{:?}", answer.error_message);
+    let response = connection.produce(topic, 0, &batch_at(&fine));
+    assert_eq!(response.error, ErrorCode::None, "{:?}", response.error_message);
     assert_eq!(stored(&mut connection, topic).len(), 3);
 }

@@ -27,18 +27,18 @@ const SETTINGS: &str =
 
 type ProducerIdAndEpoch = (ProducerId, ProducerEpoch);
 
-fn start(folder: &TempDir) -> (BrokerProcess, Connection, TopicId) {
-    let broker = BrokerProcess::start_with(folder.path(), 2, SETTINGS);
+fn start(dir: &TempDir) -> (BrokerProcess, Connection, TopicId) {
+    let broker = BrokerProcess::start_with(dir.path(), 2, SETTINGS);
     let mut connection = broker.connect();
     let topic_id = connection.create_topic(NewTopicBuilder::new("orders", 1));
     (broker, connection, topic_id)
 }
 
 /// Repeats the request while its error is retriable.
-fn patiently<T>(mut ask: impl FnMut() -> T, error: impl Fn(&T) -> ErrorCode) -> T {
-    let mut answer = None;
-    until(|| !error(answer.insert(ask())).is_retriable());
-    answer.unwrap()
+fn with_retries<T>(mut ask: impl FnMut() -> T, error: impl Fn(&T) -> ErrorCode) -> T {
+    let mut response = None;
+    until(|| !error(response.insert(ask())).is_retriable());
+    response.unwrap()
 }
 
 fn init_of(id: &str, timeout_ms: u32) -> InitTransactionsRequest {
@@ -53,7 +53,7 @@ fn init(
     connection: &mut Connection,
     request: &InitTransactionsRequest,
 ) -> InitTransactionsResponse {
-    patiently(
+    with_retries(
         || connection.ask(request),
         |it: &InitTransactionsResponse| it.error,
     )
@@ -72,7 +72,7 @@ fn commit(connection: &mut Connection, producer: ProducerIdAndEpoch) -> EndTrans
         producer_epoch: producer.1,
         outcome: TransactionOutcome::Commit,
     };
-    patiently(
+    with_retries(
         || connection.ask(&request),
         |it: &EndTransactionResponse| it.error,
     )
@@ -102,7 +102,7 @@ fn write_offset(
     };
     let error = |it: &TransactionOffsetCommitResponse| it.0.error;
     assert_eq!(
-        error(&patiently(|| connection.ask(&request), error)),
+        error(&with_retries(|| connection.ask(&request), error)),
         ErrorCode::None
     );
 }
@@ -137,8 +137,8 @@ fn offset(
 
 #[test]
 fn a_request_that_misses_the_coordinator_s_core_is_served_and_told_where_it_is() {
-    let folder = TempDir::new().unwrap();
-    let (broker, mut connection, topic_id) = start(&folder);
+    let dir = TempDir::new().unwrap();
+    let (broker, mut connection, topic_id) = start(&dir);
     let found: FindTransactionCoordinatorResponse =
         connection.ask(&FindTransactionCoordinatorRequest {
             transactional_ids: vec![ID.to_owned(), String::new()],
@@ -161,9 +161,9 @@ fn a_request_that_misses_the_coordinator_s_core_is_served_and_told_where_it_is()
 }
 
 #[test]
-fn what_cannot_work_is_refused_with_its_remedy() {
-    let folder = TempDir::new().unwrap();
-    let (_broker, mut connection, topic_id) = start(&folder);
+fn what_cannot_work_is_rejected_with_its_remedy() {
+    let dir = TempDir::new().unwrap();
+    let (_broker, mut connection, topic_id) = start(&dir);
     for (id, timeout_ms, error, remedy) in [
         ("", 1000, ErrorCode::InvalidRequest, "transactional.id"),
         (
@@ -173,9 +173,9 @@ fn what_cannot_work_is_refused_with_its_remedy() {
             "transaction.max.timeout.ms",
         ),
     ] {
-        let refused = init(&mut connection, &init_of(id, timeout_ms));
-        assert_eq!(refused.error, error);
-        assert!(refused.error_message.unwrap().contains(remedy), "{remedy}");
+        let rejected = init(&mut connection, &init_of(id, timeout_ms));
+        assert_eq!(rejected.error, error);
+        assert!(rejected.error_message.unwrap().contains(remedy), "{remedy}");
     }
     let batch = batch_of(["value"]);
     for (id, acks, error, remedy) in [
@@ -196,17 +196,17 @@ fn what_cannot_work_is_refused_with_its_remedy() {
         connection.send(&request, &batch);
         let frame = connection.receive().unwrap();
         assert_eq!(frame.header.kind, FrameKind::Error);
-        let refused = ErrorResponse::decode(&frame.metadata).unwrap();
-        assert_eq!(refused.code, error);
-        assert!(refused.message.contains(remedy), "{}", refused.message);
+        let rejected = ErrorResponse::decode(&frame.metadata).unwrap();
+        assert_eq!(rejected.code, error);
+        assert!(rejected.message.contains(remedy), "{}", rejected.message);
     }
     assert_eq!(connection.read_all(topic_id, 0), []);
 }
 
 #[test]
 fn an_operator_finds_what_holds_a_group_back_and_aborts_it() {
-    let folder = TempDir::new().unwrap();
-    let (_broker, mut connection, topic_id) = start(&folder);
+    let dir = TempDir::new().unwrap();
+    let (_broker, mut connection, topic_id) = start(&dir);
     init(&mut connection, &init_of("idle", 1000));
     let producer = take_over(&mut connection);
     write_offset(&mut connection, producer, topic_id, 7);
@@ -268,8 +268,8 @@ fn an_operator_finds_what_holds_a_group_back_and_aborts_it() {
 fn the_transaction_of_the_last_epoch_ends_with_a_new_producer_id() {
     const LAST_EPOCH: i16 = i16::MAX - 1;
     const AT_ONCE: i16 = 127;
-    let folder = TempDir::new().unwrap();
-    let (broker, mut connection, topic_id) = start(&folder);
+    let dir = TempDir::new().unwrap();
+    let (broker, mut connection, topic_id) = start(&dir);
     let first = init(&mut connection, &init_of(ID, 600_000));
     if let Some(hint) = first.hint {
         connection = broker.connect_to_shard(hint.shard.get());

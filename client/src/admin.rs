@@ -121,9 +121,9 @@ impl Admin {
         topics
             .iter()
             .map(|topic| {
-                let answer = take_first(&mut created, |created| created.name == topic.name)
+                let response = take_first(&mut created, |created| created.name == topic.name)
                     .ok_or_else(|| missing("creating topics", &topic.name))?;
-                Ok(check_error(answer.error, &answer.error_message, &topic.name).map(|()| answer))
+                Ok(check_error(response.error, &response.error_message, &topic.name).map(|()| response))
             })
             .collect()
     }
@@ -148,11 +148,11 @@ impl Admin {
         topics
             .iter()
             .map(|topic| {
-                let answer = take_first(&mut deleted, |deleted| {
+                let response = take_first(&mut deleted, |deleted| {
                     deleted.name.as_deref() == Some(*topic)
                 })
                 .ok_or_else(|| missing("deleting topics", topic))?;
-                Ok(check_error(answer.error, &answer.error_message, topic))
+                Ok(check_error(response.error, &response.error_message, topic))
             })
             .collect()
     }
@@ -228,11 +228,11 @@ impl Admin {
         topics
             .iter()
             .map(|topic| {
-                let answer = take_first(&mut grown, |grown| grown.name == topic.name)
+                let response = take_first(&mut grown, |grown| grown.name == topic.name)
                     .ok_or_else(|| missing(action, &topic.name))?;
                 Ok(check_error(
-                    answer.error,
-                    &answer.error_message,
+                    response.error,
+                    &response.error_message,
                     &topic.name,
                 ))
             })
@@ -300,9 +300,9 @@ fn selectors(topics: &[&str]) -> Vec<TopicSelector> {
         .collect()
 }
 
-fn take_first<T>(answers: &mut Vec<T>, is_mine: impl Fn(&T) -> bool) -> Option<T> {
-    let position = answers.iter().position(is_mine)?;
-    Some(answers.swap_remove(position))
+fn take_first<T>(responses: &mut Vec<T>, is_mine: impl Fn(&T) -> bool) -> Option<T> {
+    let position = responses.iter().position(is_mine)?;
+    Some(responses.swap_remove(position))
 }
 
 fn missing(action: &'static str, topic: &str) -> AdminError {

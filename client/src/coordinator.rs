@@ -161,14 +161,14 @@ impl Coordinator {
         R: Request<Response: CoordinatorResponse>,
     {
         let node = self.find().await?;
-        let answer = match self.cluster.reach(node).await {
+        let reply = match self.cluster.reach(node).await {
             Ok(connection) => {
                 *sent = true;
                 connection.call(request).await
             }
             Err(error) => Err(error),
         };
-        match &answer {
+        match &reply {
             Ok(response) if has_moved(response.error()) => self.forget(node),
             Ok(response) => {
                 if let Some(hint) = response.hint() {
@@ -180,7 +180,7 @@ impl Coordinator {
             }
             Err(_) => self.forget(node),
         }
-        answer
+        reply
     }
 
     /// Returns the cached coordinator, or looks it up through any broker.

@@ -49,13 +49,13 @@ impl LeaderOperation for Deletion {
         let answered = response
             .partitions
             .into_iter()
-            .map(|answer| PartitionResult {
-                topic_id: answer.topic_id,
-                partition: answer.partition,
-                error: answer.error,
-                error_message: answer.error_message,
+            .map(|reply| PartitionResult {
+                topic_id: reply.topic_id,
+                partition: reply.partition,
+                error: reply.error,
+                error_message: reply.error_message,
                 // Always present on success.
-                found: answer.log_start_offset.unwrap_or(Offset::ZERO),
+                found: reply.log_start_offset.unwrap_or(Offset::ZERO),
             });
         answered.collect()
     }

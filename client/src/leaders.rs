@@ -83,15 +83,15 @@ pub(crate) async fn query_leaders<I: LeaderOperation>(
             .iter()
             .any(|(partition, _)| image.topics.contains_key(&partition.topic));
         let remaining = within.saturating_sub(start.elapsed());
-        for (partition, answer) in ask_leaders(cluster, &image, operation, &left, remaining).await {
-            match answer {
-                Answer::Found(answer) => {
-                    found.insert(partition, Ok(answer));
+        for (partition, response) in ask_leaders(cluster, &image, operation, &left, remaining).await {
+            match response {
+                PartitionOutcome::Found(response) => {
+                    found.insert(partition, Ok(response));
                 }
-                Answer::Retriable(why) => {
+                PartitionOutcome::Retriable(why) => {
                     reasons.insert(partition, why);
                 }
-                Answer::Fatal(error) => {
+                PartitionOutcome::Fatal(error) => {
                     found.insert(partition, Err(error));
                 }
             }
@@ -163,7 +163,7 @@ pub(crate) fn check_exists(
     Ok(())
 }
 
-enum Answer<F> {
+enum PartitionOutcome<F> {
     Found(F),
     Retriable(String),
     Fatal(ConsumeError),
@@ -178,7 +178,7 @@ async fn ask_leaders<I: LeaderOperation>(
     operation: &I,
     queries: &[&(TopicPartition, I::Query)],
     within: Duration,
-) -> Vec<(TopicPartition, Answer<I::Found>)> {
+) -> Vec<(TopicPartition, PartitionOutcome<I::Found>)> {
     let mut by_node: HashMap<Node, LeaderQueries<I::Query>> = HashMap::new();
     for (partition, query) in queries {
         let Some(topic) = image.topics.get(&partition.topic) else {
@@ -205,7 +205,7 @@ async fn ask_leaders<I: LeaderOperation>(
         let asking = ask_leader(cluster, node, operation, asked, names);
         let answers = tokio::time::timeout(within, asking).await;
         answers.unwrap_or_else(|_elapsed| {
-            let again = |name| (name, Answer::Retriable(format!("{node} does not answer")));
+            let again = |name| (name, PartitionOutcome::Retriable(format!("{node} does not answer")));
             unanswered.into_iter().map(again).collect()
         })
     });
@@ -218,7 +218,7 @@ async fn ask_leader<I: LeaderOperation>(
     operation: &I,
     asked: Vec<PartitionQuery<I::Query>>,
     names: Vec<TopicPartition>,
-) -> Vec<(TopicPartition, Answer<I::Found>)> {
+) -> Vec<(TopicPartition, PartitionOutcome<I::Found>)> {
     let ids: Vec<(TopicId, PartitionIndex)> = asked
         .iter()
         .map(|asked| (asked.topic_id, asked.partition))
@@ -231,12 +231,12 @@ async fn ask_leader<I: LeaderOperation>(
             return names
                 .into_iter()
                 .map(|name| {
-                    let answer = if error.is_retriable() {
-                        Answer::Retriable(error.to_string())
+                    let reply = if error.is_retriable() {
+                        PartitionOutcome::Retriable(error.to_string())
                     } else {
-                        Answer::Fatal(error.clone().into())
+                        PartitionOutcome::Fatal(error.clone().into())
                     };
-                    (name, answer)
+                    (name, reply)
                 })
                 .collect();
         }
@@ -244,34 +244,34 @@ async fn ask_leader<I: LeaderOperation>(
     let mut answers: HashMap<(TopicId, PartitionIndex), PartitionResult<I::Found>> =
         I::answers(response)
             .into_iter()
-            .map(|answer| ((answer.topic_id, answer.partition), answer))
+            .map(|reply| ((reply.topic_id, reply.partition), reply))
             .collect();
     names
         .into_iter()
         .zip(ids)
         .map(|(name, id)| {
-            let answer = match answers.remove(&id) {
-                None => Answer::Retriable("the broker's response omits it".to_owned()),
-                Some(answer) if answer.error == ErrorCode::None => {
+            let reply = match answers.remove(&id) {
+                None => PartitionOutcome::Retriable("the broker's response omits it".to_owned()),
+                Some(reply) if reply.error == ErrorCode::None => {
                     cluster.stalls().served(&name);
-                    Answer::Found(answer.found)
+                    PartitionOutcome::Found(reply.found)
                 }
-                Some(answer) => {
-                    let message = message_or_default(answer.error, answer.error_message.as_ref());
-                    if answer.error.is_retriable() {
-                        let why = format!("{}: {message}", answer.error);
+                Some(reply) => {
+                    let message = message_or_default(reply.error, reply.error_message.as_ref());
+                    if reply.error.is_retriable() {
+                        let why = format!("{}: {message}", reply.error);
                         cluster.stalls().refused(&name, &why);
-                        Answer::Retriable(why)
+                        PartitionOutcome::Retriable(why)
                     } else {
-                        Answer::Fatal(ConsumeError::Broker {
+                        PartitionOutcome::Fatal(ConsumeError::Broker {
                             partition: name.clone(),
-                            code: answer.error,
+                            code: reply.error,
                             message,
                         })
                     }
                 }
             };
-            (name, answer)
+            (name, reply)
         })
         .collect()
 }

@@ -94,14 +94,14 @@ impl LeaderOperation for OffsetsAt {
         let answered = response
             .partitions
             .into_iter()
-            .map(|answer| PartitionResult {
-                topic_id: answer.topic_id,
-                partition: answer.partition,
-                error: answer.error,
-                error_message: answer.error_message,
-                found: answer.offset.map(|offset| {
-                    let timestamp = answer.timestamp;
-                    (ListedOffset { offset, timestamp }, answer.leader_epoch)
+            .map(|reply| PartitionResult {
+                topic_id: reply.topic_id,
+                partition: reply.partition,
+                error: reply.error,
+                error_message: reply.error_message,
+                found: reply.offset.map(|offset| {
+                    let timestamp = reply.timestamp;
+                    (ListedOffset { offset, timestamp }, reply.leader_epoch)
                 }),
             });
         answered.collect()

@@ -116,10 +116,10 @@ impl StallReporter {
 
     /// Drops a subject whose operation has returned an error to the caller.
     pub(crate) fn given_up(&self, what: &dyn Display) {
-        let mut refused = lock(&self.refused);
-        refused.since.remove(&what.to_string());
+        let mut rejected = lock(&self.refused);
+        rejected.since.remove(&what.to_string());
         self.has_rejections
-            .store(!refused.since.is_empty(), Ordering::Relaxed);
+            .store(!rejected.since.is_empty(), Ordering::Relaxed);
     }
 
     fn served_again(&self, what: &dyn Display) {

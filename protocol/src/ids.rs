@@ -83,10 +83,10 @@ mod tests {
     }
 
     #[test]
-    fn a_negative_number_is_refused_by_name() {
-        let refused = PartitionIndex::try_from(-3).expect_err("negative");
+    fn a_negative_number_is_rejected_by_name() {
+        let rejected = PartitionIndex::try_from(-3).expect_err("negative");
         assert_eq!(
-            refused.to_string(),
+            rejected.to_string(),
             "PartitionIndex must not be negative, found -3"
         );
         assert_eq!(BrokerId::from_sentinel(-1), None);

@@ -215,9 +215,9 @@ mod tests {
 
     #[test]
     fn an_unknown_name_says_what_would_do() {
-        let refused = "brotli".parse::<Compression>().expect_err("unknown");
+        let rejected = "brotli".parse::<Compression>().expect_err("unknown");
         assert_eq!(
-            refused.to_string(),
+            rejected.to_string(),
             "\"brotli\" is no compression type; expected none, gzip, snappy, lz4 or zstd"
         );
         assert_eq!(Compression::from_id(5), None);

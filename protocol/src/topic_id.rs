@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn bad_text_is_refused_with_its_place() {
+    fn bad_text_is_rejected_with_its_place() {
         assert_eq!(
             "abc".parse::<TopicId>(),
             Err(ParseTopicIdError::Length { found: 3 })

@@ -63,7 +63,7 @@ fn a_batch_cut_short_says_what_it_needs() {
 }
 
 #[test]
-fn a_length_below_the_headers_is_refused() {
+fn a_length_below_the_headers_is_rejected() {
     for length in [48, 0, -1, i32::MIN] {
         let batch = forged(|header| header.batch_length.set(length));
         assert_eq!(parsed(&batch), Err(BatchError::Length { length }));
@@ -73,7 +73,7 @@ fn a_length_below_the_headers_is_refused() {
 }
 
 #[test]
-fn other_magics_are_refused() {
+fn other_magics_are_rejected() {
     for found in [0, 1, 3, -1] {
         let batch = forged(|header| header.magic = found);
         assert_eq!(parsed(&batch), Err(BatchError::Magic { found }));
@@ -81,7 +81,7 @@ fn other_magics_are_refused() {
 }
 
 #[test]
-fn offsets_out_of_range_are_refused() {
+fn offsets_out_of_range_are_rejected() {
     for (base_offset, last_offset_delta) in [
         (-1, 2),
         (0, -1),
@@ -108,7 +108,7 @@ fn offsets_out_of_range_are_refused() {
 }
 
 #[test]
-fn a_count_that_is_not_that_of_the_offsets_is_refused() {
+fn a_count_that_is_not_that_of_the_offsets_is_rejected() {
     for count in [-1, 4, i32::MAX] {
         let batch = forged(|header| header.records_count.set(count));
         assert_eq!(
@@ -134,7 +134,7 @@ fn a_count_that_is_not_that_of_the_offsets_is_refused() {
 }
 
 #[test]
-fn more_records_than_the_bytes_can_hold_are_refused() {
+fn more_records_than_the_bytes_can_hold_are_rejected() {
     let bytes = batch(Compression::None).len() - BATCH_HEADER_BYTES;
     let batch = forged(|header| {
         header.records_count.set(1_000_000);
@@ -156,14 +156,14 @@ fn a_flipped_bit_anywhere_after_the_crc_is_found() {
         for bit in 0..8 {
             let mut damaged = whole.clone();
             damaged[position] ^= 1 << bit;
-            let refused = BatchView::parse(&damaged).and_then(|(view, _)| view.verify_crc());
-            assert!(refused.is_err(), "bit {bit} of byte {position}");
+            let rejected = BatchView::parse(&damaged).and_then(|(view, _)| view.verify_crc());
+            assert!(rejected.is_err(), "bit {bit} of byte {position}");
         }
     }
 }
 
 #[test]
-fn marks_that_only_a_broker_sets_are_refused() {
+fn marks_that_only_a_broker_sets_are_rejected() {
     let with = |attributes: Attributes| {
         validated(&forged(|header| header.attributes.set(attributes.bits())))
     };
@@ -186,7 +186,7 @@ fn marks_that_only_a_broker_sets_are_refused() {
 }
 
 #[test]
-fn timestamps_out_of_range_are_refused_and_a_missing_largest_one_is_told() {
+fn timestamps_out_of_range_are_rejected_and_a_missing_largest_one_is_reported() {
     for (base_timestamp, max_timestamp) in [(-2, 5), (6, -2), (i64::MIN, i64::MIN)] {
         let batch = forged(|header| {
             header.base_timestamp.set(base_timestamp);
@@ -330,7 +330,7 @@ fn records_that_lie_end_the_iteration_with_the_reason() {
 }
 
 #[test]
-fn a_timestamp_delta_beyond_the_range_is_refused() {
+fn a_timestamp_delta_beyond_the_range_is_rejected() {
     // The base is 1000; the delta is i64::MAX.
     let mut record = vec![30, 0];
     record.extend([0xfe, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x01]);

@@ -69,7 +69,7 @@ fn frames_are_split_off_without_copying() {
 }
 
 #[test]
-fn a_header_of_something_else_is_refused() {
+fn a_header_of_something_else_is_rejected() {
     assert!(decode_header(|_| ()).is_ok());
     assert_eq!(
         decode_header(|header| header[4..6].copy_from_slice(b"GE")),
@@ -90,7 +90,7 @@ fn a_header_of_something_else_is_refused() {
 }
 
 #[test]
-fn lengths_beyond_the_limits_are_refused_from_the_header_alone() {
+fn lengths_beyond_the_limits_are_rejected_from_the_header_alone() {
     let lengths = |length: u32, metadata: u32| {
         decode_header(|header| {
             header[..4].copy_from_slice(&length.to_le_bytes());

@@ -314,7 +314,7 @@ fn shared_names_of_a_list_do_not_expand() {
 }
 
 #[test]
-fn damaged_frames_are_refused_or_wait_within_bounds() {
+fn damaged_frames_are_rejected_or_wait_within_bounds() {
     let mut random = seeded();
     let limits = FrameLimits::default();
     let mut out = BytesMut::new();

@@ -135,9 +135,9 @@ fn a_produce_request_is_read_in_place_and_splits_its_payload() {
     assert_eq!(parts[0], (partitions[0], payload.slice(..61)));
     assert_eq!(parts[1], (partitions[1], payload.slice(61..)));
 
-    let refused = view.split_payload(&payload.slice(1..)).err();
+    let rejected = view.split_payload(&payload.slice(1..)).err();
     assert_eq!(
-        refused,
+        rejected,
         Some(DecodeError::PayloadLength {
             named: 131,
             found: 130
@@ -185,22 +185,22 @@ fn a_pushed_fetch_response_names_the_subscribe_api() {
 }
 
 #[test]
-fn a_frame_above_the_peers_limits_is_refused_and_leaves_the_output_alone() {
+fn a_frame_above_the_peers_limits_is_rejected_and_leaves_the_output_alone() {
     let mut out = BytesMut::from(&b"before"[..]);
     let mut encoder = Encoder::new(FrameLimits {
         max_metadata: 8,
         max_payload: 100,
     });
-    let refused = encoder.frame(FrameKind::Push, 0, &samples::goodbye_push(), 0, &mut out);
+    let rejected = encoder.frame(FrameKind::Push, 0, &samples::goodbye_push(), 0, &mut out);
     assert!(matches!(
-        refused,
+        rejected,
         Err(FrameError::MetadataTooLong { limit: 8, .. })
     ));
     encoder.set_limits(FrameLimits {
         max_metadata: 1000,
         max_payload: 100,
     });
-    let refused = encoder.frame(
+    let rejected = encoder.frame(
         FrameKind::Response,
         0,
         &samples::fetch_response(),
@@ -208,7 +208,7 @@ fn a_frame_above_the_peers_limits_is_refused_and_leaves_the_output_alone() {
         &mut out,
     );
     assert_eq!(
-        refused,
+        rejected,
         Err(FrameError::PayloadTooLong {
             length: 101,
             limit: 100
@@ -268,28 +268,28 @@ fn slot(field: flatbuffers::VOffsetT) -> flatbuffers::VOffsetT {
 }
 
 #[test]
-fn fields_that_belong_together_are_refused_alone() {
+fn fields_that_belong_together_are_rejected_alone() {
     let epoch_of_nobody = table_with(Some("billing"), |builder| {
         builder.push_slot_always(slot(2), 7_i32);
     });
-    let refused = OffsetCommitRequest::decode(&epoch_of_nobody).unwrap_err();
+    let rejected = OffsetCommitRequest::decode(&epoch_of_nobody).unwrap_err();
     assert_eq!(
-        refused.to_string(),
+        rejected.to_string(),
         "OffsetCommitRequest: member_id and member_epoch must both be present or both be absent"
     );
-    let refused = OffsetFetchRequest::decode(&epoch_of_nobody).unwrap_err();
+    let rejected = OffsetFetchRequest::decode(&epoch_of_nobody).unwrap_err();
     assert!(
-        matches!(refused, DecodeError::Inconsistent { .. }),
-        "{refused}"
+        matches!(rejected, DecodeError::Inconsistent { .. }),
+        "{rejected}"
     );
 
     let producer_without_epoch = table_with(None, |builder| {
         builder.push_slot_always(slot(0), 1_000_i64);
     });
-    let refused = InitProducerIdRequest::decode(&producer_without_epoch).unwrap_err();
+    let rejected = InitProducerIdRequest::decode(&producer_without_epoch).unwrap_err();
     assert!(
-        matches!(refused, DecodeError::Inconsistent { .. }),
-        "{refused}"
+        matches!(rejected, DecodeError::Inconsistent { .. }),
+        "{rejected}"
     );
 }
 
@@ -297,10 +297,10 @@ fn fields_that_belong_together_are_refused_alone() {
 /// nothing but defaults come closest to them.
 #[test]
 fn many_partitions_of_default_values_stay_within_the_verifiers_bounds() {
-    let refused =
+    let rejected =
         FetchPartitionResponse::refused(TopicId::ZERO, PartitionIndex::ZERO, ErrorCode::None, None);
     round_trips(FetchResponse {
-        partitions: vec![refused; 5_000],
+        partitions: vec![rejected; 5_000],
     });
     let unanswered = ListOffsetsPartition {
         topic_id: TopicId::ZERO,

@@ -144,7 +144,7 @@ fn estimated_size_is_the_size_after_appending() {
 }
 
 #[test]
-fn a_refused_record_leaves_the_batch_as_it_was() {
+fn a_rejected_record_leaves_the_batch_as_it_was() {
     let mut builder = BatchBuilder::new(Compression::None, 0);
     builder
         .append(Timestamp::NONE, None, Some(b"a"), &[])
@@ -336,7 +336,7 @@ fn lz4_is_read_in_every_form_of_the_frame() {
 }
 
 #[test]
-fn a_builder_takes_the_room_it_is_given_and_keeps_what_it_holds() {
+fn a_builder_takes_the_capacity_it_is_given_and_keeps_what_it_holds() {
     let value = [b'x'; 1000];
     let append = |builder: &mut BatchBuilder| {
         builder

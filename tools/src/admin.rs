@@ -18,7 +18,7 @@ const FOUND_WITHIN_MS: u64 = 5_000;
 const SILENCE: Duration = Duration::from_secs(3);
 
 /// Timeout for retries and for read-only requests.
-const ANSWERED_WITHIN: Duration = Duration::from_secs(15);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
 /// Timeout for changes. The broker responds once every shard has applied the change, which takes
 /// minutes for thousands of partitions on a slow disk.
 const DONE_WITHIN: Duration = Duration::from_secs(600);
@@ -29,7 +29,7 @@ pub(crate) async fn connect(global: &Global) -> Result<Admin, ConnectError> {
     let admin = Admin::new(&config).await?;
     Ok(match global.sets(SETTING) {
         true => admin,
-        false => admin.with_timeouts(ANSWERED_WITHIN, DONE_WITHIN),
+        false => admin.with_timeouts(RESPONSE_TIMEOUT, DONE_WITHIN),
     })
 }
 

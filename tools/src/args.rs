@@ -364,7 +364,7 @@ mod tests {
     }
 
     #[test]
-    fn altering_nothing_is_refused() {
+    fn altering_nothing_is_rejected() {
         let parses = |arguments: &[&str]| {
             let arguments = [&["corelog", "config"], arguments].concat();
             Cli::try_parse_from(arguments).is_ok()

@@ -17,7 +17,7 @@ use crate::output;
 const LOOKS: usize = 3;
 const PAUSE: Duration = Duration::from_millis(150);
 /// How long to retry a broker whose metadata is too stale to tell whether a topic exists.
-const CATCH_UP_PATIENCE: Duration = Duration::from_secs(30);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Describes topics, in their order.
 pub(crate) async fn describe(
@@ -57,7 +57,7 @@ async fn look_for<T>(
             Err(AdminError::Topic {
                 code: ErrorCode::LeaderNotAvailable,
                 ..
-            }) if began.elapsed() < CATCH_UP_PATIENCE => {
+            }) if began.elapsed() < CATCH_UP_TIMEOUT => {
                 tokio::time::sleep(PAUSE).await;
                 continue;
             }

@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_without_an_end_is_refused_at_the_limit() {
+    fn a_line_without_an_end_is_rejected_at_the_limit() {
         let error = lines_of(b"0123456789012345", 4, 10).unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::InvalidData);
         assert_eq!(lines_of(b"012345678\n01234567\n", 4, 10).unwrap().len(), 2);

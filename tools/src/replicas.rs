@@ -15,9 +15,9 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 /// Interval between progress messages.
 const TELL_EVERY: Duration = Duration::from_secs(5);
 /// Allows for retries of a leader transfer, each of which takes at most half a second.
-pub(crate) const HAND_OVER_PATIENCE: Duration = Duration::from_secs(30);
+pub(crate) const LEADER_TRANSFER_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long the queried broker's metadata may lag behind a change.
-const NEWS_PATIENCE: Duration = Duration::from_secs(3);
+const METADATA_LAG_TIMEOUT: Duration = Duration::from_secs(3);
 /// The feature level that has replication.
 const REPLICATION_LEVEL: u16 = 2;
 /// Maximum number of partitions listed in a message.
@@ -106,7 +106,7 @@ pub(crate) fn check_level(replicas: &Replicas) -> anyhow::Result<()> {
 pub(crate) async fn follow(
     admin: &Admin,
     topics: &[String],
-    patience: Option<Duration>,
+    timeout: Option<Duration>,
     progress: impl Fn(&Replicas) -> Progress,
 ) -> anyhow::Result<Replicas> {
     let start = Instant::now();
@@ -115,9 +115,9 @@ pub(crate) async fn follow(
         let replicas = describe(admin, topics).await?;
         match progress(&replicas) {
             Progress::Done => return Ok(replicas),
-            Progress::Stands if has_moved.elapsed() > NEWS_PATIENCE => return Ok(replicas),
+            Progress::Stands if has_moved.elapsed() > METADATA_LAG_TIMEOUT => return Ok(replicas),
             Progress::Stands => {}
-            Progress::Waits(_) if patience.is_some_and(|it| start.elapsed() > it) => {
+            Progress::Waits(_) if timeout.is_some_and(|it| start.elapsed() > it) => {
                 return Ok(replicas);
             }
             Progress::Waits(what) => {

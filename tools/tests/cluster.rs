@@ -27,10 +27,10 @@ fn own_host(test: u8) -> String {
     format!("127.{high}.{low}.{test}")
 }
 
-fn start_command(folder: &Path, test: u8, more: &[&str]) -> Command {
+fn start_command(dir: &Path, test: u8, more: &[&str]) -> Command {
     let host = own_host(test);
     let mut command = corelog(&["cluster", "start", "--free-ports", "--host", &host]);
-    command.arg("--data-dir").arg(folder);
+    command.arg("--data-dir").arg(dir);
     command.arg("--program").arg(broker_binary());
     command.args(["--set", "journal.file.bytes=4MiB"]);
     command.args(more).stderr(Stdio::piped());
@@ -38,8 +38,8 @@ fn start_command(folder: &Path, test: u8, more: &[&str]) -> Command {
 }
 
 impl Cluster {
-    fn start(folder: &Path, test: u8, more: &[&str]) -> Self {
-        let mut command = start_command(folder, test, more);
+    fn start(dir: &Path, test: u8, more: &[&str]) -> Self {
+        let mut command = start_command(dir, test, more);
         command.args(["--format", "json"]);
         let mut command = Running::start(command);
         let told = serde_json::from_str(&command.next_line()).unwrap();
@@ -63,7 +63,7 @@ impl Cluster {
     }
 
     #[track_caller]
-    fn refuses(&self, arguments: &[&str], words: &str) {
+    fn rejects(&self, arguments: &[&str], words: &str) {
         let output = self.output(arguments);
         assert_eq!(output.status.code(), Some(1), "{output:?}");
         assert!(
@@ -92,14 +92,14 @@ impl Cluster {
 
     fn kill(&mut self, id: usize) {
         signal("KILL", &self.pids()[id - 1]);
-        let mut said = self.command.next_error();
-        while !said.contains("has ended") {
-            said = self.command.next_error();
+        let mut message = self.command.next_error();
+        while !message.contains("has ended") {
+            message = self.command.next_error();
         }
-        assert!(said.contains(&format!("broker {id} has ended")), "{said}");
+        assert!(message.contains(&format!("broker {id} has ended")), "{message}");
         assert!(
-            said.contains(&format!("kill -USR1 {}", self.told["pid"])),
-            "{said}"
+            message.contains(&format!("kill -USR1 {}", self.told["pid"])),
+            "{message}"
         );
     }
 
@@ -170,9 +170,9 @@ fn eventually(mut holds: impl FnMut() -> bool) -> bool {
 }
 
 #[test]
-fn a_cluster_is_started_shown_mended_stopped_and_found_again() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut cluster = Cluster::start(folder.path(), 2, &[]);
+fn a_cluster_is_started_shown_repaired_stopped_and_found_again() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut cluster = Cluster::start(dir.path(), 2, &[]);
     cluster.described(&["live"; 3], true);
     cluster.run(&[
         "topic",
@@ -193,7 +193,7 @@ fn a_cluster_is_started_shown_mended_stopped_and_found_again() {
             .all(|it| *it != 0)
     );
     assert_eq!(whole["findings"], json!([]));
-    let twice = start_command(folder.path(), 2, &[]).output().unwrap();
+    let twice = start_command(dir.path(), 2, &[]).output().unwrap();
     assert!(
         String::from_utf8_lossy(&twice.stderr).contains("runs already"),
         "{twice:?}"
@@ -210,7 +210,7 @@ fn a_cluster_is_started_shown_mended_stopped_and_found_again() {
         text.contains("is fenced; partitions that wait for it: 2 of orders"),
         "{text}"
     );
-    cluster.refuses(&["topic", "offsets", "orders"], "its broker is away");
+    cluster.rejects(&["topic", "offsets", "orders"], "its broker is away");
     cluster.produce("orders", 60..120);
 
     cluster.kill(3);
@@ -229,7 +229,7 @@ fn a_cluster_is_started_shown_mended_stopped_and_found_again() {
     cluster.command.wait();
     assert!(!pids.iter().any(runs));
 
-    let cluster = Cluster::start(folder.path(), 2, &["--brokers", "3"]);
+    let cluster = Cluster::start(dir.path(), 2, &["--brokers", "3"]);
     assert_eq!(
         cluster.described(&["live"; 3], true)["cluster_id"],
         whole["cluster_id"]
@@ -245,8 +245,8 @@ fn a_cluster_is_started_shown_mended_stopped_and_found_again() {
 #[test]
 fn health_fails_while_a_broker_is_away_and_waits_until_it_is_in_sync() {
     const WAIT: [&str; 5] = ["cluster", "health", "--wait", "--timeout", "90s"];
-    let folder = tempfile::tempdir().unwrap();
-    let mut cluster = Cluster::start(folder.path(), 24, &[]);
+    let dir = tempfile::tempdir().unwrap();
+    let mut cluster = Cluster::start(dir.path(), 24, &[]);
     cluster.run(&WAIT);
     cluster.run(&["topic", "create", "orders", "-p", "3"]);
     let whole = json_of(&cluster, &WAIT);
@@ -271,8 +271,8 @@ fn health_fails_while_a_broker_is_away_and_waits_until_it_is_in_sync() {
 
 #[test]
 fn under_nohup_a_hangup_stops_nothing() {
-    let folder = tempfile::tempdir().unwrap();
-    let start = start_command(folder.path(), 20, &["--brokers", "1", "--format", "json"]);
+    let dir = tempfile::tempdir().unwrap();
+    let start = start_command(dir.path(), 20, &["--brokers", "1", "--format", "json"]);
     let mut nohup = Command::new("nohup");
     nohup.arg(start.get_program()).args(start.get_args());
     nohup.stderr(Stdio::piped());
@@ -288,9 +288,9 @@ fn under_nohup_a_hangup_stops_nothing() {
 
 #[test]
 fn abandoning_coordinators_of_transactions_warns_of_torn_commits() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let mut cluster = Cluster::start(
-        folder.path(),
+        dir.path(),
         21,
         &[
             "--brokers",
@@ -320,8 +320,8 @@ fn abandoning_coordinators_of_transactions_warns_of_torn_commits() {
 
 #[test]
 fn voters_are_changed_and_a_broker_is_removed() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut cluster = Cluster::start(folder.path(), 3, &["--brokers", "4"]);
+    let dir = tempfile::tempdir().unwrap();
+    let mut cluster = Cluster::start(dir.path(), 3, &["--brokers", "4"]);
     cluster.described(&["live"; 4], true);
     cluster.run(&[
         "topic",
@@ -336,12 +336,12 @@ fn voters_are_changed_and_a_broker_is_removed() {
         cluster.run(&["cluster", "voters", "add", "4"]),
         "voters: 1, 2, 3, 4\n"
     );
-    cluster.refuses(&["cluster", "voters", "add", "7"], "no member");
-    cluster.refuses(&["broker", "remove", "3"], "is running");
+    cluster.rejects(&["cluster", "voters", "add", "7"], "no member");
+    cluster.rejects(&["broker", "remove", "3"], "is running");
 
     cluster.kill(3);
     cluster.described(&["live", "live", "fenced", "live"], true);
-    cluster.refuses(&["broker", "remove", "3"], "--abandon-partitions");
+    cluster.rejects(&["broker", "remove", "3"], "--abandon-partitions");
     let removed = cluster.run(&["broker", "remove", "3", "--abandon-partitions"]);
     assert!(removed.contains("begin anew, empty: 1"), "{removed}");
     assert!(
@@ -366,18 +366,18 @@ fn voters_are_changed_and_a_broker_is_removed() {
 
 #[test]
 fn a_start_that_cannot_work_says_why() {
-    let folder = tempfile::tempdir().unwrap();
-    let told = |folder: &Path, more: &[&str], code: i32, words: &str| {
-        let output = start_command(folder, 4, more).output().unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let reported = |dir: &Path, more: &[&str], code: i32, words: &str| {
+        let output = start_command(dir, 4, more).output().unwrap();
         assert!(
             String::from_utf8_lossy(&output.stderr).contains(words),
             "{output:?}"
         );
         assert_eq!(output.status.code(), Some(code), "{output:?}");
     };
-    let new = folder.path().join("new");
-    told(&new, &["--brokers", "0"], 2, "from 1 to 9");
-    told(&new, &["--set", "num.partition=3"], 2, "num.partitions");
+    let new = dir.path().join("new");
+    reported(&new, &["--brokers", "0"], 2, "from 1 to 9");
+    reported(&new, &["--set", "num.partition=3"], 2, "num.partitions");
     assert!(!new.exists());
 
     let mut once = Running::start(start_command(&new, 4, &["--brokers", "2"]));
@@ -388,10 +388,10 @@ fn a_start_that_cannot_work_says_why() {
             .iter()
             .any(|line| line.contains("export CORELOG_BROKERS="))
     );
-    told(&new, &["--brokers", "3"], 2, "has 2 brokers");
-    told(folder.path(), &[], 1, "is not empty");
+    reported(&new, &["--brokers", "3"], 2, "has 2 brokers");
+    reported(dir.path(), &[], 1, "is not empty");
     // Broker 2 finds a file in the place of its directory.
     std::fs::remove_dir_all(new.join("broker-2")).unwrap();
     std::fs::write(new.join("broker-2"), "").unwrap();
-    told(&new, &[], 1, "broker 2 did not start");
+    reported(&new, &[], 1, "broker 2 did not start");
 }

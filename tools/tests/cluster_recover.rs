@@ -10,10 +10,10 @@ use serde_json::{Value, json};
 
 use crate::harness::{TestBroker, corelog};
 
-fn recover(folders: &[&Path], options: &[&str], answer: &str) -> Output {
+fn recover(directories: &[&Path], options: &[&str], response: &str) -> Output {
     let mut command = corelog(&[&["cluster", "recover"], options].concat());
-    for folder in folders {
-        command.arg("--data-dir").arg(folder);
+    for dir in directories {
+        command.arg("--data-dir").arg(dir);
     }
     command
         .stdin(Stdio::piped())
@@ -21,14 +21,14 @@ fn recover(folders: &[&Path], options: &[&str], answer: &str) -> Output {
         .stderr(Stdio::piped());
     let mut child = command.spawn().unwrap();
     // It may have ended without asking.
-    let _ = child.stdin.take().unwrap().write_all(answer.as_bytes());
+    let _ = child.stdin.take().unwrap().write_all(response.as_bytes());
     child.wait_with_output().unwrap()
 }
 
-fn assert_refused(output: &Output, words: &str) {
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert_eq!(output.status.code(), Some(1), "{said}");
-    assert!(said.contains(words), "{said}");
+fn assert_rejected(output: &Output, words: &str) {
+    let message = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.code(), Some(1), "{message}");
+    assert!(message.contains(words), "{message}");
 }
 
 /// A directory with what the command looks at, as it is now.
@@ -46,17 +46,17 @@ fn copy_metadata(from: &Path, to: &Path) {
 #[test]
 fn the_furthest_copy_is_recovered_once_somebody_has_said_yes() {
     let root = tempfile::tempdir().unwrap();
-    let [folder, behind] = ["data", "behind"].map(|name| root.path().join(name));
-    let mut broker = TestBroker::start(&folder);
+    let [dir, behind] = ["data", "behind"].map(|name| root.path().join(name));
+    let mut broker = TestBroker::start(&dir);
     broker.run(&["topic", "create", "first"]);
-    copy_metadata(&folder, &behind);
+    copy_metadata(&dir, &behind);
     broker.run(&["topic", "create", "second"]);
-    assert_refused(&recover(&[&folder], &["--yes"], ""), "is in use by process");
+    assert_rejected(&recover(&[&dir], &["--yes"], ""), "is in use by process");
     broker.kill();
 
-    let snapshot = || fs::read(folder.join("metadata/snapshot")).unwrap();
+    let snapshot = || fs::read(dir.join("metadata/snapshot")).unwrap();
     let before = snapshot();
-    let shown = recover(&[&behind, &folder], &["--dry-run", "--format", "json"], "");
+    let shown = recover(&[&behind, &dir], &["--dry-run", "--format", "json"], "");
     let shown: Value = serde_json::from_slice(&shown.stdout).unwrap();
     let of =
         |copy: usize| json!(["topics", "chosen", "voters"].map(|it| &shown["copies"][copy][it]));
@@ -65,34 +65,34 @@ fn the_furthest_copy_is_recovered_once_somebody_has_said_yes() {
         [json!([1, false, [1]]), json!([2, true, [1]])]
     );
     assert_eq!(shown["done"], false);
-    for answer in ["", "no\n"] {
-        assert_refused(&recover(&[&folder], &[], answer), "nothing was changed");
+    for response in ["", "no\n"] {
+        assert_rejected(&recover(&[&dir], &[], response), "nothing was changed");
     }
-    assert_refused(
+    assert_rejected(
         &recover(&[root.path()], &["--yes"], ""),
         "no `meta.properties`",
     );
     let other = root.path().join("other");
     TestBroker::start(&other).kill();
-    assert_refused(
-        &recover(&[&folder, &other], &["--yes"], ""),
+    assert_rejected(
+        &recover(&[&dir, &other], &["--yes"], ""),
         "folders of one cluster",
     );
     assert_eq!(snapshot(), before);
 
     // A directory that was prepared to join by mistake can still be recovered.
     assert!(
-        recover(&[&folder], &["--join", "--yes"], "")
+        recover(&[&dir], &["--join", "--yes"], "")
             .status
             .success()
     );
-    let done = recover(&[&behind, &folder], &[], "yes\n");
-    let said = String::from_utf8(done.stdout).unwrap();
+    let done = recover(&[&behind, &dir], &[], "yes\n");
+    let message = String::from_utf8(done.stdout).unwrap();
     assert!(
-        said.contains("Lost: ") && said.contains("Done. Start broker 1"),
-        "{said}"
+        message.contains("Lost: ") && message.contains("Done. Start broker 1"),
+        "{message}"
     );
-    let broker = TestBroker::start(&folder);
+    let broker = TestBroker::start(&dir);
     broker.run(&["topic", "describe", "first", "second"]);
     broker.run(&["topic", "create", "third"]);
 }

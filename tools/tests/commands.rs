@@ -24,8 +24,8 @@ fn produce(broker: &TestBroker, arguments: &[&str], input: &str) -> Vec<String> 
 /// Also `produce` and `consume`, which wait long for a broker that was there and restarts.
 #[test]
 fn without_a_broker_every_command_says_so_and_ends() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut broker = TestBroker::start(folder.path());
+    let dir = tempfile::tempdir().unwrap();
+    let mut broker = TestBroker::start(dir.path());
     broker.kill();
     let commands: [&[&str]; 3] = [&["topic", "list"], &["produce", "t"], &["consume", "t"]];
     // Side by side: each gives up after some seconds.
@@ -36,17 +36,17 @@ fn without_a_broker_every_command_says_so_and_ends() {
     for (command, child) in commands.iter().zip(running) {
         let output = child.wait_with_output().unwrap();
         assert_eq!(output.status.code(), Some(1), "{command:?}");
-        let said = stderr(&output);
-        assert!(said.contains("no broker of"), "{command:?}: {said}");
+        let message = stderr(&output);
+        assert!(message.contains("no broker of"), "{command:?}: {message}");
     }
 }
 
 /// A group that finds no coordinator for long says so as well.
 fn next_about_connections(command: &mut Running) -> String {
     loop {
-        let said = command.next_error();
-        if said.contains("connect") {
-            return said;
+        let message = command.next_error();
+        if message.contains("connect") {
+            return message;
         }
     }
 }
@@ -54,8 +54,8 @@ fn next_about_connections(command: &mut Running) -> String {
 /// The stall is reported once, and not on stdout.
 #[test]
 fn produce_and_consume_tell_that_the_broker_is_gone_and_that_it_is_back() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut broker = TestBroker::start(folder.path());
+    let dir = tempfile::tempdir().unwrap();
+    let mut broker = TestBroker::start(dir.path());
     broker.run(&["topic", "create", "orders", "--partitions", "1"]);
     let start = |command: &[&str]| {
         let mut command = broker.corelog(command);
@@ -75,15 +75,15 @@ fn produce_and_consume_tell_that_the_broker_is_gone_and_that_it_is_back() {
         kill(&mut broker);
         let watching = [&mut producing, &mut consuming, &mut member];
         for command in watching {
-            let said = next_about_connections(command);
-            assert!(said.starts_with("corelog: no connection"), "{said}");
-            assert!(said.contains(&address), "{said}");
-            assert!(said.ends_with("trying again"), "{said}");
+            let message = next_about_connections(command);
+            assert!(message.starts_with("corelog: no connection"), "{message}");
+            assert!(message.contains(&address), "{message}");
+            assert!(message.ends_with("trying again"), "{message}");
         }
         broker.start_again();
         for command in [&mut producing, &mut consuming, &mut member] {
-            let said = next_about_connections(command);
-            assert_eq!(said, format!("corelog: connected to {address} again"));
+            let message = next_about_connections(command);
+            assert_eq!(message, format!("corelog: connected to {address} again"));
         }
     }
     producing.feed(b"after\n");
@@ -93,42 +93,42 @@ fn produce_and_consume_tell_that_the_broker_is_gone_and_that_it_is_back() {
     quiet.feed(b"quiet\n");
     assert_eq!(consuming.next_line(), "quiet");
     quiet.interrupt();
-    let said = quiet.next_error();
-    assert!(said.contains("interrupted"), "{said}");
+    let message = quiet.next_error();
+    assert!(message.contains("interrupted"), "{message}");
 }
 
 /// Scenario: the file of a partition is lost. The broker serves the others, and whoever reads this
 /// one hears why it waits.
 #[test]
 fn consume_and_produce_tell_why_a_partition_is_not_served() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut broker = TestBroker::start(folder.path());
+    let dir = tempfile::tempdir().unwrap();
+    let mut broker = TestBroker::start(dir.path());
     broker.run(&["topic", "create", "orders", "--partitions", "1"]);
     // More than a block: of the last one there is a copy.
     produce(&broker, &["orders", "--quiet"], &"lost\n".repeat(10_000));
     broker.terminate();
     let segment = "data/orders-0/00000000000000000000.log";
-    std::fs::remove_file(folder.path().join(segment)).unwrap();
+    std::fs::remove_file(dir.path().join(segment)).unwrap();
     broker.start_again();
     for command in [&["consume", "orders"], &["produce", "orders"]] {
         let mut command = broker.corelog(command);
         command.stderr(Stdio::piped());
         let mut running = Running::start(command);
         running.feed(b"a line\n");
-        let said = running.next_error();
+        let message = running.next_error();
         assert!(
-            said.starts_with("corelog: orders-0: KAFKA_STORAGE_ERROR"),
-            "{said}"
+            message.starts_with("corelog: orders-0: KAFKA_STORAGE_ERROR"),
+            "{message}"
         );
-        assert!(said.contains("corelog log repair"), "{said}");
-        assert!(said.ends_with("trying again"), "{said}");
+        assert!(message.contains("corelog log repair"), "{message}");
+        assert!(message.ends_with("trying again"), "{message}");
     }
 }
 
 #[test]
 fn a_topic_lives_from_create_to_delete() {
-    let folder = tempfile::tempdir().unwrap();
-    let broker = TestBroker::start(folder.path());
+    let dir = tempfile::tempdir().unwrap();
+    let broker = TestBroker::start(dir.path());
     let create = [
         "topic",
         "create",
@@ -145,16 +145,16 @@ fn a_topic_lives_from_create_to_delete() {
 
     let again = broker.output(&create);
     assert_eq!(again.status.code(), Some(1));
-    let said = stderr(&again);
-    assert!(said.contains("TOPIC_ALREADY_EXISTS"), "{said}");
+    let message = stderr(&again);
+    assert!(message.contains("TOPIC_ALREADY_EXISTS"), "{message}");
     assert!(
-        said.contains("it has 3 partitions, as wanted here"),
-        "{said}"
+        message.contains("it has 3 partitions, as wanted here"),
+        "{message}"
     );
-    assert!(said.contains("--if-not-exists"), "{said}");
+    assert!(message.contains("--if-not-exists"), "{message}");
     let other = broker.output(&["topic", "create", "orders", "--partitions", "4"]);
-    let said = stderr(&other);
-    assert!(said.trim_end().ends_with("it has 3 partitions"), "{said}");
+    let message = stderr(&other);
+    assert!(message.trim_end().ends_with("it has 3 partitions"), "{message}");
     broker.run(&["topic", "create", "orders", "--if-not-exists"]);
 
     let listed = json(&broker.run(&["topic", "list", "--format", "json"]));
@@ -185,8 +185,8 @@ fn a_topic_lives_from_create_to_delete() {
 
 #[test]
 fn a_topic_gets_more_partitions_and_never_fewer() {
-    let folder = tempfile::tempdir().unwrap();
-    let broker = TestBroker::start(folder.path());
+    let dir = tempfile::tempdir().unwrap();
+    let broker = TestBroker::start(dir.path());
     broker.run(&["topic", "create", "orders", "--partitions", "2"]);
     produce(&broker, &["orders", "--partition", "1"], "old\n");
     let add = |count: &str, more: &[&str]| {
@@ -215,14 +215,14 @@ fn a_topic_gets_more_partitions_and_never_fewer() {
     assert_eq!(lines, ["new", "old"]);
 
     for (count, more) in [("4", &[][..]), ("3", &["--dry-run"])] {
-        let refused = add(count, more);
-        assert_eq!(refused.status.code(), Some(1));
-        assert!(refused.stdout.is_empty());
-        let said = stderr(&refused);
+        let rejected = add(count, more);
+        assert_eq!(rejected.status.code(), Some(1));
+        assert!(rejected.stdout.is_empty());
+        let message = stderr(&rejected);
         let expected = format!(
             "orders: INVALID_PARTITIONS: topic `orders` has 4 partitions, {count} would not be more"
         );
-        assert!(said.contains(&expected), "{said}");
+        assert!(message.contains(&expected), "{message}");
     }
     assert_eq!(add("0", &[]).status.code(), Some(2));
     let absent = ["topic", "add-partitions", "absent", "--count", "9"];
@@ -233,8 +233,8 @@ fn a_topic_gets_more_partitions_and_never_fewer() {
 
 #[test]
 fn settings_are_shown_with_their_source_set_and_unset() {
-    let folder = tempfile::tempdir().unwrap();
-    let broker = TestBroker::start(folder.path());
+    let dir = tempfile::tempdir().unwrap();
+    let broker = TestBroker::start(dir.path());
     broker.run(&["topic", "create", "orders"]);
     let describe = |arguments: &[&str]| {
         let arguments = [&["config", "describe"], arguments].concat();
@@ -284,11 +284,11 @@ fn settings_are_shown_with_their_source_set_and_unset() {
         ),
         ("segment.size=1", "`segment.size` is not a topic setting"),
     ] {
-        let refused = broker.output(&[&set[..], &["retention.ms=5", bad]].concat());
-        assert_eq!(refused.status.code(), Some(1));
-        let said = stderr(&refused);
-        assert!(said.contains("orders: INVALID_CONFIG"), "{said}");
-        assert!(said.contains(expected), "{said}");
+        let rejected = broker.output(&[&set[..], &["retention.ms=5", bad]].concat());
+        assert_eq!(rejected.status.code(), Some(1));
+        let message = stderr(&rejected);
+        assert!(message.contains("orders: INVALID_CONFIG"), "{message}");
+        assert!(message.contains(expected), "{message}");
     }
     broker.run(&[
         "config",
@@ -303,7 +303,7 @@ fn settings_are_shown_with_their_source_set_and_unset() {
     assert_eq!(left[0]["name"], "cleanup.policy");
 
     let broker_settings = describe(&["--broker", "1"]);
-    let data_dir = format!("data.dir  {}", folder.path().display());
+    let data_dir = format!("data.dir  {}", dir.path().display());
     assert!(
         broker_settings.lines().any(|line| {
             let columns: Vec<&str> = line.split_whitespace().collect();
@@ -316,17 +316,17 @@ fn settings_are_shown_with_their_source_set_and_unset() {
     assert!(stderr(&absent).contains("absent: UNKNOWN_TOPIC_OR_PARTITION"));
     let other = broker.output(&["config", "describe", "--broker", "7"]);
     assert_eq!(other.status.code(), Some(1));
-    let said = stderr(&other);
+    let message = stderr(&other);
     assert!(
-        said.contains("broker 7: INVALID_REQUEST: this is broker 1"),
-        "{said}"
+        message.contains("broker 7: INVALID_REQUEST: this is broker 1"),
+        "{message}"
     );
 }
 
 #[test]
 fn the_oldest_records_are_deleted_partition_by_partition() {
-    let folder = tempfile::tempdir().unwrap();
-    let broker = TestBroker::start(folder.path());
+    let dir = tempfile::tempdir().unwrap();
+    let broker = TestBroker::start(dir.path());
     broker.run(&["topic", "create", "orders", "--partitions", "2"]);
     produce(&broker, &["orders", "--partition", "0"], "a\nb\nc\nd\n");
     produce(&broker, &["orders", "--partition", "1"], "e\n");
@@ -341,25 +341,25 @@ fn the_oldest_records_are_deleted_partition_by_partition() {
     let both = broker.output(&[&delete[..], &["4"]].concat());
     assert_eq!(both.status.code(), Some(1));
     assert_eq!(both.stdout, b"orders-0 starts at 4\n");
-    let said = stderr(&both);
-    assert!(said.contains("OFFSET_OUT_OF_RANGE"), "{said}");
-    assert!(said.contains("from 0 up to the high watermark 1"), "{said}");
+    let message = stderr(&both);
+    assert!(message.contains("OFFSET_OUT_OF_RANGE"), "{message}");
+    assert!(message.contains("from 0 up to the high watermark 1"), "{message}");
 
     let all = broker.run(&[&delete[..], &["end", "--format", "json"]].concat());
     let all = json(&all);
     assert_eq!(all[0]["log_start_offset"], 4);
     assert_eq!(all[1]["log_start_offset"], 1);
     for wrong in ["-1", "start", "1.5"] {
-        let refused =
+        let rejected =
             broker.output(&[&delete[..3], &[format!("--before={wrong}").as_str()]].concat());
-        assert_eq!(refused.status.code(), Some(2), "{wrong}");
+        assert_eq!(rejected.status.code(), Some(2), "{wrong}");
     }
 }
 
 #[test]
 fn lines_are_read_from_the_place_asked_for() {
-    let folder = tempfile::tempdir().unwrap();
-    let broker = TestBroker::start(folder.path());
+    let dir = tempfile::tempdir().unwrap();
+    let broker = TestBroker::start(dir.path());
     broker.run(&["topic", "create", "orders", "--partitions", "2"]);
     let acknowledged = produce(&broker, &["orders", "--partition", "1"], "a\nb\nc\nd\n");
     assert_eq!(acknowledged, ["1\t0", "1\t1", "1\t2", "1\t3"]);
@@ -384,8 +384,8 @@ fn lines_are_read_from_the_place_asked_for() {
 
 #[test]
 fn keys_are_split_from_lines_and_printed() {
-    let folder = tempfile::tempdir().unwrap();
-    let broker = TestBroker::start(folder.path());
+    let dir = tempfile::tempdir().unwrap();
+    let broker = TestBroker::start(dir.path());
     broker.run(&["topic", "create", "orders", "--partitions", "8"]);
     let arguments = ["orders", "--key-separator", ": ", "--compression", "lz4"];
     let input = "foobar: 1\nfoobar: 2\n21: 3\n";
@@ -401,8 +401,8 @@ fn keys_are_split_from_lines_and_printed() {
 
 #[test]
 fn an_interrupt_ends_produce_with_its_acknowledgements_and_consume_with_success() {
-    let folder = tempfile::tempdir().unwrap();
-    let broker = TestBroker::start(folder.path());
+    let dir = tempfile::tempdir().unwrap();
+    let broker = TestBroker::start(dir.path());
     broker.run(&["topic", "create", "orders", "--partitions", "1"]);
     let mut producing = Running::start(broker.corelog(&["produce", "orders"]));
     producing.feed(b"a\nb\n");
@@ -418,8 +418,8 @@ fn an_interrupt_ends_produce_with_its_acknowledgements_and_consume_with_success(
 
 #[test]
 fn what_does_not_exist_is_named_at_once() {
-    let folder = tempfile::tempdir().unwrap();
-    let broker = TestBroker::start(folder.path());
+    let dir = tempfile::tempdir().unwrap();
+    let broker = TestBroker::start(dir.path());
     for arguments in [&["produce", "absent"], &["consume", "absent"]] {
         let output = broker.output(arguments);
         assert_eq!(output.status.code(), Some(1));
@@ -435,32 +435,32 @@ fn what_does_not_exist_is_named_at_once() {
 }
 
 #[test]
-fn a_port_for_others_is_told_at_once_with_the_right_one() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut broker = TestBroker::start_with_kafka(folder.path());
+fn a_port_for_others_is_reported_at_once_with_the_right_one() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut broker = TestBroker::start_with_kafka(dir.path());
     // With ports of their own choice, as most have them.
     broker.terminate();
     broker.start_again();
     let kafka = broker.kafka.unwrap().to_string();
     for command in [&["topic", "list"][..], &["consume", "orders"]] {
-        let refused = corelog(&[command, &["-b", &kafka]].concat())
+        let rejected = corelog(&[command, &["-b", &kafka]].concat())
             .output()
             .unwrap();
-        assert_eq!(refused.status.code(), Some(1));
-        let said = stderr(&refused);
+        assert_eq!(rejected.status.code(), Some(1));
+        let message = stderr(&rejected);
         let expected = format!(
             "{kafka} is for Kafka's clients; native clients connect to {}\n",
             broker.address
         );
-        assert!(said.ends_with(&expected), "{said}");
-        assert!(!said.contains("trying again"), "{said}");
+        assert!(message.ends_with(&expected), "{message}");
+        assert!(!message.contains("trying again"), "{message}");
     }
 }
 
 #[test]
 fn the_cluster_is_shown_with_its_cores_and_what_they_hold() {
-    let folder = tempfile::tempdir().unwrap();
-    let broker = TestBroker::start(folder.path());
+    let dir = tempfile::tempdir().unwrap();
+    let broker = TestBroker::start(dir.path());
     broker.run(&["topic", "create", "orders", "-p", "5"]);
     produce(&broker, &["orders", "-q"], "one\n");
     let cluster = json(&broker.run(&["cluster", "describe", "--format", "json"]));
@@ -484,8 +484,8 @@ fn the_cluster_is_shown_with_its_cores_and_what_they_hold() {
 
 #[test]
 fn a_setting_that_was_mistyped_is_answered_with_the_one_that_was_meant() {
-    let folder = tempfile::tempdir().unwrap();
-    let broker = TestBroker::start(folder.path());
+    let dir = tempfile::tempdir().unwrap();
+    let broker = TestBroker::start(dir.path());
     broker.run(&["topic", "create", "orders"]);
     for (setting, meant) in [
         ("retention.byte=5", "did you mean `retention.bytes`?"),
@@ -493,17 +493,17 @@ fn a_setting_that_was_mistyped_is_answered_with_the_one_that_was_meant() {
         ("retention.bytes=1GB", "did you mean `1GiB`?"),
         ("retention.ms=30m", "did you mean `30min`?"),
     ] {
-        for refused in [
+        for rejected in [
             broker.output(&["config", "set", "--topic", "orders", setting]),
             broker.output(&["topic", "create", "payments", "--config", setting]),
         ] {
-            let said = stderr(&refused);
-            assert!(said.contains(meant), "{said}");
+            let message = stderr(&rejected);
+            assert!(message.contains(meant), "{message}");
         }
     }
-    let refused = broker.output(&["topic", "list", "-X", "client.ids=me"]);
-    assert_eq!(refused.status.code(), Some(2));
-    assert!(stderr(&refused).contains("did you mean `client.id`?"));
+    let rejected = broker.output(&["topic", "list", "-X", "client.ids=me"]);
+    assert_eq!(rejected.status.code(), Some(2));
+    assert!(stderr(&rejected).contains("did you mean `client.id`?"));
 }
 
 #[test]
@@ -519,8 +519,8 @@ fn shells_and_man_learn_the_command_line_from_itself() {
     }
     assert!(printed(&["man"]).contains("corelog\\-consume(1)"));
     assert!(printed(&["man", "consume"]).contains(".TH corelog-consume 1"));
-    let folder = tempfile::tempdir().unwrap();
-    let pages = folder.path().join("man1");
+    let dir = tempfile::tempdir().unwrap();
+    let pages = dir.path().join("man1");
     printed(&["man", pages.to_str().unwrap()]);
     let page = std::fs::read_to_string(pages.join("corelog-consume.1")).unwrap();
     assert!(page.contains("exit\\-at\\-end"), "{page}");

@@ -23,12 +23,12 @@ struct Fixture {
 
 impl Fixture {
     fn open() -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        let broker = TestBroker::start(folder.path());
+        let dir = tempfile::tempdir().unwrap();
+        let broker = TestBroker::start(dir.path());
         broker.run(&["topic", "create", "orders", "--partitions", "2"]);
         Self {
             broker,
-            _folder: folder,
+            _folder: dir,
         }
     }
 
@@ -56,8 +56,8 @@ impl Fixture {
 
     /// What it prints; it must succeed.
     fn group_says(&self, arguments: &[&str]) -> String {
-        let said = self.broker.run(&[&["group"], arguments].concat());
-        String::from_utf8(said).unwrap()
+        let message = self.broker.run(&[&["group"], arguments].concat());
+        String::from_utf8(message).unwrap()
     }
 
     fn group_json(&self, arguments: &[&str]) -> Value {
@@ -79,11 +79,11 @@ impl Fixture {
 /// Of each partition of a description or a plan: its number and these two fields.
 fn of_partitions(offsets: &Value, fields: [&str; 2]) -> Vec<(i64, [Option<i64>; 2])> {
     let offsets = offsets.as_array().unwrap();
-    let told = offsets.iter().map(|it| {
+    let reported = offsets.iter().map(|it| {
         let partition = it["partition"].as_i64().unwrap();
         (partition, fields.map(|field| it[field].as_i64()))
     });
-    told.collect()
+    reported.collect()
 }
 
 #[test]
@@ -187,15 +187,15 @@ fn a_new_group_begins_where_it_is_told() {
     assert_eq!(shop.bill(&["--from", "end"]), ["new"]);
 
     let consume = ["consume", "orders", "--group", "billing"];
-    let refused = shop
+    let rejected = shop
         .broker
         .output(&[&consume[..], &["--from", "7"]].concat());
-    assert_eq!(refused.status.code(), Some(2));
-    assert!(stderr(&refused).contains("reset-offsets billing"));
-    let refused = shop
+    assert_eq!(rejected.status.code(), Some(2));
+    assert!(stderr(&rejected).contains("reset-offsets billing"));
+    let rejected = shop
         .broker
         .output(&[&consume[..], &["--partition", "0"]].concat());
-    assert_eq!(refused.status.code(), Some(2));
+    assert_eq!(rejected.status.code(), Some(2));
     let absent = shop
         .broker
         .output(&["consume", "absent", "--group", "billing"]);
@@ -310,12 +310,12 @@ fn offsets_of_a_group_with_members_stay_theirs() {
         planned.contains("group billing has 1 member: stop them before"),
         "{planned}"
     );
-    let refused = shop.group(&[&reset[..], &["--execute"]].concat());
-    assert_eq!(refused.status.code(), Some(1));
-    assert!(stderr(&refused).contains("group billing has 1 member"));
-    let refused = shop.group(&["delete", "billing"]);
-    assert_eq!(refused.status.code(), Some(1));
-    assert!(stderr(&refused).contains("group billing: NON_EMPTY_GROUP"));
+    let rejected = shop.group(&[&reset[..], &["--execute"]].concat());
+    assert_eq!(rejected.status.code(), Some(1));
+    assert!(stderr(&rejected).contains("group billing has 1 member"));
+    let rejected = shop.group(&["delete", "billing"]);
+    assert_eq!(rejected.status.code(), Some(1));
+    assert!(stderr(&rejected).contains("group billing: NON_EMPTY_GROUP"));
     drop(member);
 }
 
@@ -373,9 +373,9 @@ fn what_is_not_there_is_named() {
             "absent: UNKNOWN_TOPIC_OR_PARTITION",
         ),
     ] {
-        let refused = shop.group(arguments);
-        assert_eq!(refused.status.code(), Some(1), "{arguments:?}");
-        let said = stderr(&refused);
-        assert!(said.contains(expected), "{arguments:?}: {said}");
+        let rejected = shop.group(arguments);
+        assert_eq!(rejected.status.code(), Some(1), "{arguments:?}");
+        let message = stderr(&rejected);
+        assert!(message.contains(expected), "{arguments:?}: {message}");
     }
 }

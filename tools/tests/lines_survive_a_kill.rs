@@ -38,8 +38,8 @@ struct Consumed {
 
 #[test]
 fn every_acknowledged_line_is_read_back_where_it_was_acknowledged() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut broker = TestBroker::start(folder.path());
+    let dir = tempfile::tempdir().unwrap();
+    let mut broker = TestBroker::start(dir.path());
     broker.run(&["topic", "create", "lines", "--partitions", "8"]);
 
     let mut producing = Running::start(broker.corelog(&["produce", "lines"]));
@@ -94,8 +94,8 @@ fn every_acknowledged_line_is_read_back_where_it_was_acknowledged() {
 
 #[test]
 fn with_one_partition_and_no_kill_the_output_is_the_input_byte_for_byte() {
-    let folder = tempfile::tempdir().unwrap();
-    let broker = TestBroker::start(folder.path());
+    let dir = tempfile::tempdir().unwrap();
+    let broker = TestBroker::start(dir.path());
     let mut input = text(0..LINES).into_bytes();
     // Lines may be binary.
     input.extend_from_slice(b"\xff\x00\xfe\r\n\n");

@@ -11,12 +11,12 @@ use corelog_protocol::{LeaderEpoch, Offset, PartitionIndex, ShardId, TopicId};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::log_folder::{assert_damage, batches, damages, flip, log, segment, verify};
+use crate::log_directory::{assert_damage, batches, damages, flip, log, segment, verify};
 
 /// A data directory with one partition, after these steps and a clean shutdown.
-fn folder_after(steps: impl AsyncFnOnce(&PartitionLog) + Send + 'static) -> TempDir {
-    let folder = tempfile::tempdir().unwrap();
-    let root = folder.path().to_owned();
+fn directory_after(steps: impl AsyncFnOnce(&PartitionLog) + Send + 'static) -> TempDir {
+    let dir = tempfile::tempdir().unwrap();
+    let root = dir.path().to_owned();
     let run = move || async move {
         let storage = Storage::real(root).await.unwrap();
         let id = TopicPartition {
@@ -38,7 +38,7 @@ fn folder_after(steps: impl AsyncFnOnce(&PartitionLog) + Send + 'static) -> Temp
     };
     let shard = launch_shard(ExecutorOptions::default(), run).unwrap();
     shard.join().unwrap();
-    folder
+    dir
 }
 
 /// Offsets 0 to 19 of epoch 1, and 50 to 69 of epoch 3.
@@ -56,52 +56,52 @@ fn dumped(path: &Path, kind: &str) -> Vec<Value> {
 
 /// The report of a directory whose only damage is that it was written without a broker.
 #[track_caller]
-fn verify_log(folder: &Path) -> Value {
-    let (_, report) = verify(folder);
+fn verify_log(dir: &Path) -> Value {
+    let (_, report) = verify(dir);
     let missing = ("meta.properties".to_owned(), "it is missing".to_owned());
     assert_eq!(damages(&report), [missing], "{report:#}");
     report
 }
 
 #[track_caller]
-fn assert_is_well(folder: &Path) {
-    verify_log(folder);
+fn assert_is_well(dir: &Path) {
+    verify_log(dir);
     let accept = ["repair", "--partition", "events-0", "--accept", "--apply"];
-    let checkpoint = || fs::read(folder.join("journal/shard-0.checkpoint")).unwrap();
+    let checkpoint = || fs::read(dir.join("journal/shard-0.checkpoint")).unwrap();
     let before = checkpoint();
-    let output = log(&accept, folder);
+    let output = log(&accept, dir);
     assert!(output.status.success(), "{output:?}");
     assert!(checkpoint() == before, "{output:?}");
 }
 
 #[test]
 fn gaps_the_high_watermark_and_dropped_tombstones_are_shown() {
-    let folder = folder_after(async |log| {
+    let dir = directory_after(async |log| {
         log.note_dropped_tombstones(Offset::new(45));
         copy_with_a_gap(log).await;
         log.set_high_watermark(Offset::new(60));
     });
-    let journal = folder.path().join("journal");
+    let journal = dir.path().join("journal");
     let partitions = dumped(&journal.join("shard-0.checkpoint"), "partition");
     assert_eq!(partitions[0]["high_watermark"], 60);
     assert_eq!(partitions[0]["dropped_tombstones_end"], 45);
     let entries = dumped(&journal.join("shard-0-0.journal"), "entry");
     assert_eq!(entries[0]["has_gaps"], true);
-    assert_is_well(folder.path());
+    assert_is_well(dir.path());
 }
 
 #[test]
 fn a_log_that_was_cut_back_into_a_gap_is_well() {
-    let folder = folder_after(async |log| {
+    let dir = directory_after(async |log| {
         copy_with_a_gap(log).await;
         log.truncate(Offset::new(35)).await.unwrap();
     });
-    assert_is_well(folder.path());
+    assert_is_well(dir.path());
 }
 
 #[test]
 fn a_segment_that_was_closed_after_a_cut_into_a_gap_is_well() {
-    let folder = folder_after(async |log| {
+    let dir = directory_after(async |log| {
         copy_with_a_gap(log).await;
         log.truncate(Offset::new(35)).await.unwrap();
         assert!(log.roll_idle());
@@ -109,46 +109,46 @@ fn a_segment_that_was_closed_after_a_cut_into_a_gap_is_well() {
     });
     // Nothing says yet that this log has gaps.
     assert_damage(
-        folder.path(),
+        dir.path(),
         "00000000000000000035.log",
         "from 20 up to 35",
     );
-    let compacted = folder
+    let compacted = dir
         .path()
         .join("data/events-0/cleaner-offset-checkpoint");
     fs::write(compacted, "0\n1\nevents 0 0\n").unwrap();
-    verify_log(folder.path());
+    verify_log(dir.path());
 }
 
 #[test]
 fn offsets_that_are_missing_before_the_log_start_are_no_damage() {
-    let folder = folder_after(async |log| {
+    let dir = directory_after(async |log| {
         log.append_as_is(&batches(0, 20, 1)).await.unwrap();
         log.start_anew_at(Offset::new(500)).await.unwrap();
         log.append_as_is(&batches(500, 520, 2)).await.unwrap();
     });
     // Simulates a crash before the segment's removal.
-    let partition = folder.path().join("data/events-0");
+    let partition = dir.path().join("data/events-0");
     fs::write(segment(&partition, 0), batches(0, 20, 1)).unwrap();
-    verify_log(folder.path());
+    verify_log(dir.path());
 }
 
 #[test]
 fn a_file_of_epochs_that_lags_is_no_damage_unless_the_checkpoint_agrees_with_it() {
-    let folder = folder_after(async |log| {
+    let dir = directory_after(async |log| {
         copy_with_a_gap(log).await;
         log.note_epoch(LeaderEpoch::new(7));
     });
-    assert_is_well(folder.path());
-    let partition = folder.path().join("data/events-0");
+    assert_is_well(dir.path());
+    let partition = dir.path().join("data/events-0");
     let file = partition.join("leader-epoch-checkpoint");
     let whole = fs::read(&file).unwrap();
     fs::write(&file, "0\n2\n1 0\n2 10\n").unwrap();
-    let report = verify_log(folder.path());
+    let report = verify_log(dir.path());
     assert_eq!(report["notes"], 1, "{report:#}");
     fs::write(&file, whole).unwrap();
     // The epoch of the third batch becomes 1.
     let third = batches(0, 20, 1).len();
     flip(&segment(&partition, 0), third + 15, 1);
-    assert_damage(folder.path(), "leader-epoch-checkpoint", "epoch 3 begins");
+    assert_damage(dir.path(), "leader-epoch-checkpoint", "epoch 3 begins");
 }

@@ -6,7 +6,7 @@ use corelog_protocol::record::{BatchBuilder, patch_base_offset};
 use corelog_protocol::{Compression, LeaderEpoch, Offset, Timestamp};
 use serde_json::Value;
 
-use crate::log_folder::{batch, flip, log, segment, write_partition, write_segment};
+use crate::log_directory::{batch, flip, log, segment, write_partition, write_segment};
 
 fn lines(output: &[u8]) -> Vec<Value> {
     let text = std::str::from_utf8(output).unwrap();
@@ -40,7 +40,7 @@ fn commit_marker(base: i64) -> Vec<u8> {
 
 #[test]
 fn batches_and_records_of_every_kind_are_shown() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let mut builder = BatchBuilder::new(Compression::Zstd, 1024);
     let time = Timestamp::new(77);
     builder.append(time, Some(b"gone"), None, &[]).unwrap();
@@ -51,8 +51,8 @@ fn batches_and_records_of_every_kind_are_shown() {
     let mut odd = builder.finish(None).to_vec();
     patch_base_offset(&mut odd, Offset::new(10), LeaderEpoch::new(1));
     let bytes = [batch(0, 10, 1, Compression::Gzip), odd, commit_marker(13)].concat();
-    write_segment(folder.path(), 0, &bytes);
-    let path = segment(folder.path(), 0);
+    write_segment(dir.path(), 0, &bytes);
+    let path = segment(dir.path(), 0);
 
     let output = log(&["dump", "--records", "--format", "json"], &path);
     assert_eq!(output.status.code(), Some(0));
@@ -87,9 +87,9 @@ fn batches_and_records_of_every_kind_are_shown() {
 
 #[test]
 fn part_of_a_segment_can_be_asked_for() {
-    let folder = tempfile::tempdir().unwrap();
-    write_partition(folder.path());
-    let path = segment(folder.path(), 1000);
+    let dir = tempfile::tempdir().unwrap();
+    write_partition(dir.path());
+    let path = segment(dir.path(), 1000);
     let arguments = ["dump", "--format", "json", "--from-offset", "1105"];
     let output = log(&[&arguments[..], &["--max-batches", "2"]].concat(), &path);
     let bases: Vec<_> = lines(&output.stdout)
@@ -100,10 +100,10 @@ fn part_of_a_segment_can_be_asked_for() {
 }
 
 #[test]
-fn a_whole_folder_is_shown_file_for_file() {
-    let folder = tempfile::tempdir().unwrap();
-    write_partition(folder.path());
-    let output = log(&["dump", "--format", "json"], folder.path());
+fn a_whole_directory_is_shown_file_for_file() {
+    let dir = tempfile::tempdir().unwrap();
+    write_partition(dir.path());
+    let output = log(&["dump", "--format", "json"], dir.path());
     let all = lines(&output.stdout);
     assert_eq!(of_kind(&all, "batch").len(), 300);
     assert!(!of_kind(&all, "offset_entry").is_empty());
@@ -113,10 +113,10 @@ fn a_whole_folder_is_shown_file_for_file() {
 }
 
 #[test]
-fn damage_is_shown_and_told_by_the_exit_code() {
-    let folder = tempfile::tempdir().unwrap();
-    write_partition(folder.path());
-    let path = segment(folder.path(), 0);
+fn damage_is_shown_and_reported_by_the_exit_code() {
+    let dir = tempfile::tempdir().unwrap();
+    write_partition(dir.path());
+    let path = segment(dir.path(), 0);
     flip(&path, 90, 1);
     let output = log(&["dump", "--records", "--format", "json"], &path);
     assert_eq!(output.status.code(), Some(1));
@@ -125,13 +125,13 @@ fn damage_is_shown_and_told_by_the_exit_code() {
     assert_eq!(of_kind(&all, "batch")[1]["is_valid"], true);
 
     for garbage in [&b"CLCP\x02\x00"[..], b"", &[0xff; 100]] {
-        let path = folder.path().join("start.checkpoint");
+        let path = dir.path().join("start.checkpoint");
         fs::write(&path, garbage).unwrap();
         assert_eq!(log(&["dump"], &path).status.code(), Some(1));
-        let path = folder.path().join("start.blocks");
+        let path = dir.path().join("start.blocks");
         fs::write(&path, garbage).unwrap();
         assert_eq!(log(&["dump"], &path).status.code(), Some(1));
-        let path = folder.path().join("shard-0-0.journal");
+        let path = dir.path().join("shard-0-0.journal");
         fs::write(&path, garbage).unwrap();
         assert_eq!(
             log(&["dump"], &path).status.code(),

@@ -11,8 +11,8 @@ use corelog_protocol::Compression;
 use corelog_protocol::record::split_batches;
 
 use crate::harness::{TestBroker, Running};
-use crate::log_folder;
-use crate::log_folder::{
+use crate::log_directory;
+use crate::log_directory::{
     batch, batches, flip, positions, segment, verify, write_partition, write_segment,
 };
 
@@ -31,21 +31,21 @@ fn repair(path: &Path, options: &[&str]) -> (i32, String) {
         .args(options)
         .output()
         .unwrap();
-    let said = [output.stdout, output.stderr].concat();
+    let message = [output.stdout, output.stderr].concat();
     (
         output.status.code().unwrap(),
-        String::from_utf8(said).unwrap(),
+        String::from_utf8(message).unwrap(),
     )
 }
 
-fn files_below(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+fn files_below(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut files = BTreeMap::new();
-    let mut folders = vec![folder.to_owned()];
-    while let Some(folder) = folders.pop() {
-        for entry in fs::read_dir(folder).unwrap() {
+    let mut directories = vec![dir.to_owned()];
+    while let Some(dir) = directories.pop() {
+        for entry in fs::read_dir(dir).unwrap() {
             let path = entry.unwrap().path();
             if path.is_dir() {
-                folders.push(path);
+                directories.push(path);
             } else {
                 files.insert(path.clone(), fs::read(path).unwrap());
             }
@@ -68,26 +68,26 @@ fn quarantined(root: &Path) -> BTreeMap<String, Vec<u8>> {
 /// Asserts that a dry run changes nothing, the repair fixes everything, and a second repair is a
 /// no-op.
 #[track_caller]
-fn assert_mends(root: &Path, what: &str) {
+fn assert_repairs(root: &Path, what: &str) {
     let before = files_below(root);
-    let (code, said) = repair(root, &[]);
-    assert_eq!(code, 1, "{said}");
-    assert!(said.contains("would") && said.contains(what), "{said}");
+    let (code, message) = repair(root, &[]);
+    assert_eq!(code, 1, "{message}");
+    assert!(message.contains("would") && message.contains(what), "{message}");
     assert!(files_below(root) == before, "files changed without --apply");
-    let (code, said) = repair(root, &["--apply"]);
-    assert_eq!(code, 0, "{said}");
-    assert!(said.contains("done"), "{said}");
+    let (code, message) = repair(root, &["--apply"]);
+    assert_eq!(code, 0, "{message}");
+    assert!(message.contains("done"), "{message}");
     let (code, report) = verify(root);
     assert_eq!(code, 0, "{report:#}");
     assert_eq!(repair(root, &["--apply"]).0, 0);
 }
 
 #[test]
-fn a_folder_that_is_well_is_left_alone() {
+fn a_directory_that_is_well_is_left_alone() {
     let (root, _) = foreign();
     let before = files_below(root.path());
-    let (code, said) = repair(root.path(), &["--apply"]);
-    assert_eq!((code, said.trim()), (0, "Nothing is to be mended."));
+    let (code, message) = repair(root.path(), &["--apply"]);
+    assert_eq!((code, message.trim()), (0, "Nothing is to be mended."));
     assert!(files_below(root.path()) == before);
 }
 
@@ -98,7 +98,7 @@ fn a_torn_end_is_cut_and_kept() {
     let whole = fs::read(&path).unwrap();
     let tear = &batch(3000, 10, 4, Compression::None)[..77];
     fs::write(&path, [&whole, tear].concat()).unwrap();
-    assert_mends(root.path(), "cut its last 77 bytes");
+    assert_repairs(root.path(), "cut its last 77 bytes");
     assert_eq!(fs::read(&path).unwrap(), whole);
     let kept = quarantined(root.path());
     let name = format!("00000000000000002000.log.from-byte-{}", whole.len());
@@ -114,7 +114,7 @@ fn a_damaged_batch_leaves_the_service_and_the_others_stay() {
     let damaged = fs::read(&path).unwrap();
     let checksums = path.with_extension("checksums");
     fs::write(&checksums, "of the bytes as they were").unwrap();
-    assert_mends(root.path(), "keep all of it but");
+    assert_repairs(root.path(), "keep all of it but");
     let (_, report) = verify(root.path());
     assert_eq!(report["records"], 2990);
     assert_eq!(report["gaps"], 1, "the ten records of the batch");
@@ -129,8 +129,8 @@ fn a_damaged_batch_leaves_the_service_and_the_others_stay() {
 fn segments_that_overlap_leave_the_service() {
     let (root, partition) = foreign();
     write_segment(&partition, 1500, &batches(1500, 1600, 1));
-    let (code, said) = repair(root.path(), &["--apply"]);
-    assert_eq!(code, 0, "{said}");
+    let (code, message) = repair(root.path(), &["--apply"]);
+    assert_eq!(code, 0, "{message}");
     let (code, report) = verify(root.path());
     assert_eq!((code, &report["records"]), (1, &3000.into()), "{report:#}");
 }
@@ -172,15 +172,15 @@ fn a_turned_bit_in_a_header_is_turned_back() {
         flip(&path, at + byte, bit);
         let damaged = fs::read(&path).unwrap();
         let (_, report) = verify(root.path());
-        let told = log_folder::damages(&report);
-        let told: Vec<_> = told.iter().filter(|it| it.0.ends_with(".log")).collect();
-        assert_eq!(told.len(), 1, "one wrong header is told once: {told:#?}");
+        let reported = log_directory::damages(&report);
+        let reported: Vec<_> = reported.iter().filter(|it| it.0.ends_with(".log")).collect();
+        assert_eq!(reported.len(), 1, "one wrong header is told once: {reported:#?}");
         let field = match byte < 8 {
             true => "base offset",
             false => "leader epoch",
         };
         let what = format!("the batch at byte {at} has {field}");
-        assert_mends(root.path(), &what);
+        assert_repairs(root.path(), &what);
         assert_eq!(fs::read(&path).unwrap(), whole, "byte {byte}, bit {bit}");
         assert_eq!(records(&partition), all);
         let kept = quarantined(root.path());
@@ -198,7 +198,7 @@ fn a_batch_with_the_offsets_of_another_place_leaves_alone() {
         let mut bytes = fs::read(&path).unwrap();
         bytes[at..at + 8].copy_from_slice(&claimed.to_be_bytes());
         fs::write(&path, bytes).unwrap();
-        assert_mends(root.path(), "keep all of it but");
+        assert_repairs(root.path(), "keep all of it but");
         let expected: Vec<i64> = (0..1500).chain(1510..3000).collect();
         assert_eq!(records(&partition), expected, "{claimed}");
     }
@@ -211,7 +211,7 @@ fn a_turned_bit_at_the_end_of_a_segment_leaves_the_next_segment_alone() {
     let path = segment(&partition, 1000);
     let whole = fs::read(&path).unwrap();
     flip(&path, *positions(&path).last().unwrap() + 5, 6);
-    assert_mends(
+    assert_repairs(
         root.path(),
         "has base offset 4196294 where those before and behind",
     );
@@ -232,7 +232,7 @@ fn a_length_that_swallows_other_batches_takes_none_of_them_along() {
     bytes[at..at + 4].copy_from_slice(&swallowing.to_be_bytes());
     assert!(positions[50] + (swallowing as usize) < bytes.len());
     fs::write(&path, bytes).unwrap();
-    assert_mends(root.path(), "keep all of it but");
+    assert_repairs(root.path(), "keep all of it but");
     let expected: Vec<i64> = (0..1500).chain(1510..3000).collect();
     assert_eq!(records(&partition), expected);
 }
@@ -264,16 +264,16 @@ fn a_header_that_is_not_what_was_written_and_may_be_right_is_left() {
     assert_eq!(verify(root.path()).0, 0);
     // The last batch has epoch 5 instead of 4: nothing behind it says otherwise.
     flip(&path, *positions(&path).last().unwrap() + 15, 0);
-    log_folder::assert_damage(
+    log_directory::assert_damage(
         root.path(),
         "00000000000000002000.log",
         "is not what was written",
     );
     let before = files_below(root.path());
-    let (code, said) = repair(root.path(), &["--apply"]);
+    let (code, message) = repair(root.path(), &["--apply"]);
     assert_eq!(code, 1);
-    assert!(said.contains("nothing tells which"), "{said}");
-    assert!(files_below(root.path()) == before, "{said}");
+    assert!(message.contains("nothing tells which"), "{message}");
+    assert!(files_below(root.path()) == before, "{message}");
 }
 
 #[test]
@@ -284,7 +284,7 @@ fn checksums_that_are_damaged_leave() {
     let checksums = path.with_extension("checksums");
     flip(&checksums, 30, 2);
     let damaged = fs::read(&checksums).unwrap();
-    assert_mends(root.path(), "its checksum is wrong");
+    assert_repairs(root.path(), "its checksum is wrong");
     assert!(!checksums.exists());
     let kept = quarantined(root.path());
     assert_eq!(kept["00000000000000001000.checksums"], damaged);
@@ -314,8 +314,8 @@ fn a_swap_that_is_whole_is_left_to_the_next_start() {
     let (code, report) = verify(root.path());
     assert_eq!((code, &report["notes"]), (0, &1.into()), "{report:#}");
     assert_eq!(report["records"], 1600, "the swap's, not the source's");
-    let (code, said) = repair(root.path(), &["--apply"]);
-    assert_eq!((code, said.trim()), (0, "Nothing is to be mended."));
+    let (code, message) = repair(root.path(), &["--apply"]);
+    assert_eq!((code, message.trim()), (0, "Nothing is to be mended."));
     assert!(swap.exists());
 }
 
@@ -328,12 +328,12 @@ fn a_damaged_swap_whose_sources_are_there_leaves() {
         let length = fs::metadata(&swap).unwrap().len();
         flip(&swap, usize::try_from(length).unwrap() - from_end, 3);
         let damaged = fs::read(&swap).unwrap();
-        log_folder::assert_damage(
+        log_directory::assert_damage(
             root.path(),
             "00000000000000000000.log.swap",
             "they are all there",
         );
-        assert_mends(root.path(), "the segments it was to replace are all there");
+        assert_repairs(root.path(), "the segments it was to replace are all there");
         assert!(!swap.exists());
         assert_eq!(records(&partition), (0..3000).collect::<Vec<_>>());
         let kept = quarantined(root.path());
@@ -349,12 +349,12 @@ fn a_damaged_swap_whose_sources_are_gone_is_the_segment() {
     flip(&swap, batch(0, 10, 1, Compression::None).len() + 90, 3);
     let damaged = fs::read(&swap).unwrap();
     remove_segment(&partition, 1000);
-    log_folder::assert_damage(
+    log_directory::assert_damage(
         root.path(),
         "00000000000000000000.log.swap",
         "not all of them are there",
     );
-    assert_mends(
+    assert_repairs(
         root.path(),
         "it takes the place of the segments it was to replace",
     );
@@ -370,17 +370,17 @@ fn a_damaged_swap_whose_sources_are_gone_is_the_segment() {
 /// rewrites its segment. Truncating it would drop extents that exist nowhere else.
 #[test]
 fn a_partition_that_only_the_journal_knows_is_left_to_the_broker() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut broker = TestBroker::start(folder.path());
+    let dir = tempfile::tempdir().unwrap();
+    let mut broker = TestBroker::start(dir.path());
     broker.run(&["topic", "create", "events", "--partitions", "1"]);
     produce(&broker, 0..100);
     broker.kill();
-    let partition = folder.path().join("data/events-0");
+    let partition = dir.path().join("data/events-0");
     let mut torn = batch(0, 10, 0, Compression::None);
     torn.truncate(torn.len() - 5);
     fs::write(segment(&partition, 0), torn).unwrap();
 
-    let (code, report) = verify(folder.path());
+    let (code, report) = verify(dir.path());
     assert_eq!(code, 0, "the replay decides: {report:#}");
     assert_ne!(report["notes"], 0);
     let before = files_below(&partition);
@@ -388,13 +388,13 @@ fn a_partition_that_only_the_journal_knows_is_left_to_the_broker() {
         &["--apply"][..],
         &["--partition", "events-0", "--accept", "--apply"],
     ] {
-        let (code, said) = repair(folder.path(), options);
-        assert_eq!(code, 1, "{said}");
-        assert!(said.contains("left"), "{said}");
-        assert!(said.to_lowercase().contains("start"), "{said}");
-        assert!(files_below(&partition) == before, "{said}");
+        let (code, message) = repair(dir.path(), options);
+        assert_eq!(code, 1, "{message}");
+        assert!(message.contains("left"), "{message}");
+        assert!(message.to_lowercase().contains("start"), "{message}");
+        assert!(files_below(&partition) == before, "{message}");
     }
-    broker = TestBroker::start(folder.path());
+    broker = TestBroker::start(dir.path());
     assert_eq!(consumed(&broker).len(), 100);
 }
 
@@ -420,14 +420,14 @@ fn wrong_indexes_and_epochs_are_written_anew() {
     let right = fs::read(&index).unwrap();
     flip(&index, 6, 1);
     fs::write(partition.join("leader-epoch-checkpoint"), "0\n1\n9 0\n").unwrap();
-    assert_mends(root.path(), "write its indexes anew");
+    assert_repairs(root.path(), "write its indexes anew");
     assert_eq!(fs::read(&index).unwrap(), right);
     let epochs = fs::read_to_string(partition.join("leader-epoch-checkpoint")).unwrap();
     assert_eq!(epochs, "0\n2\n1 0\n4 2000\n");
 }
 
 #[test]
-fn mistakes_of_the_command_line_are_told() {
+fn mistakes_of_the_command_line_are_reported() {
     let (root, partition) = foreign();
     let cases: [(&Path, &[&str]); 3] = [
         (&root.path().join("missing"), &[]),
@@ -435,8 +435,8 @@ fn mistakes_of_the_command_line_are_told() {
         (&segment(&partition, 0), &["--apply"]),
     ];
     for (path, options) in cases {
-        let (code, said) = repair(path, options);
-        assert_eq!(code, 2, "{said}");
+        let (code, message) = repair(path, options);
+        assert_eq!(code, 2, "{message}");
     }
 }
 
@@ -455,67 +455,67 @@ fn consumed(broker: &TestBroker) -> Vec<String> {
 }
 
 #[test]
-fn a_folder_in_use_is_refused() {
-    let folder = tempfile::tempdir().unwrap();
-    let _broker = TestBroker::start(folder.path());
-    let (code, said) = repair(folder.path(), &["--apply"]);
+fn a_directory_in_use_is_rejected() {
+    let dir = tempfile::tempdir().unwrap();
+    let _broker = TestBroker::start(dir.path());
+    let (code, message) = repair(dir.path(), &["--apply"]);
     assert_eq!(code, 1);
-    assert!(said.contains("is in use by process"), "{said}");
+    assert!(message.contains("is in use by process"), "{message}");
 }
 
 /// The journal loses a group that was flushed, so the partition is suspect. The broker names the
 /// command; after it the partition is served with what the segments hold, and continues.
 #[test]
 fn a_suspect_partition_is_accepted_by_the_command_that_the_broker_names() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut broker = TestBroker::start(folder.path());
+    let dir = tempfile::tempdir().unwrap();
+    let mut broker = TestBroker::start(dir.path());
     broker.run(&["topic", "create", "events", "--partitions", "1"]);
     produce(&broker, 0..100);
     broker.terminate();
-    broker = TestBroker::start(folder.path());
+    broker = TestBroker::start(dir.path());
     assert_eq!(consumed(&broker).len(), 100);
     produce(&broker, 100..150);
     produce(&broker, 150..200);
     broker.kill();
-    damage_first_group(folder.path());
-    broker = TestBroker::start(folder.path());
-    let refused = broker.output(&["consume", "events", "--exit-at-end"]);
-    assert!(!refused.status.success());
+    damage_first_group(dir.path());
+    broker = TestBroker::start(dir.path());
+    let rejected = broker.output(&["consume", "events", "--exit-at-end"]);
+    assert!(!rejected.status.success());
     broker.terminate();
 
-    let (_, report) = verify(folder.path());
-    let mend = report["findings"][0]["mend"].as_str().unwrap().to_owned();
-    let path = folder.path().canonicalize().unwrap();
+    let (_, report) = verify(dir.path());
+    let remedy = report["findings"][0]["mend"].as_str().unwrap().to_owned();
+    let path = dir.path().canonicalize().unwrap();
     let command = format!(
         "corelog log repair {} --partition events-0 --accept --apply",
         path.display()
     );
     assert!(
-        mend.ends_with("--partition events-0 --accept --apply"),
-        "{mend}"
+        remedy.ends_with("--partition events-0 --accept --apply"),
+        "{remedy}"
     );
-    let (code, said) = repair(&path, &[]);
+    let (code, message) = repair(&path, &[]);
     assert_eq!(code, 1);
-    assert!(said.contains(&command), "{said}");
+    assert!(message.contains(&command), "{message}");
     let options = ["--partition", "events-0", "--accept", "--apply"];
-    let (code, said) = repair(&path, &options);
-    assert_eq!(code, 0, "{said}");
+    let (code, message) = repair(&path, &options);
+    assert_eq!(code, 0, "{message}");
 
-    broker = TestBroker::start(folder.path());
+    broker = TestBroker::start(dir.path());
     let lines = consumed(&broker);
     let expected: Vec<String> = (0..100).map(|n| format!("line {n}")).collect();
     assert_eq!(lines[..100], expected, "what the segments held");
     produce(&broker, 500..510);
     broker.kill();
-    broker = TestBroker::start(folder.path());
+    broker = TestBroker::start(dir.path());
     let lines = consumed(&broker);
     assert_eq!(lines.last().unwrap(), "line 509", "it goes on, and lasts");
 }
 
 /// Flips a bit in the body of the last run's first journal group.
-fn damage_first_group(folder: &Path) {
+fn damage_first_group(dir: &Path) {
     let mut found: Vec<(u64, u64, PathBuf, usize)> = Vec::new();
-    for (path, bytes) in files_below(&folder.join("journal")) {
+    for (path, bytes) in files_below(&dir.join("journal")) {
         if path.extension().is_none_or(|it| it != "journal") {
             continue;
         }

@@ -13,7 +13,7 @@ use corelog_protocol::record::{
 use corelog_protocol::{Compression, LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
 use serde_json::{Value, json};
 
-use crate::log_folder::{
+use crate::log_directory::{
     assert_damage, batch, flip, log, positions, segment, verify, write_segment,
 };
 
@@ -79,17 +79,17 @@ fn folder() -> (tempfile::TempDir, PathBuf) {
 #[track_caller]
 fn mend(root: &Path) -> String {
     let output = log(&["repair", "--apply"], root);
-    let said = String::from_utf8(output.stdout).unwrap();
-    assert_eq!(output.status.code(), Some(0), "{said}");
+    let message = String::from_utf8(output.stdout).unwrap();
+    assert_eq!(output.status.code(), Some(0), "{message}");
     let (code, report) = verify(root);
     assert_eq!(code, 0, "{report:#}");
     assert_eq!(log(&["repair"], root).status.code(), Some(0), "it is done");
-    said
+    message
 }
 
 fn quarantined(root: &Path, name: &str) -> Option<Vec<u8>> {
-    let mut folders = fs::read_dir(root.join("quarantine")).ok()?;
-    folders.find_map(|folder| fs::read(folder.unwrap().path().join(name)).ok())
+    let mut directories = fs::read_dir(root.join("quarantine")).ok()?;
+    directories.find_map(|folder| fs::read(folder.unwrap().path().join(name)).ok())
 }
 
 /// Offset, producer and outcome of the markers of a segment.
@@ -228,10 +228,10 @@ fn an_abort_marker_that_is_lost_is_written_again() {
         let (root, partition) = folder();
         let path = segment(&partition, 4);
         flip(&path, positions(&path)[number] + 70, 0);
-        let said = mend(root.path());
+        let message = mend(root.path());
         assert!(
-            said.contains("write the abort markers among them again"),
-            "{said}"
+            message.contains("write the abort markers among them again"),
+            "{message}"
         );
         assert_eq!(markers(&path), [(5, 7, Abort), (7, 8, Abort)]);
         assert_eq!(fs::read(partition.join(LIST)).unwrap(), list(&RIGHT));

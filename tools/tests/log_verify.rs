@@ -8,23 +8,23 @@ use corelog_broker::log::inspect::Checkpoint;
 use corelog_protocol::Compression;
 
 use crate::harness::{TestBroker, Running};
-use crate::log_folder::{
+use crate::log_directory::{
     assert_damage, batch, batches, flip, log, positions, segment, verify, write_partition,
     write_segment,
 };
 
 fn partition() -> (tempfile::TempDir, PathBuf) {
-    let folder = tempfile::tempdir().unwrap();
-    let partition = folder.path().join("events-0");
+    let dir = tempfile::tempdir().unwrap();
+    let partition = dir.path().join("events-0");
     write_partition(&partition);
-    (folder, partition)
+    (dir, partition)
 }
 
 #[test]
-fn a_folder_that_is_well_passes_with_its_totals() {
-    let (folder, partition) = partition();
+fn a_directory_that_is_well_passes_with_its_totals() {
+    let (dir, partition) = partition();
     // The directory of a broker that has several is found in the same way.
-    for path in [&partition, folder.path()] {
+    for path in [&partition, dir.path()] {
         let (code, report) = verify(path);
         assert_eq!(code, 0, "{report:#}");
         assert_eq!(report["segments"], 3);
@@ -34,15 +34,15 @@ fn a_folder_that_is_well_passes_with_its_totals() {
         assert_eq!(report["findings"].as_array().unwrap().len(), 0);
     }
     let output = log(&["verify"], &partition);
-    let said = String::from_utf8(output.stdout).unwrap();
-    assert!(said.contains("All is well."), "{said}");
+    let message = String::from_utf8(output.stdout).unwrap();
+    assert!(message.contains("All is well."), "{message}");
     assert!(output.stderr.is_empty(), "no progress where nobody looks");
 }
 
 #[test]
 fn a_path_without_a_log_is_a_mistake_of_the_command_line() {
-    let folder = tempfile::tempdir().unwrap();
-    for path in [folder.path().to_owned(), folder.path().join("missing")] {
+    let dir = tempfile::tempdir().unwrap();
+    for path in [dir.path().to_owned(), dir.path().join("missing")] {
         for command in ["verify", "dump"] {
             let output = log(&[command], &path);
             assert_eq!(
@@ -53,14 +53,14 @@ fn a_path_without_a_log_is_a_mistake_of_the_command_line() {
             );
         }
     }
-    let stray = folder.path().join("notes.txt");
+    let stray = dir.path().join("notes.txt");
     fs::write(&stray, "hello").unwrap();
     assert_eq!(log(&["verify"], &stray).status.code(), Some(2));
 }
 
 #[test]
-fn a_damaged_batch_is_named_with_its_place_and_what_mends_it() {
-    let (_folder, partition) = partition();
+fn a_damaged_batch_is_named_with_its_place_and_what_repairs_it() {
+    let (_dir, partition) = partition();
     let second = batch(0, 10, 1, Compression::None).len();
     flip(&segment(&partition, 0), second + 100, 3);
     let (code, report) = verify(&partition);
@@ -73,8 +73,8 @@ fn a_damaged_batch_is_named_with_its_place_and_what_mends_it() {
         what.contains("the CRC of the batch of offsets 10 to 19"),
         "{what}"
     );
-    let mend = finding["mend"].as_str().unwrap();
-    assert!(mend.starts_with("corelog log repair "), "{mend}");
+    let remedy = finding["mend"].as_str().unwrap();
+    assert!(remedy.starts_with("corelog log repair "), "{remedy}");
     assert_eq!(report["batches"], 300, "the others were read");
 }
 
@@ -82,7 +82,7 @@ fn a_damaged_batch_is_named_with_its_place_and_what_mends_it() {
 /// contradicts nothing.
 #[test]
 fn no_turned_bit_of_a_segment_goes_unnoticed() {
-    let (_folder, partition) = partition();
+    let (_dir, partition) = partition();
     let path = segment(&partition, 1000);
     let length = fs::metadata(&path).unwrap().len() as usize;
     let first = batch(1000, 10, 1, Compression::None).len();
@@ -104,7 +104,7 @@ fn no_turned_bit_of_a_segment_goes_unnoticed() {
 
 #[test]
 fn cut_segments_are_told_apart_from_torn_ends() {
-    let (_folder, partition) = partition();
+    let (_dir, partition) = partition();
     for (base, expected) in [(1000, "are no batch"), (2000, "bytes at its end are torn")] {
         let path = segment(&partition, base);
         let whole = fs::read(&path).unwrap();
@@ -123,7 +123,7 @@ fn cut_segments_are_told_apart_from_torn_ends() {
 
 #[test]
 fn bytes_between_batches_hide_nothing_behind_them() {
-    let (_folder, partition) = partition();
+    let (_dir, partition) = partition();
     let path = segment(&partition, 1000);
     let mut bytes = fs::read(&path).unwrap();
     let first = batch(1000, 10, 1, Compression::None).len();
@@ -137,7 +137,7 @@ fn bytes_between_batches_hide_nothing_behind_them() {
 /// A length that would need all memory there is.
 #[test]
 fn a_length_that_the_bytes_claim_is_not_believed() {
-    let (_folder, partition) = partition();
+    let (_dir, partition) = partition();
     let path = segment(&partition, 2000);
     let mut bytes = fs::read(&path).unwrap();
     bytes[8..12].copy_from_slice(&i32::MAX.to_be_bytes());
@@ -151,7 +151,7 @@ fn a_length_that_the_bytes_claim_is_not_believed() {
 
 #[test]
 fn swapped_overlapping_and_missing_segments_are_found() {
-    let (_folder, swapped) = partition();
+    let (_dir, swapped) = partition();
     let (a, b, c) = (
         segment(&swapped, 0),
         segment(&swapped, 1000),
@@ -166,7 +166,7 @@ fn swapped_overlapping_and_missing_segments_are_found() {
         "a batch begins at offset 0",
     );
 
-    let (_folder, overlapping) = partition();
+    let (_dir, overlapping) = partition();
     write_segment(&overlapping, 1500, &batches(1500, 1600, 1));
     assert_damage(
         &overlapping,
@@ -175,7 +175,7 @@ fn swapped_overlapping_and_missing_segments_are_found() {
     );
 
     // Of another broker's log nobody knows whether compaction left the gap.
-    let (_folder, missing) = partition();
+    let (_dir, missing) = partition();
     fs::remove_file(segment(&missing, 1000)).unwrap();
     let (code, report) = verify(&missing);
     assert_eq!(code, 0, "{report:#}");
@@ -187,8 +187,8 @@ fn swapped_overlapping_and_missing_segments_are_found() {
 }
 
 /// A broker's directory in which the log has several segments, written and read again at a start.
-fn with_segments(folder: &Path) -> TestBroker {
-    let mut broker = TestBroker::start(folder);
+fn with_segments(dir: &Path) -> TestBroker {
+    let mut broker = TestBroker::start(dir);
     broker.run(&[
         "topic",
         "create",
@@ -210,7 +210,7 @@ fn with_segments(folder: &Path) -> TestBroker {
         assert_eq!(producing.finish().len(), 60);
     }
     broker.terminate();
-    TestBroker::start(folder)
+    TestBroker::start(dir)
 }
 
 fn bases(partition: &Path) -> Vec<i64> {
@@ -227,12 +227,12 @@ fn bases(partition: &Path) -> Vec<i64> {
 
 #[test]
 fn a_closed_segment_of_ours_that_is_missing_is_damage() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut broker = with_segments(folder.path());
+    let dir = tempfile::tempdir().unwrap();
+    let mut broker = with_segments(dir.path());
     broker.terminate();
-    let (code, report) = verify(folder.path());
+    let (code, report) = verify(dir.path());
     assert_eq!((code, &report["notes"]), (0, &0.into()), "{report:#}");
-    let partition = folder.path().join("data/events-0");
+    let partition = dir.path().join("data/events-0");
     let bases = bases(&partition);
     assert!(bases.len() >= 4, "{bases:?}");
     let path = segment(&partition, bases[1]);
@@ -240,22 +240,22 @@ fn a_closed_segment_of_ours_that_is_missing_is_damage() {
     fs::remove_file(&path).unwrap();
     let (from, to) = (bases[1], bases[2]);
     assert_damage(
-        folder.path(),
+        dir.path(),
         &format!("{to:020}.log"),
         &format!("the offsets from {from} up to {to} are missing before it"),
     );
-    let (_, report) = verify(folder.path());
+    let (_, report) = verify(dir.path());
     assert_eq!(report["damages"], 1, "{report:#}");
     fs::write(path, whole).unwrap();
-    assert_eq!(verify(folder.path()).0, 0);
+    assert_eq!(verify(dir.path()).0, 0);
 }
 
 /// Closed segments are lost in each way. Only `--accept` gives their records up, and the directory
 /// then serves the rest.
 #[test]
-fn a_folder_that_lost_closed_segments_is_served_after_a_repair() {
-    let folder = tempfile::tempdir().unwrap();
-    let (root, partition) = (folder.path(), folder.path().join("data/events-0"));
+fn a_directory_that_lost_closed_segments_is_served_after_a_repair() {
+    let dir = tempfile::tempdir().unwrap();
+    let (root, partition) = (dir.path(), dir.path().join("data/events-0"));
     with_segments(root).terminate();
     let closed: Vec<_> = bases(&partition)
         .iter()
@@ -301,9 +301,9 @@ fn a_folder_that_lost_closed_segments_is_served_after_a_repair() {
 
 /// Each directory is sound by itself, and both name the same topic.
 #[test]
-fn swapped_folders_are_damage_that_no_repair_accepts() {
-    let folder = tempfile::tempdir().unwrap();
-    let root = folder.path();
+fn swapped_directories_are_damage_that_no_repair_accepts() {
+    let dir = tempfile::tempdir().unwrap();
+    let root = dir.path();
     let mut broker = TestBroker::start(root);
     broker.run(&["topic", "create", "events", "--partitions", "2"]);
     for index in ["0", "0", "1", "1"] {
@@ -338,9 +338,9 @@ fn without(path: &Path, check: impl FnOnce()) {
 
 /// A backup that passes `verify` must be one that a broker can start on.
 #[test]
-fn what_a_start_would_refuse_is_damage() {
-    let folder = tempfile::tempdir().unwrap();
-    let root = folder.path();
+fn what_a_start_would_reject_is_damage() {
+    let dir = tempfile::tempdir().unwrap();
+    let root = dir.path();
     with_segments(root).terminate();
     let logs = fs::read_dir(root.join("metadata")).unwrap();
     let mut logs = logs.map(|it| it.unwrap().path());
@@ -382,16 +382,16 @@ fn what_a_start_would_refuse_is_damage() {
 
 #[test]
 fn metadata_that_is_older_than_the_records_is_damage() {
-    let (folder, older) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let metadata = folder.path().join("metadata");
-    TestBroker::start(folder.path()).terminate();
+    let (dir, older) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let metadata = dir.path().join("metadata");
+    TestBroker::start(dir.path()).terminate();
     for file in fs::read_dir(&metadata).unwrap().map(Result::unwrap) {
         fs::copy(file.path(), older.path().join(file.file_name())).unwrap();
     }
-    with_segments(folder.path()).terminate();
+    with_segments(dir.path()).terminate();
     fs::remove_dir_all(&metadata).unwrap();
     fs::rename(older.path(), &metadata).unwrap();
-    assert_damage(folder.path(), "events-0", "the metadata is older");
+    assert_damage(dir.path(), "events-0", "the metadata is older");
 }
 
 /// Saves the partial block of the directory's only partition, as a broker does before it writes
@@ -421,9 +421,9 @@ fn save_block(root: &Path, block: &[u8]) {
 /// written again.
 #[test]
 fn what_a_power_cut_leaves_is_no_damage() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut broker = with_segments(folder.path());
-    let partition = folder.path().join("data/events-0");
+    let dir = tempfile::tempdir().unwrap();
+    let mut broker = with_segments(dir.path());
+    let partition = dir.path().join("data/events-0");
     let bases = bases(&partition);
     let active = segment(&partition, *bases.last().unwrap());
     let checkpointed = fs::metadata(&active).unwrap().len() as usize;
@@ -436,19 +436,19 @@ fn what_a_power_cut_leaves_is_no_damage() {
     fs::write(&index, &torn[..torn.len() - 5]).unwrap();
     for text in ["", "0\n2\n0", "\0\0\0\0"] {
         fs::write(partition.join("leader-epoch-checkpoint"), text).unwrap();
-        let (code, report) = verify(folder.path());
+        let (code, report) = verify(dir.path());
         assert_eq!(code, 0, "{report:#}");
     }
     if !checkpointed.is_multiple_of(4096) {
         let block = fs::read(&active).unwrap()[checkpointed / 4096 * 4096..checkpointed].to_vec();
         flip(&active, checkpointed - 1, 0);
-        assert_eq!(verify(folder.path()).0, 1, "nothing has a copy of it");
-        save_block(folder.path(), &block);
-        let (code, report) = verify(folder.path());
+        assert_eq!(verify(dir.path()).0, 1, "nothing has a copy of it");
+        save_block(dir.path(), &block);
+        let (code, report) = verify(dir.path());
         assert_eq!(code, 0, "{report:#}");
     }
-    TestBroker::start(folder.path()).terminate();
-    let (code, report) = verify(folder.path());
+    TestBroker::start(dir.path()).terminate();
+    let (code, report) = verify(dir.path());
     assert_eq!(code, 0, "{report:#}");
 }
 
@@ -456,31 +456,31 @@ fn what_a_power_cut_leaves_is_no_damage() {
 /// says otherwise, but the checksums beside it do.
 #[test]
 fn a_header_that_is_not_what_was_written_is_damage() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut broker = with_segments(folder.path());
+    let dir = tempfile::tempdir().unwrap();
+    let mut broker = with_segments(dir.path());
     broker.terminate();
-    let partition = folder.path().join("data/events-0");
+    let partition = dir.path().join("data/events-0");
     let bases = bases(&partition);
     let path = segment(&partition, bases[bases.len() - 2]);
     let last = *positions(&path).last().unwrap();
     let checksums = path.with_extension("checksums");
     let name = |path: &Path| path.file_name().unwrap().to_str().unwrap().to_owned();
-    assert_eq!(verify(folder.path()).0, 0);
+    assert_eq!(verify(dir.path()).0, 0);
     flip(&path, last + 13, 0);
-    assert_damage(folder.path(), &name(&path), "is not what was written");
+    assert_damage(dir.path(), &name(&path), "is not what was written");
     flip(&path, last + 13, 0);
 
     flip(&checksums, 30, 0);
-    assert_damage(folder.path(), &name(&checksums), "its checksum is wrong");
+    assert_damage(dir.path(), &name(&checksums), "its checksum is wrong");
 }
 
 /// Records were deleted, the segments that held them went, and the broker was killed before the
 /// next checkpoint: only the journal knows where the log begins.
 #[test]
 fn a_log_start_that_only_the_journal_knows_is_no_damage() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut broker = with_segments(folder.path());
-    let partition = folder.path().join("data/events-0");
+    let dir = tempfile::tempdir().unwrap();
+    let mut broker = with_segments(dir.path());
+    let partition = dir.path().join("data/events-0");
     let before = bases(&partition);
     assert!(before.len() >= 4, "{before:?}");
     let middle = before[2].to_string();
@@ -491,18 +491,18 @@ fn a_log_start_that_only_the_journal_knows_is_no_damage() {
         std::thread::yield_now();
     }
     broker.kill();
-    let (code, report) = verify(folder.path());
+    let (code, report) = verify(dir.path());
     assert_eq!(code, 0, "{report:#}");
 
     // One more segment is gone, of which the journal says nothing.
     fs::remove_file(segment(&partition, before[2])).unwrap();
     let what = format!("and the log at {middle}");
-    assert_damage(folder.path(), "events-0", &what);
+    assert_damage(dir.path(), "events-0", &what);
 }
 
 #[test]
 fn leader_epochs_must_not_fall_and_their_file_must_agree() {
-    let (_folder, falling) = partition();
+    let (_dir, falling) = partition();
     write_segment(&falling, 2000, &batches(2000, 3000, 0));
     assert_damage(
         &falling,
@@ -510,7 +510,7 @@ fn leader_epochs_must_not_fall_and_their_file_must_agree() {
         "leader epoch 0 follows epoch 1",
     );
 
-    let (_folder, partition) = partition();
+    let (_dir, partition) = partition();
     let path = partition.join("leader-epoch-checkpoint");
     for (text, what) in [
         (
@@ -528,7 +528,7 @@ fn leader_epochs_must_not_fall_and_their_file_must_agree() {
 
 #[test]
 fn an_index_must_tell_the_truth() {
-    let (_folder, partition) = partition();
+    let (_dir, partition) = partition();
     let index = segment(&partition, 1000).with_extension("index");
     let times = segment(&partition, 1000).with_extension("timeindex");
     type Change = fn(&mut Vec<u8>);
@@ -577,7 +577,7 @@ fn an_index_must_tell_the_truth() {
 
 #[test]
 fn foreign_files_are_noted_and_are_no_damage() {
-    let (_folder, partition) = partition();
+    let (_dir, partition) = partition();
     fs::write(partition.join("00000000000000001000.txnindex"), b"").unwrap();
     for name in [
         "00000000000000003000.snapshot",
@@ -594,9 +594,9 @@ fn foreign_files_are_noted_and_are_no_damage() {
 
 /// A broker's directory after a clean shutdown is well; then its journal directory is damaged.
 #[test]
-fn a_brokers_folder_is_checked_with_its_journals_and_checkpoints() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut broker = TestBroker::start(folder.path());
+fn a_brokers_directory_is_checked_with_its_journals_and_checkpoints() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut broker = TestBroker::start(dir.path());
     broker.run(&["topic", "create", "events", "--partitions", "2"]);
     for round in 0..2 {
         let produce = ["produce", "events", "--partition", "0"];
@@ -609,13 +609,13 @@ fn a_brokers_folder_is_checked_with_its_journals_and_checkpoints() {
     }
 
     broker.kill();
-    let (code, report) = verify(folder.path());
+    let (code, report) = verify(dir.path());
     assert_eq!(
         code, 0,
         "the journal holds what the segments lack: {report:#}"
     );
 
-    let journal = folder.path().join("journal");
+    let journal = dir.path().join("journal");
     let dumped = log(
         &["dump", "--format", "json"],
         &journal.join("start.checkpoint"),
@@ -624,9 +624,9 @@ fn a_brokers_folder_is_checked_with_its_journals_and_checkpoints() {
     let start = journal.join("start.checkpoint");
     let whole = fs::read(&start).unwrap();
     fs::write(&start, &whole[..whole.len() / 2]).unwrap();
-    assert_damage(folder.path(), "start.checkpoint", "damaged");
+    assert_damage(dir.path(), "start.checkpoint", "damaged");
     fs::remove_file(&start).unwrap();
-    assert_damage(folder.path(), "start.checkpoint", "missing");
+    assert_damage(dir.path(), "start.checkpoint", "missing");
     fs::write(&start, whole).unwrap();
 
     let journals = [0, 1].map(|shard| journal.join(format!("shard-{shard}-0.journal")));
@@ -639,7 +639,7 @@ fn a_brokers_folder_is_checked_with_its_journals_and_checkpoints() {
     // The second round's groups were written when the first one's had been flushed.
     flip(used.unwrap(), 70, 1);
     assert_damage(
-        folder.path(),
+        dir.path(),
         used.unwrap().file_name().unwrap().to_str().unwrap(),
         "group 1 is damaged, although flushed",
     );

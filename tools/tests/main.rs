@@ -11,7 +11,7 @@ mod harness;
 mod lines_survive_a_kill;
 mod log_copies;
 mod log_dump;
-mod log_folder;
+mod log_directory;
 mod log_repair;
 mod log_transactions;
 mod log_verify;

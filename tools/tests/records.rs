@@ -16,8 +16,8 @@ struct Fixture {
 
 impl Fixture {
     fn open(topics: &[(&str, &str)]) -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        let broker = TestBroker::start(folder.path());
+        let dir = tempfile::tempdir().unwrap();
+        let broker = TestBroker::start(dir.path());
         for (topic, partitions) in topics {
             // Some records are of last month.
             let keep = ["--config", "retention.ms=-1"];
@@ -25,7 +25,7 @@ impl Fixture {
         }
         Self {
             broker,
-            _folder: folder,
+            _folder: dir,
         }
     }
 
@@ -42,11 +42,11 @@ impl Fixture {
         String::from_utf8(self.broker.run(&arguments)).unwrap()
     }
 
-    fn refused(&self, arguments: &[&str]) -> String {
-        self.refused_with(1, arguments)
+    fn rejected(&self, arguments: &[&str]) -> String {
+        self.rejected_with(1, arguments)
     }
 
-    fn refused_with(&self, code: i32, arguments: &[&str]) -> String {
+    fn rejected_with(&self, code: i32, arguments: &[&str]) -> String {
         let output = self.broker.output(arguments);
         assert_eq!(output.status.code(), Some(code), "{arguments:?}");
         String::from_utf8(output.stderr).unwrap()
@@ -121,12 +121,12 @@ fn what_is_consumed_as_json_can_be_produced_again() {
     producing.stderr(Stdio::piped());
     let mut producing = Running::start(producing);
     producing.feed(b"{\"key\":\"ann\"}\n");
-    let (code, said) = producing.fail();
+    let (code, message) = producing.fail();
     assert_eq!(code, Some(1));
-    assert!(said.contains("line 1 is no record"), "{said}");
+    assert!(message.contains("line 1 is no record"), "{message}");
     assert!(
-        said.contains("it has no `value`, which is null for a tombstone"),
-        "{said}"
+        message.contains("it has no `value`, which is null for a tombstone"),
+        "{message}"
     );
 }
 
@@ -154,10 +154,10 @@ fn records_are_printed_as_a_template_says() {
         shop.consume(&["orders", "-p", "0", "-Z", "--print-key"]),
         "NULL\tNULL\n"
     );
-    let said = shop.refused_with(2, &["consume", "orders", "-f", "%x"]);
-    assert!(said.contains("%x means nothing: expected %t"), "{said}");
-    let said = shop.refused_with(2, &["consume", "orders", "-f", "%s", "--format", "json"]);
-    assert!(said.contains("leave one out"), "{said}");
+    let message = shop.rejected_with(2, &["consume", "orders", "-f", "%x"]);
+    assert!(message.contains("%x means nothing: expected %t"), "{message}");
+    let message = shop.rejected_with(2, &["consume", "orders", "-f", "%s", "--format", "json"]);
+    assert!(message.contains("leave one out"), "{message}");
 }
 
 #[test]
@@ -187,8 +187,8 @@ fn reading_begins_at_the_last_records_or_at_a_time() {
     );
 
     let offsets = ["topic", "offsets", "orders", "--since", "2026-12-02T12:00Z"];
-    let told = String::from_utf8(shop.broker.run(&offsets)).unwrap();
-    let lines: Vec<&str> = told.lines().collect();
+    let reported = String::from_utf8(shop.broker.run(&offsets)).unwrap();
+    let lines: Vec<&str> = reported.lines().collect();
     let columns = |line: &str| {
         line.split_whitespace()
             .map(str::to_owned)
@@ -203,12 +203,12 @@ fn reading_begins_at_the_last_records_or_at_a_time() {
         ["orders", "0", "0", "3", "2", "2026-12-03T00:00:00.000Z"]
     );
     assert_eq!(columns(lines[2])[..5], ["orders", "1", "0", "1", "0"]);
-    let told = shop
+    let reported = shop
         .broker
         .run(&["topic", "offsets", "orders", "--format", "json"]);
-    let told: Value = serde_json::from_slice(&told).unwrap();
+    let reported: Value = serde_json::from_slice(&reported).unwrap();
     assert_eq!(
-        told[0],
+        reported[0],
         json!({"topic": "orders", "partition": 0, "start": 0, "end": 3})
     );
 }
@@ -238,48 +238,48 @@ fn several_topics_are_read_by_name_and_by_pattern() {
     );
     assert_eq!(shop.consume(&group), "");
 
-    let said = shop.refused(&["consume", "^pay"]);
+    let message = shop.rejected(&["consume", "^pay"]);
     assert!(
-        said.contains("no topic matches ^pay: there are audit, orders, orders-old"),
-        "{said}"
+        message.contains("no topic matches ^pay: there are audit, orders, orders-old"),
+        "{message}"
     );
     // One of the two has it.
     shop.produce(&["orders", "-p", "1"], "second\n");
     let second = ["^orders", "-p", "1", "--last", "1"];
     assert_eq!(shop.consume(&second), "second\n");
-    let said = shop.refused(&["consume", "^orders", "-p", "2"]);
+    let message = shop.rejected(&["consume", "^orders", "-p", "2"]);
     assert!(
-        said.contains("none of orders, orders-old has a partition 2"),
-        "{said}"
+        message.contains("none of orders, orders-old has a partition 2"),
+        "{message}"
     );
-    let said = shop.refused_with(2, &["consume", "^("]);
-    assert!(said.contains("it is no regular expression"), "{said}");
+    let message = shop.rejected_with(2, &["consume", "^("]);
+    assert!(message.contains("it is no regular expression"), "{message}");
     for (start, flag) in [(["--last", "3"], "--last"), (["--from", "3"], "--from")] {
         let group = ["consume", "orders", "-g", "billing"];
-        let said = shop.refused_with(2, &[&group[..], &start].concat());
+        let message = shop.rejected_with(2, &[&group[..], &start].concat());
         assert!(
-            said.contains(&format!("and {flag} cannot change that")),
-            "{said}"
+            message.contains(&format!("and {flag} cannot change that")),
+            "{message}"
         );
     }
-    let said = shop.refused(&["consume", "orders", "-p", "7"]);
+    let message = shop.rejected(&["consume", "orders", "-p", "7"]);
     assert!(
-        said.contains("orders has no partition 7; it has 2"),
-        "{said}"
+        message.contains("orders has no partition 7; it has 2"),
+        "{message}"
     );
 }
 
 #[test]
-fn a_topic_that_is_missing_is_told_with_what_to_do() {
+fn a_topic_that_is_missing_is_reported_with_what_to_do() {
     let shop = Fixture::open(&[("orders", "1")]);
     for command in ["produce", "consume"] {
-        let said = shop.refused(&[command, "order"]);
-        assert!(said.contains("did you mean `orders`?"), "{said}");
+        let message = shop.rejected(&[command, "order"]);
+        assert!(message.contains("did you mean `orders`?"), "{message}");
         assert!(
-            said.contains("`corelog topic create order` makes it"),
-            "{said}"
+            message.contains("`corelog topic create order` makes it"),
+            "{message}"
         );
-        let said = shop.refused(&[command, "elsewhere"]);
-        assert!(!said.contains("did you mean"), "{said}");
+        let message = shop.rejected(&[command, "elsewhere"]);
+        assert!(!message.contains("did you mean"), "{message}");
     }
 }

@@ -88,11 +88,11 @@ impl Fixture {
     }
 
     #[track_caller]
-    fn refuses(&self, line: &str, code: i32, words: &str) {
+    fn rejects(&self, line: &str, code: i32, words: &str) {
         let output = self.broker.output(&Vec::from_iter(line.split(' ')));
-        let said = String::from_utf8_lossy(&output.stderr);
-        assert_eq!(output.status.code(), Some(code), "{line}: {said}");
-        assert!(said.contains(words), "{line}: {said}");
+        let message = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.code(), Some(code), "{line}: {message}");
+        assert!(message.contains(words), "{line}: {message}");
     }
 }
 
@@ -137,16 +137,16 @@ fn an_open_transaction_is_listed_described_and_aborted_in_all_its_partitions() {
         ["early"]
     );
 
-    let said = shop.text("transaction abort stuck");
+    let message = shop.text("transaction abort stuck");
     assert!(
-        said.starts_with("aborted the transaction of stuck"),
-        "{said}"
+        message.starts_with("aborted the transaction of stuck"),
+        "{message}"
     );
     shop.await_state("stuck", "complete-abort");
     assert!(shop.runtime.block_on(stuck.commit()).is_err());
     assert_eq!(shop.read(COMMITTED), ["early", "late"]);
     assert_eq!(shop.read(&format!("{COMMITTED} --group billing")), ["late"]);
-    shop.refuses("transaction abort stuck", 1, "its state is complete-abort");
+    shop.rejects("transaction abort stuck", 1, "its state is complete-abort");
 
     for (line, code, words) in [
         ("describe nobody", 1, "nobody: TRANSACTIONAL_ID_NOT_FOUND"),
@@ -164,7 +164,7 @@ fn an_open_transaction_is_listed_described_and_aborted_in_all_its_partitions() {
         ("abort stuck --start-offset 2", 2, "cannot be used with"),
         ("abort", 2, "<ID>"),
     ] {
-        shop.refuses(&format!("transaction {line}"), code, words);
+        shop.rejects(&format!("transaction {line}"), code, words);
     }
 }
 
@@ -176,10 +176,10 @@ fn a_transaction_that_its_coordinator_has_lost_is_found_and_aborted() {
     drop(shop.begin("lost", &[1]));
     shop.broker.terminate();
     let data = shop.folder.path();
-    for folder in fs::read_dir(data.join("data")).unwrap() {
-        let folder = folder.unwrap();
-        let name = folder.file_name().into_string().unwrap();
-        let segment = folder.path().join("00000000000000000000.log");
+    for dir in fs::read_dir(data.join("data")).unwrap() {
+        let dir = dir.unwrap();
+        let name = dir.file_name().into_string().unwrap();
+        let segment = dir.path().join("00000000000000000000.log");
         if name.starts_with("__transaction_state-")
             && segment.metadata().is_ok_and(|it| it.len() > 0)
         {
@@ -201,7 +201,7 @@ fn a_transaction_that_its_coordinator_has_lost_is_found_and_aborted() {
     );
     assert_eq!(shop.json("transaction find-hanging orders:0"), json!([]));
     let wrong = "transaction abort --topic orders -p 1 --start-offset 1";
-    shop.refuses(wrong, 1, "the earliest begins at 0");
+    shop.rejects(wrong, 1, "the earliest begins at 0");
     let found = shop.text("transaction find-hanging orders");
     let advice = found.lines().last().unwrap().trim();
     shop.text(advice.strip_prefix("corelog ").unwrap());

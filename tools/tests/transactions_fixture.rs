@@ -25,18 +25,18 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::harness::TestBroker;
-use crate::log_folder::{assert_damage, flip, log, positions, segment, verify};
+use crate::log_directory::{assert_damage, flip, log, positions, segment, verify};
 
 const BEFORE_THE_OPEN_ONE: &str = "0 committed 1\n3 committed 2\n";
 
 fn unpack(name: &str) -> TempDir {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures");
     let mut tar = Command::new("tar");
     tar.arg("-xzmf");
     tar.arg(fixtures.join(format!("transactions-{name}.tar.gz")));
-    assert!(tar.arg("-C").arg(folder.path()).status().unwrap().success());
-    folder
+    assert!(tar.arg("-C").arg(dir.path()).status().unwrap().success());
+    dir
 }
 
 /// Offset and value of each record, a line each.
@@ -47,8 +47,8 @@ fn consume(broker: &TestBroker, topic: &str, partition: &str, isolation: &str) -
 }
 
 fn ask(broker: &TestBroker, arguments: &[&str]) -> Value {
-    let answer = broker.run(&[arguments, &["--format", "json"]].concat());
-    serde_json::from_slice(&answer).unwrap()
+    let response = broker.run(&[arguments, &["--format", "json"]].concat());
+    serde_json::from_slice(&response).unwrap()
 }
 
 fn committed_offset(broker: &TestBroker) -> Value {
@@ -67,9 +67,9 @@ fn commit_the_open_one(broker: &TestBroker) {
     let length = u32::try_from(request.len()).unwrap().to_be_bytes();
     let mut socket = TcpStream::connect(broker.kafka.unwrap()).unwrap();
     socket.write_all(&[&length[..], &request].concat()).unwrap();
-    let mut answer = [0; 14];
-    socket.read_exact(&mut answer).unwrap();
-    assert_eq!(answer[12..], [0, 0], "the error code");
+    let mut response = [0; 14];
+    socket.read_exact(&mut response).unwrap();
+    assert_eq!(response[12..], [0, 0], "the error code");
     let deadline = Instant::now() + Duration::from_secs(60);
     while ask(broker, &["transaction", "describe", "open"])[0]["state"] != "complete-commit" {
         assert!(Instant::now() < deadline, "its markers are not written");
@@ -77,9 +77,9 @@ fn commit_the_open_one(broker: &TestBroker) {
 }
 
 fn assert_holds_what_was_written(name: &str) {
-    let folder = unpack(name);
-    assert_eq!(verify(folder.path()).0, 0);
-    let mut broker = TestBroker::start_with_kafka(folder.path());
+    let dir = unpack(name);
+    assert_eq!(verify(dir.path()).0, 0);
+    let mut broker = TestBroker::start_with_kafka(dir.path());
     let ids = json!([
         {"transactional_id": "aborted-last", "producer_id": 1, "state": "complete-abort"},
         {"transactional_id": "committed-last", "producer_id": 0, "state": "complete-commit"},
@@ -111,34 +111,34 @@ fn assert_holds_what_was_written(name: &str) {
         assert_eq!(read, format!("{BEFORE_THE_OPEN_ONE}{rest}"));
     }
     broker.terminate();
-    let (code, report) = verify(folder.path());
+    let (code, report) = verify(dir.path());
     assert_eq!((code, &report["findings"]), (0, &json!([])), "{report:#}");
 }
 
 #[test]
-fn a_folder_that_was_closed_holds_its_transactions() {
+fn a_directory_that_was_closed_holds_its_transactions() {
     assert_holds_what_was_written("clean");
 }
 
 #[test]
-fn a_folder_whose_broker_was_killed_holds_its_transactions() {
+fn a_directory_whose_broker_was_killed_holds_its_transactions() {
     assert_holds_what_was_written("killed");
 }
 
 #[test]
-fn a_folder_of_format_2_that_was_closed_holds_its_transactions() {
+fn a_directory_of_format_2_that_was_closed_holds_its_transactions() {
     assert_holds_what_was_written("format-2-clean");
 }
 
 #[test]
-fn a_folder_of_format_2_whose_broker_was_killed_holds_its_transactions() {
+fn a_directory_of_format_2_whose_broker_was_killed_holds_its_transactions() {
     assert_holds_what_was_written("format-2-killed");
 }
 
 /// What the checkpoint of the first core says of `orders-0`: these fields of its lines of this
 /// kind.
-fn checkpointed(folder: &Path, kind: &str, fields: [&str; 2]) -> Value {
-    let checkpoint = folder.join("journal/shard-0.checkpoint");
+fn checkpointed(dir: &Path, kind: &str, fields: [&str; 2]) -> Value {
+    let checkpoint = dir.join("journal/shard-0.checkpoint");
     let dump = log(&["dump", "--format", "json"], &checkpoint).stdout;
     let lines = serde_json::Deserializer::from_slice(&dump).into_iter::<Value>();
     // It is the first partition there.
@@ -150,18 +150,18 @@ fn checkpointed(folder: &Path, kind: &str, fields: [&str; 2]) -> Value {
     Value::Array(found)
 }
 
-fn open_transactions(folder: &Path) -> Value {
-    checkpointed(folder, "producer", ["producer_id", "open_since"])
+fn open_transactions(dir: &Path) -> Value {
+    checkpointed(dir, "producer", ["producer_id", "open_since"])
 }
 
-fn lists(folder: &Path) -> Value {
-    checkpointed(folder, "aborted_list", ["segment_base", "entries"])
+fn lists(dir: &Path) -> Value {
+    checkpointed(dir, "aborted_list", ["segment_base", "entries"])
 }
 
 #[test]
 fn lists_are_compared_with_the_checkpoint() {
-    let folder = unpack("clean");
-    let (root, partition) = (folder.path(), folder.path().join("data/orders-0"));
+    let dir = unpack("clean");
+    let (root, partition) = (dir.path(), dir.path().join("data/orders-0"));
     assert_eq!(
         open_transactions(root),
         json!([[0, null], [1, null], [2, 6]])
@@ -194,15 +194,15 @@ fn lists_are_compared_with_the_checkpoint() {
 
 #[test]
 fn a_transaction_whose_marker_is_given_up_is_committed_again_and_an_open_one_goes_on() {
-    let folder = unpack("clean");
-    let (root, partition) = (folder.path(), folder.path().join("data/orders-0"));
+    let dir = unpack("clean");
+    let (root, partition) = (dir.path(), dir.path().join("data/orders-0"));
     let last = segment(&partition, 7);
     let marker = positions(&last)[1];
     fs::write(&last, &fs::read(&last).unwrap()[..marker + 30]).unwrap();
     let output = log(&["repair", "--accept", "--apply"], &partition);
-    let said = String::from_utf8(output.stdout).unwrap();
+    let message = String::from_utf8(output.stdout).unwrap();
     let commit = "commit the transaction of producer 0 from offset 7, as it was decided";
-    assert!(said.contains(commit), "{said}");
+    assert!(message.contains(commit), "{message}");
     assert_eq!(
         open_transactions(root),
         json!([[0, null], [1, null], [2, 6]])
@@ -223,12 +223,12 @@ fn a_transaction_whose_marker_is_given_up_is_committed_again_and_an_open_one_goe
 /// The end of `orders-0` is lost from the marker of "committed 3" on, and so is the last segment's
 /// list, without which the checkpoint does not tell how that transaction ended.
 fn without_marker_and_list() -> TempDir {
-    let folder = unpack("clean");
-    let last = segment(&folder.path().join("data/orders-0"), 7);
+    let dir = unpack("clean");
+    let last = segment(&dir.path().join("data/orders-0"), 7);
     let marker = positions(&last)[1];
     fs::write(&last, &fs::read(&last).unwrap()[..marker]).unwrap();
     fs::remove_file(last.with_extension("txnindex")).unwrap();
-    folder
+    dir
 }
 
 fn accept(root: &Path) -> String {
@@ -242,13 +242,13 @@ fn accept(root: &Path) -> String {
 
 #[test]
 fn a_commit_that_only_the_coordinator_recorded_is_kept() {
-    let folder = without_marker_and_list();
-    let said = accept(folder.path());
+    let dir = without_marker_and_list();
+    let message = accept(dir.path());
     assert!(
-        said.contains("commit the transaction of producer 0"),
-        "{said}"
+        message.contains("commit the transaction of producer 0"),
+        "{message}"
     );
-    let broker = TestBroker::start_with_kafka(folder.path());
+    let broker = TestBroker::start_with_kafka(dir.path());
     commit_the_open_one(&broker);
     let read = consume(&broker, "orders", "0", "read_committed");
     assert_eq!(
@@ -259,27 +259,27 @@ fn a_commit_that_only_the_coordinator_recorded_is_kept() {
 
 #[test]
 fn a_transaction_whose_decision_is_elsewhere_is_aborted_with_a_warning() {
-    let folder = without_marker_and_list();
-    fs::remove_dir_all(folder.path().join("data/__transaction_state-0")).unwrap();
-    let said = accept(folder.path());
+    let dir = without_marker_and_list();
+    fs::remove_dir_all(dir.path().join("data/__transaction_state-0")).unwrap();
+    let message = accept(dir.path());
     let abort = "abort the transaction of producer 0 from offset 7, whose decision is not in this data folder";
-    assert!(said.contains(abort), "{said}");
-    assert_eq!(lists(folder.path()), json!([[3, 1], [8, 1]]));
+    assert!(message.contains(abort), "{message}");
+    assert_eq!(lists(dir.path()), json!([[3, 1], [8, 1]]));
 }
 
 /// Otherwise producer 1's next commit would also commit "aborted 2".
 #[test]
 fn an_abort_marker_that_is_given_up_with_the_end_is_written_again() {
-    let folder = unpack("clean");
-    let (root, partition) = (folder.path(), folder.path().join("data/orders-0"));
+    let dir = unpack("clean");
+    let (root, partition) = (dir.path(), dir.path().join("data/orders-0"));
     let last = segment(&partition, 7);
     let marker = positions(&last)[3];
     fs::write(&last, &fs::read(&last).unwrap()[..marker + 30]).unwrap();
     let output = log(&["repair", "--accept", "--apply"], &partition);
-    let said = String::from_utf8(output.stdout).unwrap();
+    let message = String::from_utf8(output.stdout).unwrap();
     assert!(
-        said.contains("abort the transaction of producer 1 from offset 9, as it was decided"),
-        "{said}"
+        message.contains("abort the transaction of producer 1 from offset 9, as it was decided"),
+        "{message}"
     );
     assert_eq!(
         open_transactions(root),
@@ -291,13 +291,13 @@ fn an_abort_marker_that_is_given_up_with_the_end_is_written_again() {
 
 #[test]
 fn aborted_records_stay_hidden_when_their_marker_is_damaged() {
-    let folder = unpack("clean");
-    let closed = segment(&folder.path().join("data/orders-0"), 3);
+    let dir = unpack("clean");
+    let closed = segment(&dir.path().join("data/orders-0"), 3);
     flip(&closed, positions(&closed)[1] + 70, 0);
-    let output = log(&["repair", "--apply"], folder.path());
+    let output = log(&["repair", "--apply"], dir.path());
     assert_eq!(output.status.code(), Some(0));
-    assert_eq!(verify(folder.path()).1["findings"], json!([]));
-    let broker = TestBroker::start(folder.path());
+    assert_eq!(verify(dir.path()).1["findings"], json!([]));
+    let broker = TestBroker::start(dir.path());
     let read = consume(&broker, "orders", "0", "read_committed");
     assert_eq!(read, BEFORE_THE_OPEN_ONE);
 }

@@ -314,12 +314,12 @@ mod tests {
         let mut ring = Ring::new(4).unwrap();
         ring.write(&readable, Buffer::new(BLOCK), BLOCK, 0, 1)
             .unwrap();
-        let refused = ring.complete_one().unwrap();
+        let rejected = ring.complete_one().unwrap();
         assert_eq!(
-            refused.result.unwrap_err().raw_os_error(),
+            rejected.result.unwrap_err().raw_os_error(),
             Some(libc::EBADF)
         );
-        assert!(refused.buffer.is_some());
+        assert!(rejected.buffer.is_some());
         ring.sync_data(&handle, 2).unwrap();
         assert!(ring.complete_one().unwrap().result.is_ok());
     }

@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn members_that_would_be_left_without_a_partition_are_refused() {
+    fn members_that_would_be_left_without_a_partition_are_rejected() {
         let error = plan(&["--group", "4", "--partitions", "4"]).unwrap_err();
         let error = error.to_string();
         assert!(error.contains("--partitions 5 is the least"), "{error}");

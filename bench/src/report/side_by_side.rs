@@ -288,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn disk_and_steal_are_told() {
+    fn disk_and_steal_are_reported() {
         let text = rounds().to_text();
         assert!(text.contains("disk /dev/vda (ext4)"), "{text}");
         assert!(text.contains("Steal up to 0.0 %."), "{text}");

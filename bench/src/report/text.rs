@@ -190,10 +190,10 @@ fn write_throughput(
 
 /// The broker's CPU time next to that of the ceiling's server.
 fn write_cpu(lines: &[&Throughput], out: &mut String) -> fmt::Result {
-    let told = lines
+    let reported = lines
         .iter()
         .filter_map(|line| Some((line, line.cpu_per_gb?)));
-    for (index, (line, CpuPerGb { broker, ceiling })) in told.enumerate() {
+    for (index, (line, CpuPerGb { broker, ceiling })) in reported.enumerate() {
         if index == 0 {
             writeln!(
                 out,
@@ -217,11 +217,11 @@ fn write_timelines(lines: &[&Throughput], out: &mut String) -> fmt::Result {
     /// Blocks of a sparkline.
     const WIDTH: usize = 48;
     let width = width_of(lines.iter().map(|line| &*line.what));
-    let told = lines.iter().filter_map(|line| {
+    let reported = lines.iter().filter_map(|line| {
         let range = line.timeline_mb_per_s.range()?;
         Some((line, range))
     });
-    for (index, (line, (lowest, highest))) in told.enumerate() {
+    for (index, (line, (lowest, highest))) in reported.enumerate() {
         if index == 0 {
             writeln!(
                 out,
@@ -250,10 +250,10 @@ fn write_timelines(lines: &[&Throughput], out: &mut String) -> fmt::Result {
 /// Ack latencies under full load.
 fn write_acknowledgements(lines: &[Throughput], out: &mut String) -> fmt::Result {
     let width = width_of(lines.iter().map(|line| &*line.what));
-    let told = lines
+    let reported = lines
         .iter()
         .filter_map(|line| Some((line, line.acknowledged_after?)));
-    for (index, (line, LatencySummary { p50_us, p99_us, .. })) in told.enumerate() {
+    for (index, (line, LatencySummary { p50_us, p99_us, .. })) in reported.enumerate() {
         if index == 0 {
             writeln!(
                 out,

@@ -167,7 +167,7 @@ impl<'a> Suite<'a> {
             if let Some(topic) = &self.existing {
                 workload.check_topic(&topic.name)?;
             }
-            self.session.turn_to(&workload.plan);
+            self.session.switch_to(&workload.plan);
             let parts = self.possible(durability, figures);
             all.push(parts.with_context(|| format!("workload `{}`", workload.name))?);
         }

@@ -26,7 +26,7 @@ impl Suite<'_> {
                 break;
             }
             self.plan = plan;
-            self.session.turn_to(plan);
+            self.session.switch_to(plan);
             self.read_back.clear();
             self.read_loop.clear();
             self.run_workload(*kind, parts, figures)?;

@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flag_without_effect_is_refused_by_name() {
+    fn a_flag_without_effect_is_rejected_by_name() {
         let error = plan(&["--producers", "2"]).unwrap_err().to_string();
         assert!(error.starts_with("--producers has no effect"), "{error}");
     }

@@ -27,7 +27,7 @@ const STRIDE: usize = 256;
 /// Record limit per slice, which bounds disk use.
 const MOST_RECORDS: u64 = 1_500_000;
 /// How long a reader may go without records.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum batches per poll.
 const BATCHES: usize = 64;
 
@@ -147,7 +147,7 @@ impl<'a> Bench<'a> {
             consumer.seek(partition, SeekTo::Beginning).await?;
         }
         while read < *written {
-            let batches = consumer.poll_batches(PATIENCE, BATCHES).await?;
+            let batches = consumer.poll_batches(TIMEOUT, BATCHES).await?;
             if batches.is_empty() {
                 break;
             }

@@ -162,7 +162,7 @@ fn number<T: FromStr>(argument: &OsString) -> Option<T> {
 }
 
 fn serve(arguments: &[OsString]) -> Result<()> {
-    let [folder, port, cores, session_ms, advertised_port] = arguments else {
+    let [dir, port, cores, session_ms, advertised_port] = arguments else {
         bail!("{CALL} is for corelog-bench itself");
     };
     let cores = cores.to_str().context("cores")?.split(',');
@@ -174,7 +174,7 @@ fn serve(arguments: &[OsString]) -> Result<()> {
             number(session_ms).context("session")?,
         )),
         cleaner_backoff: Some(CLEANER_BACKOFF),
-        ..Options::new(folder.into(), cores.context("cores")?)
+        ..Options::new(dir.into(), cores.context("cores")?)
     })?;
     println!("{}", broker.servers());
     std::io::stdout().flush().context("standard output")?;

@@ -6,7 +6,7 @@ use std::fmt;
 use serde::Serialize;
 
 /// Faults of each kind that are reported in full. The rest are only counted.
-const TOLD_OF_EACH: u64 = 5;
+const REPORTED_PER_KIND: u64 = 5;
 
 /// A violated guarantee.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -111,7 +111,7 @@ impl Faults {
     pub(crate) fn note(&mut self, kind: FaultKind, what: impl FnOnce() -> String) {
         let count = self.counts.entry(kind).or_default();
         *count += 1;
-        if *count <= TOLD_OF_EACH {
+        if *count <= REPORTED_PER_KIND {
             self.told.push(format!("{kind}: {}", what()));
         }
     }
@@ -144,7 +144,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_are_told_and_all_are_counted() {
+    fn the_first_are_reported_and_all_are_counted() {
         let mut faults = Faults::default();
         for number in 0..20 {
             faults.note(FaultKind::Lost, || format!("record {number}"));

@@ -65,7 +65,7 @@ const SESSION: Duration = Duration::from_secs(4);
 /// How long the groups may take to process what is left when the load has ended.
 const CATCHING_UP: Duration = Duration::from_secs(60);
 /// Interval between progress checks.
-const LOOK: Duration = Duration::from_millis(20);
+const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 /// How long the final read may go without records.
 const READING: Duration = Duration::from_secs(30);
 /// Timeout for the broker to recover from a kill.
@@ -247,7 +247,7 @@ async fn verify(
         report.add_churn(group.end().await?);
     }
     report.records = read_log(&run, &ends).await?;
-    let verdict = run.history().judge();
+    let verdict = run.history().evaluate();
     report.acknowledged = verdict.acknowledged;
     report.records_per_s = report.acknowledged as f64 / producing_time.as_secs_f64();
     report.rebalances = run.rebalances.load(Ordering::Relaxed);
@@ -255,9 +255,9 @@ async fn verify(
     report.commits_refused = run.commits_refused.load(Ordering::Relaxed);
     report.catching_up_s = caught_up.as_secs_f64();
     let (processing, again) = run.processed().finish(&ends);
-    let (storing, refused) = run.store().finish(&ends);
+    let (storing, rejected) = run.store().finish(&ends);
     report.processed_again = again;
-    report.refused_by_store = refused;
+    report.refused_by_store = rejected;
     let mut faults = std::mem::take(&mut *run.faults());
     for of_part in [verdict.faults, processing, storing] {
         faults.add(of_part);
@@ -283,7 +283,7 @@ async fn wait_out(run: &Run, killing: Option<&KillerThread>) -> Duration {
     let is_broken =
         || run.plan.kill_every.is_some() && killing.is_some_and(JoinHandle::is_finished);
     while began.elapsed() < run.plan.duration && !interrupt::requested() && !is_broken() {
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(CHECK_INTERVAL).await;
     }
     run.over.store(true, Ordering::Relaxed);
     began.elapsed()
@@ -319,7 +319,7 @@ async fn churn(run: Arc<Run>, mut groups: [churn::Members; 2]) -> [churn::Member
     let mut random = StdRng::seed_from_u64(run.plan.seed);
     while !run.is_over() {
         let Some(every) = run.plan.churn_every else {
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(CHECK_INTERVAL).await;
             continue;
         };
         sleep_unless_over(&run, every.mul_f64(random.random_range(0.5..1.5))).await;
@@ -333,7 +333,7 @@ async fn churn(run: Arc<Run>, mut groups: [churn::Members; 2]) -> [churn::Member
 async fn sleep_unless_over(run: &Run, duration: Duration) {
     let until = Instant::now() + duration;
     while Instant::now() < until && !run.is_over() {
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(CHECK_INTERVAL).await;
     }
 }
 
@@ -349,7 +349,7 @@ fn kill(run: &Run, mut broker: BrokerProcess) -> Result<(BrokerProcess, Vec<Dura
         let pause = every.mul_f64(random.random_range(0.5..1.5));
         let until = Instant::now() + pause;
         while Instant::now() < until && !run.is_over() {
-            std::thread::sleep(LOOK);
+            std::thread::sleep(CHECK_INTERVAL);
         }
         if run.is_over() {
             break;
@@ -393,7 +393,7 @@ async fn catch_up(run: &Run, ends: &[usize]) -> Duration {
     while began.elapsed() < CATCHING_UP
         && (run.processed().through() != ends || run.store().all_next() != ends)
     {
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(CHECK_INTERVAL).await;
     }
     began.elapsed()
 }

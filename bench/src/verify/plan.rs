@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_verified_is_refused_by_name() {
+    fn what_cannot_be_verified_is_rejected_by_name() {
         for (arguments, named) in [
             (&["--keys", "2", "--producers", "3"][..], "--keys 2"),
             (&["--cluster", "3", "--churn-every", "1"], "--churn-every"),

@@ -85,13 +85,13 @@ mod tests {
     }
 
     #[test]
-    fn what_is_delivered_again_is_refused_and_counts_once() {
+    fn what_is_delivered_again_is_rejected_and_counts_once() {
         let mut store = Store::new(1, 1);
         for offset in [0, 1, 0, 1, 2] {
             store.store(0, offset, 0, offset as u64);
         }
-        let (faults, refused) = store.finish(&[3]);
-        assert_eq!((kinds(&faults), refused), (vec![], 2));
+        let (faults, rejected) = store.finish(&[3]);
+        assert_eq!((kinds(&faults), rejected), (vec![], 2));
     }
 
     #[test]

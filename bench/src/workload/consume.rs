@@ -13,7 +13,7 @@ use super::tracker::RecordTracker;
 use crate::interrupt;
 
 /// How long a consumer waits for the next records before it gives up.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Poll timeout, and so the interval between interrupt checks.
 const POLL: Duration = Duration::from_millis(200);
@@ -183,10 +183,10 @@ impl ReadProgress {
             self.moved_at = Instant::now();
         }
         match self.left.first() {
-            Some(stuck) if self.moved_at.elapsed() > PATIENCE => bail!(
+            Some(stuck) if self.moved_at.elapsed() > TIMEOUT => bail!(
                 "{}: no record came within {} s; the consumer stands at {:?} of {}",
                 stuck.partition,
-                PATIENCE.as_secs(),
+                TIMEOUT.as_secs(),
                 receiver.position(&stuck.partition)?.map(Offset::get),
                 stuck.end
             ),

@@ -28,7 +28,7 @@ const POLL: Duration = Duration::from_millis(50);
 
 /// How long consumers wait for records after the last one was acknowledged, and producers for the
 /// first to arrive.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// When a producer sends.
 #[derive(Clone, Copy, Debug)]
@@ -118,14 +118,14 @@ pub(crate) async fn send(
 ) -> Result<Sent> {
     sender.prepare(topic).await?;
     wait_until(|| exchange.awaited.load(Ordering::Acquire) == 0).await;
-    let mut answers = PendingAcks {
+    let mut responses = PendingAcks {
         exchange,
         sent: 0,
         awaited: VecDeque::new(),
     };
     let whose = (topic, number);
     let now = exchange.epoch.elapsed();
-    answers.send(now, whose, payloads, sender).await?;
+    responses.send(now, whose, payloads, sender).await?;
     sender.flush().await?;
     if exchange.latencies_end == Until::Consumed {
         let sent = || exchange.sent.load(Ordering::Acquire);
@@ -141,18 +141,18 @@ pub(crate) async fn send(
             Pace::Every(gap) => {
                 let due = next;
                 next += gap;
-                answers.take_until(due, sender).await?;
+                responses.take_until(due, sender).await?;
                 due
             }
         };
         is_measured |= exchange.is_measured(due);
-        answers.send(due, whose, payloads, sender).await?;
+        responses.send(due, whose, payloads, sender).await?;
         if let Pace::OneAtATime = pace {
             sender.take_all().await?;
-            answers.show(sender);
+            responses.show(sender);
         }
     }
-    let sent = answers.sent;
+    let sent = responses.sent;
     let due = match pace {
         Pace::OneAtATime => sent,
         Pace::Every(gap) => {
@@ -172,7 +172,7 @@ pub(crate) async fn send(
 /// Waits for the condition, a timeout or an interrupt.
 async fn wait_until(is_so: impl Fn() -> bool) {
     let called = Instant::now();
-    while !is_so() && called.elapsed() < PATIENCE && !interrupt::requested() {
+    while !is_so() && called.elapsed() < TIMEOUT && !interrupt::requested() {
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
 }
@@ -283,7 +283,7 @@ pub(crate) async fn receive(
         }
         let all = exchange.received.fetch_add(received, Ordering::AcqRel) + received;
         let over = exchange.sending.load(Ordering::Acquire) == 0;
-        if over && (all >= exchange.sent.load(Ordering::Acquire) || moved_at.elapsed() > PATIENCE) {
+        if over && (all >= exchange.sent.load(Ordering::Acquire) || moved_at.elapsed() > TIMEOUT) {
             return Ok((latencies, tracker));
         }
         if interrupt::requested() {

@@ -31,7 +31,7 @@ const BATCH_OVERHEAD: usize = 4 << 10;
 const FIRST_CONTACT: Duration = Duration::from_secs(3);
 
 /// How long they may take to create or delete a topic.
-const ANSWER: Duration = Duration::from_secs(60);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Timeout for sent records to appear in the end offsets. `SHOWN` applies to acknowledged ones.
 const ARRIVAL: Duration = Duration::from_secs(30);
@@ -71,7 +71,7 @@ impl<'a> Session<'a> {
     }
 
     /// From now on clients get the settings of this plan, for the same brokers.
-    pub(crate) fn turn_to(&mut self, plan: &'a Plan) {
+    pub(crate) fn switch_to(&mut self, plan: &'a Plan) {
         self.plan = plan;
     }
 
@@ -150,7 +150,7 @@ impl<'a> Session<'a> {
 
     /// Deletes a group that all members have left.
     pub(crate) async fn delete_group(&self, group: &str) -> Result<()> {
-        let admin = NativeAdmin::new(self.config(), ANSWER).await?;
+        let admin = NativeAdmin::new(self.config(), RESPONSE_TIMEOUT).await?;
         admin.delete_group(group).await
     }
 
@@ -196,7 +196,7 @@ impl<'a> Session<'a> {
             Servers::Kafka(_) if standing.is_some() => Ok((self.plan.parts_at(standing), None)),
             #[cfg(feature = "kafka")]
             Servers::Kafka(servers) => {
-                let levels = KafkaAdmin::new(servers, ANSWER)?.levels().await?;
+                let levels = KafkaAdmin::new(servers, RESPONSE_TIMEOUT)?.levels().await?;
                 let has = |durability| levels.have(durability);
                 some_of(self.plan.parts_at(standing), has, levels.why())
             }
@@ -209,7 +209,7 @@ impl<'a> Session<'a> {
             }
             #[cfg(feature = "redis")]
             Servers::Redis(server) => {
-                let admin = RedisAdmin::new(server, ANSWER).await?;
+                let admin = RedisAdmin::new(server, RESPONSE_TIMEOUT).await?;
                 let durability = admin.durability().await?;
                 let note = format!(
                     "Redis has figures at `{durability}` alone, which its settings appendonly and appendfsync make \
@@ -231,7 +231,7 @@ impl<'a> Session<'a> {
             None => format!("corelog-bench-{:08x}-{number}", self.run),
         };
         let largest = self.plan.largest_batch().max(self.plan.record_size) + BATCH_OVERHEAD;
-        let admin = self.admin(ANSWER).await?;
+        let admin = self.admin(RESPONSE_TIMEOUT).await?;
         let created = admin.create_topic(TopicOptions {
             name: &name,
             partitions,
@@ -251,7 +251,7 @@ impl<'a> Session<'a> {
         if topic.existing {
             return Ok(());
         }
-        let admin = self.admin(ANSWER).await?;
+        let admin = self.admin(RESPONSE_TIMEOUT).await?;
         admin.delete_topic(&topic.name).await
     }
 
@@ -276,11 +276,11 @@ impl<'a> Session<'a> {
             .iter()
             .map(|stretch| stretch.partition.clone())
             .collect();
-        let patience = match self.plan.acks {
+        let timeout = match self.plan.acks {
             Acks::None => ARRIVAL,
             Acks::Leader | Acks::All => SHOWN,
         };
-        let deadline = Instant::now() + patience;
+        let deadline = Instant::now() + timeout;
         loop {
             let ends = ends_of(&receiver, partitions.clone()).await?;
             let written = between(before, ends);
@@ -292,15 +292,15 @@ impl<'a> Session<'a> {
         }
     }
 
-    async fn admin(&self, patience: Duration) -> Result<Admin> {
+    async fn admin(&self, timeout: Duration) -> Result<Admin> {
         Ok(match &self.servers {
-            Servers::Native(_) => Admin::Native(NativeAdmin::new(self.config(), patience).await?),
+            Servers::Native(_) => Admin::Native(NativeAdmin::new(self.config(), timeout).await?),
             #[cfg(feature = "kafka")]
-            Servers::Kafka(servers) => Admin::Kafka(KafkaAdmin::new(servers, patience)?),
+            Servers::Kafka(servers) => Admin::Kafka(KafkaAdmin::new(servers, timeout)?),
             #[cfg(feature = "nats")]
-            Servers::Nats(servers) => Admin::Nats(NatsAdmin::new(servers, patience).await?),
+            Servers::Nats(servers) => Admin::Nats(NatsAdmin::new(servers, timeout).await?),
             #[cfg(feature = "redis")]
-            Servers::Redis(server) => Admin::Redis(RedisAdmin::new(server, patience).await?),
+            Servers::Redis(server) => Admin::Redis(RedisAdmin::new(server, timeout).await?),
         })
     }
 

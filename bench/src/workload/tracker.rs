@@ -262,17 +262,17 @@ mod tests {
         let verdict = tracker.verdict(&[100], 100);
         assert_eq!(verdict.read_back, 98);
         assert!(!verdict.is_good());
-        let told = |sent: &[u64]| {
+        let reported = |sent: &[u64]| {
             let acknowledged = sent.iter().sum();
             let account = tracker.account(sent, acknowledged);
             account.map_err(|error| error.to_string())
         };
-        let error = told(&[100]).expect_err("two are missing");
+        let error = reported(&[100]).expect_err("two are missing");
         assert!(error.contains("100 acknowledged, 98 came back"), "{error}");
         assert!(error.ends_with("records 62 to 63 of producer 0"), "{error}");
-        let error = told(&[100, 7]).expect_err("nine are missing");
+        let error = reported(&[100, 7]).expect_err("nine are missing");
         assert!(error.ends_with("of producer 0 and others"), "{error}");
-        assert_eq!(told(&[62]), Ok(tracker.verdict(&[62], 62)));
+        assert_eq!(reported(&[62]), Ok(tracker.verdict(&[62], 62)));
     }
 
     #[test]

@@ -35,34 +35,34 @@ impl LossyProxy {
     }
 
     /// Starts serving. Returns the counter of dropped records.
-    pub(crate) fn serve(self, broker: SocketAddr, dialect: impl WireProtocol) -> Arc<AtomicU64> {
+    pub(crate) fn serve(self, broker: SocketAddr, protocol: impl WireProtocol) -> Arc<AtomicU64> {
         let lost = Arc::clone(&self.lost);
         thread::spawn(move || {
             for client in self.listener.incoming() {
                 let (client, broker) = (client.unwrap(), TcpStream::connect(broker).unwrap());
-                pass_on(client, broker, dialect, Arc::clone(&self.lost));
+                pass_on(client, broker, protocol, Arc::clone(&self.lost));
             }
         });
         lost
     }
 }
 
-fn pass_on(client: TcpStream, broker: TcpStream, dialect: impl WireProtocol, lost: Arc<AtomicU64>) {
+fn pass_on(client: TcpStream, broker: TcpStream, protocol: impl WireProtocol, lost: Arc<AtomicU64>) {
     for socket in [&client, &broker] {
         socket.set_nodelay(true).unwrap();
     }
     let copies = || (client.try_clone().unwrap(), broker.try_clone().unwrap());
     // Both threads write to the client: whole frames, one after the other.
-    let answers = Arc::new(Mutex::new(client.try_clone().unwrap()));
+    let responses = Arc::new(Mutex::new(client.try_clone().unwrap()));
     let (mut from_client, mut to_broker) = copies();
-    let (to_client, mut from_broker) = (Arc::clone(&answers), broker.try_clone().unwrap());
+    let (to_client, mut from_broker) = (Arc::clone(&responses), broker.try_clone().unwrap());
     thread::spawn(move || {
-        while let Ok(request) = dialect.read_frame(&mut from_client) {
+        while let Ok(request) = protocol.read_frame(&mut from_client) {
             let first = lost.load(Ordering::Acquire) == 0;
-            let written = match dialect.acknowledge(&request).filter(|_| first) {
-                Some((answer, records)) => {
+            let written = match protocol.acknowledge(&request).filter(|_| first) {
+                Some((response, records)) => {
                     lost.fetch_add(records, Ordering::AcqRel);
-                    answers.lock().unwrap().write_all(&answer)
+                    responses.lock().unwrap().write_all(&response)
                 }
                 None => to_broker.write_all(&request),
             };
@@ -73,8 +73,8 @@ fn pass_on(client: TcpStream, broker: TcpStream, dialect: impl WireProtocol, los
         let _closed = to_broker.shutdown(Shutdown::Both);
     });
     thread::spawn(move || {
-        while let Ok(answer) = dialect.read_frame(&mut from_broker) {
-            if to_client.lock().unwrap().write_all(&answer).is_err() {
+        while let Ok(response) = protocol.read_frame(&mut from_broker) {
+            if to_client.lock().unwrap().write_all(&response).is_err() {
                 break;
             }
         }

@@ -12,12 +12,12 @@ use super::lossy_proxy::LossyProxy;
 #[cfg(feature = "kafka")]
 use super::protocols::Kafka;
 use super::protocols::Native;
-use super::{bench, folder, own_config, stderr};
+use super::{bench, dir, own_config, stderr};
 
 #[test]
 fn records_that_the_broker_acknowledged_and_lost_are_named_instead_of_a_report() {
-    let (folder, proxy) = (folder(), LossyProxy::bind());
-    let broker = start(folder.path(), proxy.address());
+    let (dir, proxy) = (dir(), LossyProxy::bind());
+    let broker = start(dir.path(), proxy.address());
     let brokers = proxy.address().to_string();
     // Idempotent producers would be rejected at the sequence gap.
     let lost = proxy.serve(broker.addresses().native, Native);
@@ -28,8 +28,8 @@ fn records_that_the_broker_acknowledged_and_lost_are_named_instead_of_a_report()
 #[cfg(feature = "kafka")]
 #[test]
 fn so_are_those_of_a_broker_that_speaks_kafkas_protocol() {
-    let (folder, proxy) = (folder(), LossyProxy::bind());
-    let broker = start(folder.path(), proxy.address());
+    let (dir, proxy) = (dir(), LossyProxy::bind());
+    let broker = start(dir.path(), proxy.address());
     let brokers = format!("kafka://{}", proxy.address());
     let lost = proxy.serve(broker.addresses().kafka.unwrap(), Kafka);
     run_and_lose(&["--brokers", &brokers], &lost);
@@ -37,11 +37,11 @@ fn so_are_those_of_a_broker_that_speaks_kafkas_protocol() {
 }
 
 /// A broker that tells its clients to connect to the proxy.
-fn start(folder: &Path, proxy: SocketAddr) -> Broker {
+fn start(dir: &Path, proxy: SocketAddr) -> Broker {
     Broker::start(BrokerConfig {
         advertised_port: proxy.port(),
         kafka_advertised_port: proxy.port(),
-        ..own_config(folder)
+        ..own_config(dir)
     })
     .unwrap()
 }
@@ -56,8 +56,8 @@ fn run_and_lose(arguments: &[&str], lost: &AtomicU64) {
         "--durability",
         "written",
     ];
-    let folder = folder();
-    let page = folder.path().join("page.html");
+    let dir = dir();
+    let page = dir.path().join("page.html");
     let html = ["--html", page.to_str().unwrap()];
     let output = bench(&[arguments, &load, &html].concat());
     let lost = lost.load(Ordering::Acquire);

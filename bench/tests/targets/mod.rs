@@ -26,15 +26,15 @@ fn stderr(output: &Output) -> String {
 
 /// A directory on the file system of the repository, which supports direct I/O where `/tmp` may
 /// not.
-fn folder() -> tempfile::TempDir {
+fn dir() -> tempfile::TempDir {
     tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap()
 }
 
 /// A broker of one core, on free ports.
-fn own_config(folder: &Path) -> BrokerConfig {
+fn own_config(dir: &Path) -> BrokerConfig {
     let free = || ListenAddress::new("127.0.0.1", 0);
     BrokerConfig {
-        data_dir: folder.join("broker"),
+        data_dir: dir.join("broker"),
         listen: free(),
         kafka_listen: Some(free()),
         http_listen: free(),
@@ -43,8 +43,8 @@ fn own_config(folder: &Path) -> BrokerConfig {
     }
 }
 
-fn own_broker(folder: &Path) -> Broker {
-    Broker::start(own_config(folder)).unwrap()
+fn own_broker(dir: &Path) -> Broker {
+    Broker::start(own_config(dir)).unwrap()
 }
 
 /// One that nobody listens on.

@@ -41,8 +41,8 @@ fn names(report: &Value) -> Vec<&str> {
 #[cfg(feature = "kafka")]
 #[test]
 fn a_broker_that_speaks_kafkas_protocol_has_the_same_figures() {
-    let folder = super::folder();
-    let broker = super::own_broker(folder.path());
+    let dir = super::dir();
+    let broker = super::own_broker(dir.path());
     let addresses = broker.addresses();
     let native = measure(&addresses.native.to_string(), &[]);
     let kafka = format!("kafka://{}", addresses.kafka.unwrap());
@@ -58,7 +58,7 @@ mod installed {
     use std::time::{Duration, Instant};
 
     use super::*;
-    use crate::targets::{folder, free_port};
+    use crate::targets::{dir, free_port};
 
     /// A server of this machine's, which ends with the test.
     struct Server {
@@ -70,9 +70,9 @@ mod installed {
     impl Server {
         /// `None`, and a line that says so, where it is not installed.
         fn start(program: &str, arguments: &[&str], data: &str) -> Option<Self> {
-            let (folder, address) = (folder(), free_port());
+            let (dir, address) = (dir(), free_port());
             let port = address.port().to_string();
-            let data = [OsStr::new(data), folder.path().as_os_str()];
+            let data = [OsStr::new(data), dir.path().as_os_str()];
             let started = Command::new(program)
                 .args(["--port", &port])
                 .args(arguments)
@@ -93,7 +93,7 @@ mod installed {
             Some(Self {
                 process,
                 address,
-                _folder: folder,
+                _folder: dir,
             })
         }
     }
@@ -123,12 +123,12 @@ mod installed {
         let report = measure(&brokers, &["--workload", "many-partitions"]);
         assert_eq!(report["workloads"][0]["settings"]["partitions"], 3);
 
-        let refused = bench(&["--brokers", &brokers, "--acks", "1"]);
-        assert_eq!(refused.status.code(), Some(1));
+        let rejected = bench(&["--brokers", &brokers, "--acks", "1"]);
+        assert_eq!(rejected.status.code(), Some(1));
         assert!(
-            stderr(&refused).contains("--acks 1"),
+            stderr(&rejected).contains("--acks 1"),
             "{}",
-            stderr(&refused)
+            stderr(&rejected)
         );
     }
 
@@ -145,17 +145,17 @@ mod installed {
         assert!(names.contains(&"produce, written, 16 KiB"), "{names:?}");
         assert!(names.iter().all(|name| !name.contains("sync")), "{names:?}");
 
-        let refused = bench(&["--brokers", &brokers, "--durability", "sync"]);
-        assert_eq!(refused.status.code(), Some(1));
-        let error = stderr(&refused);
+        let rejected = bench(&["--brokers", &brokers, "--durability", "sync"]);
+        assert_eq!(rejected.status.code(), Some(1));
+        let error = stderr(&rejected);
         assert!(error.contains("sync_interval"), "{error}");
 
         // The first workload is supported, but a late error would discard its results.
         let both = ["--workload", "produce", "--workload", "many-partitions"];
         let began = Instant::now();
-        let refused = bench(&[["--brokers", &brokers].as_slice(), &both].concat());
-        assert_eq!(refused.status.code(), Some(1));
-        let error = stderr(&refused);
+        let rejected = bench(&[["--brokers", &brokers].as_slice(), &both].concat());
+        assert_eq!(rejected.status.code(), Some(1));
+        let error = stderr(&rejected);
         assert!(error.contains("workload `many-partitions`"), "{error}");
         assert!(began.elapsed() < Duration::from_secs(5), "it was measured");
     }

@@ -65,8 +65,8 @@ impl WireProtocol for Native {
             });
         }
         let (kind, response) = (FrameKind::Response, ProduceResponse { partitions });
-        let answer = encode_frame(kind, frame.header.correlation_id, &response, 0);
-        Some((answer.unwrap().to_vec(), all))
+        let reply = encode_frame(kind, frame.header.correlation_id, &response, 0);
+        Some((reply.unwrap().to_vec(), all))
     }
 }
 

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::{bench, folder, own_broker, stderr};
+use super::{bench, dir, own_broker, stderr};
 
 const LOAD: [&str; 8] = [
     "--records",
@@ -36,47 +36,47 @@ fn compare(arguments: &[&str]) -> Value {
 
 #[test]
 fn the_embedded_broker_is_compared_with_one_that_runs_elsewhere() {
-    let (folder, other) = (folder(), folder());
+    let (dir, other) = (dir(), dir());
     let broker = own_broker(other.path());
     let address = broker.addresses().native.to_string();
-    let embedded = folder.path().to_str().unwrap();
+    let embedded = dir.path().to_str().unwrap();
     let report = compare(&["--data-dir", embedded, "--against", &address]);
     assert_eq!(report["targets"][0], "embedded broker");
     assert_eq!(report["targets"][1], *address);
-    assert!(folder.path().read_dir().unwrap().next().is_none());
+    assert!(dir.path().read_dir().unwrap().next().is_none());
     broker.stop().unwrap();
 }
 
 #[cfg(feature = "kafka")]
 #[test]
 fn both_ports_of_the_embedded_broker_are_compared_in_one_run() {
-    let folder = folder();
-    let embedded = folder.path().to_str().unwrap();
+    let dir = dir();
+    let embedded = dir.path().to_str().unwrap();
     let report = compare(&["--data-dir", embedded, "--against", "kafka"]);
     assert_eq!(report["targets"][1], "embedded broker, in Kafka's protocol");
 }
 
 #[test]
 fn a_target_that_does_not_answer_is_named_before_anything_is_measured() {
-    let folder = folder();
+    let dir = dir();
     let free_port = super::free_port().to_string();
-    let embedded = folder.path().to_str().unwrap();
+    let embedded = dir.path().to_str().unwrap();
     let output = bench(&["--data-dir", embedded, "--against", &free_port]);
     assert_eq!(output.status.code(), Some(1));
     assert!(output.stdout.is_empty());
-    let told = format!("nothing was measured: {free_port}");
-    assert!(stderr(&output).contains(&told), "{}", stderr(&output));
+    let reported = format!("nothing was measured: {free_port}");
+    assert!(stderr(&output).contains(&reported), "{}", stderr(&output));
 }
 
 #[test]
 fn a_page_stays_as_it_is_until_there_is_a_new_one() {
-    let folder = folder();
-    let page = folder.path().join("page.html");
+    let dir = dir();
+    let page = dir.path().join("page.html");
     std::fs::write(&page, "measured before").unwrap();
     let free_port = super::free_port().to_string();
     let html = ["--html", page.to_str().unwrap(), "--against", &free_port];
-    for refused in [["--workload", "typo"], ["--records", "1"]] {
-        let output = bench(&[html.as_slice(), &refused].concat());
+    for rejected in [["--workload", "typo"], ["--records", "1"]] {
+        let output = bench(&[html.as_slice(), &rejected].concat());
         assert_eq!(output.status.code(), Some(1));
         assert_eq!(std::fs::read_to_string(&page).unwrap(), "measured before");
     }

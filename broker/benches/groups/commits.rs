@@ -11,7 +11,7 @@ use corelog_protocol::record::BatchBuilder;
 use corelog_protocol::{Acks, Compression, ErrorCode, Offset, PartitionIndex, Timestamp, TopicId};
 
 use crate::pipeline::Pipeline;
-use crate::rig::Fixture;
+use crate::fixture::Fixture;
 
 const GROUPS: u64 = 200;
 const PARTITIONS: i32 = 50;
@@ -20,12 +20,12 @@ const ROUNDS: usize = 5;
 const SLICE: Duration = Duration::from_secs(2);
 
 pub(crate) fn run() -> anyhow::Result<String> {
-    let rig = Fixture::start()?;
+    let fixture = Fixture::start()?;
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
-    let topic = runtime.block_on(rig.create("orders", PARTITIONS, "sync"))?;
-    let mut pipeline = Pipeline::open(rig.broker.addresses().native)?;
+    let topic = runtime.block_on(fixture.create("orders", PARTITIONS, "sync"))?;
+    let mut pipeline = Pipeline::open(fixture.broker.addresses().native)?;
     // The first commit makes the topic of offsets, and each group is loaded once.
     let _ = commit(&mut pipeline, topic, Duration::from_secs(1));
     let (mut commits, mut ratios) = (Vec::new(), Vec::new());
@@ -36,7 +36,7 @@ pub(crate) fn run() -> anyhow::Result<String> {
         ratios.push(committed / produced);
     }
     drop(pipeline);
-    rig.broker.stop()?;
+    fixture.broker.stop()?;
     Ok(format!(
         "commits: {:.0} durable offset commits/s on one core, each of one partition in one of {GROUPS} \
          groups, {IN_FLIGHT} in flight; {:.0} % of records produced one to a request at sync",

@@ -16,7 +16,7 @@
 mod commits;
 mod pipeline;
 mod rebalance;
-mod rig;
+mod fixture;
 
 use tracing_subscriber::EnvFilter;
 

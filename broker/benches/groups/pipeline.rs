@@ -10,7 +10,7 @@ use corelog_protocol::native::{
     EncodeMessage, Frame, FrameKind, FrameLimits, HelloRequest, decode_frame, encode_frame,
 };
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A request, and the bytes behind its metadata.
 pub(crate) type Outgoing<Q> = (Q, Vec<u8>);
@@ -26,7 +26,7 @@ impl Pipeline {
     pub(crate) fn open(native: SocketAddr) -> anyhow::Result<Self> {
         let stream = TcpStream::connect(native)?;
         stream.set_nodelay(true)?;
-        stream.set_read_timeout(Some(PATIENCE))?;
+        stream.set_read_timeout(Some(TIMEOUT))?;
         let mut pipeline = Self {
             stream,
             received: BytesMut::new(),

@@ -11,14 +11,14 @@ use corelog_client::{
 };
 use tokio::task::JoinHandle;
 
-use crate::rig::{Fixture, SESSION_TIMEOUT};
+use crate::fixture::{Fixture, SESSION_TIMEOUT};
 
 const MEMBERS: usize = 100;
 const PARTITIONS: i32 = 1000;
 /// Between two records of one partition.
 const PACE: Duration = Duration::from_millis(200);
 /// No rebalance takes so long.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A member's assignment, and its last read from each partition.
 #[derive(Default)]
@@ -36,24 +36,24 @@ struct Member {
 }
 
 pub(crate) fn run() -> anyhow::Result<String> {
-    let rig = Fixture::start()?;
+    let fixture = Fixture::start()?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(1)
         .enable_all()
         .build()?;
-    let report = runtime.block_on(measure(&rig))?;
+    let report = runtime.block_on(measure(&fixture))?;
     drop(runtime);
-    rig.broker.stop()?;
+    fixture.broker.stop()?;
     Ok(report)
 }
 
-async fn measure(rig: &Fixture) -> anyhow::Result<String> {
-    rig.create("orders", PARTITIONS, "memory").await?;
-    let config = rig
+async fn measure(fixture: &Fixture) -> anyhow::Result<String> {
+    fixture.create("orders", PARTITIONS, "memory").await?;
+    let config = fixture
         .config()
         .set("group.id", "billing")
         .set("auto.offset.reset", "earliest");
-    let producing = tokio::spawn(produce(rig.config()));
+    let producing = tokio::spawn(produce(fixture.config()));
 
     let mut members = Vec::new();
     for _ in 0..MEMBERS {
@@ -183,7 +183,7 @@ async fn until_shared(members: &[Member]) -> anyhow::Result<Duration> {
         if shares.iter().sum::<usize>() == PARTITIONS as usize && most - least <= 1 {
             return Ok(began.elapsed());
         }
-        ensure!(began.elapsed() < PATIENCE, "not shared: {shares:?}");
+        ensure!(began.elapsed() < TIMEOUT, "not shared: {shares:?}");
         ensure!(
             !members.iter().any(|it| it.task.is_finished()),
             "a member gave up"

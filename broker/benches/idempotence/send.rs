@@ -47,9 +47,9 @@ impl Drop for Broker {
 
 /// Serves until its input ends.
 pub(crate) fn serve() -> anyhow::Result<()> {
-    let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?;
+    let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?;
     let broker = Embedded::start(BrokerConfig {
-        data_dir: folder.path().to_owned(),
+        data_dir: dir.path().to_owned(),
         listen: ListenAddress::new("127.0.0.1", 0),
         kafka_listen: None,
         http_listen: ListenAddress::new("127.0.0.1", 0),

@@ -11,7 +11,7 @@ use corelog_client::{
 use crate::counting::Load;
 
 /// How long records may take that are there already.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(crate) fn run(servers: &str, load: Load) -> anyhow::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread()
@@ -79,7 +79,7 @@ fn measured(
         consumer.seek(&partition, SeekTo::Beginning).await?;
         let (mut records, mut bytes) = (0, 0);
         while records < load.batches * load.records {
-            let polled = consumer.poll(PATIENCE).await?;
+            let polled = consumer.poll(TIMEOUT).await?;
             anyhow::ensure!(!polled.is_empty(), "no record came after {records}");
             for record in polled {
                 records += 1;

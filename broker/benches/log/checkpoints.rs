@@ -5,15 +5,15 @@ use std::path::PathBuf;
 use corelog_broker::log::LogConfig;
 
 use crate::latency::while_running;
-use crate::rig::{dirty, median, open};
+use crate::fixture::{dirty, median, open};
 
 const PARTITIONS: i32 = 1000;
 const ROUNDS: usize = 7;
 const CHECKPOINTS: usize = 4;
 
 pub(crate) async fn run(root: PathBuf) -> anyhow::Result<String> {
-    let rig = open(root, 1 + PARTITIONS, LogConfig::default()).await?;
-    let (probe, others) = rig.logs.split_at(1);
+    let fixture = open(root, 1 + PARTITIONS, LogConfig::default()).await?;
+    let (probe, others) = fixture.logs.split_at(1);
     dirty(others).await?;
     let (mut with, mut without, mut ratios) = (Vec::new(), Vec::new(), Vec::new());
     for _ in 0..ROUNDS {
@@ -27,7 +27,7 @@ pub(crate) async fn run(root: PathBuf) -> anyhow::Result<String> {
         let load = async {
             for _ in 0..CHECKPOINTS {
                 dirty(others).await?;
-                rig.shard.checkpoint_now().await?;
+                fixture.shard.checkpoint_now().await?;
             }
             Ok(())
         };
@@ -37,7 +37,7 @@ pub(crate) async fn run(root: PathBuf) -> anyhow::Result<String> {
         without.push(plain_p99);
         ratios.push(p99 / plain_p99);
     }
-    rig.shard.close().await?;
+    fixture.shard.close().await?;
     Ok(format!(
         "checkpoints: p99 of a durable append {:.0} us while {PARTITIONS} dirty partitions are \
          checkpointed, {:.0} us without: x {:.2}",

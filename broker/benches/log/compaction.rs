@@ -11,7 +11,7 @@ use corelog_protocol::record::BatchBuilder;
 use corelog_protocol::{Compression, Durability, Offset, Timestamp};
 
 use crate::latency::while_running;
-use crate::rig::{Fixture, append, median, open};
+use crate::fixture::{Fixture, append, median, open};
 
 const ROUNDS: usize = 5;
 const LOG_BYTES: u64 = 256 << 20;
@@ -25,8 +25,8 @@ pub(crate) async fn run(root: PathBuf) -> anyhow::Result<String> {
         compaction: Some(CompactionConfig::default()),
         ..LogConfig::default()
     };
-    let rig = open(root, 2, config).await?;
-    let (probe, log) = (&rig.logs[0], &rig.logs[1]);
+    let fixture = open(root, 2, config).await?;
+    let (probe, log) = (&fixture.logs[0], &fixture.logs[1]);
     probe.set_config(LogConfig {
         durability: Durability::Sync,
         ..LogConfig::default()
@@ -35,10 +35,10 @@ pub(crate) async fn run(root: PathBuf) -> anyhow::Result<String> {
         (Vec::new(), Vec::new(), Vec::new(), Vec::new());
     for _ in 0..ROUNDS {
         fill(log).await?;
-        let (_, bytes_per_second) = compact(&rig).await?;
+        let (_, bytes_per_second) = compact(&fixture).await?;
         rates.push(bytes_per_second);
         fill(log).await?;
-        let (mut compacting, (seconds, _)) = while_running(probe, compact(&rig)).await?;
+        let (mut compacting, (seconds, _)) = while_running(probe, compact(&fixture)).await?;
         let quiet = async {
             sleep(Duration::from_secs_f64(seconds)).await;
             Ok(())
@@ -49,7 +49,7 @@ pub(crate) async fn run(root: PathBuf) -> anyhow::Result<String> {
         without.push(plain_p99);
         ratios.push(p99 / plain_p99);
     }
-    rig.shard.close().await?;
+    fixture.shard.close().await?;
     Ok(format!(
         "compaction: {:.0} MB/s of input alone; p99 of a durable append {:.0} us beside it, {:.0} us \
          without: x {:.2}",
@@ -61,19 +61,19 @@ pub(crate) async fn run(root: PathBuf) -> anyhow::Result<String> {
 }
 
 /// Compacts what is dirty; returns the seconds and the bytes of input a second.
-async fn compact(rig: &Fixture) -> anyhow::Result<(f64, f64)> {
+async fn compact(fixture: &Fixture) -> anyhow::Result<(f64, f64)> {
     let everything = |_| Some(Offset::new(i64::MAX));
     // The first look asks for the checkpoint that closes the segments permanently.
     let (before, start) = loop {
-        let (before, start) = (rig.shard.stats(), now());
-        if rig.shard.compact_next(everything).await? {
+        let (before, start) = (fixture.shard.stats(), now());
+        if fixture.shard.compact_next(everything).await? {
             break (before, start);
         }
         sleep(Duration::from_millis(20)).await;
     };
     let seconds = (now() - start).as_secs_f64();
     // What is dirty is read twice: for its keys, and to be copied.
-    let read = rig.shard.stats().compaction_read_bytes - before.compaction_read_bytes;
+    let read = fixture.shard.stats().compaction_read_bytes - before.compaction_read_bytes;
     Ok((seconds, read as f64 / 2.0 / seconds))
 }
 

@@ -9,7 +9,7 @@ use corelog_broker::runtime::{now, sleep};
 use corelog_protocol::Durability;
 
 use crate::latency::while_running;
-use crate::rig::{append, median, open, record};
+use crate::fixture::{append, median, open, record};
 
 const ROUNDS: usize = 5;
 const SEGMENTS: usize = 16;
@@ -24,9 +24,9 @@ pub(crate) async fn run(root: PathBuf) -> anyhow::Result<String> {
         durability: Durability::Written,
         ..LogConfig::default()
     };
-    let folder = root.join("data/topic-1");
-    let rig = open(root, 2, config).await?;
-    let (probe, log) = (&rig.logs[0], &rig.logs[1]);
+    let dir = root.join("data/topic-1");
+    let fixture = open(root, 2, config).await?;
+    let (probe, log) = (&fixture.logs[0], &fixture.logs[1]);
     probe.set_config(LogConfig {
         durability: Durability::Sync,
         ..LogConfig::default()
@@ -35,19 +35,19 @@ pub(crate) async fn run(root: PathBuf) -> anyhow::Result<String> {
         (Vec::new(), Vec::new(), Vec::new(), Vec::new());
     for _ in 0..ROUNDS {
         fill(log).await?;
-        rig.shard.checkpoint_now().await?;
+        fixture.shard.checkpoint_now().await?;
         let deletion = async {
             let start = now();
             log.advance_log_start(log.log_end_offset()).await?;
-            rig.shard.checkpoint_now().await?;
-            while files_in(&folder)? > FILES_KEPT {
+            fixture.shard.checkpoint_now().await?;
+            while files_in(&dir)? > FILES_KEPT {
                 sleep(Duration::from_millis(5)).await;
             }
             Ok((now() - start).as_secs_f64())
         };
         let (mut deleting, seconds) = while_running(probe, deletion).await?;
         let quiet = async {
-            rig.shard.checkpoint_now().await?;
+            fixture.shard.checkpoint_now().await?;
             sleep(Duration::from_secs_f64(seconds)).await;
             Ok(())
         };
@@ -58,7 +58,7 @@ pub(crate) async fn run(root: PathBuf) -> anyhow::Result<String> {
         ratios.push(p99 / plain_p99);
         took.push(seconds);
     }
-    rig.shard.close().await?;
+    fixture.shard.close().await?;
     Ok(format!(
         "deletion: p99 of a durable append {:.0} us while {SEGMENTS} segments of {} MiB are deleted in \
          {:.2} s, {:.0} us without: x {:.2}",
@@ -70,8 +70,8 @@ pub(crate) async fn run(root: PathBuf) -> anyhow::Result<String> {
     ))
 }
 
-fn files_in(folder: &Path) -> std::io::Result<usize> {
-    Ok(std::fs::read_dir(folder)?.count())
+fn files_in(dir: &Path) -> std::io::Result<usize> {
+    Ok(std::fs::read_dir(dir)?.count())
 }
 
 async fn fill(log: &Rc<PartitionLog>) -> anyhow::Result<()> {

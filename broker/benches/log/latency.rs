@@ -7,7 +7,7 @@ use anyhow::Context;
 use corelog_broker::log::PartitionLog;
 use corelog_broker::runtime::{now, spawn};
 
-use crate::rig::{append, record, until_durable};
+use crate::fixture::{append, record, until_durable};
 
 /// Latencies in microseconds.
 #[derive(Default)]

@@ -22,7 +22,7 @@ mod deletion;
 mod latency;
 mod opening;
 mod partitions;
-mod rig;
+mod fixture;
 mod truncation;
 
 use std::path::PathBuf;
@@ -34,8 +34,8 @@ fn main() -> anyhow::Result<()> {
     let mut arguments = std::env::args().skip(1).filter(|it| !it.starts_with('-'));
     let figure = arguments.next();
     if figure.as_deref() == Some(opening::CHILD) {
-        let folder = arguments.next().expect("the folder to open");
-        return opening::open_again(folder.into());
+        let dir = arguments.next().expect("the folder to open");
+        return opening::open_again(dir.into());
     }
     let is_wanted = |name: &str| figure.as_deref().is_none_or(|wanted| wanted == name);
     if is_wanted("partitions") {
@@ -64,8 +64,8 @@ fn on_a_shard<F>(figure: impl FnOnce(PathBuf) -> F + Send + 'static) -> anyhow::
 where
     F: Future<Output = anyhow::Result<String>> + 'static,
 {
-    let folder = rig::folder()?;
-    let root = folder.path().to_owned();
+    let dir = fixture::folder()?;
+    let root = dir.path().to_owned();
     launch_shard(shard_options(), move || figure(root))?.join()?
 }
 

@@ -9,7 +9,7 @@ use anyhow::Context;
 use corelog_broker::log::LogConfig;
 use corelog_broker::runtime::{launch_shard, now, sleep};
 
-use crate::rig::{append, folder, open, record, until_durable};
+use crate::fixture::{append, folder, open, record, until_durable};
 use crate::shard_options;
 
 /// The argument with which this program calls itself, so that its memory is that of the start
@@ -39,35 +39,35 @@ pub(crate) fn run() -> anyhow::Result<String> {
 }
 
 async fn create_all(root: PathBuf) -> anyhow::Result<()> {
-    let rig = open(root, PARTITIONS, LogConfig::default()).await?;
+    let fixture = open(root, PARTITIONS, LogConfig::default()).await?;
     let batch = record(1024);
-    for log in &rig.logs {
+    for log in &fixture.logs {
         append(log, &batch).await?;
     }
-    for log in &rig.logs {
+    for log in &fixture.logs {
         until_durable(log, log.log_end_offset()).await;
     }
-    rig.shard.close().await?;
+    fixture.shard.close().await?;
     Ok(())
 }
 
 pub(crate) fn open_again(root: PathBuf) -> anyhow::Result<()> {
     let report = launch_shard(shard_options(), move || async move {
         let start = now();
-        let rig = open(root, PARTITIONS, LogConfig::default()).await?;
+        let fixture = open(root, PARTITIONS, LogConfig::default()).await?;
         let seconds = (now() - start).as_secs_f64();
         let opened = resident_mebibytes()?;
         let batch = record(1024);
-        for log in &rig.logs {
+        for log in &fixture.logs {
             append(log, &batch).await?;
         }
-        for log in &rig.logs {
+        for log in &fixture.logs {
             until_durable(log, log.log_end_offset()).await;
         }
-        rig.shard.checkpoint_now().await?;
+        fixture.shard.checkpoint_now().await?;
         sleep(Duration::from_millis(100)).await;
         let used = resident_mebibytes()?;
-        let open_files = rig.shard.stats().open_files;
+        let open_files = fixture.shard.stats().open_files;
         anyhow::Ok(format!(
             "opening: {PARTITIONS} partitions with {} GB in {seconds:.2} s, {opened} MiB resident; \
              {used} MiB after a record to each and a checkpoint, {open_files} files open",

@@ -5,15 +5,15 @@ use std::time::Duration;
 
 use corelog_broker::log::{LogConfig, LogOptions};
 
-use crate::rig::{append_in_turn, median, open, open_with, record};
+use crate::fixture::{append_in_turn, median, open, open_with, record};
 
 const PARTITIONS: i32 = 1000;
 const ROUNDS: usize = 7;
 const SLICE: Duration = Duration::from_millis(1000);
 
 pub(crate) async fn run(root: PathBuf) -> anyhow::Result<String> {
-    let rig = open(root.join("all"), 1 + PARTITIONS, LogConfig::default()).await?;
-    let (one, many) = rig.logs.split_at(1);
+    let fixture = open(root.join("all"), 1 + PARTITIONS, LogConfig::default()).await?;
+    let (one, many) = fixture.logs.split_at(1);
     // Large appends to one partition bypass the journal. Disabling that isolates the cost of many
     // partitions.
     let no_bypass = LogOptions {
@@ -36,7 +36,7 @@ pub(crate) async fn run(root: PathBuf) -> anyhow::Result<String> {
         ratios[0].push(rate_many / rate_one);
         ratios[1].push(rate_many / rate_journaled);
     }
-    rig.shard.close().await?;
+    fixture.shard.close().await?;
     journaled.shard.close().await?;
     let [many, one, journaled] = rates.map(median);
     let [of_one, of_journaled] = ratios.map(median);

@@ -9,7 +9,7 @@ use corelog_broker::runtime::{now, sleep};
 use corelog_protocol::Offset;
 use futures_util::future::{try_join, try_join_all};
 
-use crate::rig::{append_in_turn, dirty, median, open, record};
+use crate::fixture::{append_in_turn, dirty, median, open, record};
 
 const PARTITIONS: i32 = 1000;
 const BUSY_PARTITIONS: usize = 8;
@@ -18,12 +18,12 @@ const ROUNDS: usize = 7;
 const LOAD: Duration = Duration::from_secs(2);
 
 pub(crate) async fn run(root: PathBuf) -> anyhow::Result<String> {
-    let rig = open(root, 1 + PARTITIONS, LogConfig::default()).await?;
-    let (one, others) = rig.logs.split_at(1);
+    let fixture = open(root, 1 + PARTITIONS, LogConfig::default()).await?;
+    let (one, others) = fixture.logs.split_at(1);
     let (mut idle, mut among_dirty, mut busy, mut all) = (vec![], vec![], vec![], vec![]);
     let large = record(64 << 10);
     for _ in 0..ROUNDS {
-        rig.shard.checkpoint_now().await?;
+        fixture.shard.checkpoint_now().await?;
         idle.push(cut_last_record(one).await?);
         dirty(others).await?;
         among_dirty.push(cut_last_record(one).await?);
@@ -39,7 +39,7 @@ pub(crate) async fn run(root: PathBuf) -> anyhow::Result<String> {
             log.advance_log_start(log.log_end_offset()).await?;
         }
     }
-    rig.shard.close().await?;
+    fixture.shard.close().await?;
     Ok(format!(
         "truncation: a cut takes {:.1} ms on an idle core, {:.1} ms among {PARTITIONS} dirty partitions, \
          {:.1} ms while {BUSY_PARTITIONS} take all that the disk does; {PARTITIONS} cuts at once {:.1} ms",

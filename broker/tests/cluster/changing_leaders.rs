@@ -4,7 +4,7 @@
 use corelog_client::Consumer;
 
 use super::Cluster;
-use super::users::{ALL, Operator, TURN, Traffic, config, eventually, found, partition};
+use super::users::{ALL, Operator, POLL_INTERVAL, Traffic, config, eventually, found, partition};
 
 const TOPIC: &str = "orders";
 
@@ -76,7 +76,7 @@ async fn read_twenty(cluster: &Cluster, near: i32, mode: &str) {
     consumer.assign(&[partition(TOPIC, 0)]).await.unwrap();
     let mut offsets = Vec::new();
     eventually("twenty records are read", async || {
-        let records = consumer.poll(TURN).await.unwrap().into_iter();
+        let records = consumer.poll(POLL_INTERVAL).await.unwrap().into_iter();
         offsets.extend(records.map(|it| it.offset.get()));
         offsets.len() >= 20
     })

@@ -13,7 +13,7 @@ use corelog_protocol::native::{
 
 use super::Cluster;
 use super::users::{
-    ALL, Operator, TURN, Traffic, config, eventually, found, partition, place, text,
+    ALL, Operator, POLL_INTERVAL, Traffic, config, eventually, found, partition, place, text,
 };
 
 pub(super) const PARTITIONS: usize = 6;
@@ -165,7 +165,7 @@ pub(super) async fn member_of(cluster: &Cluster, group: &str, topic: &str) -> Gr
 pub(super) async fn read(member: &mut GroupConsumer, count: usize) -> BTreeSet<usize> {
     let mut read = Vec::new();
     eventually(&format!("{count} records are read"), async || {
-        let records = member.poll(TURN).await.unwrap().into_iter();
+        let records = member.poll(POLL_INTERVAL).await.unwrap().into_iter();
         read.extend(records.map(|it| place(it.partition)));
         read.len() >= count
     })
@@ -198,7 +198,7 @@ pub(super) async fn committed(cluster: &Cluster, count: usize) -> Vec<Vec<String
     consumer.assign(&all).await.unwrap();
     let mut values = vec![Vec::new(); PARTITIONS];
     eventually("every transaction has ended everywhere", async || {
-        for record in consumer.poll(TURN).await.unwrap() {
+        for record in consumer.poll(POLL_INTERVAL).await.unwrap() {
             values[place(record.partition)].push(text(&record));
         }
         values.iter().all(|values| values.len() >= count)

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use corelog_client::{Producer, ProducerRecord};
 
 use super::Cluster;
-use super::users::{ALL, Operator, PATIENCE, Traffic, all_but, config, eventually, place};
+use super::users::{ALL, Operator, TIMEOUT, Traffic, all_but, config, eventually, place};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_killed_broker_takes_only_its_own_partitions_away_and_brings_them_back() {
@@ -116,7 +116,7 @@ impl Spread {
                 let delivery = producer
                     .send(ProducerRecord::to("spread").value("any"))
                     .await;
-                let written = tokio::time::timeout(PATIENCE, delivery.unwrap()).await;
+                let written = tokio::time::timeout(TIMEOUT, delivery.unwrap()).await;
                 let written = written.expect("no record waits for a dead broker").unwrap();
                 reached.insert(self.homes[place(written.partition)]);
                 reached.iter().eq(brokers)

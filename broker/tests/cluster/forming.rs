@@ -8,7 +8,7 @@ use corelog_client::{BrokerId, ConfigResource, ErrorCode, NewTopic};
 use super::Cluster;
 use super::processes::unused_address;
 use super::users::{ALL, Operator, Traffic, says};
-use crate::harness::{NewTopicBuilder, Refused, batch_of, until};
+use crate::harness::{NewTopicBuilder, StartupFailure, batch_of, until};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_forms_when_all_nodes_are_there_and_agree_and_no_wrong_node_harms_it() {
@@ -60,10 +60,10 @@ async fn lists_that_differ_form_nothing(cluster: &mut Cluster) {
     let (right, wrong) = (cluster.address(2), unused_address());
     let list = format!("cluster.nodes={},2@{wrong}", cluster.nodes(&[1, 3]));
     cluster.spawn(1, &["--set", &list]);
-    let told = format!(
+    let reported = format!(
         "node 3 lists `2@{right}`, this one `2@{wrong}`: use the same `cluster.nodes` everywhere"
     );
-    says(cluster, 1, &told).await;
+    says(cluster, 1, &reported).await;
     cluster.stop(1);
 }
 
@@ -72,14 +72,14 @@ fn every_broker_tells_the_same_and_serves_only_its_own(cluster: &Cluster, homes:
     for id in ALL {
         let mut connection = cluster.broker(id).connect();
         let brokers = connection.metadata(None).brokers;
-        let told = brokers.iter().map(|it| format!("{}:{}", it.host, it.port));
-        assert_eq!(told.collect::<Vec<_>>(), addresses);
+        let reported = brokers.iter().map(|it| format!("{}:{}", it.host, it.port));
+        assert_eq!(reported.collect::<Vec<_>>(), addresses);
         let topic = connection.topic("orders");
         let leaders = topic.partitions.iter().map(|it| it.leader.unwrap().get());
         assert_eq!(leaders.collect::<Vec<_>>(), homes);
         let elsewhere = (0..).zip(homes).find(|(_, home)| **home != id).unwrap().0;
-        let refused = connection.produce(topic.id, elsewhere, &batch_of(["astray"]));
-        assert_eq!(refused.error, ErrorCode::NotLeaderOrFollower);
+        let rejected = connection.produce(topic.id, elsewhere, &batch_of(["astray"]));
+        assert_eq!(rejected.error, ErrorCode::NotLeaderOrFollower);
     }
 }
 
@@ -108,9 +108,9 @@ async fn no_more_replicas_are_asked_for_than_there_can_be(cluster: &Cluster, ope
         ..NewTopicBuilder::new("copied", 1).build()
     };
     let mut connection = cluster.broker(2).connect();
-    let refused = connection.create_topics(vec![copied]).remove(0);
-    assert_eq!(refused.error, ErrorCode::InvalidReplicationFactor);
-    assert!(refused.error_message.unwrap().contains("factor 4"));
+    let rejected = connection.create_topics(vec![copied]).remove(0);
+    assert_eq!(rejected.error, ErrorCode::InvalidReplicationFactor);
+    assert!(rejected.error_message.unwrap().contains("factor 4"));
 
     let strict = NewTopicBuilder::new("strict", 1).config("min.insync.replicas", "2");
     let topic = connection.create_topic(strict);
@@ -121,31 +121,31 @@ async fn no_more_replicas_are_asked_for_than_there_can_be(cluster: &Cluster, ope
 fn wrong_nodes_are_refused(cluster: &mut Cluster) {
     let (elsewhere, second) = (unused_address(), cluster.address(2));
     let as_second = format!("cluster.nodes={},2@{elsewhere}", cluster.nodes(&[1, 3]));
-    let refusal = |id: i32, options: &[&str]| -> Refused {
-        let folder = tempfile::tempdir_in(cluster.folder()).unwrap();
+    let rejection = |id: i32, options: &[&str]| -> StartupFailure {
+        let dir = tempfile::tempdir_in(cluster.folder()).unwrap();
         let started = cluster
-            .spawn_at(id, elsewhere, folder.path(), options)
+            .spawn_at(id, elsewhere, dir.path(), options)
             .serving();
         started.err().expect("the broker must not start")
     };
-    let told = |refused: Refused, code: i32, words: &str| {
-        assert!(refused.errors.contains(words), "{refused:?}");
-        assert_eq!(refused.status.code(), Some(code), "{refused:?}");
+    let reported = |rejected: StartupFailure, code: i32, words: &str| {
+        assert!(rejected.errors.contains(words), "{rejected:?}");
+        assert_eq!(rejected.status.code(), Some(code), "{rejected:?}");
     };
 
     let in_use = format!(
         "broker id 2 is in use by {second}, which is alive: give this broker another `broker.id`"
     );
-    told(refusal(2, &["--set", &as_second]), 1, &in_use);
+    reported(rejection(2, &["--set", &as_second]), 1, &in_use);
     let unlisted = "`cluster.nodes` lists 1, 2 and 3, and `broker.id` is 4: add it to the list";
-    told(refusal(4, &[]), 2, unlisted);
+    reported(rejection(4, &[]), 2, unlisted);
     // With --print-config nobody is dialled, whatever becomes of the check.
     let far = "cluster.nodes=1@a.example:9190,2@b.example:9190";
     let loopback = format!(
         "tells others to reach it at {}, which is themselves",
         elsewhere.ip()
     );
-    told(refusal(2, &["--set", far, "--print-config"]), 2, &loopback);
+    reported(rejection(2, &["--set", far, "--print-config"]), 2, &loopback);
 }
 
 async fn a_node_of_another_cluster_stays_outside(cluster: &mut Cluster) {

@@ -27,11 +27,11 @@ async fn without_a_quorum_a_broker_serves_on_and_changes_nothing_until_a_voter_i
     traffic.is_whole_without(&cluster, &away).await;
     let answering = operator.0.answering_brokers().await.unwrap();
     assert_eq!(answering, [BrokerId::new(left)]);
-    let refusal = create_is_refused(&cluster, left);
-    assert_eq!(refusal.code, ErrorCode::NotController);
+    let rejection = create_is_refused(&cluster, left);
+    assert_eq!(rejection.code, ErrorCode::NotController);
     assert!(
-        refusal.message.contains("corelog cluster describe"),
-        "{refusal:?}"
+        rejection.message.contains("corelog cluster describe"),
+        "{rejection:?}"
     );
 
     cluster.run(&away[..1]);

@@ -80,9 +80,9 @@ async fn an_empty_disk_takes_a_broker_s_place_only_when_its_partitions_are_given
     cluster.wipe(3);
     operator.sees(&[1, 2], &THREE).await;
     cluster.spawn(3, &[]);
-    let refused = cluster.refusal_of(3);
+    let rejected = cluster.refusal_of(3);
     let remedy = "`corelog broker remove 3 --abandon-partitions`";
-    assert!(refused.errors.contains(remedy), "{refused:?}");
+    assert!(rejected.errors.contains(remedy), "{rejected:?}");
     told(operator.0.remove_broker(third).await, remedy);
 
     assert_eq!(operator.0.abandon_broker(third).await.unwrap(), 2);
@@ -116,6 +116,6 @@ async fn an_empty_disk_takes_a_broker_s_place_only_when_its_partitions_are_given
 
 #[track_caller]
 fn told<T: std::fmt::Debug>(outcome: Result<T, AdminError>, words: &str) {
-    let refusal = outcome.unwrap_err().to_string();
-    assert!(refusal.contains(words), "{refusal}");
+    let rejection = outcome.unwrap_err().to_string();
+    assert!(rejection.contains(words), "{rejection}");
 }

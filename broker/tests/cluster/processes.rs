@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU8, Ordering};
 
 use tempfile::TempDir;
 
-use crate::harness::{BrokerProcess, Refused};
+use crate::harness::{BrokerProcess, StartupFailure};
 
 /// So that requests cross cores as well as brokers.
 const CORES: usize = 2;
@@ -148,7 +148,7 @@ impl Cluster {
     }
 
     /// Waits until a broker that was spawned ends without having served.
-    pub(crate) fn refusal_of(&mut self, id: i32) -> Refused {
+    pub(crate) fn refusal_of(&mut self, id: i32) -> StartupFailure {
         let started = self.take(id).serving();
         started.err().expect("the broker must not start")
     }
@@ -172,8 +172,8 @@ impl Cluster {
 
     /// SIGTERM; the stop must be a clean one.
     pub(crate) fn stop(&mut self, id: i32) {
-        let (status, said) = self.take(id).stop_and_tell();
-        assert!(status.success(), "broker {id}: {status}\n{said}");
+        let (status, message) = self.take(id).stop_with_stderr();
+        assert!(status.success(), "broker {id}: {status}\n{message}");
     }
 
     /// Gives a broker that does not run an empty disk.

@@ -14,24 +14,24 @@ fn copy_of(cluster: &Cluster, id: i32) -> MetadataCopy {
     MetadataCopy::open(&cluster.data_dir(id)).unwrap()
 }
 
-fn copy_folder(from: &Path, to: &Path) {
+fn copy_directory(from: &Path, to: &Path) {
     let _ = fs::remove_dir_all(to);
     let copied = Command::new("cp").arg("-a").args([from, to]).status();
     assert!(copied.unwrap().success());
 }
 
-fn assert_refused(cluster: &mut Cluster, ids: &[i32], words: &str) {
+fn assert_rejected(cluster: &mut Cluster, ids: &[i32], words: &str) {
     ids.iter().for_each(|&id| cluster.spawn(id, &[]));
     for &id in ids {
-        let refused = format!("{:?}", cluster.refusal_of(id));
-        assert!(refused.contains(words), "{refused}");
+        let rejected = format!("{:?}", cluster.refusal_of(id));
+        assert!(rejected.contains(words), "{rejected}");
     }
 }
 
 /// Scenario: two voters are taken for lost and the third is recovered. Then their machines come
 /// back. With their old logs they are a majority, and would serve as a second cluster.
 #[tokio::test(flavor = "multi_thread")]
-async fn old_voters_are_refused_beside_a_recovered_cluster_and_join_it_with_their_partitions() {
+async fn old_voters_are_rejected_beside_a_recovered_cluster_and_join_it_with_their_partitions() {
     let mut cluster = Cluster::start(3, "");
     let operator = Operator::of(&cluster).await;
     operator.sees(&ALL, &ALL).await;
@@ -41,7 +41,7 @@ async fn old_voters_are_refused_beside_a_recovered_cluster_and_join_it_with_thei
     copy_of(&cluster, 3).make_cluster_of_one().unwrap();
     cluster.run(&[3]);
     let old = [1, 2];
-    assert_refused(&mut cluster, &old, "was recovered without this node");
+    assert_rejected(&mut cluster, &old, "was recovered without this node");
     for id in old {
         copy_of(&cluster, id).prepare_to_join().unwrap();
     }
@@ -61,13 +61,13 @@ async fn a_node_whose_metadata_is_lost_old_or_another_s_keeps_its_partitions() {
     let [own, other] = [1, 2].map(|id| cluster.data_dir(id).join("metadata"));
     let backup = cluster.folder().join("backup");
     cluster.stop(1);
-    copy_folder(&own, &backup);
+    copy_directory(&own, &backup);
     cluster.run(&[1]);
     operator.sees(&ALL, &ALL).await;
     let mut traffic = Traffic::begin(&cluster, "orders", 6).await;
 
     let lose = || fs::remove_dir_all(&own).unwrap();
-    let restore = || copy_folder(&backup, &own);
+    let restore = || copy_directory(&backup, &own);
     // By the second restore, the node that it brings back has been replaced.
     for harm in [&restore as &dyn Fn(), &lose, &restore] {
         cluster.kill(1);
@@ -80,8 +80,8 @@ async fn a_node_whose_metadata_is_lost_old_or_another_s_keeps_its_partitions() {
 
     cluster.kill(1);
     cluster.kill(2);
-    copy_folder(&other, &own);
-    assert_refused(&mut cluster, &[1], "was copied from another data folder");
+    copy_directory(&other, &own);
+    assert_rejected(&mut cluster, &[1], "was copied from another data folder");
     copy_of(&cluster, 1).prepare_to_join().unwrap();
     cluster.run(&[2, 1]);
     traffic.flows_without(&[]).await;
@@ -100,14 +100,14 @@ async fn a_restored_broker_serves_again_and_names_the_partitions_that_only_it_ha
     operator.sees(&ALL, &ALL).await;
     let (own, backup) = (cluster.data_dir(1), cluster.folder().join("backup"));
     cluster.stop(1);
-    copy_folder(&own, &backup);
+    copy_directory(&own, &backup);
     cluster.run(&[1]);
     operator.sees(&ALL, &ALL).await;
     let homes = operator.create("orders", 3).await;
     let index = homes.iter().position(|home| *home == 1).unwrap();
 
     cluster.stop(1);
-    copy_folder(&backup, &own);
+    copy_directory(&backup, &own);
     cluster.run(&[1]);
     operator.sees(&ALL, &ALL).await;
     says(&cluster, 1, &format!("no other replica (orders-{index})")).await;
@@ -137,7 +137,7 @@ async fn all_die_and_one_comes_back_with_damaged_metadata_and_no_properties() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_folder_without_metadata_and_properties_rejoins_as_a_replaced_disk() {
+async fn a_directory_without_metadata_and_properties_rejoins_as_a_replaced_disk() {
     let mut cluster = Cluster::replicated(3, "");
     let operator = Operator::of(&cluster).await;
     operator.sees(&ALL, &ALL).await;
@@ -165,8 +165,8 @@ async fn clients_are_told_the_remedy_when_most_voters_have_lost_their_metadata()
     ALL.into_iter().for_each(|id| cluster.spawn(id, &[]));
     let config = config(&cluster).set("default.api.timeout.ms", "1000");
     eventually("the remedy", async || {
-        let refused = Admin::new(&config).await.err().unwrap();
-        refused.to_string().contains("corelog cluster recover")
+        let rejected = Admin::new(&config).await.err().unwrap();
+        rejected.to_string().contains("corelog cluster recover")
     })
     .await;
 }

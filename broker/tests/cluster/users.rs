@@ -12,9 +12,9 @@ use super::Cluster;
 use crate::harness::NewTopicBuilder;
 
 pub(super) const ALL: [i32; 3] = [1, 2, 3];
-pub(super) const PATIENCE: Duration = Duration::from_secs(90);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(90);
 /// The retry interval and poll timeout.
-pub(super) const TURN: Duration = Duration::from_millis(20);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 pub(super) fn all_but(away: i32) -> Vec<i32> {
     ALL.into_iter().filter(|id| *id != away).collect()
@@ -22,13 +22,13 @@ pub(super) fn all_but(away: i32) -> Vec<i32> {
 
 /// Looks repeatedly until `look` finds something.
 pub(super) async fn found<T>(what: &str, mut look: impl AsyncFnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         if let Some(found) = look().await {
             return found;
         }
         assert!(Instant::now() < deadline, "it did not come true: {what}");
-        tokio::time::sleep(TURN).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -38,7 +38,7 @@ pub(super) async fn eventually(what: &str, mut holds: impl AsyncFnMut() -> bool)
 
 /// Waits until a broker has logged `words`.
 pub(super) async fn says(cluster: &Cluster, id: i32, words: &str) {
-    eventually(words, async || cluster.broker(id).said().contains(words)).await;
+    eventually(words, async || cluster.broker(id).stderr_text().contains(words)).await;
 }
 
 /// Request and connect timeouts exceed the test's, so recovery cannot depend on them.
@@ -188,7 +188,7 @@ impl Traffic {
         let wanted = self.partitions_without(away);
         let is_due = |(index, _): &mut (usize, Delivery)| wanted.contains(index);
         for (index, delivery) in self.unacknowledged.extract_if(.., is_due) {
-            let settled = tokio::time::timeout(PATIENCE, delivery).await;
+            let settled = tokio::time::timeout(TIMEOUT, delivery).await;
             settled
                 .unwrap_or_else(|_| panic!("partition {index} is held up"))
                 .unwrap();
@@ -242,7 +242,7 @@ impl Reader {
     async fn read(&mut self, wanted: &BTreeSet<usize>, ends: &[i64]) {
         let what = format!("partitions {wanted:?} are read up to {ends:?}");
         eventually(&what, async || {
-            for record in self.consumer.poll(TURN).await.unwrap() {
+            for record in self.consumer.poll(POLL_INTERVAL).await.unwrap() {
                 let next = &mut self.read[place(record.partition)];
                 let found = (record.offset.get(), text(&record));
                 assert_eq!(

@@ -8,14 +8,14 @@ use corelog_client::{
 };
 use futures_util::{StreamExt, pin_mut};
 
-use super::rig::{Fixture, Reader, committed, partition, until};
+use super::fixture::{Fixture, Reader, committed, partition, until};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_handed_out_is_not_committed_before_the_next_poll() {
-    let rig = Fixture::start();
-    let topic = rig.create("orders", 1);
-    rig.fill(topic, 0..1, 3);
-    let config = rig.config("billing").set("auto.commit.interval.ms", 1);
+    let fixture = Fixture::start();
+    let topic = fixture.create("orders", 1);
+    fixture.fill(topic, 0..1, 3);
+    let config = fixture.config("billing").set("auto.commit.interval.ms", 1);
     let mut consumer = GroupConsumer::new(&config).await.unwrap();
     consumer.subscribe(["orders"]).unwrap();
     let name = partition("orders", 0);
@@ -39,10 +39,10 @@ async fn what_is_handed_out_is_not_committed_before_the_next_poll() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn commits_that_nobody_waits_for_come_in_their_order() {
-    let rig = Fixture::start();
-    let topic = rig.create("orders", 1);
-    rig.fill(topic, 0..1, 1);
-    let config = rig.config("billing").set("enable.auto.commit", false);
+    let fixture = Fixture::start();
+    let topic = fixture.create("orders", 1);
+    fixture.fill(topic, 0..1, 1);
+    let config = fixture.config("billing").set("enable.auto.commit", false);
     let mut reader = Reader::subscribed(&config, "orders").await;
     reader.until(|it| !it.read.is_empty()).await;
     let name = partition("orders", 0);
@@ -59,37 +59,37 @@ async fn commits_that_nobody_waits_for_come_in_their_order() {
 }
 
 #[tokio::test]
-async fn more_commits_than_can_wait_are_refused() {
-    let rig = Fixture::start();
-    let topic = rig.create("orders", 1);
-    rig.fill(topic, 0..1, 1);
-    let mut reader = rig.member("billing", "orders").await;
+async fn more_commits_than_can_wait_are_rejected() {
+    let fixture = Fixture::start();
+    let topic = fixture.create("orders", 1);
+    fixture.fill(topic, 0..1, 1);
+    let mut reader = fixture.member("billing", "orders").await;
     reader.until(|it| !it.read.is_empty()).await;
     // This task never yields, so the sender task cannot run on the single thread.
-    let refused = (0..2_000).find_map(|_| reader.consumer.commit_async().err());
-    let refused = refused.expect("a bound");
+    let rejected = (0..2_000).find_map(|_| reader.consumer.commit_async().err());
+    let rejected = rejected.expect("a bound");
     assert!(
-        matches!(refused, GroupError::TooManyCommits { waiting: 1_000, .. }),
-        "{refused}"
+        matches!(rejected, GroupError::TooManyCommits { waiting: 1_000, .. }),
+        "{rejected}"
     );
-    assert!(refused.is_retriable());
+    assert!(rejected.is_retriable());
     reader.consumer.close().await.unwrap_err();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_another_members_cannot_be_committed() {
-    let rig = Fixture::start();
-    rig.create("orders", 1);
-    let mut reader = rig.member("billing", "orders").await;
+    let fixture = Fixture::start();
+    fixture.create("orders", 1);
+    let mut reader = fixture.member("billing", "orders").await;
     reader.until(|it| !it.assigned().is_empty()).await;
     let offsets = [(
         partition("orders", 7),
         CommittedOffset::from(Offset::new(1)),
     )];
-    let refused = reader.consumer.commit_offsets(&offsets).await.unwrap_err();
+    let rejected = reader.consumer.commit_offsets(&offsets).await.unwrap_err();
     assert!(
-        matches!(&refused, GroupError::NotOwned { partition, .. } if partition.to_string() == "orders-7"),
-        "{refused}"
+        matches!(&rejected, GroupError::NotOwned { partition, .. } if partition.to_string() == "orders-7"),
+        "{rejected}"
     );
 }
 
@@ -116,28 +116,28 @@ impl RebalanceListener for CommitsWhenRevoked {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_listener_commits_before_the_partitions_go() {
-    let rig = Fixture::start();
-    let topic = rig.create("orders", 2);
-    rig.fill(topic, 0..2, 5);
-    let config = rig.config("billing").set("enable.auto.commit", false);
+    let fixture = Fixture::start();
+    let topic = fixture.create("orders", 2);
+    fixture.fill(topic, 0..2, 5);
+    let config = fixture.config("billing").set("enable.auto.commit", false);
     let mut first = Reader::subscribed(&config, "orders").await;
     first.consumer.set_rebalance_listener(CommitsWhenRevoked);
     first.until(|it| it.read.len() == 10).await;
     let mut readers = vec![first, Reader::subscribed(&config, "orders").await];
     until(&mut readers, |it| it[1].assigned().len() == 1).await;
     let name = readers[1].assigned()[0].clone();
-    rig.fill(topic, 0..2, 1);
+    fixture.fill(topic, 0..2, 1);
     until(&mut readers, |it| !it[1].read.is_empty()).await;
     assert_eq!(readers[1].offsets(&name), [5]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn partitions_without_a_committed_offset_begin_where_the_reset_says() {
-    let rig = Fixture::start();
-    let topic = rig.create("orders", 1);
-    rig.fill(topic, 0..1, 5);
+    let fixture = Fixture::start();
+    let topic = fixture.create("orders", 1);
+    fixture.fill(topic, 0..1, 5);
     let reading_with = |reset: &'static str| {
-        let config = rig.config(reset).set("auto.offset.reset", reset);
+        let config = fixture.config(reset).set("auto.offset.reset", reset);
         async move { Reader::subscribed(&config, "orders").await }
     };
     let mut earliest = reading_with("earliest").await;
@@ -149,7 +149,7 @@ async fn partitions_without_a_committed_offset_begin_where_the_reset_says() {
     latest
         .until(|it| matches!(it.consumer.position(&name), Ok(Some(_))))
         .await;
-    rig.fill(topic, 0..1, 1);
+    fixture.fill(topic, 0..1, 1);
     latest.until(|it| !it.read.is_empty()).await;
     assert_eq!(latest.offsets("orders-0"), [5]);
     let mut none = reading_with("none").await;
@@ -161,6 +161,6 @@ async fn partitions_without_a_committed_offset_begin_where_the_reset_says() {
         .await
         .unwrap()
         .unwrap();
-    let outside = Reader::new(&rig.config("none")).await;
+    let outside = Reader::new(&fixture.config("none")).await;
     assert_eq!(committed(&outside, 0).await, None);
 }

@@ -5,7 +5,7 @@
 
 mod commits;
 mod consumer_architecture;
-pub(crate) mod rig;
+pub(crate) mod fixture;
 mod sharing;
 mod subscriptions;
-mod trouble;
+mod faults;

@@ -3,28 +3,28 @@
 
 use corelog_client::{CommittedOffset, GroupError, Offset, SeekTo};
 
-use super::rig::{Fixture, Reader, partition, shares, until};
+use super::fixture::{Fixture, Reader, partition, shares, until};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_stops_polling_leaves_and_comes_back() {
-    let rig = Fixture::start();
-    let topic = rig.create("orders", 2);
-    let slow = rig.config("billing").set("max.poll.interval.ms", 150);
+    let fixture = Fixture::start();
+    let topic = fixture.create("orders", 2);
+    let slow = fixture.config("billing").set("max.poll.interval.ms", 150);
     let mut slow = Reader::subscribed(&slow, "orders").await;
     slow.until(|it| it.assigned().len() == 2).await;
-    let mut readers = vec![rig.member("billing", "orders").await];
+    let mut readers = vec![fixture.member("billing", "orders").await];
     // The slow one does not poll any more.
     until(&mut readers, |it| shares(it, 2) == Some(vec![2])).await;
     let offsets = [(
         partition("orders", 0),
         CommittedOffset::from(Offset::new(1)),
     )];
-    let refused = slow.consumer.commit_offsets(&offsets).await.unwrap_err();
+    let rejected = slow.consumer.commit_offsets(&offsets).await.unwrap_err();
     assert!(
-        matches!(&refused, GroupError::NotOwned { reason, .. } if reason.contains("max.poll.interval.ms = 150")),
-        "{refused}"
+        matches!(&rejected, GroupError::NotOwned { reason, .. } if reason.contains("max.poll.interval.ms = 150")),
+        "{rejected}"
     );
-    rig.fill(topic, 0..2, 1);
+    fixture.fill(topic, 0..2, 1);
     readers.push(slow);
     until(&mut readers, |it| {
         shares(it, 2) == Some(vec![1, 1]) && it[1].heard.all().len() == 3
@@ -40,12 +40,12 @@ async fn a_member_that_stops_polling_leaves_and_comes_back() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_static_member_that_restarts_goes_on_with_its_partitions_and_nobody_else_notices() {
-    let rig = Fixture::start();
-    rig.create("orders", 2);
-    let static_config = rig.config("billing").set("group.instance.id", "one");
+    let fixture = Fixture::start();
+    fixture.create("orders", 2);
+    let static_config = fixture.config("billing").set("group.instance.id", "one");
     let mut readers = vec![
         Reader::subscribed(&static_config, "orders").await,
-        rig.member("billing", "orders").await,
+        fixture.member("billing", "orders").await,
     ];
     until(&mut readers, |it| shares(it, 2) == Some(vec![1, 1])).await;
     readers[1].heard.clear();
@@ -60,15 +60,15 @@ async fn a_static_member_that_restarts_goes_on_with_its_partitions_and_nobody_el
 
 #[tokio::test(flavor = "multi_thread")]
 async fn pause_seek_position_and_lag_are_those_of_the_member() {
-    let rig = Fixture::start();
-    let topic = rig.create("orders", 1);
-    rig.fill(topic, 0..1, 10);
-    let mut reader = rig.member("billing", "orders").await;
+    let fixture = Fixture::start();
+    let topic = fixture.create("orders", 1);
+    fixture.fill(topic, 0..1, 10);
+    let mut reader = fixture.member("billing", "orders").await;
     let first = partition("orders", 0);
     reader.until(|it| it.read.len() == 10).await;
     assert_eq!(reader.consumer.lag(&first).await.unwrap(), Some(0));
     reader.consumer.pause(&first).unwrap();
-    rig.fill(topic, 0..1, 3);
+    fixture.fill(topic, 0..1, 3);
     for _ in 0..5 {
         reader.turn().await;
     }

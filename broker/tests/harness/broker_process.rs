@@ -16,10 +16,10 @@ use serde::Deserialize;
 use super::broker_binary;
 
 /// Far beyond what a stop takes: its bounds add up to ten seconds with the default settings.
-const STOP_PATIENCE: Duration = Duration::from_secs(40);
+const STOP_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// Far beyond what startup takes, also that of a whole cluster on a busy machine.
-const START_PATIENCE: Duration = Duration::from_secs(180);
+const START_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// Defaults unless a test overrides them: setting prefix, environment variable and value.
 const DEFAULTS: [(&str, &str, &str); 2] = [
@@ -36,7 +36,7 @@ const DEFAULTS: [(&str, &str, &str); 2] = [
 ];
 
 /// Whether a test chose a setting itself, by an option or in its configuration file.
-fn speaks_of(setting: &str, arguments: &[&str]) -> bool {
+fn overrides(setting: &str, arguments: &[&str]) -> bool {
     let names_it = |text: &str| text.contains(setting);
     let file = arguments
         .iter()
@@ -54,14 +54,14 @@ pub(crate) struct BrokerProcess {
     /// Receives a message on the first line of stdout, or disconnects if the process exits first.
     first_line: Mutex<Receiver<()>>,
     /// Its standard error so far.
-    said: Arc<Mutex<String>>,
+    stderr_text: Arc<Mutex<String>>,
     /// Threads that drain the pipes, so that the broker never blocks on them.
     readers: Vec<JoinHandle<()>>,
 }
 
 /// A broker that exited during startup.
 #[derive(Debug)]
-pub(crate) struct Refused {
+pub(crate) struct StartupFailure {
     pub(crate) status: ExitStatus,
     pub(crate) errors: String,
 }
@@ -78,16 +78,16 @@ impl BrokerProcess {
     /// Starts a broker with this many cores on `data_dir` and waits until it serves.
     pub(crate) fn start(data_dir: &Path, cores: usize) -> Self {
         Self::try_start(data_dir, cores, &[])
-            .unwrap_or_else(|refused| panic!("the broker did not start: {refused:?}"))
+            .unwrap_or_else(|rejected| panic!("the broker did not start: {rejected:?}"))
     }
 
     /// Starts a broker with these settings, spelled as in its configuration file.
-    pub(crate) fn start_with(folder: &Path, cores: usize, settings: &str) -> Self {
-        let file = folder.join("settings.toml");
+    pub(crate) fn start_with(dir: &Path, cores: usize, settings: &str) -> Self {
+        let file = dir.join("settings.toml");
         std::fs::write(&file, settings).unwrap();
         let file = file.to_str().expect("test folders have plain names");
-        Self::try_start(&folder.join("data"), cores, &["--config", file])
-            .unwrap_or_else(|refused| panic!("the broker did not start: {refused:?}"))
+        Self::try_start(&dir.join("data"), cores, &["--config", file])
+            .unwrap_or_else(|rejected| panic!("the broker did not start: {rejected:?}"))
     }
 
     /// Starts a broker with further options, or tells why it would not. An option such as
@@ -96,7 +96,7 @@ impl BrokerProcess {
         data_dir: &Path,
         cores: usize,
         options: &[&str],
-    ) -> Result<Self, Refused> {
+    ) -> Result<Self, StartupFailure> {
         Self::spawn(data_dir, cores, options).serving()
     }
 
@@ -112,7 +112,7 @@ impl BrokerProcess {
         data_dir: &Path,
         cores: usize,
         options: &[&str],
-    ) -> Result<Self, Refused> {
+    ) -> Result<Self, StartupFailure> {
         let mut limited = Command::new("prlimit");
         limited.arg(format!("--nofile={open_files}:{open_files}"));
         limited.arg(broker_binary());
@@ -130,7 +130,7 @@ impl BrokerProcess {
             }
         }
         for (setting, name, value) in DEFAULTS {
-            if !speaks_of(setting, &arguments) {
+            if !overrides(setting, &arguments) {
                 command.env(name, value);
             }
         }
@@ -145,8 +145,8 @@ impl BrokerProcess {
         let stdout = child.stdout.take().expect("piped");
         let stderr = child.stderr.take().expect("piped");
         let (came, first_line) = mpsc::sync_channel(1);
-        let said = Arc::new(Mutex::new(String::new()));
-        let heard = Arc::clone(&said);
+        let stderr_text = Arc::new(Mutex::new(String::new()));
+        let heard = Arc::clone(&stderr_text);
         let readers = vec![
             read_lines(stdout, move |_| _ = came.try_send(())),
             read_lines(stderr, move |line| heard.lock().unwrap().push_str(line)),
@@ -156,42 +156,42 @@ impl BrokerProcess {
             data_dir: data_dir.to_owned(),
             ports: None,
             first_line: Mutex::new(first_line),
-            said,
+            stderr_text,
             readers,
         }
     }
 
     /// Waits until the broker serves, or tells why it ended instead.
-    pub(crate) fn serving(mut self) -> Result<Self, Refused> {
+    pub(crate) fn serving(mut self) -> Result<Self, StartupFailure> {
         if self.ports.is_some() {
             return Ok(self);
         }
         let first_line = self.first_line.get_mut().unwrap();
-        match first_line.recv_timeout(START_PATIENCE) {
+        match first_line.recv_timeout(START_TIMEOUT) {
             Ok(()) => {
                 let ports = std::fs::read(self.data_dir.join("ports.json")).unwrap();
                 self.ports = Some(serde_json::from_slice(&ports).unwrap());
                 Ok(self)
             }
-            Err(RecvTimeoutError::Disconnected) => Err(Refused {
+            Err(RecvTimeoutError::Disconnected) => Err(StartupFailure {
                 status: self.child.wait().unwrap(),
-                errors: self.last_words(),
+                errors: self.final_stderr(),
             }),
             Err(RecvTimeoutError::Timeout) => panic!("the broker neither serves nor ends"),
         }
     }
 
     /// What the broker has written to standard error so far.
-    pub(crate) fn said(&self) -> String {
-        self.said.lock().unwrap().clone()
+    pub(crate) fn stderr_text(&self) -> String {
+        self.stderr_text.lock().unwrap().clone()
     }
 
     /// All that a broker which has ended wrote to standard error.
-    fn last_words(&mut self) -> String {
+    fn final_stderr(&mut self) -> String {
         for reader in self.readers.drain(..) {
             reader.join().expect("reading does not panic");
         }
-        self.said()
+        self.stderr_text()
     }
 
     fn ports(&self) -> &Ports {
@@ -248,23 +248,23 @@ impl BrokerProcess {
     /// Sends SIGTERM and waits for the exit. A broker that does not stop in time is killed, which
     /// shows in its exit status.
     pub(crate) fn stop(self) -> ExitStatus {
-        self.stop_and_tell().0
+        self.stop_with_stderr().0
     }
 
     /// As [`BrokerProcess::stop`], but also returns its standard error.
-    pub(crate) fn stop_and_tell(mut self) -> (ExitStatus, String) {
+    pub(crate) fn stop_with_stderr(mut self) -> (ExitStatus, String) {
         let pid = self.pid();
         signal(pid, "TERM");
         let (ended, end) = mpsc::channel::<()>();
         let watchdog = std::thread::spawn(move || {
-            if end.recv_timeout(STOP_PATIENCE) == Err(RecvTimeoutError::Timeout) {
+            if end.recv_timeout(STOP_TIMEOUT) == Err(RecvTimeoutError::Timeout) {
                 signal(pid, "KILL");
             }
         });
         let status = self.child.wait().unwrap();
         drop(ended);
         watchdog.join().unwrap();
-        let text = self.last_words();
+        let text = self.final_stderr();
         assert!(!text.contains("panicked"), "{text}");
         (status, text)
     }
@@ -290,7 +290,7 @@ impl Drop for BrokerProcess {
         // Harmless if `stop` or `kill` already ended the process.
         drop(self.child.kill());
         drop(self.child.wait());
-        let text = self.last_words();
+        let text = self.final_stderr();
         // A failing test prints its broker's log.
         if std::thread::panicking() {
             eprintln!("{}:\n{text}", self.data_dir.display());

@@ -19,7 +19,7 @@ use corelog_protocol::native::{
 use corelog_protocol::{Acks, ErrorCode, IsolationLevel, Offset, PartitionIndex, ShardId, TopicId};
 
 /// Response timeout, long enough that reaching it is a real failure.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(crate) struct Connection {
     stream: TcpStream,
@@ -32,7 +32,7 @@ impl Connection {
     pub(crate) fn open(native: SocketAddr, shard: Option<u16>) -> Self {
         let stream = TcpStream::connect(native).unwrap();
         stream.set_nodelay(true).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
         let mut connection = Self {
             stream,
             received: BytesMut::new(),
@@ -333,9 +333,9 @@ impl Connection {
                 query,
             }],
         });
-        let answer = response.partitions.remove(0);
-        assert_eq!(answer.error, ErrorCode::None, "{:?}", answer.error_message);
-        answer
+        let reply = response.partitions.remove(0);
+        assert_eq!(reply.error, ErrorCode::None, "{:?}", reply.error_message);
+        reply
     }
 
     /// Deletes what lies before an offset.

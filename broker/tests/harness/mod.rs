@@ -8,17 +8,17 @@ mod connection;
 mod metrics;
 mod records;
 mod small_disk;
-mod stranger;
+mod raw_client;
 mod until;
 
 use std::path::PathBuf;
 
-pub(crate) use broker_process::{BrokerProcess, Refused};
+pub(crate) use broker_process::{BrokerProcess, StartupFailure};
 pub(crate) use connection::{Connection, NewTopicBuilder};
 pub(crate) use metrics::{Health, Metrics};
 pub(crate) use records::{batch_of, values_in};
 pub(crate) use small_disk::SmallDisk;
-pub(crate) use stranger::{RawClient, frame, hello, raw_frame};
+pub(crate) use raw_client::{RawClient, frame, hello, raw_frame};
 pub(crate) use until::until;
 
 /// The broker built with the tests, or the one that `CORELOG_TEST_BROKER` names, such as a release

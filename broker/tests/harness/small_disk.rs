@@ -17,8 +17,8 @@ impl SmallDisk {
     /// Mounts a new file system of this many mebibytes. `None`, with a note, where this process may
     /// not mount; the simulated disk of `log::tests` then is all that fills up and fails.
     pub(crate) fn mount(mebibytes: u64) -> Option<Self> {
-        let folder = TempDir::new().unwrap();
-        Self::mount_image(folder, mebibytes, Path::new("image"))
+        let dir = TempDir::new().unwrap();
+        Self::mount_image(dir, mebibytes, Path::new("image"))
     }
 
     /// As [`SmallDisk::mount`], with the device's blocks on another disk, which holds fewer: when
@@ -88,7 +88,7 @@ impl SmallDisk {
     }
 
     /// Frees the space taken by `fill_but`.
-    pub(crate) fn make_room(&self) {
+    pub(crate) fn free_space(&self) {
         std::fs::remove_file(self.filler()).unwrap();
         File::open(self.path()).unwrap().sync_all().unwrap();
     }

@@ -97,8 +97,8 @@ fn our_batch(first: usize, compression: Compression) -> Bytes {
 
 /// A clean broker's directory with the samples in many segments, of all codecs. Returns the
 /// directory of the partition.
-fn folder_of_ours(folder: &Path) -> PathBuf {
-    let broker = BrokerProcess::start(folder, 1);
+fn folder_of_ours(dir: &Path) -> PathBuf {
+    let broker = BrokerProcess::start(dir, 1);
     let mut connection = broker.connect();
     let topic = NewTopicBuilder::new("ours", 1)
         .config("segment.bytes", "16384")
@@ -106,15 +106,15 @@ fn folder_of_ours(folder: &Path) -> PathBuf {
     let topic = connection.create_topic(topic);
     for batch in 0..BATCHES {
         let bytes = our_batch(batch * RECORDS, codec(batch));
-        let answer = connection.produce(topic, 0, &bytes);
-        assert_eq!(answer.error, ErrorCode::None, "{:?}", answer.error_message);
+        let response = connection.produce(topic, 0, &bytes);
+        assert_eq!(response.error, ErrorCode::None, "{:?}", response.error_message);
     }
     assert!(broker.stop().success());
-    folder.join("data/ours-0")
+    dir.join("data/ours-0")
 }
 
-fn segments(folder: &Path) -> Vec<PathBuf> {
-    let entries = fs::read_dir(folder).unwrap();
+fn segments(dir: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(dir).unwrap();
     let mut logs: Vec<_> = entries
         .map(|entry| entry.unwrap().path())
         .filter(|path| path.extension().is_some_and(|it| it == "log"))
@@ -137,8 +137,8 @@ fn assert_same(found: &[DecodedRecord], expected: &[DecodedRecord]) {
 
 #[test]
 fn the_kafka_protocol_crate_reads_our_segments_record_for_record() {
-    let folder = TempDir::new().unwrap();
-    let partition = folder_of_ours(folder.path());
+    let dir = TempDir::new().unwrap();
+    let partition = folder_of_ours(dir.path());
     let logs = segments(&partition);
     assert!(logs.len() > 5, "only {} segments", logs.len());
     let mut found = Vec::new();
@@ -166,8 +166,8 @@ fn the_kafka_protocol_crate_reads_our_segments_record_for_record() {
 
 #[test]
 fn batches_of_the_kafka_protocol_crate_are_adopted_record_for_record() {
-    let folder = TempDir::new().unwrap();
-    adopt(folder.path(), |partition| {
+    let dir = TempDir::new().unwrap();
+    adopt(dir.path(), |partition| {
         fs::create_dir_all(partition).unwrap();
         let mut logs: BTreeMap<usize, Vec<u8>> = BTreeMap::new();
         for batch in 0..BATCHES {
@@ -185,7 +185,7 @@ fn batches_of_the_kafka_protocol_crate_are_adopted_record_for_record() {
 fn their_batch(first: usize, compression: Compression) -> BytesMut {
     let records: Vec<_> = (first..first + RECORDS)
         .map(|offset| {
-            let told = sample(offset);
+            let reported = sample(offset);
             let bytes = |text: Option<String>| text.as_deref().map(unhex).map(Bytes::from);
             theirs::Record {
                 transactional: false,
@@ -195,13 +195,13 @@ fn their_batch(first: usize, compression: Compression) -> BytesMut {
                 producer_id: -1,
                 producer_epoch: -1,
                 timestamp_type: theirs::TimestampType::Creation,
-                offset: told.offset,
+                offset: reported.offset,
                 // Records whose sequences do not follow each other make a batch each.
                 sequence: i32::try_from(offset - first).unwrap() - 1,
-                timestamp: told.timestamp,
-                key: bytes(told.key),
-                value: bytes(told.value),
-                headers: told
+                timestamp: reported.timestamp,
+                key: bytes(reported.key),
+                value: bytes(reported.value),
+                headers: reported
                     .headers
                     .into_iter()
                     .map(|(key, value)| (StrBytes::from_string(key), bytes(value)))
@@ -227,24 +227,24 @@ fn their_batch(first: usize, compression: Compression) -> BytesMut {
 
 /// Has `write` lay segments into a directory, and a broker take them over when their topic is
 /// created.
-fn adopt(folder: &Path, write: impl FnOnce(&Path) -> Vec<DecodedRecord>) {
-    assert!(BrokerProcess::start(folder, 1).stop().success());
-    let expected = write(&folder.join("data/theirs-0"));
-    let broker = BrokerProcess::start(folder, 1);
+fn adopt(dir: &Path, write: impl FnOnce(&Path) -> Vec<DecodedRecord>) {
+    assert!(BrokerProcess::start(dir, 1).stop().success());
+    let expected = write(&dir.join("data/theirs-0"));
+    let broker = BrokerProcess::start(dir, 1);
     let mut connection = broker.connect();
     let topic = connection.create_topic(NewTopicBuilder::new("theirs", 1));
     assert_same(&read_all(&mut connection, topic, &expected), &expected);
     let next = expected.last().unwrap().offset + 1;
-    let answer = connection.produce(topic, 0, &our_batch(0, Compression::None));
-    assert_eq!(answer.error, ErrorCode::None, "{:?}", answer.error_message);
+    let response = connection.produce(topic, 0, &our_batch(0, Compression::None));
+    assert_eq!(response.error, ErrorCode::None, "{:?}", response.error_message);
     assert_eq!(
-        answer.base_offset.get(),
+        response.base_offset.get(),
         next,
         "the log goes on behind them"
     );
     // The next startup finds it all, whatever it has to replay.
     broker.kill();
-    let broker = BrokerProcess::start(folder, 1);
+    let broker = BrokerProcess::start(dir, 1);
     let mut connection = broker.connect();
     let found = read_all(&mut connection, topic, &expected);
     assert_same(&found[..expected.len()], &expected);
@@ -259,8 +259,8 @@ fn read_all(
     let mut found = Vec::new();
     let mut at = Offset::new(expected[0].offset);
     loop {
-        let (answer, bytes) = connection.fetch(topic, 0, at, Duration::ZERO);
-        assert_eq!(answer.error, ErrorCode::None, "{:?}", answer.error_message);
+        let (response, bytes) = connection.fetch(topic, 0, at, Duration::ZERO);
+        assert_eq!(response.error, ErrorCode::None, "{:?}", response.error_message);
         if bytes.is_empty() {
             return found;
         }
@@ -287,7 +287,7 @@ fn read_all(
 }
 
 /// What `kafka_python.py` prints; `None` where there is no kafka-python.
-fn kafka_python(command: &str, folder: &Path) -> Option<Vec<DecodedRecord>> {
+fn kafka_python(command: &str, dir: &Path) -> Option<Vec<DecodedRecord>> {
     let Some(python) = std::env::var_os("CORELOG_TEST_KAFKA_PYTHON") else {
         eprintln!("kafka-python was not asked: broker/tests/interop/run.sh does");
         return None;
@@ -296,7 +296,7 @@ fn kafka_python(command: &str, folder: &Path) -> Option<Vec<DecodedRecord>> {
     let output = Command::new(python)
         .arg(script)
         .arg(command)
-        .arg(folder)
+        .arg(dir)
         .stderr(Stdio::inherit())
         .output()
         .unwrap();
@@ -316,8 +316,8 @@ fn kafka_python_reads_our_segments_record_for_record() {
         kafka_python("read", Path::new("nowhere"));
         return;
     }
-    let folder = TempDir::new().unwrap();
-    let partition = folder_of_ours(folder.path());
+    let dir = TempDir::new().unwrap();
+    let partition = folder_of_ours(dir.path());
     let found = kafka_python("read", &partition).unwrap();
     assert_same(&found, &samples());
 }
@@ -328,8 +328,8 @@ fn kafka_python_s_batches_are_adopted_record_for_record() {
         kafka_python("write", Path::new("nowhere"));
         return;
     }
-    let folder = TempDir::new().unwrap();
-    adopt(folder.path(), |partition| {
+    let dir = TempDir::new().unwrap();
+    adopt(dir.path(), |partition| {
         kafka_python("write", partition).unwrap()
     });
 }

@@ -57,9 +57,9 @@ fn create(client: &mut KafkaClient, topics: Vec<CreatableTopic<'_>>) -> Vec<Erro
 }
 
 #[test]
-fn topics_that_cannot_be_are_refused_one_by_one() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 1);
+fn topics_that_cannot_be_are_rejected_one_by_one() {
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut client = KafkaClient::connect(broker.kafka());
     let assigned = |replicas: &[(i32, &[i32])]| CreatableTopic {
         assignments: replicas
@@ -137,8 +137,8 @@ fn topics_that_cannot_be_are_refused_one_by_one() {
 
 #[test]
 fn topics_are_deleted_by_name_or_by_id() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 1);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut client = KafkaClient::connect(broker.kafka());
     let id = client.topic("by-id");
     client.topic("by-name");
@@ -232,8 +232,8 @@ pub(super) fn alter(
 /// Broker, group and logger settings apply immediately and persist across restarts.
 #[test]
 fn what_brokers_groups_and_loggers_go_by_changes_while_they_run() {
-    let folder = TempDir::new().unwrap();
-    let mut broker = BrokerProcess::start(folder.path(), 1);
+    let dir = TempDir::new().unwrap();
+    let mut broker = BrokerProcess::start(dir.path(), 1);
     let mut client = KafkaClient::connect(broker.kafka());
     client.topic("orders");
     let changes = [
@@ -261,7 +261,7 @@ fn what_brokers_groups_and_loggers_go_by_changes_while_they_run() {
         let joined = ConsumerGroupHeartbeatResponse::decode(&body, 1).unwrap();
         assert_eq!((joined.error_code, joined.heartbeat_interval_ms), (0, 6000));
         assert!(broker.stop().success());
-        broker = BrokerProcess::start(folder.path(), 1);
+        broker = BrokerProcess::start(dir.path(), 1);
         client = KafkaClient::connect(broker.kafka());
     }
     assert!(broker.stop().success());
@@ -269,9 +269,9 @@ fn what_brokers_groups_and_loggers_go_by_changes_while_they_run() {
 
 #[test]
 fn settings_tell_where_they_come_from_and_change_one_by_one() {
-    let folder = TempDir::new().unwrap();
+    let dir = TempDir::new().unwrap();
     let settings = "log.retention.ms = 1000000\n";
-    let broker = BrokerProcess::start_with(folder.path(), 1, settings);
+    let broker = BrokerProcess::start_with(dir.path(), 1, settings);
     let mut client = KafkaClient::connect(broker.kafka());
     client.topic("orders");
     let retention = |client: &mut _| described(client, TOPIC, "orders", "retention.ms");
@@ -359,8 +359,8 @@ fn settings_tell_where_they_come_from_and_change_one_by_one() {
 
 #[test]
 fn partitions_are_described_in_portions() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 1);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut client = KafkaClient::connect(broker.kafka());
     let made = create(&mut client, vec![topic("a", 3), topic("b", 2)]);
     assert_eq!(made, [ErrorCode::None; 2]);
@@ -402,9 +402,9 @@ fn partitions_are_described_in_portions() {
 }
 
 #[test]
-fn producers_and_sizes_of_partitions_are_told() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 2);
+fn producers_and_sizes_of_partitions_are_reported() {
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 2);
     let mut client = KafkaClient::connect(broker.kafka());
     client.topic("orders");
     let batch = stamped(Compression::None, 33, 0);
@@ -443,8 +443,8 @@ fn producers_and_sizes_of_partitions_are_told() {
 
 #[test]
 fn the_cluster_is_described_to_who_asks_for_brokers() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 1);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut client = KafkaClient::connect(broker.kafka());
     for (endpoint_type, expected) in [
         (1, ErrorCode::None),

@@ -25,8 +25,8 @@ fn counted(broker: &BrokerProcess, reason: &str) -> f64 {
 
 #[test]
 fn bytes_that_are_no_request_end_the_connection() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 1);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut bystander = KafkaClient::connect(broker.kafka());
     bystander.topic("orders");
     let metadata = metadata_of("orders").to_bytes(9).unwrap();
@@ -52,9 +52,9 @@ fn bytes_that_are_no_request_end_the_connection() {
     ];
     for (bytes, reason) in cases {
         let before = counted(&broker, reason);
-        let mut stranger = KafkaClient::connect(broker.kafka());
-        stranger.send_raw(bytes);
-        stranger.assert_closed();
+        let mut raw_client = KafkaClient::connect(broker.kafka());
+        raw_client.send_raw(bytes);
+        raw_client.assert_closed();
         assert_eq!(counted(&broker, reason) - before, 1.0, "{reason}");
         bystander.produce(-1, "orders", &batch_of(["unharmed"]));
     }
@@ -66,9 +66,9 @@ fn bytes_that_are_no_request_end_the_connection() {
 #[test]
 fn a_request_of_any_kind_may_be_as_large_as_the_setting_says() {
     const MAX: usize = 8 << 20;
-    let folder = TempDir::new().unwrap();
+    let dir = TempDir::new().unwrap();
     let settings = format!("socket.request.max.bytes = {MAX}\n");
-    let broker = BrokerProcess::start_with(folder.path(), 1, &settings);
+    let broker = BrokerProcess::start_with(dir.path(), 1, &settings);
     let mut client = KafkaClient::connect(broker.kafka());
     let state = "x".repeat(10_000);
     let request = ListGroupsRequest {
@@ -94,29 +94,29 @@ fn a_request_of_any_kind_may_be_as_large_as_the_setting_says() {
 
 #[test]
 fn a_request_that_breaks_off_is_counted() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 1);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
     let whole = frame(KafkaApi::Metadata.key(), 0, 1, &[0, 0, 0, 0]);
     for end in [1, 4, 9, whole.len() - 1] {
         let before = counted(&broker, "truncated");
-        let mut stranger = KafkaClient::connect(broker.kafka());
-        stranger.send_raw(&whole[..end]);
-        stranger.finish();
-        stranger.assert_closed();
+        let mut raw_client = KafkaClient::connect(broker.kafka());
+        raw_client.send_raw(&whole[..end]);
+        raw_client.finish();
+        raw_client.assert_closed();
         until(|| counted(&broker, "truncated") - before == 1.0);
     }
 }
 
 #[test]
 fn a_request_that_stands_still_and_a_connection_without_any_are_closed() {
-    let folder = TempDir::new().unwrap();
+    let dir = TempDir::new().unwrap();
     let settings = "connection.stall.timeout.ms = 1000\nconnections.max.idle.ms = 3000\n";
-    let broker = BrokerProcess::start_with(folder.path(), 1, settings);
+    let broker = BrokerProcess::start_with(dir.path(), 1, settings);
     let mut waiting = KafkaClient::connect(broker.kafka());
     let id = waiting.topic("orders");
     let mut silent = KafkaClient::connect(broker.kafka());
-    let mut stranger = KafkaClient::connect(broker.kafka());
-    stranger.send_raw(&frame(KafkaApi::Metadata.key(), 0, 1, &[0, 0, 0, 0])[..9]);
+    let mut raw_client = KafkaClient::connect(broker.kafka());
+    raw_client.send_raw(&frame(KafkaApi::Metadata.key(), 0, 1, &[0, 0, 0, 0])[..9]);
     // Longer than the stalled-request and idle timeouts, which must not apply while the broker is
     // the one waiting.
     let fetch = FetchRequest {
@@ -126,7 +126,7 @@ fn a_request_that_stands_still_and_a_connection_without_any_are_closed() {
     };
     let body = waiting.ask(KafkaApi::Fetch, 12, &fetch);
     assert_eq!(FetchResponse::decode(&body, 12).unwrap().error_code, 0);
-    stranger.assert_closed();
+    raw_client.assert_closed();
     assert_eq!(counted(&broker, "timed_out"), 1.0);
     silent.assert_closed();
     let closed = "corelog_connections_idle_closed_total";
@@ -138,10 +138,10 @@ fn a_request_that_stands_still_and_a_connection_without_any_are_closed() {
 
 #[test]
 fn promises_of_large_requests_cost_nothing_and_keep_nobody_waiting() {
-    let folder = TempDir::new().unwrap();
+    let dir = TempDir::new().unwrap();
     // A quarter of this is for received requests.
     let settings = "shard.memory.bytes = 67108864\nsocket.request.max.bytes = 33554432\n";
-    let broker = BrokerProcess::start_with(folder.path(), 1, settings);
+    let broker = BrokerProcess::start_with(dir.path(), 1, settings);
     let mut bystander = KafkaClient::connect(broker.kafka());
     bystander.topic("orders");
     let before = broker.resident_bytes();
@@ -165,10 +165,10 @@ fn promises_of_large_requests_cost_nothing_and_keep_nobody_waiting() {
 }
 
 #[test]
-fn a_client_that_takes_no_answers_is_dropped() {
-    let folder = TempDir::new().unwrap();
+fn a_client_that_takes_no_responses_is_dropped() {
+    let dir = TempDir::new().unwrap();
     let settings = "connection.stall.timeout.ms = 1000\n";
-    let broker = BrokerProcess::start_with(folder.path(), 1, settings);
+    let broker = BrokerProcess::start_with(dir.path(), 1, settings);
     let mut bystander = KafkaClient::connect(broker.kafka());
     let id = bystander.topic("orders");
     let value = "x".repeat(900_000);
@@ -186,8 +186,8 @@ fn a_client_that_takes_no_answers_is_dropped() {
 /// A handler answers an empty request or finds it damaged. An API without one counts as unknown.
 #[test]
 fn every_api_has_a_handler() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 1);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut closed = 0.0;
     for api in KafkaApi::ALL {
         let mut client = KafkaClient::connect(broker.kafka());
@@ -202,8 +202,8 @@ fn every_api_has_a_handler() {
 
 #[test]
 fn api_versions_of_the_future_are_answered_in_version_0() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 1);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut client = KafkaClient::connect(broker.kafka());
     client.send_raw(&frame(KafkaApi::ApiVersions.key(), 77, 5, &[1, 2, 3]));
     let (id, body) = client.receive().unwrap();
@@ -225,9 +225,9 @@ fn api_versions_of_the_future_are_answered_in_version_0() {
 }
 
 #[test]
-fn batches_that_are_none_are_refused_and_nothing_is_written() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 1);
+fn batches_that_are_none_are_rejected_and_nothing_is_written() {
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut client = KafkaClient::connect(broker.kafka());
     client.topic("orders");
     let good = stamped(Compression::None, 5, 0);
@@ -270,9 +270,9 @@ fn batches_that_are_none_are_refused_and_nothing_is_written() {
 }
 
 #[test]
-fn names_that_no_topic_may_have_are_refused_where_a_topic_would_be_made() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 1);
+fn names_that_no_topic_may_have_are_rejected_where_a_topic_would_be_made() {
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut client = KafkaClient::connect(broker.kafka());
     let long = "x".repeat(250);
     for name in ["", ".", "..", "a/b", "ümlaut", long.as_str()] {
@@ -290,8 +290,8 @@ fn names_that_no_topic_may_have_are_refused_where_a_topic_would_be_made() {
 
 #[test]
 fn a_partition_that_is_named_twice_harms_nobody() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 1);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut client = KafkaClient::connect(broker.kafka());
     let id = client.topic("orders");
     let batch = batch_of(["value"]);
@@ -312,9 +312,9 @@ fn a_partition_that_is_named_twice_harms_nobody() {
 }
 
 #[test]
-fn authentication_is_refused_as_there_is_none() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 1);
+fn authentication_is_rejected_as_there_is_none() {
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut client = KafkaClient::connect(broker.kafka());
     let request = SaslHandshakeRequest { mechanism: "PLAIN" };
     let body = client.ask(KafkaApi::SaslHandshake, 1, &request);

@@ -17,7 +17,7 @@ use corelog_protocol::{
     Compression, ErrorCode, ProducerEpoch, ProducerId, Sequence, Timestamp, TopicId,
 };
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(crate) struct KafkaClient {
     stream: TcpStream,
@@ -36,8 +36,8 @@ impl KafkaClient {
     pub(crate) fn connect(address: SocketAddr) -> Self {
         let stream = TcpStream::connect(address).unwrap();
         stream.set_nodelay(true).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
-        stream.set_write_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+        stream.set_write_timeout(Some(TIMEOUT)).unwrap();
         Self {
             stream,
             next_correlation_id: 100,
@@ -90,11 +90,11 @@ impl KafkaClient {
         request: &impl KafkaMessage<'a>,
     ) -> Bytes {
         let asked = self.send(api, version, request);
-        self.answer_to(asked, api, version)
+        self.response_to(asked, api, version)
     }
 
     /// The body of the next response, which must be that to the request.
-    pub(super) fn answer_to(&mut self, asked: i32, api: KafkaApi, version: i16) -> Bytes {
+    pub(super) fn response_to(&mut self, asked: i32, api: KafkaApi, version: i16) -> Bytes {
         let (answered, mut body) = self.receive().expect("the broker closed the connection");
         assert_eq!(answered, asked);
         if api != KafkaApi::ApiVersions && api.is_flexible(version) {
@@ -129,7 +129,7 @@ impl KafkaClient {
 
     /// The response to a produce.
     pub(super) fn produced(&mut self, asked: i32) -> Produced {
-        let body = self.answer_to(asked, KafkaApi::Produce, 9);
+        let body = self.response_to(asked, KafkaApi::Produce, 9);
         let response = ProduceResponse::decode(&body, 9).unwrap();
         let partition = &response.responses[0].partition_responses[0];
         Produced {

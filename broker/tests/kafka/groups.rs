@@ -176,14 +176,14 @@ fn committed(client: &mut KafkaClient) -> (i64, Option<String>) {
     )
 }
 
-fn start(folder: &TempDir) -> BrokerProcess {
-    BrokerProcess::start_with(folder.path(), 2, SETTINGS)
+fn start(dir: &TempDir) -> BrokerProcess {
+    BrokerProcess::start_with(dir.path(), 2, SETTINGS)
 }
 
 #[test]
 fn members_meet_and_get_what_their_leader_decides() {
-    let folder = TempDir::new().unwrap();
-    let broker = start(&folder);
+    let dir = TempDir::new().unwrap();
+    let broker = start(&dir);
     let [mut first, mut second] = [(); 2].map(|()| KafkaClient::connect(broker.kafka()));
     let alone = join_anew(&mut first);
     assert_eq!((alone.error, alone.generation), (ErrorCode::None, 1));
@@ -201,7 +201,7 @@ fn members_meet_and_get_what_their_leader_decides() {
     let asked = second.send(KafkaApi::JoinGroup, 7, &join_of(&drawn.member, None));
     until(|| heartbeat(&mut first, &alone) == ErrorCode::RebalanceInProgress);
     let leader = join(&mut first, &alone.member, None);
-    let follower = joined(&second.answer_to(asked, KafkaApi::JoinGroup, 7));
+    let follower = joined(&second.response_to(asked, KafkaApi::JoinGroup, 7));
     assert_eq!([leader.generation, follower.generation], [2, 2]);
     assert_eq!((leader.members.len(), follower.members.len()), (2, 0));
     assert_eq!(follower.leader, leader.member);
@@ -211,16 +211,16 @@ fn members_meet_and_get_what_their_leader_decides() {
     let shares: [(&str, &[u8]); 2] = [(&leader.member, b"left"), (&follower.member, b"right")];
     let body = first.ask(KafkaApi::SyncGroup, 5, &sync_of(&leader, &shares));
     assert_eq!(synced(&body).1, b"left");
-    let body = second.answer_to(asked, KafkaApi::SyncGroup, 5);
+    let body = second.response_to(asked, KafkaApi::SyncGroup, 5);
     assert_eq!(synced(&body), (ErrorCode::None, b"right".to_vec()));
 
     // A stale generation, and an unknown member.
     assert_eq!(heartbeat(&mut first, &alone), ErrorCode::IllegalGeneration);
-    let stranger = Joined {
+    let raw_client = Joined {
         member: "nobody".to_owned(),
         ..leader
     };
-    assert_eq!(heartbeat(&mut first, &stranger), ErrorCode::UnknownMemberId);
+    assert_eq!(heartbeat(&mut first, &raw_client), ErrorCode::UnknownMemberId);
     assert_eq!(leave(&mut second, &follower.member), (0, 0));
     until(|| {
         let here = Joined {
@@ -246,8 +246,8 @@ fn joined_nothing() -> Joined {
 /// What `corelog group describe` and native programs see of consumers that use Kafka's protocol.
 #[test]
 fn a_classic_groups_description_tells_who_has_which_partitions() {
-    let folder = TempDir::new().unwrap();
-    let broker = start(&folder);
+    let dir = TempDir::new().unwrap();
+    let broker = start(&dir);
     let mut client = KafkaClient::connect(broker.kafka());
     let orders = client.topic("orders");
     let mut native = broker.connect();
@@ -289,8 +289,8 @@ fn a_classic_groups_description_tells_who_has_which_partitions() {
 
 #[test]
 fn a_static_member_that_comes_back_fences_who_it_was() {
-    let folder = TempDir::new().unwrap();
-    let broker = start(&folder);
+    let dir = TempDir::new().unwrap();
+    let broker = start(&dir);
     let mut client = KafkaClient::connect(broker.kafka());
     let first = join(&mut client, "", Some("one"));
     assert_eq!(first.error, ErrorCode::None);
@@ -302,14 +302,14 @@ fn a_static_member_that_comes_back_fences_who_it_was() {
     let again = join(&mut client, "", Some("one"));
     assert_eq!(again.error, ErrorCode::None);
     assert_ne!(again.member, first.member);
-    let refused = join(&mut client, &first.member, Some("one"));
-    assert_eq!(refused.error, ErrorCode::FencedInstanceId);
+    let rejected = join(&mut client, &first.member, Some("one"));
+    assert_eq!(rejected.error, ErrorCode::FencedInstanceId);
 }
 
 #[test]
 fn a_group_has_one_protocol_at_a_time() {
-    let folder = TempDir::new().unwrap();
-    let broker = start(&folder);
+    let dir = TempDir::new().unwrap();
+    let broker = start(&dir);
     let mut client = KafkaClient::connect(broker.kafka());
     client.topic("orders");
     let classic = join_anew(&mut client);
@@ -317,8 +317,8 @@ fn a_group_has_one_protocol_at_a_time() {
         protocol_type: "connect",
         ..join_of("", None)
     };
-    let refused = joined(&client.ask(KafkaApi::JoinGroup, 7, &other));
-    assert_eq!(refused.error, ErrorCode::InconsistentGroupProtocol);
+    let rejected = joined(&client.ask(KafkaApi::JoinGroup, 7, &other));
+    assert_eq!(rejected.error, ErrorCode::InconsistentGroupProtocol);
     let heartbeat = ConsumerGroupHeartbeatRequest {
         group_id: GROUP,
         member_id: "a member of the new protocol",
@@ -352,9 +352,9 @@ fn a_group_has_one_protocol_at_a_time() {
 
 #[test]
 fn a_broker_that_stops_waits_for_nobody_who_waits_for_others() {
-    let folder = TempDir::new().unwrap();
+    let dir = TempDir::new().unwrap();
     let settings = format!("{SETTINGS}shutdown.drain.ms = 300000\n");
-    let broker = BrokerProcess::start_with(folder.path(), 2, &settings);
+    let broker = BrokerProcess::start_with(dir.path(), 2, &settings);
     let [mut first, mut second, mut reader] =
         [(); 3].map(|()| KafkaClient::connect(broker.kafka()));
     let alone = join_anew(&mut first);
@@ -371,7 +371,7 @@ fn a_broker_that_stops_waits_for_nobody_who_waits_for_others() {
     assert!(broker.stop().success());
 
     // The rebalance had not completed, so all members must rejoin.
-    let broker = BrokerProcess::start(&folder.path().join("data"), 2);
+    let broker = BrokerProcess::start(&dir.path().join("data"), 2);
     let mut client = KafkaClient::connect(broker.kafka());
     until(|| join(&mut client, &drawn.member, None).error == ErrorCode::UnknownMemberId);
     assert_eq!(join_anew(&mut client).error, ErrorCode::None);
@@ -379,8 +379,8 @@ fn a_broker_that_stops_waits_for_nobody_who_waits_for_others() {
 
 #[test]
 fn committed_offsets_outlive_members_and_the_broker() {
-    let folder = TempDir::new().unwrap();
-    let broker = start(&folder);
+    let dir = TempDir::new().unwrap();
+    let broker = start(&dir);
     let mut client = KafkaClient::connect(broker.kafka());
     client.topic("orders");
     assert_eq!(committed(&mut client), (-1, Some(String::new())));
@@ -406,7 +406,7 @@ fn committed_offsets_outlive_members_and_the_broker() {
         ErrorCode::IllegalGeneration
     );
     assert!(broker.stop().success());
-    let broker = start(&folder);
+    let broker = start(&dir);
     let mut client = KafkaClient::connect(broker.kafka());
     assert_eq!(committed(&mut client), (7, Some("by a test".to_owned())));
     // The member is remembered too, and continues.
@@ -419,8 +419,8 @@ fn committed_offsets_outlive_members_and_the_broker() {
 fn only_the_first_hundred_duplicate_groups_and_partitions_are_answered() {
     use corelog_protocol::kafka::messages as kafka;
 
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start_with(folder.path(), 1, SETTINGS);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start_with(dir.path(), 1, SETTINGS);
     let mut client = KafkaClient::connect(broker.kafka());
     client.topic("orders");
     join_anew(&mut client);

@@ -20,8 +20,8 @@ const PARTITIONS: i32 = 8;
 
 #[test]
 fn requests_that_go_to_the_node_of_their_partition_need_no_hop() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start_with(folder.path(), 2, "kafka.shard.listeners = true\n");
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start_with(dir.path(), 2, "kafka.shard.listeners = true\n");
     let mut first = KafkaClient::connect(broker.kafka());
     let request = CreateTopicsRequest {
         topics: vec![CreatableTopic {

@@ -42,8 +42,8 @@ fn list(client: &mut KafkaClient, version: i16, timestamp: i64) -> (i16, i64, i6
 
 #[test]
 fn offsets_are_found_by_time() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 1);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut client = KafkaClient::connect(broker.kafka());
     client.topic("orders");
     client.produce(-1, "orders", &stamped(Compression::Lz4, 1, 0));
@@ -103,9 +103,9 @@ fn epoch(leader_epoch: i32) -> OffsetForLeaderPartition {
 }
 
 #[test]
-fn the_end_of_an_epoch_is_told() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 1);
+fn the_end_of_an_epoch_is_reported() {
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut client = KafkaClient::connect(broker.kafka());
     client.topic("orders");
     assert_eq!(end_of_epoch(&mut client, epoch(0)), (0, 0, 0));
@@ -127,14 +127,14 @@ fn the_end_of_an_epoch_is_told() {
 /// Every startup immediately begins a new leader epoch.
 #[test]
 fn an_epoch_ends_where_the_next_start_found_the_log() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 1);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut client = KafkaClient::connect(broker.kafka());
     client.topic("orders");
     client.produce(-1, "orders", &stamped(Compression::None, 1, 0));
     assert!(broker.stop().success());
 
-    let broker = BrokerProcess::start(folder.path(), 1);
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut client = KafkaClient::connect(broker.kafka());
     for (asked, expected) in [(0, (0, 0, 10)), (1, (0, 1, 10)), (2, (0, -1, -1))] {
         let found = end_of_epoch(&mut client, epoch(asked));
@@ -147,7 +147,7 @@ fn an_epoch_ends_where_the_next_start_found_the_log() {
     client.produce(-1, "orders", &stamped(Compression::None, 1, 10));
     broker.kill();
 
-    let broker = BrokerProcess::start(folder.path(), 1);
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut client = KafkaClient::connect(broker.kafka());
     for (asked, expected) in [(0, (0, 0, 10)), (1, (0, 1, 20)), (2, (0, 2, 20))] {
         let found = end_of_epoch(&mut client, epoch(asked));
@@ -184,8 +184,8 @@ fn list_epoch(client: &mut KafkaClient, timestamp: i64) -> (i64, i32) {
 #[test]
 fn a_consumer_of_an_empty_partition_keeps_its_position_over_a_restart() {
     for is_killed in [false, true] {
-        let folder = TempDir::new().unwrap();
-        let broker = BrokerProcess::start(folder.path(), 1);
+        let dir = TempDir::new().unwrap();
+        let broker = BrokerProcess::start(dir.path(), 1);
         let mut client = KafkaClient::connect(broker.kafka());
         client.topic("orders");
         let (position, known_by) = list_epoch(&mut client, -1);
@@ -194,7 +194,7 @@ fn a_consumer_of_an_empty_partition_keeps_its_position_over_a_restart() {
         } else {
             assert!(broker.stop().success());
         }
-        let broker = BrokerProcess::start(folder.path(), 1);
+        let broker = BrokerProcess::start(dir.path(), 1);
         let mut client = KafkaClient::connect(broker.kafka());
         let validate = |client: &mut KafkaClient| {
             let body = client.ask(KafkaApi::Metadata, 12, &metadata_of("orders"));

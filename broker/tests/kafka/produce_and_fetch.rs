@@ -28,9 +28,9 @@ fn content(batch: &[u8]) -> (&[u8], &[u8]) {
 }
 
 #[test]
-fn what_one_dialect_writes_the_other_reads_byte_for_byte() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 2);
+fn what_one_protocol_writes_the_other_reads_byte_for_byte() {
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 2);
     let mut kafka = KafkaClient::connect(broker.kafka());
     let id = kafka.topic("orders");
     let mut native = broker.connect();
@@ -46,8 +46,8 @@ fn what_one_dialect_writes_the_other_reads_byte_for_byte() {
         assert_eq!(content(&read), content(&batch), "{codec:?}");
         offset += 10;
         let batch = stamped(codec, 20 + number as i64, 0);
-        let answer = native.produce(id, 0, &batch);
-        assert_eq!(answer.base_offset, Offset::new(offset));
+        let response = native.produce(id, 0, &batch);
+        assert_eq!(response.base_offset, Offset::new(offset));
         let (error, read) = kafka.fetch("orders", offset);
         assert_eq!(error, ErrorCode::None);
         assert_eq!(content(&read), content(&batch), "{codec:?}");
@@ -61,8 +61,8 @@ fn what_one_dialect_writes_the_other_reads_byte_for_byte() {
 
 #[test]
 fn every_level_of_acks_writes() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 1);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut client = KafkaClient::connect(broker.kafka());
     client.topic("orders");
     assert_eq!(
@@ -75,8 +75,8 @@ fn every_level_of_acks_writes() {
         client.produce(-1, "orders", &batch_of(["all"])).base_offset,
         2
     );
-    let refused = client.produce(2, "orders", &batch_of(["two"]));
-    assert_eq!(refused.error, ErrorCode::InvalidRequiredAcks);
+    let rejected = client.produce(2, "orders", &batch_of(["two"]));
+    assert_eq!(rejected.error, ErrorCode::InvalidRequiredAcks);
     let (_, read) = client.fetch("orders", 0);
     let values: Vec<_> = values_in(&read)
         .into_iter()
@@ -86,9 +86,9 @@ fn every_level_of_acks_writes() {
 }
 
 #[test]
-fn what_cannot_be_written_without_an_answer_ends_the_connection() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 1);
+fn what_cannot_be_written_without_a_response_ends_the_connection() {
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut client = KafkaClient::connect(broker.kafka());
     client.send_produce(0, "nowhere", &batch_of(["lost"]));
     client.assert_closed();
@@ -96,8 +96,8 @@ fn what_cannot_be_written_without_an_answer_ends_the_connection() {
 
 #[test]
 fn produces_that_are_sent_together_are_answered_in_order() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 2);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 2);
     let mut client = KafkaClient::connect(broker.kafka());
     let topics: Vec<String> = (0..8).map(|number| format!("topic-{number}")).collect();
     for topic in &topics {
@@ -122,8 +122,8 @@ fn produces_that_are_sent_together_are_answered_in_order() {
 
 #[test]
 fn a_fetch_waits_for_records_or_for_its_time() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 1);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut client = KafkaClient::connect(broker.kafka());
     let id = client.topic("orders");
     let nothing = FetchRequest {
@@ -141,7 +141,7 @@ fn a_fetch_waits_for_records_or_for_its_time() {
     let asked = client.send(KafkaApi::Fetch, 12, &patient);
     let mut producer = KafkaClient::connect(broker.kafka());
     producer.produce(-1, "orders", &batch_of(["woken"]));
-    let body = client.answer_to(asked, KafkaApi::Fetch, 12);
+    let body = client.response_to(asked, KafkaApi::Fetch, 12);
     let response = FetchResponse::decode(&body, 12).unwrap();
     assert_eq!(response.responses[0].partitions[0].high_watermark, 1);
     assert!(begun.elapsed() < Duration::from_secs(20));
@@ -149,8 +149,8 @@ fn a_fetch_waits_for_records_or_for_its_time() {
 
 #[test]
 fn every_version_of_a_fetch_brings_the_same() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 1);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut client = KafkaClient::connect(broker.kafka());
     let id = client.topic("orders");
     client.produce(-1, "orders", &batch_of(["a", "b"]));
@@ -170,8 +170,8 @@ fn every_version_of_a_fetch_brings_the_same() {
 
 #[test]
 fn every_version_of_a_produce_writes() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 1);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut client = KafkaClient::connect(broker.kafka());
     let id = client.topic("orders");
     for (offset, version) in (0..).zip(KafkaApi::Produce.versions()) {
@@ -191,9 +191,9 @@ fn every_version_of_a_produce_writes() {
 }
 
 #[test]
-fn a_retry_is_answered_and_a_gap_refused() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 1);
+fn a_retry_is_answered_and_a_gap_rejected() {
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut client = KafkaClient::connect(broker.kafka());
     client.topic("orders");
     let request = InitProducerIdRequest::default();
@@ -206,8 +206,8 @@ fn a_retry_is_answered_and_a_gap_refused() {
         assert_eq!((produced.error, produced.base_offset), (ErrorCode::None, 0));
     }
     let gap = stamped(Compression::None, given.producer_id, 20);
-    let refused = client.produce(-1, "orders", &gap);
-    assert_eq!(refused.error, ErrorCode::OutOfOrderSequenceNumber);
+    let rejected = client.produce(-1, "orders", &gap);
+    assert_eq!(rejected.error, ErrorCode::OutOfOrderSequenceNumber);
     assert_eq!(values_in_count(&client.fetch("orders", 0).1), 10);
 }
 

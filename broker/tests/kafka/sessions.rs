@@ -44,19 +44,19 @@ fn fetch(
     };
     let body = client.ask(KafkaApi::Fetch, VERSION, &request);
     let response = FetchResponse::decode(&body, VERSION).unwrap();
-    let told = response.responses.iter().map(|topic| {
+    let reported = response.responses.iter().map(|topic| {
         let Records::Here(records) = topic.partitions[0].records else {
             panic!("records are here when they were read");
         };
         (topic.topic.to_owned(), records.len())
     });
-    (response.error_code, response.session_id, told.collect())
+    (response.error_code, response.session_id, reported.collect())
 }
 
 #[test]
 fn a_session_tells_only_what_is_new() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 1);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut client = KafkaClient::connect(broker.kafka());
     for topic in ["a", "b"] {
         client.topic(topic);
@@ -64,24 +64,24 @@ fn a_session_tells_only_what_is_new() {
     let batch = batch_of(["value"]);
     let size = batch.len();
     client.produce(-1, "a", &batch);
-    let (error, session, told) = fetch(&mut client, 0, 0, &[("a", 0), ("b", 0)], &[]);
+    let (error, session, reported) = fetch(&mut client, 0, 0, &[("a", 0), ("b", 0)], &[]);
     assert_eq!((error, session != 0), (0, true));
-    assert_eq!(told, [("a".to_owned(), size), ("b".to_owned(), 0)]);
+    assert_eq!(reported, [("a".to_owned(), size), ("b".to_owned(), 0)]);
     // Only `a` moves on; `b` has nothing.
-    let told = fetch(&mut client, session, 1, &[("a", 1)], &[]);
-    assert_eq!(told, (0, session, vec![]));
+    let reported = fetch(&mut client, session, 1, &[("a", 1)], &[]);
+    assert_eq!(reported, (0, session, vec![]));
     client.produce(-1, "b", &batch);
-    let told = fetch(&mut client, session, 2, &[], &[]);
-    assert_eq!(told, (0, session, vec![("b".to_owned(), size)]));
+    let reported = fetch(&mut client, session, 2, &[], &[]);
+    assert_eq!(reported, (0, session, vec![("b".to_owned(), size)]));
     // Forgotten topics are omitted from responses.
-    let told = fetch(&mut client, session, 3, &[], &["b"]);
-    assert_eq!(told, (0, session, vec![]));
+    let reported = fetch(&mut client, session, 3, &[], &["b"]);
+    assert_eq!(reported, (0, session, vec![]));
 }
 
 #[test]
-fn a_step_that_is_out_of_turn_is_refused() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 1);
+fn a_step_that_is_out_of_order_is_rejected() {
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut client = KafkaClient::connect(broker.kafka());
     client.topic("a");
     let (_, session, _) = fetch(&mut client, 0, 0, &[("a", 0)], &[]);

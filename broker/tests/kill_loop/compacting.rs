@@ -19,7 +19,7 @@ use rand::{Rng, SeedableRng};
 use tempfile::TempDir;
 use tokio::sync::oneshot;
 
-use super::{PATIENCE, clients_runtime, new_topic, producer_config, rounds};
+use super::{TIMEOUT, clients_runtime, new_topic, producer_config, rounds};
 use crate::harness::BrokerProcess;
 
 const PARTITIONS: i32 = 3;
@@ -98,7 +98,7 @@ fn kill_9_while_logs_are_compacted_loses_no_newest_record_and_brings_none_back()
     let seed = 0x5eed_0004;
     println!("seed {seed:#x}");
     let mut random = StdRng::seed_from_u64(seed);
-    let folder = TempDir::new().unwrap();
+    let dir = TempDir::new().unwrap();
     let runtime = clients_runtime();
     let mut logs = Logs::new();
     let mut deaths_in_compactions = 0;
@@ -109,7 +109,7 @@ fn kill_9_while_logs_are_compacted_loses_no_newest_record_and_brings_none_back()
         // In half of the rounds nearly every append bypasses the journal.
         let bypass = ["4 KiB", "64 KiB"][random.random_range(0..2)];
         let settings = format!("{SETTINGS}\njournal.bypass.bytes = '{bypass}'");
-        let broker = BrokerProcess::start_with(folder.path(), cores, &settings);
+        let broker = BrokerProcess::start_with(dir.path(), cores, &settings);
         let config = ClientConfig::new().set("bootstrap.servers", broker.native().to_string());
         let codecs = ["none", "lz4", "snappy", "zstd", "gzip"];
         let producer_config = producer_config(&config)
@@ -142,10 +142,10 @@ fn kill_9_while_logs_are_compacted_loses_no_newest_record_and_brings_none_back()
         }
         broker.kill();
         drop(kill);
-        deaths_in_compactions += u64::from(a_compaction_was_under_way(&folder.path().join("data")));
+        deaths_in_compactions += u64::from(a_compaction_was_under_way(&dir.path().join("data")));
         logs.sent_and_acknowledged(runtime.block_on(load).unwrap(), &context);
     }
-    let broker = BrokerProcess::start_with(folder.path(), 2, SETTINGS);
+    let broker = BrokerProcess::start_with(dir.path(), 2, SETTINGS);
     let config = ClientConfig::new().set("bootstrap.servers", broker.native().to_string());
     runtime.block_on(logs.verify_until_settled(&config));
     for topic in &TOPICS {
@@ -170,9 +170,9 @@ async fn create_topics(config: &ClientConfig) {
 
 /// Whether an interrupted segment swap left a file.
 fn a_compaction_was_under_way(data: &Path) -> bool {
-    let mut folders = vec![data.to_owned()];
-    while let Some(folder) = folders.pop() {
-        for entry in std::fs::read_dir(&folder).unwrap() {
+    let mut directories = vec![data.to_owned()];
+    while let Some(dir) = directories.pop() {
+        for entry in std::fs::read_dir(&dir).unwrap() {
             let entry = entry.unwrap();
             let name = entry.file_name();
             let name = name.to_string_lossy();
@@ -180,7 +180,7 @@ fn a_compaction_was_under_way(data: &Path) -> bool {
                 return true;
             }
             if entry.file_type().unwrap().is_dir() {
-                folders.push(entry.path());
+                directories.push(entry.path());
             }
         }
     }
@@ -445,7 +445,7 @@ impl Logs {
     /// Verifies repeatedly until compaction has left one record of each key, and the logs of topics
     /// that delete no longer start at 0. A slow disk may have kept both waiting.
     async fn verify_until_settled(&mut self, config: &ClientConfig) {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             self.verify(config, "compacting, at the end").await;
             if self.logs.iter().all(Log::is_settled) {
@@ -588,7 +588,7 @@ async fn read_all(config: &ClientConfig, logs: &[Log], context: &str) -> Vec<Rea
         let position = consumer.position(partition).unwrap();
         position.is_none_or(|at| at < ends[partition])
     };
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while partitions
         .iter()
         .any(|partition| is_behind(&consumer, partition))

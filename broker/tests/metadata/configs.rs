@@ -48,10 +48,10 @@ fn setting<'a>(described: &'a ConfigResourceDescription, name: &str) -> &'a Conf
 
 #[test]
 fn every_setting_tells_its_source_and_its_meaning() {
-    let folder = TempDir::new().unwrap();
+    let dir = TempDir::new().unwrap();
     let settings = "broker.id = 7\nlog.retention.ms = \"1h\"\nlog.segment.bytes = \"2 MiB\"\n\
         group.consumer.assignors = [\"range\", \"uniform\"]\n";
-    let broker = BrokerProcess::start_with(folder.path(), 2, settings);
+    let broker = BrokerProcess::start_with(dir.path(), 2, settings);
     // Every shard tells the same.
     for shard in [0, 1] {
         let mut connection = broker.connect_to_shard(shard);
@@ -124,8 +124,8 @@ fn every_setting_tells_its_source_and_its_meaning() {
 
 #[test]
 fn only_what_is_asked_for_is_described_and_what_is_unknown_is_named() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 1);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut connection = broker.connect();
     connection.create_topic(NewTopicBuilder::new("there", 1));
     let there = || ConfigResource::topic("there");
@@ -197,8 +197,8 @@ fn only_what_is_asked_for_is_described_and_what_is_unknown_is_named() {
 /// What one request may name fits a reply; one more is rejected before it is described.
 #[test]
 fn a_request_names_a_bounded_number_of_resources() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 1);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut connection = broker.connect();
     let most = DescribeConfigsRequest::MAX_RESOURCES;
     let this = ConfigResource::broker(BrokerId::new(1));

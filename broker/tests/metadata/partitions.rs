@@ -26,15 +26,15 @@ fn add(
         validate_only,
         topics: topics.collect(),
     });
-    let answers = response.topics.into_iter();
-    answers
+    let responses = response.topics.into_iter();
+    responses
         .map(|topic| (topic.error, topic.error_message.unwrap_or_default()))
         .collect()
 }
 
 fn grow(connection: &mut Connection, name: &str, count: i32) {
-    let answers = add(connection, &[(name, count)], false);
-    assert_eq!(answers, [(ErrorCode::None, String::new())]);
+    let responses = add(connection, &[(name, count)], false);
+    assert_eq!(responses, [(ErrorCode::None, String::new())]);
 }
 
 fn assert_taken(produced: &ProducePartitionResponse) {
@@ -48,8 +48,8 @@ fn assert_taken(produced: &ProducePartitionResponse) {
 
 #[test]
 fn added_partitions_are_there_on_every_shard_when_the_reply_arrives() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 2);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 2);
     let mut shards = [broker.connect_to_shard(0), broker.connect_to_shard(1)];
     let topic_id = shards[0].create_topic(NewTopicBuilder::new("grows", 1));
     for round in 0..10 {
@@ -73,8 +73,8 @@ fn added_partitions_are_there_on_every_shard_when_the_reply_arrives() {
 /// the partitions gone at the next startup, their acknowledged records would be gone with them.
 #[test]
 fn added_partitions_and_their_records_survive_a_kill() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 2);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 2);
     let mut connection = broker.connect();
     let topic = connection.create_topic(NewTopicBuilder::new("grows", 2));
     assert_taken(&connection.produce(topic, 1, &batch_of(["old"])));
@@ -85,7 +85,7 @@ fn added_partitions_and_their_records_survive_a_kill() {
 
     // Also with another number of cores, which places the partitions anew.
     for (cores, epochs) in [(1, [1, 1]), (2, [2, 2])] {
-        let broker = BrokerProcess::start(folder.path(), cores);
+        let broker = BrokerProcess::start(dir.path(), cores);
         let mut connection = broker.connect();
         let described = connection.topic("grows");
         assert_eq!(described.partitions.len(), 6);
@@ -103,10 +103,10 @@ fn added_partitions_and_their_records_survive_a_kill() {
 }
 
 #[test]
-fn adding_partitions_is_refused_with_kafkas_errors() {
-    let folder = TempDir::new().unwrap();
+fn adding_partitions_is_rejected_with_kafkas_errors() {
+    let dir = TempDir::new().unwrap();
     let broker = BrokerProcess::start_with(
-        folder.path(),
+        dir.path(),
         1,
         "topic.partitions.max = 8\npartitions.max = 12\noffsets.topic.num.partitions = 1\n",
     );
@@ -133,9 +133,9 @@ fn adding_partitions_is_refused_with_kafkas_errors() {
         (ErrorCode::InvalidRequest, "twice"),
     ];
     for validate_only in [true, false] {
-        let answers = add(&mut connection, &asked, validate_only);
-        assert_eq!(answers.len(), expected.len());
-        for ((code, message), (expected, words)) in answers.iter().zip(&expected) {
+        let responses = add(&mut connection, &asked, validate_only);
+        assert_eq!(responses.len(), expected.len());
+        for ((code, message), (expected, words)) in responses.iter().zip(&expected) {
             assert_eq!(code, expected, "{message}");
             assert!(message.contains(words), "{message}");
         }
@@ -151,13 +151,13 @@ fn adding_partitions_is_refused_with_kafkas_errors() {
 
 #[test]
 fn a_fetch_that_waits_goes_on_waiting_while_partitions_are_added() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 2);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 2);
     let mut admin = broker.connect();
     let topic = admin.create_topic(NewTopicBuilder::new("grows", 1));
     let mut consumer = broker.connect();
-    let patience = Duration::from_secs(20);
-    let waiting = consumer.send_fetch(topic, 0, Offset::ZERO, patience);
+    let timeout = Duration::from_secs(20);
+    let waiting = consumer.send_fetch(topic, 0, Offset::ZERO, timeout);
     grow(&mut admin, "grows", 4);
     assert_taken(&admin.produce(topic, 0, &batch_of(["at last"])));
     let frame = consumer.receive().expect("an answer");
@@ -172,8 +172,8 @@ fn a_fetch_that_waits_goes_on_waiting_while_partitions_are_added() {
 /// because its partition count determines the coordinator.
 #[test]
 fn a_group_that_reads_the_topic_is_given_the_added_partitions() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 2);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 2);
     let mut connection = broker.connect();
     connection.create_topic(NewTopicBuilder::new("grows", 2));
     let count = |response: &ConsumerGroupHeartbeatResponse| {
@@ -192,14 +192,14 @@ fn a_group_that_reads_the_topic_is_given_the_added_partitions() {
     assert_eq!((joined.error, count(&joined)), (ErrorCode::None, 2));
 
     grow(&mut connection, "grows", 5);
-    let told: ConsumerGroupHeartbeatResponse = connection.ask(&ConsumerGroupHeartbeatRequest {
+    let reported: ConsumerGroupHeartbeatResponse = connection.ask(&ConsumerGroupHeartbeatRequest {
         group: "g".to_owned(),
         member_id: "a".to_owned(),
         member_epoch: joined.member_epoch,
         owned: joined.assignment.clone(),
         ..ConsumerGroupHeartbeatRequest::default()
     });
-    assert_eq!((told.error, count(&told)), (ErrorCode::None, 5));
+    assert_eq!((reported.error, count(&reported)), (ErrorCode::None, 5));
 
     let own = [("__consumer_offsets", 1000)];
     let (code, message) = add(&mut connection, &own, false).remove(0);

@@ -43,8 +43,8 @@ fn alter(connection: &mut Connection, name: &str, key: &str, value: Option<&str>
 
 #[test]
 fn a_created_topic_is_there_on_every_shard_when_the_reply_arrives() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 2);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 2);
     let mut shards = [broker.connect_to_shard(0), broker.connect_to_shard(1)];
     for round in 0..10 {
         // The controller lives on shard 0: both its own and another shard's clients use it.
@@ -67,9 +67,9 @@ fn a_created_topic_is_there_on_every_shard_when_the_reply_arrives() {
 }
 
 #[test]
-fn creating_is_refused_with_kafkas_errors() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 1);
+fn creating_is_rejected_with_kafkas_errors() {
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut connection = broker.connect();
     connection.create_topic(NewTopicBuilder::new("there", 1));
     let mut three_replicas = NewTopicBuilder::new("replicated", 1).build();
@@ -109,8 +109,8 @@ fn creating_is_refused_with_kafkas_errors() {
 
 #[test]
 fn a_deleted_topic_is_gone_and_its_name_starts_anew() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 2);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 2);
     let mut connection = broker.connect();
     let first = connection.create_topic(NewTopicBuilder::new("again", 4));
     for partition in 0..4 {
@@ -132,7 +132,7 @@ fn a_deleted_topic_is_gone_and_its_name_starts_anew() {
         connection.produce(second, partition, &batch_of(["new"]));
     }
     broker.kill();
-    let broker = BrokerProcess::start(folder.path(), 1);
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut connection = broker.connect();
     for partition in 0..4 {
         let read = connection.read_all(second, partition);
@@ -144,12 +144,12 @@ fn a_deleted_topic_is_gone_and_its_name_starts_anew() {
 /// Were it not removed before the id is forgotten, no later topic of that name could be opened.
 #[test]
 fn a_deletion_that_a_crash_cut_short_is_finished_by_the_next_start() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 2);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 2);
     let mut connection = broker.connect();
     let first = connection.create_topic(NewTopicBuilder::new("again", 1));
     connection.produce(first, 0, &batch_of(["old"]));
-    let partition = folder.path().join("data/again-0");
+    let partition = dir.path().join("data/again-0");
     let files: Vec<_> = std::fs::read_dir(&partition)
         .unwrap()
         .map(|entry| entry.unwrap().path())
@@ -163,7 +163,7 @@ fn a_deletion_that_a_crash_cut_short_is_finished_by_the_next_start() {
         std::fs::write(path, bytes).unwrap();
     }
 
-    let broker = BrokerProcess::start(folder.path(), 2);
+    let broker = BrokerProcess::start(dir.path(), 2);
     assert!(!partition.exists(), "the start removed it");
     let mut connection = broker.connect();
     let second = connection.create_topic(NewTopicBuilder::new("again", 1));
@@ -180,14 +180,14 @@ fn a_deletion_that_a_crash_cut_short_is_finished_by_the_next_start() {
 
 #[test]
 fn a_fetch_that_waits_is_told_of_the_deletion() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 1);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
     let mut admin = broker.connect();
     let topic = admin.create_topic(NewTopicBuilder::new("doomed", 1));
     let mut consumer = broker.connect();
     let reader = std::thread::spawn(move || {
-        let patience = Duration::from_secs(20);
-        consumer.fetch(topic, 0, Offset::ZERO, patience).0.error
+        let timeout = Duration::from_secs(20);
+        consumer.fetch(topic, 0, Offset::ZERO, timeout).0.error
     });
     assert_eq!(delete(&mut admin, "doomed"), ErrorCode::None);
     let error = reader.join().unwrap();
@@ -205,8 +205,8 @@ fn a_fetch_that_waits_is_told_of_the_deletion() {
 
 #[test]
 fn a_changed_setting_counts_at_once_and_survives_a_restart() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 2);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 2);
     let mut connection = broker.connect();
     let topic = connection.create_topic(NewTopicBuilder::new("tuned", 2));
     let batch = batch_of([&*"x".repeat(2000)]);
@@ -219,13 +219,13 @@ fn a_changed_setting_counts_at_once_and_survives_a_restart() {
         ErrorCode::None
     );
     for partition in 0..2 {
-        let refused = connection.produce(topic, partition, &batch);
-        assert_eq!(refused.error, ErrorCode::MessageTooLarge);
+        let rejected = connection.produce(topic, partition, &batch);
+        assert_eq!(rejected.error, ErrorCode::MessageTooLarge);
         let produced = connection.produce(topic, partition, &batch_of(["short"]));
         assert_eq!(produced.durability, Durability::Written);
     }
     assert!(broker.stop().success());
-    let broker = BrokerProcess::start(folder.path(), 2);
+    let broker = BrokerProcess::start(dir.path(), 2);
     let mut connection = broker.connect();
     assert_eq!(connection.topic("tuned").durability, Durability::Written);
     assert_eq!(
@@ -246,8 +246,8 @@ fn a_changed_setting_counts_at_once_and_survives_a_restart() {
 
 #[test]
 fn a_description_shows_offsets_of_all_shards() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 2);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 2);
     let mut connection = broker.connect();
     let topic =
         connection.create_topic(NewTopicBuilder::new("seen", 4).config("retention.ms", "1234567"));

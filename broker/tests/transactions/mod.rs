@@ -7,22 +7,22 @@ use std::time::Duration;
 
 use corelog_client::{ClientConfig, Consumer, PartitionIndex, Producer, ProducerRecord};
 
-use crate::group_consumers::rig::{Fixture, partition};
+use crate::group_consumers::fixture::{Fixture, partition};
 
 /// A test that hangs fails after so long.
-const PATIENCE: Duration = Duration::from_secs(120);
-const TURN: Duration = Duration::from_millis(5);
+const TIMEOUT: Duration = Duration::from_secs(120);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-fn rig() -> Fixture {
+fn fixture() -> Fixture {
     Fixture::start_with("transaction.state.log.num.partitions = 2")
 }
 
-fn connecting(rig: &Fixture) -> ClientConfig {
-    rig.config("").of_connections()
+fn connecting(fixture: &Fixture) -> ClientConfig {
+    fixture.config("").of_connections()
 }
 
-async fn patiently<T>(work: impl Future<Output = T>) -> T {
-    tokio::time::timeout(PATIENCE, work).await.unwrap()
+async fn with_timeout<T>(work: impl Future<Output = T>) -> T {
+    tokio::time::timeout(TIMEOUT, work).await.unwrap()
 }
 
 /// Returns when the record is in the log.
@@ -48,7 +48,7 @@ async fn committed(config: &ClientConfig, topic: &str, partitions: i32) -> Vec<S
             .await
             .unwrap();
         while consumer.position(&partition).unwrap() < Some(ends[&partition]) {
-            let records = consumer.poll(TURN).await.unwrap().into_iter();
+            let records = consumer.poll(POLL_INTERVAL).await.unwrap().into_iter();
             values.extend(records.map(|it| String::from_utf8(it.value.unwrap().into()).unwrap()));
         }
     }

@@ -2,22 +2,22 @@
 
 use corelog_client::{Consumer, Offset, Producer, ProducerRecord, Remedy, TransactionError};
 
-use super::{Fixture, TURN, committed, connecting, partition, patiently, rig, write};
+use super::{Fixture, POLL_INTERVAL, committed, connecting, partition, with_timeout, fixture, write};
 
-async fn producer(rig: &Fixture) -> Producer {
-    let config = connecting(rig).set("transactional.id", "billing-1");
+async fn producer(fixture: &Fixture) -> Producer {
+    let config = connecting(fixture).set("transactional.id", "billing-1");
     Producer::new(&config).await.unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn readers_see_a_transaction_when_it_commits_and_never_if_it_aborts() {
-    let rig = rig();
-    rig.create("orders", 2);
-    let producer = producer(&rig).await;
+    let fixture = fixture();
+    fixture.create("orders", 2);
+    let producer = producer(&fixture).await;
     let both = [partition("orders", 0), partition("orders", 1)];
     let mut readers = Vec::new();
     for mode in ["subscribe", "fetch"] {
-        let config = (connecting(&rig).set("fetch.mode", mode))
+        let config = (connecting(&fixture).set("fetch.mode", mode))
             .set("isolation.level", "read_committed")
             .set("auto.offset.reset", "earliest");
         let mut reader = Consumer::new(&config).await.unwrap();
@@ -32,7 +32,7 @@ async fn readers_see_a_transaction_when_it_commits_and_never_if_it_aborts() {
         for reader in &mut readers {
             let ends = reader.end_offsets(&both).await.unwrap();
             assert!(ends.values().all(|end| end.get() == 2 * round), "{ends:?}");
-            assert_eq!(reader.poll(TURN).await.unwrap(), []);
+            assert_eq!(reader.poll(POLL_INTERVAL).await.unwrap(), []);
         }
         match commits {
             true => producer.commit().await.unwrap(),
@@ -41,11 +41,11 @@ async fn readers_see_a_transaction_when_it_commits_and_never_if_it_aborts() {
         let end = Some(Offset::new(2 * round + 2));
         for reader in &mut readers {
             let mut read = Vec::new();
-            patiently(async {
+            with_timeout(async {
                 while both.iter().any(|it| reader.position(it).unwrap() != end) {
                     read.extend(
                         reader
-                            .poll(TURN)
+                            .poll(POLL_INTERVAL)
                             .await
                             .unwrap()
                             .iter()
@@ -61,9 +61,9 @@ async fn readers_see_a_transaction_when_it_commits_and_never_if_it_aborts() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn transactions_that_follow_each_other_at_once_keep_their_records_apart() {
-    let rig = rig();
-    rig.create("orders", 3);
-    let config = connecting(&rig).set("transactional.id", "billing-1");
+    let fixture = fixture();
+    fixture.create("orders", 3);
+    let config = connecting(&fixture).set("transactional.id", "billing-1");
     // Many batches are in flight when a transaction ends.
     let config = config.set("batch.size", 200).set("max.request.size", 1024);
     let producer = Producer::new(&config).await.unwrap();
@@ -82,7 +82,7 @@ async fn transactions_that_follow_each_other_at_once_keep_their_records_apart() 
             expected.extend(values);
         }
     }
-    let mut found = patiently(committed(&connecting(&rig), "orders", 3)).await;
+    let mut found = with_timeout(committed(&connecting(&fixture), "orders", 3)).await;
     found.sort();
     expected.sort();
     assert_eq!(found, expected);
@@ -90,13 +90,13 @@ async fn transactions_that_follow_each_other_at_once_keep_their_records_apart() 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_second_producer_of_one_id_fences_the_first_and_aborts_what_that_has_open() {
-    let rig = rig();
-    rig.create("orders", 2);
+    let fixture = fixture();
+    fixture.create("orders", 2);
     for writes_again in [false, true] {
-        let zombie = producer(&rig).await;
+        let zombie = producer(&fixture).await;
         zombie.begin().unwrap();
         write(&zombie, "orders", 0, "zombie").await;
-        let successor = producer(&rig).await;
+        let successor = producer(&fixture).await;
         if writes_again {
             let delivery = zombie
                 .send(ProducerRecord::to("orders").value("zombie"))
@@ -123,16 +123,16 @@ async fn a_second_producer_of_one_id_fences_the_first_and_aborts_what_that_has_o
         successor.commit().await.unwrap();
     }
     assert_eq!(
-        patiently(committed(&connecting(&rig), "orders", 2)).await,
+        with_timeout(committed(&connecting(&fixture), "orders", 2)).await,
         ["successor"; 2]
     );
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_transaction_that_times_out_frees_its_readers_and_its_producer_goes_on() {
-    let rig = rig();
-    rig.create("orders", 1);
-    let config = connecting(&rig).set("transactional.id", "slow");
+    let fixture = fixture();
+    fixture.create("orders", 1);
+    let config = connecting(&fixture).set("transactional.id", "slow");
     let producer = Producer::new(&config.set("transaction.timeout.ms", 500))
         .await
         .unwrap();
@@ -144,13 +144,13 @@ async fn a_transaction_that_times_out_frees_its_readers_and_its_producer_goes_on
             .await?
             .await?;
         if is_slow {
-            assert_eq!(committed(&connecting(&rig), "orders", 1).await, [""; 0]);
+            assert_eq!(committed(&connecting(&fixture), "orders", 1).await, [""; 0]);
         }
         producer.commit().await
     };
-    let mut attempted = patiently(attempt("slow", true)).await;
+    let mut attempted = with_timeout(attempt("slow", true)).await;
     assert!(attempted.is_err());
-    patiently(async {
+    with_timeout(async {
         while let Err(error) = &attempted {
             assert_eq!(error.remedy(), Remedy::Abort, "{error}");
             producer.abort().await.unwrap();
@@ -159,17 +159,17 @@ async fn a_transaction_that_times_out_frees_its_readers_and_its_producer_goes_on
     })
     .await;
     assert_eq!(
-        patiently(committed(&connecting(&rig), "orders", 1)).await,
+        with_timeout(committed(&connecting(&fixture), "orders", 1)).await,
         ["quick"]
     );
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_time_out_above_the_broker_s_maximum_is_refused_by_name() {
-    let rig = rig();
-    let config = connecting(&rig).set("transactional.id", "patient");
-    let refused = Producer::new(&config.set("transaction.timeout.ms", 900_001)).await;
-    let error = refused.err().unwrap();
+async fn a_time_out_above_the_broker_s_maximum_is_rejected_by_name() {
+    let fixture = fixture();
+    let config = connecting(&fixture).set("transactional.id", "patient");
+    let rejected = Producer::new(&config.set("transaction.timeout.ms", 900_001)).await;
+    let error = rejected.err().unwrap();
     assert!(!error.is_retriable());
     assert!(
         error.to_string().contains("transaction.max.timeout.ms"),
@@ -181,17 +181,17 @@ async fn a_time_out_above_the_broker_s_maximum_is_refused_by_name() {
 /// notices none of it.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_transaction_outlives_its_broker() {
-    let mut rig = rig();
-    rig.create("orders", 2);
-    let producer = producer(&rig).await;
+    let mut fixture = fixture();
+    fixture.create("orders", 2);
+    let producer = producer(&fixture).await;
     producer.begin().unwrap();
     write(&producer, "orders", 0, "before").await;
-    rig.kill_broker();
-    rig.start_broker();
+    fixture.kill_broker();
+    fixture.start_broker();
     write(&producer, "orders", 0, "after").await;
     write(&producer, "orders", 1, "elsewhere").await;
     for commits in [true, false] {
-        rig.kill_broker();
+        fixture.kill_broker();
         let ending = producer.clone();
         let ending = tokio::spawn(async move {
             match commits {
@@ -199,7 +199,7 @@ async fn a_transaction_outlives_its_broker() {
                 false => ending.abort().await,
             }
         });
-        rig.start_broker();
+        fixture.start_broker();
         ending.await.unwrap().unwrap();
         producer.begin().unwrap();
         write(
@@ -211,6 +211,6 @@ async fn a_transaction_outlives_its_broker() {
         .await;
     }
     producer.commit().await.unwrap();
-    let found = patiently(committed(&connecting(&rig), "orders", 2)).await;
+    let found = with_timeout(committed(&connecting(&fixture), "orders", 2)).await;
     assert_eq!(found, ["before", "after", "elsewhere", "last"]);
 }

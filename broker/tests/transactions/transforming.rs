@@ -7,13 +7,13 @@ use corelog_client::{
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 
-use super::{Fixture, TURN, committed, connecting, patiently, rig};
+use super::{Fixture, POLL_INTERVAL, committed, connecting, with_timeout, fixture};
 
 const PARTITIONS: i32 = 4;
 
 /// Numbers go into `orders`, and instances copy them to `bills`.
 struct Job {
-    rig: Fixture,
+    fixture: Fixture,
     feeder: Producer,
     fed: usize,
 }
@@ -29,19 +29,19 @@ struct Instance {
 
 impl Job {
     async fn start() -> Self {
-        let rig = rig();
-        rig.create("orders", PARTITIONS);
-        rig.create("bills", 2);
-        let feeder = Producer::new(&connecting(&rig)).await.unwrap();
+        let fixture = fixture();
+        fixture.create("orders", PARTITIONS);
+        fixture.create("bills", 2);
+        let feeder = Producer::new(&connecting(&fixture)).await.unwrap();
         Self {
-            rig,
+            fixture,
             feeder,
             fed: 0,
         }
     }
 
     fn config(&self, name: &str) -> ClientConfig {
-        (connecting(&self.rig).set("group.id", "billing"))
+        (connecting(&self.fixture).set("group.id", "billing"))
             .set("transactional.id", name)
             .set("commit.interval.ms", 20)
     }
@@ -59,15 +59,15 @@ impl Job {
             }
             self.feeder.flush().await.unwrap();
             drop(
-                tokio::time::timeout(TURN, instance.seen.clone().wait_for(|it| *it > before)).await,
+                tokio::time::timeout(POLL_INTERVAL, instance.seen.clone().wait_for(|it| *it > before)).await,
             );
         }
     }
 
     /// Waits until all is processed, stops the instance, and counts.
     async fn check(&self, last: Instance) {
-        let config = connecting(&self.rig);
-        let admin = self.rig.admin().await;
+        let config = connecting(&self.fixture);
+        let admin = self.fixture.admin().await;
         loop {
             let offsets = admin.group_offsets("billing").await.unwrap();
             let done: i64 = offsets.values().map(|it| it.offset.get()).sum();
@@ -120,14 +120,14 @@ impl Instance {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn instances_come_and_go_and_the_broker_is_killed() {
-    patiently(async {
+    with_timeout(async {
         let mut job = Job::start().await;
         let first = Instance::start(job.config("billing-1")).await;
         job.feed_until_busy(&first).await;
         let second = Instance::start(job.config("billing-2")).await;
         job.feed_until_busy(&second).await;
-        job.rig.kill_broker();
-        job.rig.start_broker();
+        job.fixture.kill_broker();
+        job.fixture.start_broker();
         job.feed_until_busy(&first).await;
         first.stop().await.unwrap();
         job.feed_until_busy(&second).await;
@@ -140,7 +140,7 @@ async fn instances_come_and_go_and_the_broker_is_killed() {
 /// When it wakes, what it wrote must not count, and it joins again.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_instance_that_stalls_loses_its_transaction_with_its_partitions() {
-    patiently(async {
+    with_timeout(async {
         let mut job = Job::start().await;
         let slow = Instance::start(job.config("billing-1").set("max.poll.interval.ms", 500)).await;
         slow.stalls.send_replace(true);
@@ -160,7 +160,7 @@ async fn an_instance_that_stalls_loses_its_transaction_with_its_partitions() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_instance_that_is_started_twice_is_fenced_by_its_successor() {
-    patiently(async {
+    with_timeout(async {
         let mut job = Job::start().await;
         let zombie = Instance::start(job.config("billing-1")).await;
         zombie.stalls.send_replace(true);

@@ -195,8 +195,8 @@ impl Admin {
         let asking = brokers
             .iter()
             .map(|broker| self.call_live(broker.id, action, request));
-        let answers = try_join_all(asking).await?;
-        Ok(answers.into_iter().flatten().collect())
+        let responses = try_join_all(asking).await?;
+        Ok(responses.into_iter().flatten().collect())
     }
 
     async fn call_live<R: Request<Response: CoordinatorResponse>>(

@@ -101,8 +101,8 @@ impl Admin {
     pub async fn answering_brokers(&self) -> Result<Vec<BrokerId>, AdminError> {
         let brokers = self.describe_cluster().await?.brokers;
         let asking = brokers.iter().map(|broker| self.cluster.answers(broker.id));
-        let answers = join_all(asking).await;
-        let answering = brokers.iter().zip(answers).filter(|(_, answers)| *answers);
+        let responses = join_all(asking).await;
+        let answering = brokers.iter().zip(responses).filter(|(_, responses)| *responses);
         Ok(answering.map(|(broker, _)| broker.id).collect())
     }
 

@@ -34,12 +34,12 @@ impl Admin {
         let response = self
             .call("altering a topic", &request, RetrySafety::Idempotent)
             .await?;
-        let answer = response
+        let reply = response
             .topics
             .into_iter()
             .find(|altered| altered.name == topic)
             .ok_or_else(|| missing("altering a topic", topic))?;
-        check_error(answer.error, &answer.error_message, topic)
+        check_error(reply.error, &reply.error_message, topic)
     }
 
     /// Alters dynamic broker configs, such as replication throttles, atomically. If `broker` is
@@ -111,29 +111,29 @@ impl Admin {
                 None => self.call(ACTION, &request, RetrySafety::AlwaysSafe).await?,
             };
             // Match by position: a resource may be requested twice, with different keys.
-            let mut answers = response.resources.into_iter();
+            let mut responses = response.resources.into_iter();
             for resource in some {
-                let answer = answers
+                let reply = responses
                     .next()
-                    .filter(|answer| answer.kind == resource.kind && answer.name == resource.name);
-                let answer = answer.ok_or_else(|| missing_resource(ACTION, resource))?;
-                described.push(settings(answer));
+                    .filter(|reply| reply.kind == resource.kind && reply.name == resource.name);
+                let reply = reply.ok_or_else(|| missing_resource(ACTION, resource))?;
+                described.push(settings(reply));
             }
         }
         Ok(described)
     }
 }
 
-fn settings(answer: ConfigResourceDescription) -> Result<Vec<ConfigDescription>, AdminError> {
-    match answer.kind {
-        _ if answer.error == ErrorCode::None => Ok(answer.configs),
+fn settings(response: ConfigResourceDescription) -> Result<Vec<ConfigDescription>, AdminError> {
+    match response.kind {
+        _ if response.error == ErrorCode::None => Ok(response.configs),
         ConfigResourceKind::Topic => {
-            check_error(answer.error, &answer.error_message, &answer.name).map(|()| answer.configs)
+            check_error(response.error, &response.error_message, &response.name).map(|()| response.configs)
         }
         ConfigResourceKind::Broker => Err(AdminError::Broker {
-            broker: answer.name,
-            code: answer.error,
-            message: message_or_default(answer.error, answer.error_message.as_ref()),
+            broker: response.name,
+            code: response.error,
+            message: message_or_default(response.error, response.error_message.as_ref()),
         }),
     }
 }

@@ -252,17 +252,17 @@ fn committed_in(
     let mut committed = BTreeMap::new();
     for topic in response.topics {
         let name: Arc<str> = topic.name.into();
-        for answer in topic.partitions {
-            let partition = TopicPartition::new(Arc::clone(&name), answer.partition);
-            if answer.error != ErrorCode::None {
-                let message = message_or_default(answer.error, answer.error_message);
-                return Err(offset_error(group, partition, answer.error, message));
+        for reply in topic.partitions {
+            let partition = TopicPartition::new(Arc::clone(&name), reply.partition);
+            if reply.error != ErrorCode::None {
+                let message = message_or_default(reply.error, reply.error_message);
+                return Err(offset_error(group, partition, reply.error, message));
             }
-            if let Some(offset) = answer.offset {
+            if let Some(offset) = reply.offset {
                 let offset = CommittedOffset {
                     offset,
-                    leader_epoch: answer.leader_epoch,
-                    metadata: answer.metadata,
+                    leader_epoch: reply.leader_epoch,
+                    metadata: reply.metadata,
                 };
                 committed.insert(partition, offset);
             }
@@ -293,19 +293,19 @@ fn fail_the_rest<'a>(
 fn take(
     group: &str,
     topic: &Arc<str>,
-    answers: Vec<OffsetPartitionError>,
+    responses: Vec<OffsetPartitionError>,
     outcomes: &mut Outcomes,
 ) {
-    for answer in answers {
-        let partition = TopicPartition::new(Arc::clone(topic), answer.partition);
-        let outcome = if answer.error == ErrorCode::None {
+    for response in responses {
+        let partition = TopicPartition::new(Arc::clone(topic), response.partition);
+        let outcome = if response.error == ErrorCode::None {
             Ok(())
         } else {
-            let message = message_or_default(answer.error, answer.error_message);
+            let message = message_or_default(response.error, response.error_message);
             Err(offset_error(
                 group,
                 partition.clone(),
-                answer.error,
+                response.error,
                 message,
             ))
         };

@@ -41,10 +41,10 @@ impl Admin {
             .await?
             .topics;
         let partitions = topics.iter().map(|topic| {
-            let answer = take_first(&mut listed, |listed| listed.name == *topic)
+            let response = take_first(&mut listed, |listed| listed.name == *topic)
                 .ok_or_else(|| missing(ACTION, topic))?;
-            let accepted = check_error(answer.error, &None, topic);
-            Ok(accepted.map(|()| PartitionInfo::list(&Topic::read((*topic).into(), answer, None))))
+            let accepted = check_error(response.error, &None, topic);
+            Ok(accepted.map(|()| PartitionInfo::list(&Topic::read((*topic).into(), response, None))))
         });
         partitions.collect()
     }
@@ -66,9 +66,9 @@ impl Admin {
         let response = self.call_at(&Leaders, ACTION, &request, RetrySafety::AlwaysSafe);
         let mut described = response.await?.topics;
         let described = topics.iter().map(|topic| {
-            let answer = take_first(&mut described, |described| described.name == *topic)
+            let reply = take_first(&mut described, |described| described.name == *topic)
                 .ok_or_else(|| missing(ACTION, topic))?;
-            Ok(check_error(answer.error, &answer.error_message, topic).map(|()| answer))
+            Ok(check_error(reply.error, &reply.error_message, topic).map(|()| reply))
         });
         described.collect()
     }

@@ -84,7 +84,7 @@ impl Admin {
             topics: topics.map(selectors),
             with_logs: false,
         };
-        let answer = match self.call(ACTION, &request, RetrySafety::AlwaysSafe).await {
+        let reply = match self.call(ACTION, &request, RetrySafety::AlwaysSafe).await {
             Err(
                 error @ AdminError::Request(RequestError::Broker {
                     code: ErrorCode::UnsupportedVersion,
@@ -93,7 +93,7 @@ impl Admin {
             ) => self.ask_a_newer_broker(&request).await.ok_or(error)?,
             response => response?,
         };
-        let (mut response, damage) = (answer.replicas, answer.damage.into_iter());
+        let (mut response, damage) = (reply.replicas, reply.damage.into_iter());
         for topic in &response.topics {
             check_error(topic.error, &None, &topic.name)?;
         }
@@ -129,16 +129,16 @@ impl Admin {
         let live = replicas.brokers.iter().filter(|it| !it.fenced);
         let live: Vec<BrokerId> = live.map(|it| it.id).collect();
         self.cluster.discover_brokers(live.clone()).await;
-        let answers = join_all(live.iter().map(|id| self.ask_for_replicas(*id, &request))).await;
+        let responses = join_all(live.iter().map(|id| self.ask_for_replicas(*id, &request))).await;
         let places = replicas.topics.iter().enumerate();
         let places: HashMap<_, _> = places.map(|(place, topic)| (topic.id, place)).collect();
-        for answer in answers.into_iter().flatten() {
-            replicas.note_disk(&answer.replicas);
-            replicas.note_damaged(answer.damage);
-            let broker = answer.replicas.broker;
-            let quarantine = answer.quarantine.map(|it| (broker, it));
+        for response in responses.into_iter().flatten() {
+            replicas.note_disk(&response.replicas);
+            replicas.note_damaged(response.damage);
+            let broker = response.replicas.broker;
+            let quarantine = response.quarantine.map(|it| (broker, it));
             replicas.quarantines.extend(quarantine);
-            for reported in answer.replicas.topics {
+            for reported in response.replicas.topics {
                 let Some(place) = places.get(&reported.id) else {
                     continue;
                 };

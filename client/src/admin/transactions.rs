@@ -128,8 +128,8 @@ impl Admin {
         let response = self
             .call_at(&coordinator, ACTION, &request, RetrySafety::AlwaysSafe)
             .await?;
-        let mut answers = response.transactions.into_iter();
-        let described = answers.find(|described| described.transactional_id == id);
+        let mut responses = response.transactions.into_iter();
+        let described = responses.find(|described| described.transactional_id == id);
         let described = described.ok_or_else(|| AdminError::IncompleteAnswer {
             action: ACTION,
             what: format!("transactional id {id}"),
@@ -187,17 +187,17 @@ impl Admin {
                     }],
                 };
                 let response = self.call_at(&broker, ACTION, &request, RetrySafety::AlwaysSafe);
-                let mut answers = response.await?.partitions.into_iter();
+                let mut responses = response.await?.partitions.into_iter();
                 for &partition in some {
-                    let answer = answers.next();
-                    let answer = answer.filter(|it| it.partition == partition.partition);
-                    let answer = answer.ok_or_else(|| AdminError::IncompleteAnswer {
+                    let reply = responses.next();
+                    let reply = reply.filter(|it| it.partition == partition.partition);
+                    let reply = reply.ok_or_else(|| AdminError::IncompleteAnswer {
                         action: ACTION,
                         what: partition.to_string(),
                     })?;
-                    let producers = match answer.error {
-                        ErrorCode::None => Ok(answer.producers),
-                        code => Err(partition_error(partition, code, answer.error_message)),
+                    let producers = match reply.error {
+                        ErrorCode::None => Ok(reply.producers),
+                        code => Err(partition_error(partition, code, reply.error_message)),
                     };
                     described.insert(partition.clone(), producers);
                 }
@@ -290,12 +290,12 @@ macro_rules! impl_from_coordinator {
     ($($response:ty: |$answer:ident| $part:expr;)*) => {
         $(impl CoordinatorResponse for $response {
             fn error(&self) -> ErrorCode {
-                let $answer = self;
+                let $response = self;
                 $part.map_or(ErrorCode::None, |part| part.error)
             }
 
             fn error_message(&self) -> Option<&str> {
-                let $answer = self;
+                let $response = self;
                 $part?.error_message.as_deref()
             }
 

@@ -234,8 +234,8 @@ impl Cluster {
             let connection = self.reach(Node { broker, shard }).await?;
             connection.call(&ApiVersionsRequest {}).await
         };
-        let answer = tokio::time::timeout(PROBE_TIMEOUT, self.while_live(broker, asking)).await;
-        matches!(answer, Ok(Ok(_)))
+        let response = tokio::time::timeout(PROBE_TIMEOUT, self.while_live(broker, asking)).await;
+        matches!(response, Ok(Ok(_)))
     }
 
     /// Awaits `work`, but fails early if `broker` disappears from the cluster's live brokers.

@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_duration_is_refused() {
+    fn what_is_no_duration_is_rejected() {
         for text in [
             "",
             "P",

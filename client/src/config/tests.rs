@@ -102,7 +102,7 @@ fn servers_are_required_and_need_a_port() {
 }
 
 #[test]
-fn a_delivery_timeout_shorter_than_one_attempt_is_refused() {
+fn a_delivery_timeout_shorter_than_one_attempt_is_rejected() {
     let error = ProducerSettings::read(&config().set("delivery.timeout.ms", 1000)).unwrap_err();
     assert!(error.to_string().contains("30005"), "{error}");
     let settings = ProducerSettings::read(&config().set("request.timeout.ms", 300_000)).unwrap();
@@ -180,7 +180,7 @@ fn a_reset_by_duration_is_read_with_its_duration() {
 }
 
 #[test]
-fn settings_with_which_transactions_cannot_work_are_refused_with_the_remedy() {
+fn settings_with_which_transactions_cannot_work_are_rejected_with_the_remedy() {
     let producer = config().set("transactional.id", "billing-1");
     let transform = producer.clone().set("group.id", "billing");
     let read = TransformSettings::read(&transform).unwrap();

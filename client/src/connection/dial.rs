@@ -61,8 +61,8 @@ async fn open(
         auth_token: Vec::new(),
     };
     let rack = settings.rack.clone();
-    let answer = match connection.call(&HelloFromRack { hello, rack }).await {
-        Ok(answer) => answer,
+    let response = match connection.call(&HelloFromRack { hello, rack }).await {
+        Ok(response) => response,
         // After bootstrap this is a broker restart or a network failure, not a wrong address.
         Err(RequestError::Connection(error)) if dial.cluster_id.is_some() => return Err(error),
         Err(RequestError::Connection(error)) => {
@@ -76,13 +76,13 @@ async fn open(
             });
         }
     };
-    check_peer(dial, &answer)?;
-    connection.shared().broker.get_or_init(|| answer.broker_id);
+    check_peer(dial, &response)?;
+    connection.shared().broker.get_or_init(|| response.broker_id);
     connection.set_send_limits(FrameLimits {
-        max_metadata: answer.max_frame_metadata,
-        max_payload: answer.max_frame_payload,
+        max_metadata: response.max_frame_metadata,
+        max_payload: response.max_frame_payload,
     });
-    Ok((connection, answer))
+    Ok((connection, response))
 }
 
 /// Improves the error for a peer that does not speak the native protocol.
@@ -106,7 +106,7 @@ async fn diagnose_peer(
 }
 
 /// Verifies the peer's identity. The broker checks this too, but older brokers do not.
-fn check_peer(dial: &Dial, answer: &HelloResponse) -> Result<(), ConnectionError> {
+fn check_peer(dial: &Dial, response: &HelloResponse) -> Result<(), ConnectionError> {
     let wrong = |expected: String, found: String| {
         Err(ConnectionError::WrongPeer {
             address: dial.address.clone(),
@@ -114,26 +114,26 @@ fn check_peer(dial: &Dial, answer: &HelloResponse) -> Result<(), ConnectionError
             found,
         })
     };
-    if !NATIVE_VERSIONS.contains(&answer.version) {
+    if !NATIVE_VERSIONS.contains(&response.version) {
         return wrong(
             format!("a native protocol version of {NATIVE_VERSIONS:?}"),
-            format!("version {}", answer.version),
+            format!("version {}", response.version),
         );
     }
     if let Some(expected) = &dial.cluster_id
-        && *expected != answer.cluster_id
+        && *expected != response.cluster_id
     {
         return wrong(
             format!("cluster {expected}"),
-            format!("cluster {}", answer.cluster_id),
+            format!("cluster {}", response.cluster_id),
         );
     }
     if let Some(expected) = dial.broker
-        && expected != answer.broker_id
+        && expected != response.broker_id
     {
         return wrong(
             format!("broker {expected}"),
-            format!("broker {}", answer.broker_id),
+            format!("broker {}", response.broker_id),
         );
     }
     // A different shard is not an error: a broker restarted with fewer shards forwards requests and

@@ -73,8 +73,8 @@ impl KafkaBroker {
         let socket = connect(address, settings).await.ok()?;
         let mut broker = Self { socket, asked: 0 };
         let request = ApiVersionsRequest::default();
-        let answer = broker.ask(KafkaApi::ApiVersions, 0, &request).await?;
-        let response = ApiVersionsResponse::decode(&answer, 0).ok()?;
+        let reply = broker.ask(KafkaApi::ApiVersions, 0, &request).await?;
+        let response = ApiVersionsResponse::decode(&reply, 0).ok()?;
         (response.error_code == ErrorCode::None.code()).then_some(broker)
     }
 
@@ -85,8 +85,8 @@ impl KafkaBroker {
             topics: Some(Vec::new()),
             ..Default::default()
         };
-        let answer = self.ask(KafkaApi::Metadata, 1, &no_topics).await?;
-        let cluster = MetadataResponse::decode(&answer, 1).ok()?;
+        let response = self.ask(KafkaApi::Metadata, 1, &no_topics).await?;
+        let cluster = MetadataResponse::decode(&response, 1).ok()?;
         let (_, port) = address.rsplit_once(':')?;
         let is_here = cluster
             .brokers
@@ -103,8 +103,8 @@ impl KafkaBroker {
             }],
             ..Default::default()
         };
-        let answer = self.ask(KafkaApi::DescribeConfigs, 1, &settings).await?;
-        let settings = DescribeConfigsResponse::decode(&answer, 1).ok()?;
+        let response = self.ask(KafkaApi::DescribeConfigs, 1, &settings).await?;
+        let settings = DescribeConfigsResponse::decode(&response, 1).ok()?;
         let described = settings.results.first()?;
         if described.error_code != ErrorCode::None.code() {
             return None;

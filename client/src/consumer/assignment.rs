@@ -632,7 +632,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_is_followed_once_and_then_the_metadata_has_to_say() {
+    fn a_rejection_is_followed_once_and_then_the_metadata_has_to_say() {
         let node = |broker, shard| Node {
             broker: BrokerId::new(broker),
             shard: ShardId::new(shard),

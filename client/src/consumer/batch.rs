@@ -129,11 +129,11 @@ impl BatchReader {
         self.bytes
     }
 
-    /// Appends up to `room` records to `taken`. False if there are no more.
+    /// Appends up to `capacity` records to `taken`. False if there are no more.
     pub(super) fn take(
         &mut self,
         partition: &TopicPartition,
-        room: usize,
+        capacity: usize,
         taken: &mut Vec<ConsumerRecord>,
     ) -> Result<bool, ConsumeError> {
         if self.decoded.is_control() {
@@ -141,8 +141,8 @@ impl BatchReader {
         }
         let mut records = self.decoded.borrowed_records_from(self.next);
         let (_, most) = records.size_hint();
-        taken.reserve(room.min(most.unwrap_or(0)));
-        let limit = taken.len().saturating_add(room);
+        taken.reserve(capacity.min(most.unwrap_or(0)));
+        let limit = taken.len().saturating_add(capacity);
         while taken.len() < limit {
             let Some(record) = records.next() else {
                 return Ok(false);

@@ -92,10 +92,10 @@ impl Fetcher<'_> {
     /// Fails once the broker is fenced, which happens long before the request times out.
     async fn while_live<T>(
         &self,
-        answer: impl Future<Output = Result<T, RequestError>>,
+        response: impl Future<Output = Result<T, RequestError>>,
     ) -> Result<T, RequestError> {
         let cluster = &self.shared.cluster;
-        cluster.while_live(self.node.broker, answer).await
+        cluster.while_live(self.node.broker, response).await
     }
 
     /// Whether the targets still match the assignment.
@@ -184,9 +184,9 @@ impl Fetcher<'_> {
         let window_bytes = as_signed(self.window_bytes());
         let min_grant = (window_bytes / 4).max(1);
         let mut credit = loop {
-            let room = window_bytes - as_signed(self.window.held());
-            if room >= min_grant {
-                break room;
+            let capacity = window_bytes - as_signed(self.window.held());
+            if capacity >= min_grant {
+                break capacity;
             }
             tokio::select! {
                 () = self.window.changed() => {}
@@ -222,12 +222,12 @@ impl Fetcher<'_> {
             let pushed = tokio::select! {
                 pushed = tokio::time::timeout(quiet, subscription.next()) => pushed,
                 () = self.window.changed() => {
-                    let room = window_bytes - as_signed(self.window.held()) - credit;
-                    if room >= min_grant {
-                        if let Err(error) = subscription.grant(room.unsigned_abs()) {
+                    let capacity = window_bytes - as_signed(self.window.held()) - credit;
+                    if capacity >= min_grant {
+                        if let Err(error) = subscription.grant(capacity.unsigned_abs()) {
                             return StopReason::Failed(error.into());
                         }
-                        credit += room;
+                        credit += capacity;
                     }
                     continue;
                 }
@@ -247,8 +247,8 @@ impl Fetcher<'_> {
                 Ok(Err(error)) => Err(error.into()),
                 // The partitions may be idle or the broker dead. Probe it to find out.
                 Err(_elapsed) => {
-                    let answer = connection.call(&ApiVersionsRequest {});
-                    self.while_live(answer).await.map(drop)
+                    let response = connection.call(&ApiVersionsRequest {});
+                    self.while_live(response).await.map(drop)
                 }
             };
             if let Err(error) = result {
@@ -268,41 +268,41 @@ impl Fetcher<'_> {
         let parts = response
             .split_payload(&frame.payload)
             .map_err(|error| connection.malformed(api, &error))?;
-        for (answer, bytes) in parts {
+        for (reply, bytes) in parts {
             let position = self
                 .targets
                 .iter()
-                .position(|target| target.id() == (answer.topic_id, answer.partition));
+                .position(|target| target.id() == (reply.topic_id, reply.partition));
             if let Some(position) = position {
-                self.take_partition(position, answer, bytes);
+                self.take_partition(position, reply, bytes);
             }
         }
         Ok(())
     }
 
-    fn take_partition(&mut self, position: usize, answer: &FetchPartitionResponse, bytes: Bytes) {
+    fn take_partition(&mut self, position: usize, response: &FetchPartitionResponse, bytes: Bytes) {
         let shared = self.shared;
         let target = &mut self.targets[position];
         if !shared.assignment().is_at_fetch_offset(target) {
             return shared.changed();
         }
-        if let Some(hint) = answer.hint {
+        if let Some(hint) = response.hint {
             let node = Node {
                 broker: hint.broker,
                 shard: hint.shard,
             };
             let from = &target.route;
-            if let Some(to) = from.by_hint(node, answer.error != ErrorCode::None) {
+            if let Some(to) = from.by_hint(node, response.error != ErrorCode::None) {
                 shared.assignment().reroute(&target.partition, from, to);
                 shared.changed();
             }
         }
-        if answer.error != ErrorCode::None {
-            handle_partition_error(shared, target, answer);
+        if response.error != ErrorCode::None {
+            handle_partition_error(shared, target, response);
             return;
         }
         shared.cluster.stalls().served(&target.partition);
-        if let Some((epoch, end_offset)) = answer.diverging_epoch {
+        if let Some((epoch, end_offset)) = response.diverging_epoch {
             if end_offset < target.offset {
                 stop_with(shared, target, Content::Truncated(end_offset));
             } else {
@@ -328,7 +328,7 @@ impl Fetcher<'_> {
                 content: Content::Batches {
                     permit: Some(self.window.permit(bytes.len())),
                     bytes: bytes.slice(..checked.bytes),
-                    aborted: answer.aborted.clone(),
+                    aborted: response.aborted.clone(),
                 },
             });
         }

@@ -83,8 +83,8 @@ impl Poller {
         limit: usize,
         records: &mut Vec<ConsumerRecord>,
     ) -> Result<(), ConsumeError> {
-        self.take(shared, limit, records, |completed, room, records| {
-            completed.take_records(room, records)
+        self.take(shared, limit, records, |completed, capacity, records| {
+            completed.take_records(capacity, records)
         })
     }
 
@@ -95,8 +95,8 @@ impl Poller {
         limit: usize,
         batches: &mut Vec<ConsumerBatch>,
     ) -> Result<(), ConsumeError> {
-        self.take(shared, limit, batches, |completed, room, batches| {
-            completed.take_batches(room, batches);
+        self.take(shared, limit, batches, |completed, capacity, batches| {
+            completed.take_batches(capacity, batches);
             Ok(())
         })
     }
@@ -360,10 +360,10 @@ impl OpenFetch {
 
     fn take_records(
         &mut self,
-        room: usize,
+        capacity: usize,
         taken: &mut Vec<ConsumerRecord>,
     ) -> Result<(), ConsumeError> {
-        let limit = taken.len() + room;
+        let limit = taken.len() + capacity;
         while taken.len() < limit {
             let mut batch = match self.batch.take() {
                 Some(batch) => batch,
@@ -393,8 +393,8 @@ impl OpenFetch {
 
     /// A batch partly consumed by [`take_records`](Self::take_records) is returned first, whole,
     /// with its position at the first unreturned record.
-    fn take_batches(&mut self, room: usize, taken: &mut Vec<ConsumerBatch>) {
-        for _ in 0..room {
+    fn take_batches(&mut self, capacity: usize, taken: &mut Vec<ConsumerBatch>) {
+        for _ in 0..capacity {
             let (bytes, next_offset) = if let Some(begun) = self.batch.take() {
                 let next_offset = self.batch_end.expect("it was set when it was opened");
                 (begun.into_bytes(), next_offset)

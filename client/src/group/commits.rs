@@ -236,16 +236,16 @@ impl Attempt<'_> {
         }
         let mut reason = "the coordinator's response omits partitions".to_owned();
         for topic in response.topics {
-            for answer in topic.partitions {
+            for reply in topic.partitions {
                 let id = TopicIdPartition {
                     topic_id: topic.topic_id,
-                    partition: answer.partition,
+                    partition: reply.partition,
                 };
                 let Some((owned, committed)) = self.left.get(&id) else {
                     continue;
                 };
-                let code = answer.error;
-                let message = message_or_default(code, answer.error_message);
+                let code = reply.error;
+                let message = message_or_default(code, reply.error_message);
                 if code != ErrorCode::None && is_retriable_commit_error(code) {
                     reason = format!("{}: {code}: {message}", owned.name);
                     continue;

@@ -114,9 +114,9 @@ impl Fixture {
         assert!(self.answer(&accepted));
     }
 
-    fn refuse(&mut self, code: ErrorCode) -> bool {
-        let refused = ConsumerGroupHeartbeatResponse::refused(code, Some("so there".to_owned()));
-        self.answer(&refused)
+    fn reject(&mut self, code: ErrorCode) -> bool {
+        let rejected = ConsumerGroupHeartbeatResponse::refused(code, Some("so there".to_owned()));
+        self.answer(&rejected)
     }
 
     fn take_all(&mut self) -> Vec<i32> {
@@ -321,7 +321,7 @@ fn a_start_found_for_an_earlier_assignment_is_worth_nothing() {
 }
 
 #[test]
-fn starts_are_looked_for_again_after_an_answer_that_was_lost() {
+fn starts_are_looked_for_again_after_a_response_that_was_lost() {
     let mut fixture = Fixture::subscribed();
     fixture.send();
     fixture.accept(1, Some(&[0]));
@@ -404,7 +404,7 @@ fn after_an_error_everything_is_said_again_but_not_before_its_time() {
         fixture.now += INTERVAL;
         fixture.send();
         if answered {
-            assert!(!fixture.refuse(ErrorCode::CoordinatorLoadInProgress));
+            assert!(!fixture.reject(ErrorCode::CoordinatorLoadInProgress));
         } else {
             fixture.membership.on_request_failure("cut off".to_owned());
         }
@@ -425,7 +425,7 @@ fn a_fenced_member_loses_all_and_joins_when_the_caller_knows() {
         let mut fixture = Fixture::with(&[0, 1]);
         fixture.now += INTERVAL;
         fixture.send();
-        assert!(fixture.refuse(code));
+        assert!(fixture.reject(code));
         assert_eq!(fixture.owned(), [] as [i32; 0]);
         assert_eq!(fixture.membership.member(), None);
         let Pending::Lost(lost) = fixture.membership.member_assignment.pending() else {
@@ -504,7 +504,7 @@ fn a_member_leaves_for_good_and_a_static_one_for_now() {
         assert_eq!(leave_request.instance_id.as_deref(), instance);
         assert_eq!(leave_request.owned, None);
         // `UNKNOWN_MEMBER_ID` also completes the leave.
-        assert!(fixture.refuse(ErrorCode::UnknownMemberId));
+        assert!(fixture.reject(ErrorCode::UnknownMemberId));
         assert!(!fixture.membership.is_leaving());
         assert_eq!(fixture.next(), Step::Wait);
     }
@@ -562,7 +562,7 @@ fn a_fatal_error_ends_the_membership_until_the_next_subscription() {
         let mut fixture = Fixture::with(&[0]);
         fixture.now += INTERVAL;
         fixture.send();
-        assert!(fixture.refuse(code));
+        assert!(fixture.reject(code));
         assert_eq!(fixture.next(), Step::Wait);
         assert!(matches!(
             fixture.membership.member_assignment.pending(),
@@ -590,7 +590,7 @@ fn one_who_cannot_join_is_told_so_now_and_then_and_goes_on_trying() {
     let within = Duration::from_secs(10);
     let mut fixture = Fixture::subscribed();
     fixture.send();
-    assert!(!fixture.refuse(ErrorCode::UnreleasedInstanceId));
+    assert!(!fixture.reject(ErrorCode::UnreleasedInstanceId));
     fixture.membership.retry_at(fixture.now + PAUSE);
     assert!(fixture.membership.error(fixture.now, within).is_none());
     fixture.now += within;

@@ -108,21 +108,21 @@ pub(super) async fn fetch_once(
         refused: BTreeMap::new(),
     };
     for topic in response.topics {
-        for answer in topic.partitions {
+        for reply in topic.partitions {
             let id = TopicIdPartition {
                 topic_id: topic.topic_id,
-                partition: answer.partition,
+                partition: reply.partition,
             };
-            if answer.error == ErrorCode::None {
-                let committed = answer.offset.map(|offset| CommittedOffset {
+            if reply.error == ErrorCode::None {
+                let committed = reply.offset.map(|offset| CommittedOffset {
                     offset,
-                    leader_epoch: answer.leader_epoch,
-                    metadata: answer.metadata,
+                    leader_epoch: reply.leader_epoch,
+                    metadata: reply.metadata,
                 });
                 fetched.found.insert(id, committed);
             } else {
-                let message = message_or_default(answer.error, answer.error_message);
-                fetched.refused.insert(id, (answer.error, message));
+                let message = message_or_default(reply.error, reply.error_message);
+                fetched.refused.insert(id, (reply.error, message));
             }
         }
     }

@@ -181,14 +181,14 @@ impl GroupOffsets {
             member,
             topics: by_topic(&named),
         };
-        let answer = match &self.member {
+        let response = match &self.member {
             Some(member) => member.coordinator.call(&request).await,
             None => {
                 let coordinator = Coordinator::new(Arc::clone(cluster), self.group.clone());
                 coordinator.call(&request).await
             }
         };
-        let taken = self.check(answer.map_err(classify_error)?.0, &named);
+        let taken = self.check(response.map_err(classify_error)?.0, &named);
         if self.member.is_none() && matches!(taken, Err(TxnOffsetCommitError::Fatal(_))) {
             // A topic may have been recreated. Refresh its id for the next transaction.
             drop(cluster.refresh(cluster.image().version).await);
@@ -274,19 +274,19 @@ impl GroupOffsets {
         if response.error != ErrorCode::None {
             return Err(self.refused(None, response.error, response.error_message));
         }
-        let mut answers = BTreeMap::new();
+        let mut responses = BTreeMap::new();
         for topic in response.topics {
             let partitions = topic.partitions.into_iter();
-            answers.extend(partitions.map(|it| ((topic.topic_id, it.partition), it)));
+            responses.extend(partitions.map(|it| ((topic.topic_id, it.partition), it)));
         }
         for (topic_id, partition, _) in named {
-            let Some(answer) = answers.remove(&(*topic_id, partition.partition)) else {
+            let Some(reply) = responses.remove(&(*topic_id, partition.partition)) else {
                 return Err(TxnOffsetCommitError::Retriable(format!(
                     "the coordinator's response omits {partition}"
                 )));
             };
-            if answer.error != ErrorCode::None {
-                return Err(self.refused(Some(partition), answer.error, answer.error_message));
+            if reply.error != ErrorCode::None {
+                return Err(self.refused(Some(partition), reply.error, reply.error_message));
             }
         }
         Ok(())

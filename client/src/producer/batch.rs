@@ -104,12 +104,12 @@ impl OpenBatch {
         record: &ProducerRecord<'_>,
         timestamp: Timestamp,
         settings: &ProducerSettings,
-        room: MemorySource<'_>,
+        source: MemorySource<'_>,
     ) -> Result<(Self, Delivery), OpenError> {
         let mut builder = Box::new(BatchBuilder::new(settings.compression, 0));
         let size = size_after(&builder, timestamp, record);
-        check_size(size, settings, room.memory).map_err(OpenError::Refused)?;
-        let reservation = room.take(size, settings).map_err(OpenError::WantsMemory)?;
+        check_size(size, settings, source.memory).map_err(OpenError::Refused)?;
+        let reservation = source.take(size, settings).map_err(OpenError::WantsMemory)?;
         builder.make_room(allocated(&reservation, size, settings));
         let mut open = Self {
             number,
@@ -387,13 +387,13 @@ mod tests {
     fn open(memory: &Memory, last_batch_bytes: usize, value: &str) -> OpenBatch {
         let partition = TopicPartition::new("orders", PartitionIndex::new(0));
         let record = ProducerRecord::to("orders").value(value);
-        let room = MemorySource {
+        let source = MemorySource {
             memory,
             granted: &mut None,
             last_batch_bytes,
         };
         let time = Timestamp::new(7);
-        OpenBatch::with_record(0, &partition, &record, time, &settings(), room)
+        OpenBatch::with_record(0, &partition, &record, time, &settings(), source)
             .unwrap_or_else(|_| panic!("there is room"))
             .0
     }
@@ -427,7 +427,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_begins_with_what_the_last_one_took_if_there_is_room() {
+    fn a_batch_begins_with_what_the_last_one_took_if_there_is_capacity() {
         let memory = Memory::new(BATCH_BYTES + STEP_BYTES);
         let first = open(&memory, BATCH_BYTES, "v");
         assert_eq!(first.builder.capacity(), BATCH_BYTES);

@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reservation_covers_more_only_if_there_is_room() {
+    fn a_reservation_covers_more_only_if_there_is_capacity() {
         let memory = Memory::new(2 * STEP_BYTES);
         let mut held = memory.try_reserve(STEP_BYTES).unwrap();
         held.cover(STEP_BYTES + 10);

@@ -148,8 +148,8 @@ pub(super) async fn run(queue: Arc<NodeQueue>, shared: Arc<Shared>) {
         if connection.as_ref().is_some_and(|it| !it.is_open()) {
             // Complete the closed connection's requests before sending more, to preserve
             // per-partition order.
-            while let Some(answer) = in_flight.next().await {
-                settle(answer, &queue, &shared);
+            while let Some(response) = in_flight.next().await {
+                settle(response, &queue, &shared);
             }
             connection = None;
         }
@@ -179,9 +179,9 @@ pub(super) async fn run(queue: Arc<NodeQueue>, shared: Arc<Shared>) {
         }
         tokio::select! {
             biased;
-            Some(answer) = in_flight.next(), if !in_flight.is_empty() => {
+            Some(response) = in_flight.next(), if !in_flight.is_empty() => {
                 queue.waited();
-                settle(answer, &queue, &shared);
+                settle(response, &queue, &shared);
             }
             () = queue.wake.notified(), if in_flight.len() < shared.settings.max_in_flight => {}
             () = queue.given_up.notified(), if !in_flight.is_empty() => {
@@ -226,10 +226,10 @@ fn collect(
     shared.yield_due.store(false, Ordering::Relaxed);
     let mut sent = Vec::new();
     let max_payload = usize::try_from(limits.max_payload).unwrap_or(usize::MAX);
-    let mut room = shared.settings.max_request_bytes.min(max_payload);
+    let mut capacity = shared.settings.max_request_bytes.min(max_payload);
     let max_partitions = max_partitions(&limits, shared.transactional_id());
     // A partition may add several batches, up to its fair share of the request.
-    let share = room / queue.ready().len().max(1);
+    let share = capacity / queue.ready().len().max(1);
     // Partitions with more to send go to the back of the list.
     let mut again = Vec::new();
     loop {
@@ -240,7 +240,7 @@ fn collect(
         // add to it.
         match accumulator.take(
             queue,
-            room,
+            capacity,
             share,
             sent.is_empty(),
             shared.identity.current(),
@@ -263,7 +263,7 @@ fn collect(
                     handle_oversized(part, max_payload, shared);
                     continue;
                 }
-                room = room.saturating_sub(size);
+                capacity = capacity.saturating_sub(size);
                 sent.push(part);
             }
             DrainResult::UnfinishedBatch(unfinished) => {
@@ -289,7 +289,7 @@ fn collect(
             }
             DrainResult::Elsewhere => shared.list(&accumulator),
         }
-        if room == 0 || sent.len() >= max_partitions {
+        if capacity == 0 || sent.len() >= max_partitions {
             break;
         }
     }
@@ -300,9 +300,9 @@ fn collect(
 /// The maximum number of partitions per request; at least 1.
 fn max_partitions(limits: &FrameLimits, transactional_id: Option<&str>) -> usize {
     let id_bytes = transactional_id.map_or(0, |id| id.len() + ID_METADATA_BYTES);
-    let room = limits.max_metadata.saturating_sub(REQUEST_METADATA_BYTES);
-    let room = room.saturating_sub(u32::try_from(id_bytes).unwrap_or(u32::MAX));
-    usize::try_from(room / PARTITION_METADATA_BYTES).map_or(usize::MAX, |most| most.max(1))
+    let capacity = limits.max_metadata.saturating_sub(REQUEST_METADATA_BYTES);
+    let capacity = capacity.saturating_sub(u32::try_from(id_bytes).unwrap_or(u32::MAX));
+    usize::try_from(capacity / PARTITION_METADATA_BYTES).map_or(usize::MAX, |most| most.max(1))
 }
 
 /// Queues a Produce request, and returns a future for its result.

@@ -46,8 +46,8 @@ impl InFlightBatches {
 }
 
 /// Handles the result for every batch of a request.
-pub(super) fn settle(answer: CompletedRequest, queue: &Arc<NodeQueue>, shared: &Arc<Shared>) {
-    let CompletedRequest { sent, result } = answer;
+pub(super) fn settle(reply: CompletedRequest, queue: &Arc<NodeQueue>, shared: &Arc<Shared>) {
+    let CompletedRequest { sent, result } = reply;
     match result {
         Ok(response) if shared.settings.acks == Acks::None => {
             debug_assert!(response.partitions.is_empty(), "acks=0 has no answer");
@@ -87,53 +87,53 @@ fn settle_each(
     queue: &Arc<NodeQueue>,
     shared: &Arc<Shared>,
 ) {
-    let mut answers: Vec<Option<ProducePartitionResponse>> =
+    let mut responses: Vec<Option<ProducePartitionResponse>> =
         response.partitions.into_iter().map(Some).collect();
     for (position, sent) in sent.into_iter().enumerate() {
         let wanted = (sent.route.topic_id, sent.accumulator.partition().partition);
-        let is_mine = |answer: &Option<ProducePartitionResponse>| {
-            answer
+        let is_mine = |reply: &Option<ProducePartitionResponse>| {
+            reply
                 .as_ref()
-                .is_some_and(|answer| (answer.topic_id, answer.partition) == wanted)
+                .is_some_and(|reply| (reply.topic_id, reply.partition) == wanted)
         };
         // Responses are normally in request order, but the protocol does not guarantee it.
-        let place = if answers.get(position).is_some_and(is_mine) {
+        let place = if responses.get(position).is_some_and(is_mine) {
             Some(position)
         } else {
-            answers.iter().position(is_mine)
+            responses.iter().position(is_mine)
         };
-        let Some(answer) = place.and_then(|place| answers[place].take()) else {
+        let Some(reply) = place.and_then(|place| responses[place].take()) else {
             for part in sent.parts() {
                 let failure = "the broker's response omits it".to_owned();
                 retry(part, failure, None, shared);
             }
             continue;
         };
-        if let Some(hint) = answer.hint {
+        if let Some(hint) = reply.hint {
             let node = Node {
                 broker: hint.broker,
                 shard: hint.shard,
             };
             shared.reroute(&sent.accumulator, node, &sent.route);
         }
-        if answer.error == ErrorCode::None {
-            acknowledge_all(sent, &answer, shared);
+        if reply.error == ErrorCode::None {
+            acknowledge_all(sent, &reply, shared);
         } else {
-            let message = message_or_default(answer.error, answer.error_message);
-            handle_partition_error(sent, answer.error, &message, queue, shared);
+            let message = message_or_default(reply.error, reply.error_message);
+            handle_partition_error(sent, reply.error, &message, queue, shared);
         }
     }
 }
 
 /// Assigns consecutive offsets from `base_offset`. This is valid because possible duplicates are
 /// always sent alone.
-fn acknowledge_all(sent: InFlightBatches, answer: &ProducePartitionResponse, shared: &Arc<Shared>) {
-    let mut base_offset = Some(answer.base_offset);
+fn acknowledge_all(sent: InFlightBatches, response: &ProducePartitionResponse, shared: &Arc<Shared>) {
+    let mut base_offset = Some(response.base_offset);
     for part in sent.parts() {
         let records = i64::from(part.batch.records);
         let written = Written {
             base_offset,
-            log_append_time: answer.log_append_time,
+            log_append_time: response.log_append_time,
         };
         acknowledge(part, written, shared);
         base_offset = base_offset.and_then(|offset| offset.checked_add(records));

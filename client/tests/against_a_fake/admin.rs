@@ -97,11 +97,11 @@ async fn records_are_deleted_by_each_partitions_leader_with_a_result_of_its_own(
         .await;
     assert_eq!(deleted.len(), 3);
     assert_eq!(*deleted[&partition(0)].as_ref().unwrap(), Offset::ZERO);
-    let refused = deleted[&partition(1)].as_ref().unwrap_err();
+    let rejected = deleted[&partition(1)].as_ref().unwrap_err();
     assert!(
-        matches!(refused, ConsumeError::Broker { code, message, .. }
+        matches!(rejected, ConsumeError::Broker { code, message, .. }
             if *code == ErrorCode::OffsetOutOfRange && message.contains("lies beyond 0")),
-        "{refused}"
+        "{rejected}"
     );
     let missing = deleted[&partition(7)].as_ref().unwrap_err();
     assert!(
@@ -120,7 +120,7 @@ async fn a_call_outlives_a_broker_that_restarts() {
 }
 
 #[tokio::test]
-async fn a_creation_or_deletion_whose_answer_is_lost_is_not_sent_again() {
+async fn a_creation_or_deletion_whose_response_is_lost_is_not_sent_again() {
     let broker = FakeBroker::start(&[("there", 1)]).await;
     let admin = Admin::new(&broker.config()).await.unwrap();
     broker.change(|state| state.script.lose_after_change = 1);
@@ -194,7 +194,7 @@ async fn topics_get_more_partitions_each_with_its_own_result() {
 
 /// A second time would be refused, for the topic has the partitions by then.
 #[tokio::test]
-async fn an_addition_of_partitions_whose_answer_is_lost_is_not_sent_again() {
+async fn an_addition_of_partitions_whose_response_is_lost_is_not_sent_again() {
     let broker = FakeBroker::start(&[("grows", 1)]).await;
     let admin = Admin::new(&broker.config()).await.unwrap();
     broker.change(|state| state.script.lose_after_change = 1);
@@ -217,7 +217,7 @@ async fn an_addition_of_partitions_whose_answer_is_lost_is_not_sent_again() {
 }
 
 #[tokio::test]
-async fn settings_are_described_in_the_order_of_the_question() {
+async fn settings_are_described_in_the_order_of_the_request() {
     let broker = FakeBroker::start(&[("there", 1)]).await;
     broker.change(|state| {
         let topic = state.topics.get_mut("there").unwrap();
@@ -267,7 +267,7 @@ async fn more_resources_than_one_request_may_name_are_asked_for_in_several() {
 }
 
 #[tokio::test]
-async fn a_change_that_can_be_repeated_is_sent_again_when_its_answer_is_lost() {
+async fn a_change_that_can_be_repeated_is_sent_again_when_its_response_is_lost() {
     let broker = FakeBroker::start(&[("there", 1)]).await;
     let admin = Admin::new(&broker.config()).await.unwrap();
     broker.change(|state| state.script.lose_after_change = 1);

@@ -54,12 +54,12 @@ fn neither_sending_nor_reading_allocates_for_each_record() {
         consumer.assign(&[partition]).await.unwrap();
         consumer
     });
-    let patience = Duration::from_secs(20);
+    let timeout = Duration::from_secs(20);
     let (read, polling) = measure(|| {
         runtime.block_on(async {
             let mut read = 0;
             while read < RECORDS {
-                read += consumer.poll(patience).await.unwrap().len();
+                read += consumer.poll(timeout).await.unwrap().len();
             }
             read
         })
@@ -69,7 +69,7 @@ fn neither_sending_nor_reading_allocates_for_each_record() {
         runtime.block_on(async {
             let mut looked_at = 0;
             while read + looked_at < 2 * RECORDS {
-                for batch in consumer.poll_batches(patience, 16).await.unwrap() {
+                for batch in consumer.poll_batches(timeout, 16).await.unwrap() {
                     let look = |record: &corelog_client::Record<'_>| {
                         assert_eq!(record.value.map(<[u8]>::len), Some(100));
                         looked_at += 1;

@@ -78,30 +78,30 @@ fn append(frame: &Frame, shard: ShardId, state: &mut State) -> ProduceResponse {
         let home = shard_of(wanted.partition.get());
         let misrouted = home != shard;
         state.seen.misrouted += usize::from(misrouted);
-        let mut answer = ProducePartitionResponse::refused(
+        let mut response = ProducePartitionResponse::refused(
             wanted.topic_id,
             wanted.partition,
             ErrorCode::UnknownTopicId,
             None,
         );
         if let Some(code) = refusal_of(&bytes, state) {
-            answer.error = code;
+            response.error = code;
         } else if let Some(topic) = state.topic_by_id(wanted.topic_id)
             && let Some(log) = topic.partition(wanted.partition)
         {
             match log.append(&bytes) {
                 Ok(offsets) => {
-                    (answer.base_offset, answer.last_offset) = offsets;
-                    answer.error = ErrorCode::None;
+                    (response.base_offset, response.last_offset) = offsets;
+                    response.error = ErrorCode::None;
                 }
-                Err(code) => answer.error = code,
+                Err(code) => response.error = code,
             }
-            answer.hint = misrouted.then_some(RouteHint {
+            response.hint = misrouted.then_some(RouteHint {
                 broker: BROKER,
                 shard: home,
             });
         }
-        partitions.push(answer);
+        partitions.push(response);
     }
     ProduceResponse { partitions }
 }
@@ -140,48 +140,48 @@ fn read(
     let scripted = state.script.fetch_errors.pop_front();
     for part in wanted {
         let (id, index) = (part.topic_id, part.partition);
-        let mut answer =
+        let mut response =
             FetchPartitionResponse::refused(id, index, ErrorCode::UnknownTopicId, None);
         let damage = state.script.damage_reads;
         if let Some(code) = scripted {
-            answer.error = code;
+            response.error = code;
         } else if let Some(log) = state
             .topic_by_id(id)
             .and_then(|topic| topic.partition(index))
         {
-            answer.high_watermark = log.end;
-            answer.log_start_offset = log.log_start;
-            let room = max_bytes
+            response.high_watermark = log.end;
+            response.log_start_offset = log.log_start;
+            let capacity = max_bytes
                 .saturating_sub(payload.len())
                 .min(usize::try_from(part.max_bytes).unwrap());
             let parting = log.parting(part.last_fetched_epoch, part.fetch_offset);
             if parting.is_some() {
-                answer.error = ErrorCode::None;
-                answer.diverging_epoch = parting;
+                response.error = ErrorCode::None;
+                response.diverging_epoch = parting;
                 urgent = true;
-                partitions.push(answer);
+                partitions.push(response);
                 continue;
             }
             let mut end = log.end;
             if isolation == IsolationLevel::ReadCommitted {
                 end = log.stable_end();
-                answer.aborted = log.aborted_from(part.fetch_offset);
+                response.aborted = log.aborted_from(part.fetch_offset);
             }
-            match log.read(part.fetch_offset, end, room) {
+            match log.read(part.fetch_offset, end, capacity) {
                 Some(bytes) => {
-                    answer.error = ErrorCode::None;
-                    answer.length = u32::try_from(bytes.len()).unwrap();
+                    response.error = ErrorCode::None;
+                    response.length = u32::try_from(bytes.len()).unwrap();
                     let at = payload.len();
                     payload.extend_from_slice(&bytes);
                     if damage && !bytes.is_empty() {
                         payload[at + bytes.len() - 1] ^= 1;
                     }
                 }
-                None => answer.error = ErrorCode::OffsetOutOfRange,
+                None => response.error = ErrorCode::OffsetOutOfRange,
             }
         }
-        urgent |= answer.error != ErrorCode::None;
-        partitions.push(answer);
+        urgent |= response.error != ErrorCode::None;
+        partitions.push(response);
     }
     (FetchResponse { partitions }, payload.freeze(), urgent)
 }

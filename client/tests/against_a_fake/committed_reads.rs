@@ -8,7 +8,7 @@ use corelog_protocol::{Compression, ProducerEpoch, ProducerId, Sequence, Transac
 
 use crate::fake::FakeBroker;
 
-const TURN: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// One step an offset. A letter is a record of that producer's transaction, `-` one without a transaction; `+a` commits
 /// and `!a` aborts. The last transaction of `b` is open.
@@ -62,10 +62,10 @@ async fn read(consumer: &mut Consumer, from: i64, end: i64, as_batches: bool) ->
     let mut read = Vec::new();
     while consumer.position(&partition()).unwrap() < Some(Offset::new(end)) {
         if as_batches {
-            let batches = consumer.poll_batches(TURN, 1).await.unwrap();
+            let batches = consumer.poll_batches(POLL_INTERVAL, 1).await.unwrap();
             read.extend(batches.iter().map(|it| it.view().base_offset().get()));
         } else {
-            let records = consumer.poll(TURN).await.unwrap();
+            let records = consumer.poll(POLL_INTERVAL).await.unwrap();
             read.extend(records.iter().map(|it| it.offset.get()));
         }
     }
@@ -73,7 +73,7 @@ async fn read(consumer: &mut Consumer, from: i64, end: i64, as_batches: bool) ->
 }
 
 #[tokio::test]
-async fn from_every_offset_and_in_answers_of_every_size_a_reader_sees_what_its_level_allows() {
+async fn from_every_offset_and_in_responses_of_every_size_a_reader_sees_what_its_level_allows() {
     let broker = broker().await;
     let levels = [
         ("read_committed", &COMMITTED[..], STABLE_END),

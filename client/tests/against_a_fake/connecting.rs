@@ -102,7 +102,7 @@ async fn serve_kafka(listener: TcpListener, greeting: ErrorCode, listen: Option<
             socket.read_exact(&mut request).await.unwrap();
             let (header, _) = RequestHeader::decode(&request).unwrap();
             let version = header.api_version;
-            let answer = match KafkaApi::from_key(header.api_key).unwrap() {
+            let reply = match KafkaApi::from_key(header.api_key).unwrap() {
                 KafkaApi::ApiVersions => {
                     let response = ApiVersionsResponse {
                         error_code: greeting.code(),
@@ -129,11 +129,11 @@ async fn serve_kafka(listener: TcpListener, greeting: ErrorCode, listen: Option<
                 }
                 other => panic!("nobody asks for {other:?}"),
             };
-            let answer = answer.unwrap();
-            let length = i32::try_from(answer.len() + 4).unwrap();
+            let reply = reply.unwrap();
+            let length = i32::try_from(reply.len() + 4).unwrap();
             socket.write_i32(length).await.unwrap();
             socket.write_i32(header.correlation_id).await.unwrap();
-            socket.write_all(&answer).await.unwrap();
+            socket.write_all(&reply).await.unwrap();
         }
     }
 }
@@ -158,9 +158,9 @@ async fn the_port_for_kafkas_clients_is_told_at_once_and_names_the_right_one() {
         let config = ClientConfig::new().set("bootstrap.servers", address);
         let error = Admin::new(&config).await.err().unwrap();
         assert!(!error.is_retriable());
-        let said = error.to_string();
-        assert!(said.contains(&format!("{address} is ")), "{said}");
-        assert!(said.contains(expected), "{said}");
+        let message = error.to_string();
+        assert!(message.contains(&format!("{address} is ")), "{message}");
+        assert!(message.contains(expected), "{message}");
         serving.abort();
     }
 }
@@ -181,10 +181,10 @@ async fn a_connection_that_was_cut_is_worth_another_one() {
 }
 
 #[tokio::test]
-async fn a_refused_hello_gives_the_brokers_words() {
+async fn a_rejected_hello_gives_the_brokers_words() {
     let broker = FakeBroker::start(&[]).await;
     broker.change(|state| {
-        state.script.refuse_hello = Some(ErrorCode::ClusterAuthorizationFailed);
+        state.script.reject_hello = Some(ErrorCode::ClusterAuthorizationFailed);
     });
     let error = Admin::new(&broker.config()).await.err().unwrap();
     assert!(error.to_string().contains("not today"), "{error}");

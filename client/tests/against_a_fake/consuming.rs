@@ -586,7 +586,7 @@ async fn a_broker_that_pushes_beyond_its_credit_is_left() {
 }
 
 #[tokio::test]
-async fn offsets_are_told_and_what_does_not_exist_is_named() {
+async fn offsets_are_reported_and_what_does_not_exist_is_named() {
     let broker = FakeBroker::start(&[("orders", 2)]).await;
     fill(&broker, 1, 0..30).await;
     broker.change(|state| {

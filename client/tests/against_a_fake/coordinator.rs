@@ -43,7 +43,7 @@ pub(crate) struct Group {
     pub(crate) lookups: usize,
     pub(crate) heartbeats: usize,
     /// How often it has said that an open transaction holds an offset.
-    pub(crate) unstable_answers: usize,
+    pub(crate) unstable_responses: usize,
     /// It is a broker that does not know StableOffsetFetch.
     pub(crate) has_no_stable_offsets: bool,
     /// Whoever asks for offsets hears that their topic is not there.
@@ -67,7 +67,7 @@ impl Default for Group {
             events: Vec::new(),
             lookups: 0,
             heartbeats: 0,
-            unstable_answers: 0,
+            unstable_responses: 0,
             has_no_stable_offsets: false,
             knows_no_topic: false,
         }
@@ -136,20 +136,20 @@ pub(crate) fn about_groups(
             outlet.reply(frame, &response, Bytes::new());
         }
         ApiKey::StableOffsetFetch if state.group.has_no_stable_offsets => {
-            outlet.refuse(frame, ErrorCode::UnsupportedVersion, "there is no such API");
+            outlet.reject(frame, ErrorCode::UnsupportedVersion, "there is no such API");
         }
         ApiKey::StableOffsetFetch => {
             let request = StableOffsetFetchRequest::decode(metadata).unwrap();
             let mut response = fetch(&request.0, &mut state);
-            for answer in response.topics.iter_mut().flat_map(|it| &mut it.partitions) {
+            for reply in response.topics.iter_mut().flat_map(|it| &mut it.partitions) {
                 if state
                     .transactions
                     .pending
                     .iter()
-                    .any(|it| it.0 == answer.partition.get())
+                    .any(|it| it.0 == reply.partition.get())
                 {
-                    (answer.error, answer.offset) = (ErrorCode::UnstableOffsetCommit, None);
-                    state.group.unstable_answers += 1;
+                    (reply.error, reply.offset) = (ErrorCode::UnstableOffsetCommit, None);
+                    state.group.unstable_responses += 1;
                 }
             }
             outlet.reply(frame, &StableOffsetFetchResponse(response), Bytes::new());

@@ -71,7 +71,7 @@ pub(crate) struct Script {
     /// Produce requests wait unanswered and unappended.
     pub(crate) hold_produce: bool,
     /// Hellos are refused with this.
-    pub(crate) refuse_hello: Option<ErrorCode>,
+    pub(crate) reject_hello: Option<ErrorCode>,
     /// Answers of fetches and pushes, one for each, for all of their partitions.
     pub(crate) fetch_errors: VecDeque<ErrorCode>,
     /// One bit of each batch that is read is wrong.
@@ -274,7 +274,7 @@ impl Outlet {
         let _ = self.frames.send((head, payload));
     }
 
-    pub(crate) fn refuse(&self, to: &Frame, code: ErrorCode, message: &str) {
+    pub(crate) fn reject(&self, to: &Frame, code: ErrorCode, message: &str) {
         let mut head = BytesMut::new();
         let error = ErrorResponse {
             code,
@@ -410,8 +410,8 @@ fn hello(frame: &Frame, session: &mut Session, outlet: &Outlet, shared: &Shared)
     let request = HelloRequest::decode(&frame.metadata).unwrap();
     let mut state = shared.state();
     state.seen.hellos.push(request.shard);
-    if let Some(code) = state.script.refuse_hello {
-        outlet.refuse(frame, code, "not today");
+    if let Some(code) = state.script.reject_hello {
+        outlet.reject(frame, code, "not today");
         return;
     }
     session.shard = request.shard.unwrap_or(ShardId::new(0));

@@ -76,36 +76,36 @@ async fn a_coordinator_that_loads_or_has_moved_is_asked_again() {
 }
 
 #[tokio::test]
-async fn a_refusal_names_its_group() {
+async fn a_rejection_names_its_group() {
     let (broker, admin) = with_group(|group| {
         group.admin_errors = [ErrorCode::GroupIdNotFound, ErrorCode::NonEmptyGroup].into();
     })
     .await;
-    let refused = describe(&admin).await.unwrap_err();
+    let rejected = describe(&admin).await.unwrap_err();
     assert!(
-        matches!(&refused, AdminError::Group { group, code, .. }
+        matches!(&rejected, AdminError::Group { group, code, .. }
             if group == "billing" && *code == ErrorCode::GroupIdNotFound),
-        "{refused}"
+        "{rejected}"
     );
-    let refused = delete(&admin).await.unwrap_err();
+    let rejected = delete(&admin).await.unwrap_err();
     assert!(
-        refused
+        rejected
             .to_string()
             .starts_with("group billing: NON_EMPTY_GROUP"),
-        "{refused}"
+        "{rejected}"
     );
     broker
         .change(|state| state.group.admin_errors = [ErrorCode::ClusterAuthorizationFailed].into());
-    let refused = admin.list_groups().await.unwrap_err();
+    let rejected = admin.list_groups().await.unwrap_err();
     assert!(
-        matches!(&refused, AdminError::Broker { broker, code, .. }
+        matches!(&rejected, AdminError::Broker { broker, code, .. }
             if broker == "7" && *code == ErrorCode::ClusterAuthorizationFailed),
-        "{refused}"
+        "{rejected}"
     );
 }
 
 #[tokio::test]
-async fn a_group_is_not_deleted_twice_when_the_answer_is_lost() {
+async fn a_group_is_not_deleted_twice_when_the_response_is_lost() {
     let (broker, admin) = with_group(|group| group.lose_after_delete = true).await;
     let unknown = delete(&admin).await.unwrap_err();
     assert!(
@@ -124,11 +124,11 @@ async fn offsets_are_committed_looked_at_and_forgotten_partition_by_partition() 
     .await;
     let wanted = offsets(&[(0, 5), (1, 6), (2, 7)]);
     let outcomes = admin.alter_group_offsets("billing", &wanted).await.unwrap();
-    let refused = outcomes[&partition(0)].as_ref().unwrap_err();
+    let rejected = outcomes[&partition(0)].as_ref().unwrap_err();
     assert!(
-        matches!(refused, AdminError::GroupOffset { partition: it, code, .. }
+        matches!(rejected, AdminError::GroupOffset { partition: it, code, .. }
             if *it == partition(0) && *code == ErrorCode::OffsetMetadataTooLarge),
-        "{refused}"
+        "{rejected}"
     );
     assert!(outcomes[&partition(1)].is_ok() && outcomes[&partition(2)].is_ok());
     let committed = admin.group_offsets("billing").await.unwrap();
@@ -140,12 +140,12 @@ async fn offsets_are_committed_looked_at_and_forgotten_partition_by_partition() 
     });
     let both = BTreeSet::from([partition(1), partition(2)]);
     let outcomes = admin.delete_group_offsets("billing", &both).await.unwrap();
-    let refused = outcomes[&partition(1)].as_ref().unwrap_err();
+    let rejected = outcomes[&partition(1)].as_ref().unwrap_err();
     assert!(
-        refused
+        rejected
             .to_string()
             .starts_with("group billing: orders-1: GROUP_SUBSCRIBED_TO_TOPIC"),
-        "{refused}"
+        "{rejected}"
     );
     assert!(outcomes[&partition(2)].is_ok());
     let committed = admin.group_offsets("billing").await.unwrap();
@@ -153,19 +153,19 @@ async fn offsets_are_committed_looked_at_and_forgotten_partition_by_partition() 
 }
 
 #[tokio::test]
-async fn offsets_of_topics_that_do_not_exist_are_refused_alone() {
+async fn offsets_of_topics_that_do_not_exist_are_rejected_alone() {
     let (_broker, admin) = with_group(|_| {}).await;
     let absent = TopicPartition::new("absent", PartitionIndex::ZERO);
     let mut wanted = offsets(&[(0, 5)]);
     wanted.insert(absent.clone(), Offset::new(1).into());
     let outcomes = admin.alter_group_offsets("billing", &wanted).await.unwrap();
     assert!(outcomes[&partition(0)].is_ok());
-    let refused = outcomes[&absent].as_ref().unwrap_err();
+    let rejected = outcomes[&absent].as_ref().unwrap_err();
     assert!(
-        refused
+        rejected
             .to_string()
             .starts_with("absent: UNKNOWN_TOPIC_OR_PARTITION"),
-        "{refused}"
+        "{rejected}"
     );
 }
 
@@ -175,7 +175,7 @@ async fn stable_offsets_wait_for_the_transaction_that_holds_one() {
     broker.change(|state| state.transactions.pending = vec![(0, 3)]);
     let commit = async {
         broker
-            .until(|state| state.group.unstable_answers >= 2)
+            .until(|state| state.group.unstable_responses >= 2)
             .await;
         broker.change(|state| {
             state

@@ -11,7 +11,7 @@ use corelog_client::{
 
 use crate::fake::FakeBroker;
 
-const TURN: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 const LONG: Duration = Duration::from_secs(20);
 
 fn partition(index: i32) -> TopicPartition {
@@ -60,7 +60,7 @@ async fn poll_until(
     let mut read = Vec::new();
     let polling = async {
         while !wanted(consumer, &read) {
-            let records = consumer.poll(TURN).await.unwrap();
+            let records = consumer.poll(POLL_INTERVAL).await.unwrap();
             read.extend(
                 records
                     .iter()
@@ -235,12 +235,12 @@ async fn a_fenced_member_loses_its_partitions_and_joins_again() {
             .await;
         let offsets = [(partition(0), CommittedOffset::from(Offset::new(3)))];
         // The answer is on its way; after it the commit is refused here, before it by the coordinator.
-        let refused = consumer.commit_offsets(&offsets).await.unwrap_err();
+        let rejected = consumer.commit_offsets(&offsets).await.unwrap_err();
         assert!(
-            matches!(refused, GroupError::NotOwned { .. }),
-            "{code}: {refused}"
+            matches!(rejected, GroupError::NotOwned { .. }),
+            "{code}: {rejected}"
         );
-        assert!(!refused.is_retriable());
+        assert!(!rejected.is_retriable());
         // Nothing was committed: it is read again.
         read(&mut consumer, 10).await;
         let heard = heard.events.lock().unwrap().clone();
@@ -269,7 +269,7 @@ async fn nothing_of_a_lost_partition_is_read_any_more() {
         .await;
     poll_until(&mut consumer, |it, _| it.assignment().is_empty()).await;
     for _ in 0..20 {
-        assert_eq!(consumer.poll(TURN).await.unwrap(), []);
+        assert_eq!(consumer.poll(POLL_INTERVAL).await.unwrap(), []);
     }
     assert_eq!(consumer.assignment(), []);
 }
@@ -362,7 +362,7 @@ async fn what_the_caller_asked_to_be_committed_is_committed_before_a_partition_i
     broker.change(|state| state.group.assigned = vec![0]);
     two_heartbeats(&broker).await;
     for _ in 0..20 {
-        consumer.poll(TURN).await.unwrap();
+        consumer.poll(POLL_INTERVAL).await.unwrap();
     }
     assert_eq!(consumer.assignment().len(), 2);
     broker.change(|state| state.group.hold_commits = false);

@@ -10,7 +10,7 @@ use crate::log::Topic;
 use crate::producing::{numbered, offsets, send_all};
 
 #[tokio::test]
-async fn an_answer_lost_on_the_way_writes_no_record_twice() {
+async fn a_response_lost_on_the_way_writes_no_record_twice() {
     let broker = FakeBroker::start(&[("orders", 1)]).await;
     broker.change(|state| state.script.lose_after_append = 3);
     let producer = Producer::new(&broker.config()).await.unwrap();
@@ -22,7 +22,7 @@ async fn an_answer_lost_on_the_way_writes_no_record_twice() {
 }
 
 #[tokio::test]
-async fn a_batch_refused_for_good_leaves_the_others_in_order() {
+async fn a_batch_rejected_for_good_leaves_the_others_in_order() {
     let broker = FakeBroker::start(&[("orders", 1)]).await;
     let values = numbered(300);
     broker.change(|state| state.script.invalid_value = Some(values[150].clone()));
@@ -35,8 +35,8 @@ async fn a_batch_refused_for_good_leaves_the_others_in_order() {
     deliveries.extend(send_all(&producer, "orders", &values[1..]).await);
     broker.change(|state| state.script.hold_produce = false);
     let results = join_all(deliveries).await;
-    let refused = results.iter().filter(|result| result.is_err()).count();
-    assert!((1..20).contains(&refused), "{refused} records were refused");
+    let rejected = results.iter().filter(|result| result.is_err()).count();
+    assert!((1..20).contains(&rejected), "{rejected} records were refused");
     assert!(results[150].is_err());
     let written = results.iter().zip(&values);
     let written: Vec<&String> = written.filter(|it| it.0.is_ok()).map(|it| it.1).collect();
@@ -48,7 +48,7 @@ async fn a_batch_refused_for_good_leaves_the_others_in_order() {
 }
 
 #[tokio::test]
-async fn a_single_batch_refused_for_good_needs_no_new_epoch() {
+async fn a_single_batch_rejected_for_good_needs_no_new_epoch() {
     let broker = FakeBroker::start(&[("orders", 1)]).await;
     let producer = Producer::new(&broker.config()).await.unwrap();
     for (round, is_refused) in [false, true, false].into_iter().enumerate() {
@@ -65,7 +65,7 @@ async fn a_single_batch_refused_for_good_needs_no_new_epoch() {
 
 /// Requests are refused for now or for good, answers and connections are lost, batches turn out too large.
 #[tokio::test]
-async fn in_any_weather_each_record_is_written_once_and_in_order_or_reported() {
+async fn under_any_network_faults_each_record_is_written_once_and_in_order_or_reported() {
     for seed in 0..25 {
         println!("seed {seed}");
         let mut random = StdRng::seed_from_u64(seed);

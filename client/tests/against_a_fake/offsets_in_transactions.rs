@@ -11,7 +11,7 @@ use corelog_protocol::TransactionOutcome::Commit;
 use crate::fake::FakeBroker;
 use crate::transactions::{config, ended};
 
-const TURN: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Partition 0 of `orders` holds 0 to 4, and is the member's.
 pub(crate) async fn broker() -> FakeBroker {
@@ -52,7 +52,7 @@ async fn member(config: &ClientConfig) -> GroupConsumer {
 async fn read(consumer: &mut GroupConsumer, records: usize) -> Vec<i64> {
     let mut read = Vec::new();
     while read.len() < records {
-        let records = consumer.poll(TURN).await.unwrap();
+        let records = consumer.poll(POLL_INTERVAL).await.unwrap();
         read.extend(records.iter().map(|it| it.offset.get()));
     }
     read
@@ -98,7 +98,7 @@ async fn a_partition_that_went_and_came_back_fails_the_transaction_that_had_read
     let (mut consumer, producer) = processed(&broker).await;
     broker.change(|state| state.group.assigned.clear());
     while !consumer.assignment().is_empty() {
-        consumer.poll(TURN).await.unwrap();
+        consumer.poll(POLL_INTERVAL).await.unwrap();
     }
     broker.change(|state| state.group.assigned = vec![0]);
     assert_eq!(read(&mut consumer, 5).await, [0, 1, 2, 3, 4]);
@@ -135,7 +135,7 @@ async fn rewind_goes_to_the_committed_offset_or_to_where_the_member_began() {
     let mut consumer = member(&reading(&broker).set("auto.offset.reset", "latest")).await;
     let partition = TopicPartition::new("orders", PartitionIndex::ZERO);
     while !matches!(consumer.position(&partition), Ok(Some(_))) {
-        consumer.poll(TURN).await.unwrap();
+        consumer.poll(POLL_INTERVAL).await.unwrap();
     }
     fill(&broker, 5..8).await;
     assert_eq!(read(&mut consumer, 3).await, [5, 6, 7]);
@@ -155,7 +155,7 @@ async fn a_member_that_reads_committed_waits_for_offsets_that_a_transaction_hold
     broker.change(|state| state.transactions.pending = vec![(0, 3)]);
     let mut consumer = member(&reading(&broker)).await;
     broker
-        .until(|state| state.group.unstable_answers >= 2)
+        .until(|state| state.group.unstable_responses >= 2)
         .await;
     broker.change(|state| {
         state
@@ -177,7 +177,7 @@ async fn a_member_reads_committed_from_a_broker_without_transactions() {
 }
 
 #[tokio::test]
-async fn offsets_of_a_consumer_that_would_repeat_records_are_refused_with_the_remedy() {
+async fn offsets_of_a_consumer_that_would_repeat_records_are_rejected_with_the_remedy() {
     let broker = broker().await;
     let producer = Producer::new(&config(&broker)).await.unwrap();
     producer.begin().unwrap();
@@ -225,7 +225,7 @@ async fn give_up_all(broker: &FakeBroker, consumer: &mut GroupConsumer, is_put_o
             .extend(is_put_out.then_some(ErrorCode::FencedMemberEpoch));
     });
     while !consumer.assignment().is_empty() {
-        consumer.poll(TURN).await.unwrap();
+        consumer.poll(POLL_INTERVAL).await.unwrap();
     }
 }
 

@@ -308,8 +308,8 @@ async fn what_try_send_did_not_take_is_for_send() {
     producer.close(Duration::from_secs(10)).await.unwrap();
     let late = ProducerRecord::to("orders").value("late");
     assert!(producer.try_send(&late).is_none());
-    let refused = producer.send(late).await.unwrap_err();
-    assert!(matches!(refused, ProduceError::Closed), "{refused}");
+    let rejected = producer.send(late).await.unwrap_err();
+    assert!(matches!(rejected, ProduceError::Closed), "{rejected}");
 }
 
 /// Keyed records, records for a partition, and others, some of them larger than what is left of a batch.
@@ -390,7 +390,7 @@ async fn try_send_alone_fills_batch_after_batch() {
 }
 
 #[tokio::test]
-async fn a_record_that_can_never_be_sent_is_refused_at_once() {
+async fn a_record_that_can_never_be_sent_is_rejected_at_once() {
     let broker = FakeBroker::start(&[("orders", 1)]).await;
     let producer = Producer::new(&broker.config().set("max.request.size", 2000))
         .await
@@ -491,7 +491,7 @@ async fn every_codec_is_read_back() {
 }
 
 #[tokio::test]
-async fn flush_does_not_wait_for_the_linger_and_close_refuses_what_comes_later() {
+async fn flush_does_not_wait_for_the_linger_and_close_rejects_what_comes_later() {
     let broker = FakeBroker::start(&[("orders", 1)]).await;
     let config = broker
         .config()

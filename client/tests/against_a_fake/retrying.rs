@@ -9,7 +9,7 @@ use crate::fake::FakeBroker;
 use crate::producing::{numbered, offsets, send_all};
 
 #[tokio::test]
-async fn a_batch_refused_for_now_goes_again_and_order_is_kept() {
+async fn a_batch_rejected_for_now_goes_again_and_order_is_kept() {
     let broker = FakeBroker::start(&[("orders", 1)]).await;
     // The first five requests are all refused, so nothing overtakes the retried batches.
     broker.change(|state| {
@@ -43,7 +43,7 @@ async fn a_broker_that_goes_away_and_comes_back_gets_every_record() {
 }
 
 #[tokio::test]
-async fn without_idempotence_a_lost_answer_may_write_a_record_twice_but_never_loses_it() {
+async fn without_idempotence_a_lost_response_may_write_a_record_twice_but_never_loses_it() {
     let broker = FakeBroker::start(&[("orders", 1)]).await;
     broker.change(|state| state.script.lose_after_append = 1);
     let config = broker.config().set("enable.idempotence", false);
@@ -56,14 +56,14 @@ async fn without_idempotence_a_lost_answer_may_write_a_record_twice_but_never_lo
 }
 
 #[tokio::test]
-async fn a_batch_refused_for_good_fails_its_records_and_the_next_goes_on() {
+async fn a_batch_rejected_for_good_fails_its_records_and_the_next_goes_on() {
     let broker = FakeBroker::start(&[("orders", 1)]).await;
     broker.change(|state| {
         state.script.produce_errors = [ErrorCode::MessageTooLarge].into();
     });
     let producer = Producer::new(&broker.config()).await.unwrap();
-    let refused = send_all(&producer, "orders", &numbered(1)).await;
-    let error = try_join_all(refused).await.unwrap_err();
+    let rejected = send_all(&producer, "orders", &numbered(1)).await;
+    let error = try_join_all(rejected).await.unwrap_err();
     assert!(
         matches!(&error, ProduceError::Broker { code, .. } if *code == ErrorCode::MessageTooLarge),
         "{error}"
@@ -91,12 +91,12 @@ async fn a_batch_too_large_for_its_topic_is_split_and_later_ones_are_smaller() {
         let acknowledged = try_join_all(deliveries).await.unwrap();
         assert_eq!(offsets(&acknowledged), (0..1000).collect::<Vec<i64>>());
         assert_eq!(broker.values("orders", 0), values, "{codec}");
-        let refused = broker.state().seen.too_large;
-        assert!(refused > 1);
+        let rejected = broker.state().seen.too_large;
+        assert!(rejected > 1);
 
         let more = send_all(&producer, "orders", &values).await;
         try_join_all(more).await.unwrap();
-        assert_eq!(broker.state().seen.too_large, refused, "{codec}");
+        assert_eq!(broker.state().seen.too_large, rejected, "{codec}");
         assert_eq!(producer.metrics().buffered_bytes, 0);
     }
 }

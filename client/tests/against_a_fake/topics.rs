@@ -121,7 +121,7 @@ pub(crate) fn about_topics(api: ApiKey, frame: &Frame, outlet: &Outlet, shared: 
             };
             outlet.reply(frame, &response, Bytes::new());
         }
-        other => outlet.refuse(frame, ErrorCode::UnsupportedVersion, &other.to_string()),
+        other => outlet.reject(frame, ErrorCode::UnsupportedVersion, &other.to_string()),
     }
 }
 
@@ -201,7 +201,7 @@ fn leaders(topic: &Topic, all_on_shard_0: bool) -> Vec<PartitionMetadata> {
 
 fn list_offsets(request: &ListOffsetsRequest, state: &mut State) -> ListOffsetsResponse {
     let partitions = request.partitions.iter().map(|wanted| {
-        let mut answer = ListOffsetsPartitionResponse::refused(
+        let mut response = ListOffsetsPartitionResponse::refused(
             wanted.topic_id,
             wanted.partition,
             ErrorCode::UnknownTopicId,
@@ -209,8 +209,8 @@ fn list_offsets(request: &ListOffsetsRequest, state: &mut State) -> ListOffsetsR
         );
         let topic = state.topic_by_id(wanted.topic_id);
         if let Some(log) = topic.and_then(|topic| topic.partition(wanted.partition)) {
-            answer.error = ErrorCode::None;
-            answer.leader_epoch = log.leader_epoch;
+            response.error = ErrorCode::None;
+            response.leader_epoch = log.leader_epoch;
             let found: Option<(Offset, Option<Timestamp>)> = match wanted.query {
                 OffsetQuery::Earliest => Some((log.log_start, None)),
                 OffsetQuery::Latest => Some((log.end, None)),
@@ -218,10 +218,10 @@ fn list_offsets(request: &ListOffsetsRequest, state: &mut State) -> ListOffsetsR
                     .first_at_or_after(time)
                     .map(|(offset, time)| (offset, Some(time))),
             };
-            answer.offset = found.map(|(offset, _)| offset);
-            answer.timestamp = found.and_then(|(_, time)| time);
+            response.offset = found.map(|(offset, _)| offset);
+            response.timestamp = found.and_then(|(_, time)| time);
         }
-        answer
+        response
     });
     ListOffsetsResponse {
         partitions: partitions.collect(),
@@ -230,7 +230,7 @@ fn list_offsets(request: &ListOffsetsRequest, state: &mut State) -> ListOffsetsR
 
 fn delete_records(request: &DeleteRecordsRequest, state: &mut State) -> DeleteRecordsResponse {
     let partitions = request.partitions.iter().map(|wanted| {
-        let mut answer = DeleteRecordsPartitionResponse::refused(
+        let mut response = DeleteRecordsPartitionResponse::refused(
             wanted.topic_id,
             wanted.partition,
             ErrorCode::UnknownTopicId,
@@ -244,14 +244,14 @@ fn delete_records(request: &DeleteRecordsRequest, state: &mut State) -> DeleteRe
             };
             if until <= log.end {
                 log.log_start = log.log_start.max(until);
-                answer.error = ErrorCode::None;
+                response.error = ErrorCode::None;
             } else {
-                answer.error = ErrorCode::OffsetOutOfRange;
-                answer.error_message = Some(format!("{until} lies beyond {}", log.end));
+                response.error = ErrorCode::OffsetOutOfRange;
+                response.error_message = Some(format!("{until} lies beyond {}", log.end));
             }
-            answer.log_start_offset = Some(log.log_start);
+            response.log_start_offset = Some(log.log_start);
         }
-        answer
+        response
     });
     DeleteRecordsResponse {
         partitions: partitions.collect(),

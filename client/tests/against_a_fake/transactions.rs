@@ -97,7 +97,7 @@ async fn a_transaction_of_which_nothing_was_sent_asks_nobody() {
 }
 
 #[tokio::test]
-async fn calls_out_of_turn_are_refused_and_change_nothing() {
+async fn calls_out_of_order_are_rejected_and_change_nothing() {
     let (broker, producer) = start().await;
     commit_one(&producer, "a").await;
     let outside = try_send(&producer, 0, "outside").await.unwrap_err();
@@ -180,9 +180,9 @@ async fn nothing_is_committed_if_one_record_was_not_written() {
         "{error}"
     );
     // Until it is aborted, everything is told the same.
-    let refused = TransactionError::from(try_send(&producer, 0, "more").await.unwrap_err());
+    let rejected = TransactionError::from(try_send(&producer, 0, "more").await.unwrap_err());
     for again in [
-        refused,
+        rejected,
         producer.commit().await.unwrap_err(),
         producer.begin().unwrap_err(),
     ] {
@@ -307,7 +307,7 @@ async fn a_fenced_producer_says_whether_it_may_have_committed_and_stays_fenced()
 }
 
 #[tokio::test]
-async fn coordinators_that_are_busy_and_answers_that_are_lost_only_delay() {
+async fn coordinators_that_are_busy_and_responses_that_are_lost_only_delay() {
     let broker = FakeBroker::start(&[("orders", 2)]).await;
     let busy = [
         ErrorCode::CoordinatorLoadInProgress,
@@ -328,7 +328,7 @@ async fn coordinators_that_are_busy_and_answers_that_are_lost_only_delay() {
 }
 
 #[tokio::test]
-async fn a_commit_without_an_answer_in_time_is_to_be_made_again() {
+async fn a_commit_without_a_response_in_time_is_to_be_made_again() {
     let mut broker = FakeBroker::start(&[("orders", 2)]).await;
     let config = config(&broker)
         .set("linger.ms", 0)
@@ -356,7 +356,7 @@ async fn a_transaction_that_the_coordinator_has_ended_is_aborted_and_the_produce
 }
 
 #[tokio::test]
-async fn a_producer_that_is_refused_its_id_is_not_built() {
+async fn a_producer_that_is_rejected_its_id_is_not_built() {
     let broker = FakeBroker::start(&[]).await;
     broker.change(|state| {
         state.transactions.init_errors = [ErrorCode::InvalidTransactionTimeout].into()
@@ -383,7 +383,7 @@ async fn close_aborts_what_is_open() {
 
 /// Three threads send all the time while transactions begin and end. Whatever `send` took is in exactly one of them.
 #[tokio::test(flavor = "multi_thread", worker_threads = 3)]
-async fn records_that_race_with_a_commit_are_committed_or_refused() {
+async fn records_that_race_with_a_commit_are_committed_or_rejected() {
     let (broker, producer) = start().await;
     let senders = [0, 1, 2].map(|sender| {
         let producer = producer.clone();

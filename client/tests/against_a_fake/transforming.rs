@@ -124,7 +124,7 @@ async fn a_partition_that_could_not_be_read_is_tried_again_by_the_next_run() {
 }
 
 #[tokio::test]
-async fn a_transform_whose_output_is_always_refused_stops() {
+async fn a_transform_whose_output_is_always_rejected_stops() {
     let broker = broker().await;
     let mut transform = transform(&broker, 0).await;
     broker.change(|state| state.script.max_batch_bytes = Some(1));

@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn a_marker_is_read_as_it_was_written_and_refused_from_clients() {
+    fn a_marker_is_read_as_it_was_written_and_rejected_from_clients() {
         for &outcome in TransactionOutcome::ALL {
             let bytes = marker(outcome).batch(Timestamp::new(1_000));
             assert_eq!(bytes.len(), END_MARKER_BYTES);

@@ -141,33 +141,33 @@ fn decompress_blocks(
         if descriptor.block_checksums {
             take(input, 4)?;
         }
-        let room = limit - out.len();
+        let capacity = limit - out.len();
         if word & UNCOMPRESSED != 0 {
-            if length > room {
+            if length > capacity {
                 return Ok(Outcome::LimitExceeded);
             }
             out.extend_from_slice(block);
             continue;
         }
-        let outcome = decompress_block(block, descriptor, frame_start, room, out)?;
+        let outcome = decompress_block(block, descriptor, frame_start, capacity, out)?;
         if outcome == Outcome::LimitExceeded {
             return Ok(outcome);
         }
     }
 }
 
-/// Decompresses one block to the end of `out`, which may grow by `room`.
+/// Decompresses one block to the end of `out`, which may grow by `capacity`.
 fn decompress_block(
     block: &[u8],
     descriptor: &Descriptor,
     frame_start: usize,
-    room: usize,
+    capacity: usize,
     out: &mut Vec<u8>,
 ) -> Result<Outcome, Lz4FrameError> {
     let start = out.len();
     let expanded = block.len().saturating_mul(MAX_EXPANSION);
     let largest = descriptor.max_block.min(expanded);
-    let most = largest.min(room);
+    let most = largest.min(capacity);
     let mut length = (block.len() * USUAL_EXPANSION).min(most);
     loop {
         out.resize(start + length, 0);
@@ -186,7 +186,7 @@ fn decompress_block(
             Err(lz4_flex::block::DecompressError::OutputTooSmall { .. }) if length < most => {
                 length = (length * USUAL_EXPANSION).min(most);
             }
-            Err(lz4_flex::block::DecompressError::OutputTooSmall { .. }) if room < largest => {
+            Err(lz4_flex::block::DecompressError::OutputTooSmall { .. }) if capacity < largest => {
                 return Ok(Outcome::LimitExceeded);
             }
             Err(error) => return Err(error.into()),

@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn records_that_are_fewer_than_the_batch_says_are_refused() {
+    fn records_that_are_fewer_than_the_batch_says_are_rejected() {
         let bytes = batch(Compression::Lz4);
         let (whole, _) = BatchView::parse(&bytes).unwrap();
         let mut header = whole.header().clone();
@@ -131,10 +131,10 @@ mod tests {
         let (lying, _) = BatchView::parse(&lying).unwrap();
         lying.validate().unwrap();
         let mut out = Vec::new();
-        let refused = recompress(&lying, Compression::None, None, LIMIT, &mut out);
+        let rejected = recompress(&lying, Compression::None, None, LIMIT, &mut out);
         assert!(
-            matches!(refused, Err(FilterError::Record(_))),
-            "{refused:?}"
+            matches!(rejected, Err(FilterError::Record(_))),
+            "{rejected:?}"
         );
         assert!(out.is_empty());
     }
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_decompressed_is_refused_and_leaves_nothing_behind() {
+    fn what_cannot_be_decompressed_is_rejected_and_leaves_nothing_behind() {
         let bytes = batch(Compression::Zstd);
         let (batch, _) = BatchView::parse(&bytes).unwrap();
         let mut out = b"before".to_vec();

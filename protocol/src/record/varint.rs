@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn a_number_of_too_many_bits_or_bytes_is_refused() {
+    fn a_number_of_too_many_bits_or_bytes_is_rejected() {
         assert_eq!(
             take_varint(&mut &[0x80u8, 0x80][..]),
             Err(VarintError::Truncated)

@@ -64,9 +64,9 @@ pub(super) async fn drain(
         admin.drain_broker(id, drain).await?;
     }
     let waits = !arguments.dry_run && !arguments.no_wait;
-    let patience = (drain == Drain::Leaders).then_some(replicas::HAND_OVER_PATIENCE);
+    let timeout = (drain == Drain::Leaders).then_some(replicas::LEADER_TRANSFER_TIMEOUT);
     let last = match waits {
-        true => replicas::follow(admin, &[], patience, |now| progress(now, id, drain)).await?,
+        true => replicas::follow(admin, &[], timeout, |now| progress(now, id, drain)).await?,
         false => admin.describe_replicas(None).await?,
     };
     let report = Report {

@@ -86,16 +86,16 @@ pub(crate) fn run(arguments: &RecoverArguments, format: Format) -> anyhow::Resul
     output::finish(printed, ExitCode::SUCCESS)
 }
 
-fn open(folders: &[PathBuf]) -> anyhow::Result<Vec<MetadataCopy>> {
+fn open(directories: &[PathBuf]) -> anyhow::Result<Vec<MetadataCopy>> {
     let mut seen = BTreeSet::new();
     let mut copies: Vec<MetadataCopy> = Vec::new();
-    for folder in folders {
-        let shown = folder.display();
-        let path = folder.canonicalize();
+    for dir in directories {
+        let shown = dir.display();
+        let path = dir.canonicalize();
         if !seen.insert(path.with_context(|| format!("cannot find `{shown}`"))?) {
             continue;
         }
-        let copy = MetadataCopy::open(folder)?;
+        let copy = MetadataCopy::open(dir)?;
         let cluster = &copy.reach().cluster_id;
         if let Some(first) = copies
             .first()

@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn a_template_that_means_nothing_is_refused_with_what_there_is() {
+    fn a_template_that_means_nothing_is_rejected_with_what_there_is() {
         let error = "%x".parse::<Template>().unwrap_err();
         assert!(error.starts_with("%x means nothing"), "{error}");
         assert!(error.contains("%T"), "{error}");

@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn a_length_that_leaves_the_file_is_told_and_needs_no_memory() {
+    fn a_length_that_leaves_the_file_is_reported_and_needs_no_memory() {
         let mut bytes = three_batches();
         bytes[8..12].copy_from_slice(&i32::MAX.to_be_bytes());
         let mut stream = BatchStream::new(0, bytes.len() as u64);
@@ -299,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn an_end_inside_a_batch_is_told() {
+    fn an_end_inside_a_batch_is_reported() {
         let bytes = three_batches();
         let mut stream = BatchStream::new(0, bytes.len() as u64);
         stream.feed(&bytes[..bytes.len() - 1], |_| ()).unwrap();

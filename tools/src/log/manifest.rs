@@ -91,9 +91,9 @@ fn first_batch(segment: &SegmentFile) -> io::Result<Option<Batch>> {
 
 /// Whether a repair has quarantined files of this partition. Without a manifest, startup accepts
 /// that as the cause of a hole.
-pub(crate) fn was_repaired(folder: &PartitionDirectory) -> bool {
-    let prefix = format!("{}-", folder.name());
-    let kept = fs::read_dir(folder.path.join("../../quarantine"));
+pub(crate) fn was_repaired(dir: &PartitionDirectory) -> bool {
+    let prefix = format!("{}-", dir.name());
+    let kept = fs::read_dir(dir.path.join("../../quarantine"));
     let mut kept = kept.into_iter().flatten().flatten();
     kept.any(|entry| entry.file_name().to_string_lossy().starts_with(&prefix))
 }

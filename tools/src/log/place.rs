@@ -46,7 +46,7 @@ pub(crate) struct DataDirectory {
     /// The files in the journal directory. Empty for Kafka.
     pub(crate) journal: Vec<PathBuf>,
     /// Unrecognized files.
-    pub(crate) strangers: Vec<PathBuf>,
+    pub(crate) unknown_files: Vec<PathBuf>,
 }
 
 /// The directory of one partition.
@@ -88,7 +88,7 @@ impl PartitionDirectory {
     }
 
     pub(crate) fn read(path: &Path) -> anyhow::Result<PartitionDirectory> {
-        let mut folder = PartitionDirectory {
+        let mut dir = PartitionDirectory {
             path: path.to_owned(),
             segments: Vec::new(),
             swaps: Vec::new(),
@@ -103,16 +103,16 @@ impl PartitionDirectory {
         for file in files {
             let counts = |swap: &SegmentFile| swaps_end.is_none_or(|end| swap.base_offset < end);
             if let Some(segment) = segment_of(&file)? {
-                folder.segments.push(segment);
+                dir.segments.push(segment);
             } else if let Some(swap) = swap_of(&file)?.filter(counts) {
-                folder.swaps.push(swap);
+                dir.swaps.push(swap);
             } else {
-                folder.others.push(file);
+                dir.others.push(file);
             }
         }
-        folder.segments.sort_by_key(|segment| segment.base_offset);
-        folder.swaps.sort_by_key(|segment| segment.base_offset);
-        Ok(folder)
+        dir.segments.sort_by_key(|segment| segment.base_offset);
+        dir.swaps.sort_by_key(|segment| segment.base_offset);
+        Ok(dir)
     }
 }
 
@@ -184,7 +184,7 @@ impl LogPath {
             root: path.to_owned(),
             partitions,
             journal: Vec::new(),
-            strangers: Vec::new(),
+            unknown_files: Vec::new(),
         }))
     }
 }
@@ -215,20 +215,20 @@ impl DataDirectory {
             name.is_some_and(|name| name.starts_with(".reserve-"))
         };
         let strange = |path: &&PathBuf| !named(path, &KNOWN) && !is_reserve(path);
-        let mut folder = DataDirectory {
+        let mut dir = DataDirectory {
             root: root.to_owned(),
             partitions: Vec::new(),
             journal: list_if_there(&root.join(JOURNAL_FOLDER))?,
-            strangers: entries.iter().filter(strange).cloned().collect(),
+            unknown_files: entries.iter().filter(strange).cloned().collect(),
         };
         for path in list_if_there(&root.join(DATA_FOLDER))? {
             if path.is_dir() {
-                folder.partitions.push(PartitionDirectory::read(&path)?);
+                dir.partitions.push(PartitionDirectory::read(&path)?);
             } else {
-                folder.strangers.push(path);
+                dir.unknown_files.push(path);
             }
         }
-        Ok(folder)
+        Ok(dir)
     }
 }
 

@@ -101,13 +101,13 @@ impl Reader {
     fn read(&mut self, mut memory: Vec<u8>, position: u64, end: u64) -> io::Result<Chunk> {
         let aligned = memory.as_ptr().align_offset(ALIGNMENT).min(ALIGNMENT);
         let skip = (position % ALIGNMENT as u64) as usize;
-        let room = &mut memory[aligned..aligned + READ_BYTES];
+        let buffer = &mut memory[aligned..aligned + READ_BYTES];
         let at = position - skip as u64;
-        let read = match self.file.read_at(room, at) {
+        let read = match self.file.read_at(buffer, at) {
             // Direct I/O fails on some file systems, and always at unaligned positions.
             Err(error) if error.kind() == io::ErrorKind::InvalidInput => {
                 self.file = open(&self.path, false)?;
-                self.file.read_at(room, at)?
+                self.file.read_at(buffer, at)?
             }
             other => other?,
         };
@@ -133,8 +133,8 @@ mod tests {
 
     #[test]
     fn any_range_of_a_file_comes_whole() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("file");
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("file");
         let bytes: Vec<u8> = (0..9_000_001_u32).map(|n| (n % 251) as u8).collect();
         std::fs::write(&path, &bytes).unwrap();
         for range in [

@@ -107,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn leader_epochs_are_read_and_contradictions_told() {
+    fn leader_epochs_are_read_and_contradictions_reported() {
         let epochs = leader_epochs(b"0\n2\n0 0\n3 42\n").unwrap();
         assert_eq!(epochs[1], (LeaderEpoch::new(3), Offset::new(42)));
         for (text, problem) in [

@@ -43,15 +43,15 @@ impl SettledLog {
     /// Reads the swaps of a directory. The closed segments lie below `closed_end`, if that is
     /// known.
     pub(crate) fn of(
-        folder: &PartitionDirectory,
+        dir: &PartitionDirectory,
         closed_end: Option<Offset>,
     ) -> io::Result<SettledLog> {
         let mut log = SettledLog {
-            segments: folder.segments.clone(),
+            segments: dir.segments.clone(),
             swaps: Vec::new(),
         };
-        for file in &folder.swaps {
-            let fate = fate(folder, file, closed_end)?;
+        for file in &dir.swaps {
+            let fate = fate(dir, file, closed_end)?;
             let base = file.base_offset;
             match &fate {
                 SwapOutcome::Completes { end } => {
@@ -77,7 +77,7 @@ impl SettledLog {
 }
 
 fn fate(
-    folder: &PartitionDirectory,
+    dir: &PartitionDirectory,
     swap: &SegmentFile,
     closed_end: Option<Offset>,
 ) -> io::Result<SwapOutcome> {
@@ -96,7 +96,7 @@ fn fate(
         .is_some_and(|last| last.end == swap.bytes);
     // The sources ended at this offset, or later if the swap's end is lost.
     let end = found.next_offset;
-    let reached = reach_of_sources(folder, swap.base_offset, has_its_end.then_some(end))?;
+    let reached = reach_of_sources(dir, swap.base_offset, has_its_end.then_some(end))?;
     Ok(if reached.is_some_and(|reached| reached >= end) {
         SwapOutcome::IsNotNeeded { problem }
     } else {
@@ -145,12 +145,12 @@ fn walk(swap: &SegmentFile) -> io::Result<Result<Offset, String>> {
 /// The end offset of the contiguous segments from `base`, or `None` if the first is missing.
 /// Without `end`, any later hole could be a removed source, and also yields `None`.
 fn reach_of_sources(
-    folder: &PartitionDirectory,
+    dir: &PartitionDirectory,
     base: Offset,
     end: Option<Offset>,
 ) -> io::Result<Option<Offset>> {
     let mut reached = None;
-    let sources = folder.segments.iter();
+    let sources = dir.segments.iter();
     for source in sources.filter(|it| it.base_offset >= base) {
         let expected = reached.unwrap_or(base);
         if end.is_some_and(|end| expected >= end && reached.is_some()) {

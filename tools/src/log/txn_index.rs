@@ -167,7 +167,7 @@ impl TxnIndexCheck {
         };
         let entry = self.awaited().first().filter(is_its).copied();
         self.compared += usize::from(entry.is_some());
-        match self.judge(entry, &ending, transactions.last_gap) {
+        match self.evaluate(entry, &ending, transactions.last_gap) {
             Ok(()) => self.keep(entry),
             Err(problem) => {
                 self.verdict.problem.get_or_insert(problem);
@@ -176,7 +176,7 @@ impl TxnIndexCheck {
         }
     }
 
-    fn judge(
+    fn evaluate(
         &self,
         entry: Option<Aborted>,
         ending: &ObservedMarker,

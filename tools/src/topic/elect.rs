@@ -224,8 +224,8 @@ async fn elect<'a>(
             .get(&it.name())
             .is_some_and(|(_, leader)| it.state.leader != Some(*leader))
     };
-    let patience = Some(replicas::HAND_OVER_PATIENCE);
-    let last = replicas::follow(admin, &arguments.topics, patience, |now| {
+    let timeout = Some(replicas::LEADER_TRANSFER_TIMEOUT);
+    let last = replicas::follow(admin, &arguments.topics, timeout, |now| {
         let open: Vec<Partition<'_>> = replicas::partitions(now).filter(is_open).collect();
         match open.iter().any(|it| it.state.successor.is_some()) {
             true => Progress::Waits(format!(

@@ -203,8 +203,8 @@ async fn send(
         true => admin.validate_reassign(&wanted).await?,
         false => admin.reassign(&wanted).await?,
     };
-    let (warnings, refusals) = output::split(results);
-    match (refusals.first(), validate_only) {
+    let (warnings, rejections) = output::split(results);
+    match (rejections.first(), validate_only) {
         (None, _) => {}
         (Some(first), true) => bail!("{first}; nothing was changed"),
         (Some(first), false) => bail!(
@@ -249,11 +249,11 @@ async fn carry_out(
             BTreeSet::from_iter(to) != BTreeSet::from_iter(ids(&it.state.replicas))
         })
     };
-    let patience = (!arguments.watch).then_some(replicas::HAND_OVER_PATIENCE);
+    let timeout = (!arguments.watch).then_some(replicas::LEADER_TRANSFER_TIMEOUT);
     let last = replicas::follow(
         admin,
         &arguments.topics,
-        patience,
+        timeout,
         |now| match replicas::moves_left(replicas::partitions(now).filter(|it| goal(*it).is_some()))
         {
             Some(left) => Progress::Waits(left),

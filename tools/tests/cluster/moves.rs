@@ -9,13 +9,13 @@ use super::{Cluster, eventually, json_of, signal, until_brokers_have};
 
 #[test]
 fn a_topic_is_moved_a_broker_is_drained_and_a_lost_partition_gets_a_leader() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let settings = [
         ["--brokers", "4"],
         ["--set", "auto.leader.rebalance.enable=false"],
         ["--set", "broker.session.timeout.ms=30000"],
     ];
-    let mut cluster = Cluster::start(folder.path(), 22, settings.as_flattened());
+    let mut cluster = Cluster::start(dir.path(), 22, settings.as_flattened());
     cluster.described(&["live"; 4], true);
     cluster.run(&["topic", "create", "orders", "-p", "4"]);
     cluster.produce("orders", 0..40);
@@ -30,19 +30,19 @@ fn a_topic_is_moved_a_broker_is_drained_and_a_lost_partition_gets_a_leader() {
     a_drained_broker_leads_nothing_until_it_is_elected_again(&cluster);
     replicas_leave_a_broker_and_come_back_under_a_throttle(&cluster);
     assert_eq!(cluster.lines_of("orders"), Vec::from_iter(0..40));
-    an_unclean_election_says_what_is_lost_and_asks(&mut cluster, folder.path());
+    an_unclean_election_says_what_is_lost_and_asks(&mut cluster, dir.path());
 }
 
 fn bad_plans_move_nothing(cluster: &Cluster) {
-    cluster.refuses(
+    cluster.rejects(
         &["topic", "reassign", "orders", "--replicas", "1,9"],
         "there is no broker 9",
     );
-    cluster.refuses(
+    cluster.rejects(
         &["topic", "reassign", "--replication-factor", "5"],
         "only 4 brokers",
     );
-    cluster.refuses(
+    cluster.rejects(
         &[
             "topic",
             "reassign",
@@ -53,7 +53,7 @@ fn bad_plans_move_nothing(cluster: &Cluster) {
         ],
         "no partition 4",
     );
-    cluster.refuses(
+    cluster.rejects(
         &["topic", "reassign", "order", "--balance"],
         "did you mean `orders`",
     );
@@ -93,7 +93,7 @@ fn a_minimum_of_all_replicas_is_warned_of(cluster: &Cluster) {
 }
 
 fn a_drained_broker_leads_nothing_until_it_is_elected_again(cluster: &Cluster) {
-    cluster.refuses(&["broker", "drain", "9"], "broker 9");
+    cluster.rejects(&["broker", "drain", "9"], "broker 9");
     let drained = json_of(cluster, &["broker", "drain", "2"]);
     assert_eq!(
         (&drained["leaders"], &drained["replicas"]),
@@ -133,7 +133,7 @@ fn replicas_leave_a_broker_and_come_back_under_a_throttle(cluster: &Cluster) {
 }
 
 /// Broker 4 has no vote, so the quorum outlives both brokers.
-fn an_unclean_election_says_what_is_lost_and_asks(cluster: &mut Cluster, folder: &Path) {
+fn an_unclean_election_says_what_is_lost_and_asks(cluster: &mut Cluster, dir: &Path) {
     cluster.run(&["topic", "create", "audit", "-p", "1"]);
     cluster.run(&[
         "topic",
@@ -148,7 +148,7 @@ fn an_unclean_election_says_what_is_lost_and_asks(cluster: &mut Cluster, folder:
     cluster.kill(3);
     cluster.described(&["live", "live", "fenced", "live"], true);
     cluster.produce("audit", 5..10);
-    cluster.refuses(
+    cluster.rejects(
         &["broker", "drain", "4"],
         "have no leader while the broker is stopped: audit-0",
     );
@@ -159,21 +159,21 @@ fn an_unclean_election_says_what_is_lost_and_asks(cluster: &mut Cluster, folder:
             .run(&["cluster", "describe"])
             .contains("have no leader: audit-0")
     );
-    cluster.refuses(
+    cluster.rejects(
         &["topic", "elect", "audit", "--unclean"],
         "none of its replicas answers",
     );
 
     // Broker 4 finds a file in the place of its directory, and does not start.
-    std::fs::remove_dir_all(folder.join("broker-4")).unwrap();
-    std::fs::write(folder.join("broker-4"), "").unwrap();
+    std::fs::remove_dir_all(dir.join("broker-4")).unwrap();
+    std::fs::write(dir.join("broker-4"), "").unwrap();
     signal("USR1", &cluster.told["pid"]);
     cluster.described(&["live", "live", "live", "fenced"], true);
-    cluster.refuses(
+    cluster.rejects(
         &["topic", "elect", "audit", "--unclean"],
         "from offset 5 on",
     );
-    cluster.refuses(
+    cluster.rejects(
         &["broker", "remove", "4", "--abandon-partitions"],
         "other brokers have records of audit-0",
     );

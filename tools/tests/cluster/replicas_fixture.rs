@@ -23,11 +23,11 @@ const ABORTED: &str = "8 aborted on two\n";
 const PARTITIONS: [&str; 3] = ["0", "1", "2"];
 
 #[test]
-fn the_folders_of_a_killed_cluster_hold_everything_and_the_broker_that_was_behind_catches_up() {
-    let folder = tempfile::tempdir().unwrap();
-    unpack(folder.path());
-    verify(folder.path());
-    let cluster = Cluster::start(folder.path(), TEST, &["--cores", "2"]);
+fn the_directories_of_a_killed_cluster_hold_everything_and_the_broker_that_was_behind_catches_up() {
+    let dir = tempfile::tempdir().unwrap();
+    unpack(dir.path());
+    verify(dir.path());
+    let cluster = Cluster::start(dir.path(), TEST, &["--cores", "2"]);
     assert_eq!(cluster.described(&["live"; 3], true)["feature_level"], 2);
     until_brokers_have(&cluster, "replicas", [5; 3]);
     assert_holds_what_was_written(&cluster);
@@ -37,10 +37,10 @@ fn the_folders_of_a_killed_cluster_hold_everything_and_the_broker_that_was_behin
     until_brokers_have(&cluster, "leaders", [0, 0, 5]);
     assert_holds_what_was_written(&cluster);
 
-    let told = cluster.run(&["cluster", "upgrade"]);
-    assert!(told.contains("--finalize` raises it to 3"), "{told}");
-    let told = cluster.run(&["cluster", "upgrade", "--finalize", "--yes"]);
-    assert!(told.contains("at feature level 3, the highest"), "{told}");
+    let reported = cluster.run(&["cluster", "upgrade"]);
+    assert!(reported.contains("--finalize` raises it to 3"), "{reported}");
+    let reported = cluster.run(&["cluster", "upgrade", "--finalize", "--yes"]);
+    assert!(reported.contains("at feature level 3, the highest"), "{reported}");
     assert_holds_what_was_written(&cluster);
 
     cluster.produce("orders", 0..6);
@@ -51,31 +51,31 @@ fn the_folders_of_a_killed_cluster_hold_everything_and_the_broker_that_was_behin
 
     cluster.command.interrupt();
     cluster.command.wait();
-    assert_eq!(verify(folder.path()), json!([[], [], []]));
+    assert_eq!(verify(dir.path()), json!([[], [], []]));
 }
 
 /// As a directory of `corelog cluster start`, in which the brokers have other addresses than they
 /// had.
-fn unpack(folder: &Path) {
+fn unpack(dir: &Path) {
     let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures");
     let mut tar = Command::new("tar");
     tar.arg("-xzmf");
     tar.arg(fixtures.join("replicas-level-2-killed.tar.gz"));
-    assert!(tar.arg("-C").arg(folder).status().unwrap().success());
+    assert!(tar.arg("-C").arg(dir).status().unwrap().success());
     let host = own_host(TEST);
     let held = [(); 3].map(|()| TcpListener::bind((host.as_str(), 0)).unwrap());
     let [first, second, third] = held.map(|listener| listener.local_addr().unwrap());
     let nodes = format!("cluster.nodes = '1@{first}, 2@{second}, 3@{third}'\n");
     let small =
         "shard.memory.bytes = '128 MiB'\nsocket.request.max.bytes = '64 MiB'\njournal.files = 2\n";
-    fs::write(folder.join("cluster.toml"), nodes + small).unwrap();
+    fs::write(dir.join("cluster.toml"), nodes + small).unwrap();
 }
 
 /// No broker's directory is damaged. Returns what `corelog log verify` notes of each.
-fn verify(folder: &Path) -> Value {
+fn verify(dir: &Path) -> Value {
     let findings = ["broker-1", "broker-2", "broker-3"].map(|name| {
         let mut command = corelog(&["log", "verify", "--records", "--format", "json"]);
-        let output = command.arg(folder.join(name)).output().unwrap();
+        let output = command.arg(dir.join(name)).output().unwrap();
         assert!(output.status.success(), "{output:?}");
         let report: Value = serde_json::from_slice(&output.stdout).unwrap();
         report["findings"].clone()

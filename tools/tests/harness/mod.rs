@@ -53,7 +53,7 @@ impl TestBroker {
     /// A clean shutdown: SIGTERM.
     pub(crate) fn terminate(&mut self) {
         let process = self.process.take().expect("the broker runs");
-        let (status, log) = process.stop_and_tell();
+        let (status, log) = process.stop_with_stderr();
         assert!(status.success(), "{status}: {log}");
     }
 
@@ -116,7 +116,7 @@ pub(crate) fn broker_binary() -> &'static Path {
         if let Some(path) = std::env::var_os("CORELOG_TEST_BROKER") {
             return path.into();
         }
-        let folder = Path::new(env!("CARGO_BIN_EXE_corelog")).parent().unwrap();
+        let dir = Path::new(env!("CARGO_BIN_EXE_corelog")).parent().unwrap();
         let mut build = Command::new(env!("CARGO"));
         // With the whole workspace and a test, which is built already, the dependencies get the
         // features that `cargo test --workspace` gave them, and nothing is compiled again for
@@ -130,9 +130,9 @@ pub(crate) fn broker_binary() -> &'static Path {
         if !cfg!(debug_assertions) {
             build.arg("--release");
         }
-        build.arg("--target-dir").arg(folder.parent().unwrap());
+        build.arg("--target-dir").arg(dir.parent().unwrap());
         assert!(build.status().unwrap().success(), "the broker is built");
-        folder.join("corelog-broker")
+        dir.join("corelog-broker")
     });
     &BUILT
 }
@@ -190,11 +190,11 @@ impl Running {
 
     /// Feeds its stdin in two parts from a thread, the second and last one once the sender says so.
     pub(crate) fn feed_in_two(&mut self, first: Vec<u8>, last: Vec<u8>) -> mpsc::Sender<()> {
-        let (go_on, told) = mpsc::channel();
+        let (go_on, reported) = mpsc::channel();
         let mut stdin = self.stdin.take().unwrap();
         self.feeding = Some(thread::spawn(move || {
             stdin.write_all(&first).unwrap();
-            told.recv().unwrap();
+            reported.recv().unwrap();
             stdin.write_all(&last).unwrap();
         }));
         go_on
@@ -232,10 +232,10 @@ impl Running {
     /// code and what it said there. It must fail.
     pub(crate) fn fail(mut self) -> (Option<i32>, String) {
         drop(self.stdin.take());
-        let said: Vec<String> = self.errors.as_ref().unwrap().iter().collect();
+        let message: Vec<String> = self.errors.as_ref().unwrap().iter().collect();
         let status = self.child.wait().unwrap();
         assert!(!status.success());
-        (status.code(), said.join("\n"))
+        (status.code(), message.join("\n"))
     }
 
     /// Waits for it; returns the rest of its lines. It must succeed.

@@ -14,8 +14,8 @@ fn plan(arguments: &[&str]) -> Result<Plan> {
 
 /// What becomes of a file with this text.
 fn plan_of(text: &str) -> Result<Plan> {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("mine.toml");
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("mine.toml");
     fs::write(&file, text).unwrap();
     plan(&["--workload", file.to_str().unwrap()])
 }
@@ -69,7 +69,7 @@ fn flags_replace_the_settings_of_those_that_know_them() {
 }
 
 #[test]
-fn a_flag_that_changes_nothing_is_refused() {
+fn a_flag_that_changes_nothing_is_rejected() {
     let error = plan(&["--workload", "produce", "--rate", "500"]).unwrap_err();
     let error = error.to_string();
     assert!(
@@ -83,8 +83,8 @@ fn a_flag_that_changes_nothing_is_refused() {
 }
 
 #[test]
-fn what_no_workload_can_be_is_refused_with_what_is_allowed() {
-    let refused = [
+fn what_no_workload_can_be_is_rejected_with_what_is_allowed() {
+    let rejected = [
         (
             "[[workload]]\nkind = \"produce\"\nrates = 5",
             "`partitions`",
@@ -138,7 +138,7 @@ fn what_no_workload_can_be_is_refused_with_what_is_allowed() {
             "named before",
         ),
     ];
-    for (text, allowed) in refused {
+    for (text, allowed) in rejected {
         let error = refusal_of(text);
         assert!(error.contains(allowed), "{text}\n{error}");
     }

@@ -42,7 +42,7 @@ pub(super) fn table(report: &Report, figures: &[&Throughput]) -> String {
 /// Without a ceiling the bar is a share of the `highest` result.
 fn row(report: &Report, figure: &Throughput, highest: f64) -> String {
     let words = figure.words(report);
-    let (bar, said) = match &figure.ceiling {
+    let (bar, message) = match &figure.ceiling {
         Some(ceiling) => (against(ceiling), share(ceiling)),
         None => (bar(figure.mb_per_s / highest), String::new()),
     };
@@ -56,7 +56,7 @@ fn row(report: &Report, figure: &Throughput, highest: f64) -> String {
         Escaped(&words.title),
         Escaped(&words.detail),
         Thousands::of(figure.mb_per_s),
-        Escaped(&said),
+        Escaped(&message),
         compared
             .unwrap_or_else(|| format!("{} records a second", Thousands::of(figure.records_per_s)))
     )

@@ -9,7 +9,7 @@ use crate::latency::{Distribution, LatencySummary};
 const FARTHEST: f64 = 1e5;
 
 /// Room below the least latency and above the largest, as a factor.
-const ROOM: f64 = 1.2;
+const AXIS_MARGIN: f64 = 1.2;
 
 pub(super) struct Curve<'a> {
     pub(super) title: String,
@@ -67,8 +67,8 @@ fn chart(curves: &[Curve<'_>]) -> Option<Chart> {
     }
     let all = || lines.iter().flat_map(|line| &line.points);
     let (farthest, _) = all().copied().reduce(|a, b| (a.0.max(b.0), a.1.max(b.1)))?;
-    let least = all().map(|it| it.1).fold(f64::INFINITY, f64::min) / ROOM;
-    let most = all().map(|it| it.1).fold(0.0, f64::max) * ROOM;
+    let least = all().map(|it| it.1).fold(f64::INFINITY, f64::min) / AXIS_MARGIN;
+    let most = all().map(|it| it.1).fold(0.0, f64::max) * AXIS_MARGIN;
     let across = |one_in: f64| one_in.log10() / farthest.log10();
     let up = |us: f64| (us / least).log10() / (most / least).log10();
     for (one_in, us) in lines.iter_mut().flat_map(|line| &mut line.points) {

@@ -91,7 +91,7 @@ fn the_page_of_a_comparison_holds_its_runs_with_their_names() {
 }
 
 #[test]
-fn a_page_that_holds_no_run_is_refused() {
+fn a_page_that_holds_no_run_is_rejected() {
     assert!(runs_in("<!DOCTYPE html><p>Hello</p>", "hello.html").is_err());
     let page = page(&report());
     assert!(runs_in(&page[..page.len() - 100], "cut.html").is_err());
@@ -148,7 +148,7 @@ fn more_than_the_machine_does_without_a_broker_is_a_multiple() {
 }
 
 #[test]
-fn latencies_are_told_in_words() {
+fn latencies_are_reported_in_words() {
     let page = page(&report());
     for part in [
         "half took longer than",

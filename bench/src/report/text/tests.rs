@@ -207,7 +207,7 @@ Broker's CPU time for a GB         user      kernel   beside                    
 }
 
 #[test]
-fn what_one_core_does_in_memory_is_told_unless_the_report_is_older() {
+fn what_one_core_does_in_memory_is_reported_unless_the_report_is_older() {
     let mut report = report();
     let text = report.to_text();
     let line = text.lines().find(|line| line.contains("CRC-32C"));
@@ -330,7 +330,7 @@ fn without_ceilings_there_is_no_column_for_them() {
 }
 
 #[test]
-fn a_lost_record_and_a_disturbed_run_are_said() {
+fn a_lost_record_and_a_disturbed_run_are_reported() {
     let mut report = report();
     report.verdict.read_back -= 1;
     report.steal = 0.2;
@@ -397,8 +397,8 @@ fn a_record_that_the_group_did_not_get_fails_the_run() {
     group.verdict.read_back -= 1;
     report.group = Some(group);
     let text = report.to_text();
-    let said = "FAILED: of 2,000,000 records for the group 2,000,000 were acknowledged, 1,999,999 came whole";
-    assert!(text.contains(said), "{text}");
+    let message = "FAILED: of 2,000,000 records for the group 2,000,000 were acknowledged, 1,999,999 came whole";
+    assert!(text.contains(message), "{text}");
     assert!(!report.is_good());
 }
 

@@ -13,9 +13,9 @@ use rand::rngs::StdRng;
 use tokio::sync::{Mutex, MutexGuard};
 use tokio::task::spawn_blocking;
 
-use super::damage::{Damage, copy_folder};
+use super::damage::{Damage, copy_directory};
 use super::node::{self, Node};
-use super::{Cluster, LOOK, PATIENCE};
+use super::{Cluster, CHECK_INTERVAL, TIMEOUT};
 use crate::interrupt;
 
 /// How long one poll of the damaged partition waits.
@@ -109,10 +109,10 @@ impl Cluster {
     /// broker.
     async fn recover_from(&self, damage: &Damage, id: i32) -> Result<()> {
         self.wait_for_bad_broker().await?;
-        let Some(folder) = damage.partition() else {
+        let Some(dir) = damage.partition() else {
             return Ok(());
         };
-        let (topic, index) = folder.rsplit_once('-').context("no partition's folder")?;
+        let (topic, index) = dir.rsplit_once('-').context("no partition's folder")?;
         let partition = TopicPartition::new(topic, PartitionIndex::new(index.parse()?));
         let began = Instant::now();
         loop {
@@ -125,11 +125,11 @@ impl Cluster {
             }
             ensure!(!interrupt::requested(), "interrupted: nothing was judged");
             ensure!(
-                began.elapsed() < PATIENCE,
+                began.elapsed() < TIMEOUT,
                 "{partition} is still damaged or unreadable after {} s of reading it",
-                PATIENCE.as_secs()
+                TIMEOUT.as_secs()
             );
-            tokio::time::sleep(5 * LOOK).await;
+            tokio::time::sleep(5 * CHECK_INTERVAL).await;
         }
     }
 
@@ -155,7 +155,7 @@ impl Cluster {
                 .get(partition)
                 .copied();
             while consumer.position(partition)? < end {
-                if began.elapsed() > PATIENCE || interrupt::requested() {
+                if began.elapsed() > TIMEOUT || interrupt::requested() {
                     return Ok(false);
                 }
                 consumer.poll(POLL).await?;
@@ -170,7 +170,7 @@ impl Cluster {
 }
 
 async fn copy_over(from: &Path, to: &Path) -> Result<()> {
-    let folders = (from.to_owned(), to.to_owned());
-    let copied = spawn_blocking(move || copy_folder(&folders.0, &folders.1)).await?;
+    let directories = (from.to_owned(), to.to_owned());
+    let copied = spawn_blocking(move || copy_directory(&directories.0, &directories.1)).await?;
     copied.with_context(|| format!("cannot copy {} to {}", from.display(), to.display()))
 }

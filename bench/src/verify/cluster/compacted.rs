@@ -186,7 +186,7 @@ mod tests {
     /// Below offset 4.
     fn are_equal(one: &str, other: &str) -> bool {
         let (one, other) = (segment(one), segment(other));
-        let (_folder, replicas) = on_disk(&[one.as_slice()], &[other.as_slice()], 4);
+        let (_dir, replicas) = on_disk(&[one.as_slice()], &[other.as_slice()], 4);
         let mut faults = Faults::default();
         compare(&replicas, &mut faults).unwrap();
         faults.is_empty()

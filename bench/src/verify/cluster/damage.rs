@@ -26,7 +26,7 @@ enum Target {
     Journal,
     Checkpoint,
     Metadata,
-    PartitionFolder,
+    PartitionDirectory,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,7 +61,7 @@ impl Damage {
             Journal,
             Checkpoint,
             Metadata,
-            PartitionFolder,
+            PartitionDirectory,
         ];
         targets.shuffle(random);
         let harms = [
@@ -99,7 +99,7 @@ impl Damage {
     ) -> io::Result<Option<Self>> {
         let mut bytes = fs::read(path)?;
         bytes.truncate(match target {
-            Target::Segment | Target::PartitionFolder => end_of_batches(&bytes),
+            Target::Segment | Target::PartitionDirectory => end_of_batches(&bytes),
             _ => bytes
                 .iter()
                 .rposition(|byte| *byte != 0)
@@ -113,7 +113,7 @@ impl Damage {
             false => 0,
         };
         let mut position = random.random_range(from..bytes.len());
-        if !matches!(target, Target::Segment | Target::PartitionFolder) {
+        if !matches!(target, Target::Segment | Target::PartitionDirectory) {
             // Writes are padded with zeros, which nobody reads.
             position += bytes[position..]
                 .iter()
@@ -129,7 +129,7 @@ impl Damage {
         };
         let open = || File::options().write(true).open(path);
         match harm {
-            _ if target == Target::PartitionFolder => {
+            _ if target == Target::PartitionDirectory => {
                 damage.harm = DamageKind::Remove;
                 damage.path.pop();
                 fs::remove_dir_all(&damage.path)?;
@@ -158,7 +158,7 @@ impl Damage {
             Target::Journal => "journal",
             Target::Checkpoint => "checkpoint",
             Target::Metadata => "metadata",
-            Target::PartitionFolder => "partition folder",
+            Target::PartitionDirectory => "partition folder",
         };
         format!("{harm} {target}")
     }
@@ -166,8 +166,8 @@ impl Damage {
     /// The name of the partition's directory, if a file of one was damaged: startup need not notice
     /// that.
     pub(super) fn partition(&self) -> Option<&str> {
-        let folder = self.path.parent()?.file_name()?.to_str();
-        folder.filter(|_| matches!(self.target, Target::Segment | Target::Index))
+        let dir = self.path.parent()?.file_name()?.to_str();
+        dir.filter(|_| matches!(self.target, Target::Segment | Target::Index))
     }
 
     /// Whether a segment still has the flipped bit.
@@ -195,21 +195,21 @@ impl fmt::Display for Damage {
 impl Target {
     /// Whether `path`, relative to the data directory, is of this kind.
     fn has(self, path: &Path) -> bool {
-        let (folder, extensions): (_, &[&str]) = match self {
-            Self::Segment | Self::PartitionFolder => ("data", &["log"]),
+        let (dir, extensions): (_, &[&str]) = match self {
+            Self::Segment | Self::PartitionDirectory => ("data", &["log"]),
             Self::Index => ("data", &["index", "timeindex"]),
             Self::Journal => ("journal", &["journal"]),
             Self::Checkpoint => ("journal", &["checkpoint"]),
             Self::Metadata => return path.starts_with("metadata"),
         };
-        let is_set_aside = folder == "journal" && path.components().count() > 2;
+        let is_quarantined = dir == "journal" && path.components().count() > 2;
         let extension = path.extension().unwrap_or_default();
-        path.starts_with(folder) && !is_set_aside && extensions.iter().any(|it| *it == extension)
+        path.starts_with(dir) && !is_quarantined && extensions.iter().any(|it| *it == extension)
     }
 }
 
 /// Makes `to` a copy of the directory `from`, whatever it was before.
-pub(super) fn copy_folder(from: &Path, to: &Path) -> io::Result<()> {
+pub(super) fn copy_directory(from: &Path, to: &Path) -> io::Result<()> {
     if to.exists() {
         fs::remove_dir_all(to)?;
     }
@@ -218,7 +218,7 @@ pub(super) fn copy_folder(from: &Path, to: &Path) -> io::Result<()> {
         let entry = entry?;
         let copy = to.join(entry.file_name());
         match entry.file_type()?.is_dir() {
-            true => copy_folder(&entry.path(), &copy)?,
+            true => copy_directory(&entry.path(), &copy)?,
             false => fs::copy(entry.path(), copy).map(drop)?,
         }
     }
@@ -226,9 +226,9 @@ pub(super) fn copy_folder(from: &Path, to: &Path) -> io::Result<()> {
 }
 
 /// In the order of their names.
-fn files_below(folder: &Path) -> io::Result<Vec<PathBuf>> {
+fn files_below(dir: &Path) -> io::Result<Vec<PathBuf>> {
     let mut files = Vec::new();
-    for entry in fs::read_dir(folder)? {
+    for entry in fs::read_dir(dir)? {
         let entry = entry?;
         match entry.file_type()?.is_dir() {
             true => files.extend(files_below(&entry.path())?),
@@ -279,7 +279,7 @@ mod tests {
         }
         let mut kinds = BTreeSet::new();
         for seed in 0..300 {
-            copy_folder(&sound, &bad).unwrap();
+            copy_directory(&sound, &bad).unwrap();
             let damage = Damage::inflict(&bad, seed).unwrap();
             assert!(damage.position < BATCH.len(), "{damage}");
             for file in files.map(|it| bad.join(it)) {
@@ -291,7 +291,7 @@ mod tests {
                 damage.is_in_a_segment(),
                 damage.kind() == "flipped bit in segment"
             );
-            copy_folder(&sound, &bad).unwrap();
+            copy_directory(&sound, &bad).unwrap();
             assert!(!damage.is_in_a_segment());
             kinds.insert(damage.kind());
         }

@@ -92,7 +92,7 @@ impl Disk {
         Ok(())
     }
 
-    pub(super) fn make_room(&self) -> Result<()> {
+    pub(super) fn free_space(&self) -> Result<()> {
         fs::remove_file(self.filler()).context("cannot make room on a disk")
     }
 

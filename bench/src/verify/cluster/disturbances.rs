@@ -15,7 +15,7 @@ use tokio::sync::MutexGuard;
 use super::network::{Link, LinkFault};
 use super::node::{self, Node};
 use super::plan::Disturbance;
-use super::{Cluster, Kill, LOOK, REPLICAS};
+use super::{Cluster, Kill, CHECK_INTERVAL, REPLICAS};
 use crate::interrupt;
 
 /// Fault durations in seconds: `SHORT` stays below the broker session timeout, `LONG` reaches it.
@@ -38,7 +38,7 @@ impl Cluster {
         let disturbing = async {
             try_join_all(loops).await?;
             while !is_over() {
-                tokio::time::sleep(LOOK).await;
+                tokio::time::sleep(CHECK_INTERVAL).await;
             }
             Ok(())
         };
@@ -53,7 +53,7 @@ impl Cluster {
         loop {
             anyhow::ensure!(!interrupt::requested(), "interrupted: nothing was judged");
             self.ensure_alive()?;
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(CHECK_INTERVAL).await;
         }
     }
 
@@ -71,7 +71,7 @@ impl Cluster {
         for round in 0.. {
             let due = Instant::now() + every.mul_f64(random.random_range(0.5..1.5));
             while Instant::now() < due && !is_over() {
-                tokio::time::sleep(LOOK).await;
+                tokio::time::sleep(CHECK_INTERVAL).await;
             }
             if round >= least && is_over() {
                 break;
@@ -177,7 +177,7 @@ impl Cluster {
         self.network.trouble(&links, trouble);
         self.last(random, &format!("links {links:?} {trouble:?}"))
             .await;
-        self.network.mend();
+        self.network.heal();
     }
 
     async fn stall(&self, random: &mut StdRng) -> Result<()> {
@@ -205,7 +205,7 @@ impl Cluster {
         disk.fill()?;
         self.last(random, &format!("full disk of {}", node.id))
             .await;
-        disk.make_room()
+        disk.free_space()
     }
 
     async fn restart(&self, place: usize) -> Result<()> {

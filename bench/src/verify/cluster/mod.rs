@@ -39,7 +39,7 @@ use serde::Serialize;
 use tokio::sync::Mutex;
 
 use super::faults::{FaultKind, Faults};
-use super::{LOOK, VerifyPlan};
+use super::{CHECK_INTERVAL, VerifyPlan};
 use crate::interrupt;
 use crate::quantity::Thousands;
 use crate::workload::payload::Epoch;
@@ -54,9 +54,9 @@ pub(crate) use node::serve_if_called;
 pub(crate) use plan::ClusterPlan;
 
 /// Timeout for any wait on the cluster.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 /// Timeout for one admin request, which may go to a paused broker.
-const QUESTION: Duration = Duration::from_secs(5);
+const ADMIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// The replication factor.
 const REPLICAS: usize = 3;
 /// Capacity of each broker's file system, in addition to the records.
@@ -166,8 +166,8 @@ impl Cluster {
             while !node::is_ready(nodes[place].http()).await {
                 nodes.iter_mut().try_for_each(Node::ensure_alive)?;
                 ensure!(!interrupt::requested(), "interrupted: nothing was judged");
-                ensure!(began.elapsed() < PATIENCE, "the brokers form no cluster");
-                tokio::time::sleep(LOOK).await;
+                ensure!(began.elapsed() < TIMEOUT, "the brokers form no cluster");
+                tokio::time::sleep(CHECK_INTERVAL).await;
             }
         }
         let file = File::create(folder.join("disturbances.log"));
@@ -297,9 +297,9 @@ impl Cluster {
             .iter()
             .map(|(topic, it)| TopicPartition::new(topic.as_str(), it.partition))
             .collect();
-        let told = consumer.end_offsets(&asked).await;
-        let told = told.context("the leaders do not tell their ends")?;
-        let ends = asked.iter().map(|it| told.get(it).map(|end| end.get()));
+        let reported = consumer.end_offsets(&asked).await;
+        let reported = reported.context("the leaders do not tell their ends")?;
+        let ends = asked.iter().map(|it| reported.get(it).map(|end| end.get()));
         let ends: Option<Vec<i64>> = ends.collect();
         ends.context("a leader does not tell its end")
     }
@@ -330,11 +330,11 @@ impl Cluster {
             self.ensure_alive()?;
             ensure!(!interrupt::requested(), "interrupted: nothing was judged");
             ensure!(
-                began.elapsed() < PATIENCE,
+                began.elapsed() < TIMEOUT,
                 "it did not come true within {} s that {what}",
-                PATIENCE.as_secs()
+                TIMEOUT.as_secs()
             );
-            tokio::time::sleep(5 * LOOK).await;
+            tokio::time::sleep(5 * CHECK_INTERVAL).await;
         }
         Ok(())
     }
@@ -362,7 +362,7 @@ async fn operator(servers: &str) -> Result<Admin> {
     let admin = Admin::new(&config)
         .await
         .context("cannot reach the brokers")?;
-    Ok(admin.with_timeouts(QUESTION, QUESTION))
+    Ok(admin.with_timeouts(ADMIN_TIMEOUT, ADMIN_TIMEOUT))
 }
 
 /// The format width sets the width of the label column.

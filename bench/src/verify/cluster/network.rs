@@ -78,12 +78,12 @@ fn bound(address: SocketAddr) -> io::Result<TcpSocket> {
 
 impl Network {
     /// Applies the fault to `links` and clears it from all others.
-    pub(super) fn trouble(&self, links: &[Link], trouble: LinkFault) {
-        let troubles = links.iter().map(|link| (*link, trouble)).collect();
-        self.0.send_replace(troubles);
+    pub(super) fn trouble(&self, links: &[Link], fault: LinkFault) {
+        let link_faults = links.iter().map(|link| (*link, fault)).collect();
+        self.0.send_replace(link_faults);
     }
 
-    pub(super) fn mend(&self) {
+    pub(super) fn heal(&self) {
         self.0.send_replace(LinkFaults::new());
     }
 
@@ -114,12 +114,12 @@ async fn accept(
     listener: TcpListener,
     id: i32,
     broker: SocketAddr,
-    troubles: watch::Receiver<LinkFaults>,
+    link_faults: watch::Receiver<LinkFaults>,
 ) {
     loop {
         match listener.accept().await {
             // Brokers are killed: an error only ends the connection.
-            Ok((caller, _)) => drop(tokio::spawn(relay(caller, id, broker, troubles.clone()))),
+            Ok((caller, _)) => drop(tokio::spawn(relay(caller, id, broker, link_faults.clone()))),
             Err(error) => {
                 tracing::warn!(%error, "a proxy cannot accept a connection");
                 tokio::time::sleep(PAUSE).await;
@@ -132,23 +132,23 @@ async fn relay(
     mut caller: TcpStream,
     id: i32,
     broker: SocketAddr,
-    mut troubles: watch::Receiver<LinkFaults>,
+    mut link_faults: watch::Receiver<LinkFaults>,
 ) -> io::Result<()> {
     let (from, greeting) = read_greeting(&mut caller).await?;
     let called = TcpStream::connect(broker).await?;
     caller.set_nodelay(true)?;
     called.set_nodelay(true)?;
     let (calls, to_caller) = caller.into_split();
-    let (answers, to_called) = called.into_split();
+    let (responses, to_called) = called.into_split();
     let (there, back) = ((from, id), (id, from));
     let mut directions = JoinSet::new();
-    directions.spawn(pass(greeting, calls, to_called, there, troubles.clone()));
+    directions.spawn(pass(greeting, calls, to_called, there, link_faults.clone()));
     directions.spawn(pass(
         Bytes::new(),
-        answers,
+        responses,
         to_caller,
         back,
-        troubles.clone(),
+        link_faults.clone(),
     ));
     let is_closed = |all: &LinkFaults| {
         [there, back]
@@ -156,7 +156,7 @@ async fn relay(
             .any(|link| all.get(link) == Some(&LinkFault::Closed))
     };
     tokio::select! {
-        _ = troubles.wait_for(is_closed) => {}
+        _ = link_faults.wait_for(is_closed) => {}
         _ = directions.join_all() => {}
     }
     Ok(())
@@ -180,7 +180,7 @@ async fn pass(
     mut source: OwnedReadHalf,
     mut sink: OwnedWriteHalf,
     link: Link,
-    mut troubles: watch::Receiver<LinkFaults>,
+    mut link_faults: watch::Receiver<LinkFaults>,
 ) {
     let (enter, mut under_way) = mpsc::channel(READS_HELD);
     let reading = async {
@@ -199,7 +199,7 @@ async fn pass(
     };
     let writing = async move {
         while let Some((sent, bytes)) = under_way.recv().await {
-            let passes = troubles.wait_for(|all| all.get(&link) != Some(&LinkFault::Held));
+            let passes = link_faults.wait_for(|all| all.get(&link) != Some(&LinkFault::Held));
             match passes.await.map(|all| all.get(&link).copied()) {
                 Ok(Some(LinkFault::Delayed(delay))) => tokio::time::sleep_until(sent + delay).await,
                 Ok(None) => {}

@@ -14,7 +14,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use super::disk::Disk;
 use super::network::{Network, Port, Proxy};
-use super::{LOOK, PATIENCE, kernel};
+use super::{CHECK_INTERVAL, TIMEOUT, kernel};
 use crate::{broker_metrics, embedded};
 
 /// The first argument of the child.
@@ -114,7 +114,7 @@ impl Node {
         let status = loop {
             match self.status()? {
                 Some(status) => break status,
-                None if began.elapsed() > PATIENCE => return self.fail("does not end"),
+                None if began.elapsed() > TIMEOUT => return self.fail("does not end"),
                 None => tokio::time::sleep(ENDING).await,
             }
         };
@@ -131,10 +131,10 @@ impl Node {
         let began = Instant::now();
         while TcpStream::connect(self.http()).await.is_err() {
             self.ensure_alive()?;
-            if began.elapsed() > PATIENCE {
+            if began.elapsed() > TIMEOUT {
                 return self.fail("does not listen");
             }
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(CHECK_INTERVAL).await;
         }
         Ok(())
     }

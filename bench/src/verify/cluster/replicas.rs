@@ -37,9 +37,9 @@ impl Replicas {
         mut take: impl FnMut(&mut T, &BatchView<'_>) -> Result<(), String>,
     ) -> Result<Vec<(i32, T)>> {
         let mut all = Vec::new();
-        for (broker, folder) in &self.folders {
+        for (broker, dir) in &self.folders {
             let mut held = T::default();
-            let wrong = match read_folder(folder, |batch| take(&mut held, batch))? {
+            let wrong = match read_directory(dir, |batch| take(&mut held, batch))? {
                 Ok(end) if end >= self.end => {
                     all.push((*broker, held));
                     continue;
@@ -91,11 +91,11 @@ pub(super) fn compare(replicas: &Replicas, faults: &mut Faults) -> Result<u64> {
 /// Looks for diverged replicas in the quarantine. A replica that was told to truncate committed
 /// records is replicated again, so the comparison alone would miss it.
 pub(super) fn find_diverged(broker: i32, data_dir: &Path, faults: &mut Faults) -> Result<()> {
-    let aside = data_dir.join("quarantine");
-    if !aside.exists() {
+    let quarantine = data_dir.join("quarantine");
+    if !quarantine.exists() {
         return Ok(());
     }
-    for entry in fs::read_dir(&aside).with_context(|| format!("cannot list {}", aside.display()))? {
+    for entry in fs::read_dir(&quarantine).with_context(|| format!("cannot list {}", quarantine.display()))? {
         let path = entry?.path();
         if path.extension().is_some_and(|it| it == "diverged") {
             let what = || format!("broker {broker} has set {} aside", path.display());
@@ -110,11 +110,11 @@ fn words(batch: Option<&Batch>) -> String {
 }
 
 /// Returns where the batches end. The inner error says what is damaged.
-fn read_folder(
-    folder: &Path,
+fn read_directory(
+    dir: &Path,
     mut take: impl FnMut(&BatchView<'_>) -> Result<(), String>,
 ) -> Result<Result<i64, String>> {
-    let Ok(files) = fs::read_dir(folder) else {
+    let Ok(files) = fs::read_dir(dir) else {
         return Ok(Err("it has no folder".to_owned()));
     };
     let mut segments = files
@@ -164,31 +164,31 @@ pub(super) mod tests {
     ) -> (TempDir, Replicas) {
         let (root, mut folders) = (tempfile::tempdir().unwrap(), Vec::new());
         for (broker, segments) in [(1, one), (2, other)] {
-            let folder = root.path().join(format!("broker-{broker}"));
-            fs::create_dir(&folder).unwrap();
+            let dir = root.path().join(format!("broker-{broker}"));
+            fs::create_dir(&dir).unwrap();
             for (number, bytes) in segments.iter().enumerate() {
-                fs::write(folder.join(format!("{number:020}.log")), bytes).unwrap();
+                fs::write(dir.join(format!("{number:020}.log")), bytes).unwrap();
             }
-            folders.push((broker, folder));
+            folders.push((broker, dir));
         }
         let name = "orders-0".to_owned();
         (root, Replicas { name, end, folders })
     }
 
     fn told(one: &[&[u8]], other: &[&[u8]]) -> Vec<String> {
-        let (_folder, replicas) = on_disk(one, other, 0);
+        let (_dir, replicas) = on_disk(one, other, 0);
         let mut faults = Faults::default();
         compare(&replicas, &mut faults).unwrap();
         faults.told
     }
 
     #[test]
-    fn replicas_that_are_equally_short_and_one_that_was_set_aside_are_found() {
-        let (folder, replicas) = on_disk(&[], &[], 1);
+    fn replicas_that_are_equally_short_and_one_that_was_quarantined_are_found() {
+        let (dir, replicas) = on_disk(&[], &[], 1);
         let mut faults = Faults::default();
         compare(&replicas, &mut faults).unwrap();
-        fs::create_dir_all(folder.path().join("quarantine/orders-0.17.diverged")).unwrap();
-        find_diverged(1, folder.path(), &mut faults).unwrap();
+        fs::create_dir_all(dir.path().join("quarantine/orders-0.17.diverged")).unwrap();
+        find_diverged(1, dir.path(), &mut faults).unwrap();
         assert_eq!(faults.counts[&FaultKind::ReplicasDiffer], 3);
     }
 

@@ -12,7 +12,7 @@ use super::Moment;
 
 /// The leader lease duration. A lease starts before the next leader is elected, and so before that
 /// leader exposes any record.
-const CERTAINTY: Duration = Duration::from_secs(1);
+const LEADER_LEASE: Duration = Duration::from_secs(1);
 
 /// How leadership can change in a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,17 +25,17 @@ pub(crate) enum LeaderChange {
 
 #[derive(Clone)]
 pub(super) struct EndOffsetTracker {
-    succession: LeaderChange,
+    leader_change: LeaderChange,
     due: usize,
     /// Observed end offsets that a deposed leader may not know yet, ascending.
     recent: VecDeque<(Moment, usize)>,
 }
 
-/// A response below an end offset that was observed less than [`CERTAINTY`] before the request.
+/// A response below an end offset that was observed less than [`LEADER_LEASE`] before the request.
 #[derive(Clone, Copy)]
 pub(super) struct StaleEndOffset {
     pub(super) end: usize,
-    pub(super) told_at: Moment,
+    pub(super) returned_at: Moment,
     /// When a higher end offset was first observed.
     pub(super) passed_at: Moment,
 }
@@ -47,9 +47,9 @@ pub(crate) struct EndOffsetQuery {
 }
 
 impl EndOffsetTracker {
-    pub(super) fn new(succession: LeaderChange) -> Self {
+    pub(super) fn new(leader_change: LeaderChange) -> Self {
         Self {
-            succession,
+            leader_change,
             due: 0,
             recent: VecDeque::new(),
         }
@@ -57,8 +57,8 @@ impl EndOffsetTracker {
 
     /// Records an end offset implied by an acks=all acknowledgement or a poll.
     pub(super) fn show(&mut self, end: usize, at: Moment) {
-        self.ripen(at);
-        match self.succession {
+        self.expire_leases(at);
+        match self.leader_change {
             LeaderChange::Transfer => self.tell(end),
             LeaderChange::Election if end > self.highest() => self.recent.push_back((at, end)),
             LeaderChange::Election => {}
@@ -86,9 +86,9 @@ impl EndOffsetTracker {
         shown.max(self.due)
     }
 
-    pub(super) fn ripen(&mut self, now: Moment) {
+    pub(super) fn expire_leases(&mut self, now: Moment) {
         while let Some(&(at, end)) = self.recent.front()
-            && now.since(at) >= CERTAINTY
+            && now.since(at) >= LEADER_LEASE
         {
             self.due = self.due.max(end);
             self.recent.pop_front();

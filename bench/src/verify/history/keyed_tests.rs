@@ -27,7 +27,7 @@ fn faults_with(acknowledged: u32, log: &[Entry]) -> Vec<FaultKind> {
         history.find((partition, ends[partition]), Some(record), None);
         ends[partition] += 1;
     }
-    let faults = history.judge().faults;
+    let faults = history.evaluate().faults;
     assert_eq!(faults.told.is_empty(), faults.is_empty());
     faults.counts.into_keys().collect()
 }
@@ -93,7 +93,7 @@ fn what_nobody_sent_is_a_stranger() {
     }
     let mut history = History::keyed(1, 1);
     history.find((0, 0), None, None);
-    assert_eq!(history.judge().faults.counts[&FaultKind::Stranger], 1);
+    assert_eq!(history.evaluate().faults.counts[&FaultKind::Stranger], 1);
 }
 
 #[test]

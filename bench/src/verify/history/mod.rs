@@ -90,7 +90,7 @@ pub(super) enum Outcome {
     /// No response has come, or none that says whether the record was written.
     Unknown,
     /// The record never left the producer.
-    Refused,
+    Rejected,
     Acknowledged {
         offset: u32,
         at: Moment,
@@ -153,10 +153,10 @@ struct Partition {
 }
 
 impl Partition {
-    fn new(succession: LeaderChange) -> Self {
+    fn new(leader_change: LeaderChange) -> Self {
         Self {
             reads: Vec::new(),
-            ends: EndOffsetTracker::new(succession),
+            ends: EndOffsetTracker::new(leader_change),
             old_ends: Vec::new(),
             acknowledged: 0,
             given_to_group: 0,
@@ -194,13 +194,13 @@ impl History {
         partitions: usize,
         producers: usize,
         acks: Acks,
-        succession: LeaderChange,
+        leader_change: LeaderChange,
     ) -> Self {
         Self {
             acks,
             is_keyed: false,
             sends: vec![Vec::new(); producers],
-            partitions: vec![Partition::new(succession); partitions],
+            partitions: vec![Partition::new(leader_change); partitions],
             readers: Vec::new(),
             faults: Faults::default(),
         }
@@ -278,31 +278,31 @@ impl History {
         record: Option<RecordId>,
         at: Moment,
     ) {
-        let told = |what: &str| {
+        let describe = |what: &str| {
             let reader = reader.0;
             format!("partition {partition}, offset {offset}, reader {reader}, at {at}: {what}")
         };
         let record = record.filter(|it| self.partition_of(*it) == Some(partition));
         let (state, faults) = (&mut self.partitions[partition], &mut self.faults);
         if offset > state.reads.len() + LARGEST_LEAP {
-            return faults.note(FaultKind::Stranger, || told("no log is so long"));
+            return faults.note(FaultKind::Stranger, || describe("no log is so long"));
         }
         let reader = &mut self.readers[reader.0];
         match reader.next[partition].replace(offset + 1) {
             Some(due) if offset < due => {
-                faults.note(FaultKind::PollWentBack, || told(&format!("{due} was due")));
+                faults.note(FaultKind::PollWentBack, || describe(&format!("{due} was due")));
             }
             Some(due) if offset > due => {
-                faults.note(FaultKind::PollSkipped, || told(&format!("{due} was due")));
+                faults.note(FaultKind::PollSkipped, || describe(&format!("{due} was due")));
             }
             None if offset > state.given_to_group => {
-                let what = || told(&format!("the group was at {}", state.given_to_group));
+                let what = || describe(&format!("the group was at {}", state.given_to_group));
                 faults.note(FaultKind::Skipped, what);
             }
             None if offset < reader.committed[partition]
                 && state.commit_in_doubt != Some(offset) =>
             {
-                let what = || told(&format!("the group was at {}", reader.committed[partition]));
+                let what = || describe(&format!("the group was at {}", reader.committed[partition]));
                 faults.note(FaultKind::CommitLost, what);
             }
             Some(_) | None => {}
@@ -312,7 +312,7 @@ impl History {
         }
         state.ends.show(offset + 1, at);
         let Some(record) = record else {
-            return faults.note(FaultKind::Stranger, || told("nobody has sent that here"));
+            return faults.note(FaultKind::Stranger, || describe("nobody has sent that here"));
         };
         if state.reads.len() <= offset {
             state.reads.resize(offset + 1, None);
@@ -320,21 +320,21 @@ impl History {
         let first = state.reads[offset].get_or_insert(Read { record, at });
         if first.record != record {
             let (earlier, then) = (first.record, first.at);
-            let what = || told(&format!("{record}, where {earlier} was read at {then}"));
+            let what = || describe(&format!("{record}, where {earlier} was read at {then}"));
             faults.note(FaultKind::InconsistentOffsets, what);
         }
     }
 
     /// Call before requesting a partition's end offset.
-    pub(super) fn ask_end(&mut self, partition: usize, at: Moment) -> EndOffsetQuery {
+    pub(super) fn begin_end_offset_query(&mut self, partition: usize, at: Moment) -> EndOffsetQuery {
         let ends = &mut self.partitions[partition].ends;
-        ends.ripen(at);
+        ends.expire_leases(at);
         let known = ends.clone();
         EndOffsetQuery { partition, known }
     }
 
-    pub(super) fn tell_end(&mut self, question: EndOffsetQuery, end: usize, at: Moment) {
-        let EndOffsetQuery { partition, known } = question;
+    pub(super) fn finish_end_offset_query(&mut self, query: EndOffsetQuery, end: usize, at: Moment) {
+        let EndOffsetQuery { partition, known } = query;
         let (state, due) = (&mut self.partitions[partition], known.due());
         if end < due {
             let what = || format!("partition {partition}, at {at}: {end}, after it was {due}");
@@ -342,7 +342,7 @@ impl History {
         } else if let Some(passed_at) = known.passed_at(end) {
             state.old_ends.push(StaleEndOffset {
                 end,
-                told_at: at,
+                returned_at: at,
                 passed_at,
             });
         }
@@ -359,18 +359,18 @@ impl History {
         *committed = (*committed).max(offset);
     }
 
-    pub(super) fn doubt_commit(&mut self, partition: usize, offset: usize) {
+    pub(super) fn mark_commit_in_doubt(&mut self, partition: usize, offset: usize) {
         let state = &mut self.partitions[partition];
         state.commit_in_doubt = Some(offset);
     }
 
     /// Call before requesting the group's committed offset.
-    pub(super) fn ask_committed(&self, partition: usize) -> CommittedOffsetQuery {
+    pub(super) fn begin_committed_query(&self, partition: usize) -> CommittedOffsetQuery {
         let offset = self.partitions[partition].committed;
         CommittedOffsetQuery { partition, offset }
     }
 
-    pub(super) fn tell_committed(
+    pub(super) fn finish_committed_query(
         &mut self,
         known: CommittedOffsetQuery,
         committed: usize,
@@ -378,13 +378,13 @@ impl History {
     ) {
         let CommittedOffsetQuery { partition, offset } = known;
         let state = &mut self.partitions[partition];
-        let told = format!("partition {partition}, at {at}: the group is at {committed}");
+        let describe = format!("partition {partition}, at {at}: the group is at {committed}");
         if committed < offset && state.commit_in_doubt != Some(committed) {
-            let what = || format!("{told}, after it was at {offset}");
+            let what = || format!("{describe}, after it was at {offset}");
             self.faults.note(FaultKind::CommitLost, what);
         }
         if committed > state.commit_sent {
-            let what = || format!("{told}, which nobody has committed");
+            let what = || format!("{describe}, which nobody has committed");
             self.faults.note(FaultKind::Skipped, what);
         }
         state.committed = state.committed.max(committed);
@@ -422,17 +422,17 @@ impl History {
         }
         let last = &mut state.last;
         let due = last.len();
-        let told =
+        let describe =
             |what: &str| format!("partition {partition}, offset {offset}, in the end: {what}");
         if offset != due {
             let kind = match offset < due {
                 true => FaultKind::PollWentBack,
                 false => FaultKind::PollSkipped,
             };
-            self.faults.note(kind, || told(&format!("{due} was due")));
+            self.faults.note(kind, || describe(&format!("{due} was due")));
         }
         if record.is_none() {
-            let what = || told("nobody has sent that here");
+            let what = || describe("nobody has sent that here");
             self.faults.note(FaultKind::Stranger, what);
         }
         if (due..due + LARGEST_LEAP).contains(&offset) {

@@ -12,7 +12,7 @@ use super::*;
 enum Step {
     Sent(char),
     Acked(char, u32),
-    Refused(char),
+    Rejected(char),
     /// Polled by the standalone consumer.
     Polled(usize, char),
     /// By a member of the group.
@@ -57,8 +57,8 @@ fn play(acks: Acks, steps: &[Step], log: &str) -> History {
 }
 
 /// A `|` in the log is where a new leader has begun.
-fn play_with(succession: LeaderChange, acks: Acks, steps: &[Step], log: &str) -> History {
-    let mut history = History::new(1, 2, acks, succession);
+fn play_with(leader_change: LeaderChange, acks: Acks, steps: &[Step], log: &str) -> History {
+    let mut history = History::new(1, 2, acks, leader_change);
     let has = |is: fn(&Step) -> bool| steps.iter().any(is);
     let alone = has(|it| matches!(it, Polled(..))).then(|| history.add_reader(ReaderKind::Alone));
     let member = has(|it| matches!(it, Given(..))).then(|| history.add_reader(ReaderKind::Member));
@@ -73,7 +73,7 @@ fn play_with(succession: LeaderChange, acks: Acks, steps: &[Step], log: &str) ->
             Acked(name, offset) => {
                 history.settle(sent[&name], Outcome::Acknowledged { offset, at });
             }
-            Refused(name) => history.settle(sent[&name], Outcome::Refused),
+            Rejected(name) => history.settle(sent[&name], Outcome::Rejected),
             Polled(offset, name) | Given(offset, name) => {
                 let reader = if matches!(step, Polled(..)) {
                     alone
@@ -85,8 +85,8 @@ fn play_with(succession: LeaderChange, acks: Acks, steps: &[Step], log: &str) ->
             }
             Rebalance => history.assign(member.expect("there is a member"), 0),
             End(end) => {
-                let known = history.ask_end(0, at);
-                history.tell_end(known, end, at);
+                let known = history.begin_end_offset_query(0, at);
+                history.finish_end_offset_query(known, end, at);
             }
             Later => waited += 1_000,
             Commit(offset) => {
@@ -95,9 +95,9 @@ fn play_with(succession: LeaderChange, acks: Acks, steps: &[Step], log: &str) ->
             }
             CommitUnanswered(offset) => {
                 history.commit(0, offset);
-                history.doubt_commit(0, offset);
+                history.mark_commit_in_doubt(0, offset);
             }
-            Committed(offset) => history.tell_committed(history.ask_committed(0), offset, at),
+            Committed(offset) => history.finish_committed_query(history.begin_committed_query(0), offset, at),
         }
     }
     let mut offset = 0;
@@ -112,7 +112,7 @@ fn play_with(succession: LeaderChange, acks: Acks, steps: &[Step], log: &str) ->
 }
 
 fn found_at(acks: Acks, steps: &[Step], log: &str) -> Vec<FaultKind> {
-    let faults = play(acks, steps, log).judge().faults;
+    let faults = play(acks, steps, log).evaluate().faults;
     faults.counts.into_keys().collect()
 }
 
@@ -121,7 +121,7 @@ fn found(steps: &[Step], log: &str) -> Vec<FaultKind> {
 }
 
 /// Checks the valid history with the last `old` step replaced by `new`.
-fn spoilt(old: Step, new: &[Step]) -> Vec<FaultKind> {
+fn mutated(old: Step, new: &[Step]) -> Vec<FaultKind> {
     let place = SOUND.iter().rposition(|it| *it == old);
     let place = place.expect("the sound history has this step");
     found(
@@ -132,14 +132,14 @@ fn spoilt(old: Step, new: &[Step]) -> Vec<FaultKind> {
 
 #[test]
 fn a_sound_history_has_no_fault() {
-    let verdict = play(Acks::All, &SOUND, SOUND_LOG).judge();
+    let verdict = play(Acks::All, &SOUND, SOUND_LOG).evaluate();
     assert_eq!(verdict.faults, Faults::default());
     assert_eq!((verdict.acknowledged, verdict.in_the_log), (4, 4));
     assert_eq!(verdict.longest_wait, Duration::from_millis(3));
 }
 
 #[test]
-fn a_record_without_an_answer_may_be_there_or_not() {
+fn a_record_without_a_response_may_be_there_or_not() {
     let steps = [Sent('a'), Sent('b'), Sent('A'), Acked('A', 1)];
     assert_eq!(found(&steps, "aA"), []);
     assert_eq!(found(&steps, "aAb"), []);
@@ -161,7 +161,7 @@ fn a_record_that_was_read_and_is_gone_is_lost_though_never_acknowledged() {
 fn a_retry_that_is_written_again_is_a_duplicate_unless_the_producer_had_no_id() {
     let steps = [Sent('a'), Acked('a', 1)];
     assert_eq!(found(&steps, "aa"), [Duplicate]);
-    let verdict = play(Acks::Leader, &steps, "aa").judge();
+    let verdict = play(Acks::Leader, &steps, "aa").evaluate();
     assert_eq!(
         (verdict.faults.is_empty(), verdict.written_again),
         (true, 1)
@@ -177,7 +177,7 @@ fn records_of_a_producer_that_changed_places_are_out_of_order() {
 #[test]
 fn an_acknowledgement_with_offset_zero_by_default_is_inconsistent() {
     assert_eq!(
-        spoilt(Acked('c', 3), &[Acked('c', 0)]),
+        mutated(Acked('c', 3), &[Acked('c', 0)]),
         [InconsistentOffsets]
     );
 }
@@ -185,7 +185,7 @@ fn an_acknowledgement_with_offset_zero_by_default_is_inconsistent() {
 #[test]
 fn two_readers_that_find_different_records_at_one_offset_are_inconsistent() {
     assert_eq!(
-        spoilt(Given(3, 'c'), &[Given(3, 'b')]),
+        mutated(Given(3, 'c'), &[Given(3, 'b')]),
         [InconsistentOffsets]
     );
 }
@@ -197,13 +197,13 @@ fn a_read_of_what_the_next_leader_overwrites_is_inconsistent() {
 }
 
 #[test]
-fn a_refused_record_in_the_log_is_an_aborted_read() {
-    assert_eq!(spoilt(Acked('c', 3), &[Refused('c')]), [AbortedRead]);
+fn a_rejected_record_in_the_log_is_an_aborted_read() {
+    assert_eq!(mutated(Acked('c', 3), &[Rejected('c')]), [AbortedRead]);
 }
 
 #[test]
 fn what_nobody_has_sent_is_a_stranger() {
-    assert_eq!(spoilt(Polled(3, 'c'), &[Polled(3, '?')]), [Stranger]);
+    assert_eq!(mutated(Polled(3, 'c'), &[Polled(3, '?')]), [Stranger]);
     assert_eq!(found(&[Sent('a')], "a?"), [Stranger]);
     assert_eq!(found(&[Sent('a'), Polled(1 << 40, 'a')], ""), [Stranger]);
 }
@@ -211,35 +211,35 @@ fn what_nobody_has_sent_is_a_stranger() {
 #[test]
 fn a_reader_that_is_given_an_offset_again_went_back() {
     assert_eq!(
-        spoilt(Polled(3, 'c'), &[Polled(2, 'A'), Polled(3, 'c')]),
+        mutated(Polled(3, 'c'), &[Polled(2, 'A'), Polled(3, 'c')]),
         [PollWentBack]
     );
-    assert_eq!(spoilt(Rebalance, &[]), [PollWentBack]);
+    assert_eq!(mutated(Rebalance, &[]), [PollWentBack]);
 }
 
 #[test]
 fn a_reader_that_is_not_given_an_offset_skipped() {
-    assert_eq!(spoilt(Polled(1, 'b'), &[]), [PollSkipped]);
+    assert_eq!(mutated(Polled(1, 'b'), &[]), [PollSkipped]);
 }
 
 #[test]
 fn a_group_that_goes_on_behind_what_it_was_given_skipped() {
     let steps = [Sent('a'), Sent('b'), Given(1, 'b')];
     assert_eq!(found(&steps, "ab"), [Skipped]);
-    assert_eq!(spoilt(Committed(2), &[Committed(3)]), [Skipped]);
+    assert_eq!(mutated(Committed(2), &[Committed(3)]), [Skipped]);
 }
 
 #[test]
 fn a_record_that_never_reaches_a_reader_is_unseen() {
-    assert_eq!(spoilt(Polled(3, 'c'), &[]), [Unseen]);
-    assert_eq!(spoilt(Given(3, 'c'), &[]), [Unseen]);
+    assert_eq!(mutated(Polled(3, 'c'), &[]), [Unseen]);
+    assert_eq!(mutated(Given(3, 'c'), &[]), [Unseen]);
 }
 
 #[test]
 fn an_end_that_a_deposed_leader_tells_went_back() {
-    assert_eq!(spoilt(End(4), &[End(4), End(3)]), [EndWentBack]);
-    assert_eq!(spoilt(End(4), &[Later, End(3)]), [EndWentBack]);
-    assert_eq!(spoilt(End(4), &[End(5)]), [EndWentBack]);
+    assert_eq!(mutated(End(4), &[End(4), End(3)]), [EndWentBack]);
+    assert_eq!(mutated(End(4), &[Later, End(3)]), [EndWentBack]);
+    assert_eq!(mutated(End(4), &[End(5)]), [EndWentBack]);
     // One replica's acknowledgement is ahead of the end.
     assert_eq!(
         found_at(
@@ -253,22 +253,22 @@ fn an_end_that_a_deposed_leader_tells_went_back() {
 
 #[test]
 fn an_end_below_an_acknowledgement_is_allowed_only_in_the_second_after_an_election() {
-    let judged = |succession, questions: &[Step], log: &str| {
+    let evaluated = |leader_change, questions: &[Step], log: &str| {
         let before = [Sent('a'), Acked('a', 0), Sent('b'), Acked('b', 1)];
         let steps = [&before[..], questions, &[Sent('c'), Acked('c', 2)][..]].concat();
-        let verdict = play_with(succession, Acks::All, &steps, log).judge();
+        let verdict = play_with(leader_change, Acks::All, &steps, log).evaluate();
         let kinds: Vec<FaultKind> = verdict.faults.counts.into_keys().collect();
         (kinds, verdict.old_ends)
     };
     let (allowed, fault) = ((Vec::<FaultKind>::new(), 1), (vec![EndWentBack], 0));
     let elected = LeaderChange::Election;
-    assert_eq!(judged(elected, &[End(1)], "a|bc"), allowed);
+    assert_eq!(evaluated(elected, &[End(1)], "a|bc"), allowed);
     // The new leader has committed what the old one wrote.
-    assert_eq!(judged(elected, &[End(1)], "ab|c"), allowed);
-    assert_eq!(judged(elected, &[End(1)], "abc"), fault);
-    assert_eq!(judged(elected, &[Later, End(1)], "a|bc"), fault);
-    assert_eq!(judged(elected, &[End(2), End(1)], "a|bc"), fault);
-    assert_eq!(judged(LeaderChange::Transfer, &[End(1)], "a|bc"), fault);
+    assert_eq!(evaluated(elected, &[End(1)], "ab|c"), allowed);
+    assert_eq!(evaluated(elected, &[End(1)], "abc"), fault);
+    assert_eq!(evaluated(elected, &[Later, End(1)], "a|bc"), fault);
+    assert_eq!(evaluated(elected, &[End(2), End(1)], "a|bc"), fault);
+    assert_eq!(evaluated(LeaderChange::Transfer, &[End(1)], "a|bc"), fault);
 }
 
 #[test]
@@ -280,16 +280,16 @@ fn the_last_reader_waits_for_what_the_leader_alone_has_acknowledged() {
 
 #[test]
 fn a_commit_that_a_new_coordinator_lacks_is_lost() {
-    assert_eq!(spoilt(Committed(2), &[Committed(0)]), [CommitLost]);
+    assert_eq!(mutated(Committed(2), &[Committed(0)]), [CommitLost]);
 }
 
 #[test]
 fn a_member_that_begins_below_a_confirmed_commit_shows_that_it_is_lost() {
-    assert_eq!(spoilt(Committed(2), &[Given(1, 'b')]), [CommitLost]);
+    assert_eq!(mutated(Committed(2), &[Given(1, 'b')]), [CommitLost]);
 }
 
 #[test]
-fn a_commit_without_an_answer_may_arrive_late() {
+fn a_commit_without_a_response_may_arrive_late() {
     assert_eq!(
         found(&[CommitUnanswered(1), Commit(2), Committed(1)], ""),
         []

@@ -27,47 +27,47 @@ pub(crate) struct Verdict {
 type RecordOffsets = Vec<Vec<Option<u32>>>;
 
 impl History {
-    pub(crate) fn judge(&self) -> Verdict {
+    pub(crate) fn evaluate(&self) -> Verdict {
         let mut verdict = Verdict {
             faults: self.faults.clone(),
             ..Verdict::default()
         };
         let mut places: RecordOffsets = self.sends.iter().map(|it| vec![None; it.len()]).collect();
         for partition in 0..self.partitions.len() {
-            self.judge_log(partition, &mut places, &mut verdict);
+            self.check_log(partition, &mut places, &mut verdict);
         }
-        self.judge_sends(&places, &mut verdict);
+        self.check_sends(&places, &mut verdict);
         for partition in 0..self.partitions.len() {
-            self.judge_reads(partition, &mut verdict.faults);
-            self.judge_times(partition, &mut verdict.faults);
-            self.judge_old_ends(partition, &mut verdict);
+            self.check_reads(partition, &mut verdict.faults);
+            self.check_real_time_order(partition, &mut verdict.faults);
+            self.check_stale_end_offsets(partition, &mut verdict);
         }
         verdict
     }
 
     /// Checks for duplicates and per-stream order. That implies per-key order, since a key has
     /// one producer and one partition.
-    fn judge_log(&self, partition: usize, places: &mut RecordOffsets, verdict: &mut Verdict) {
+    fn check_log(&self, partition: usize, places: &mut RecordOffsets, verdict: &mut Verdict) {
         verdict.new_epochs += self.partitions[partition].epoch_starts.len() as u64;
         let mut newest = vec![0; self.sends.len()];
         for (offset, record) in (0..).zip(&self.partitions[partition].last) {
             let Some(record) = *record else { continue };
-            let told = |what: String| format!("partition {partition}, offset {offset}: {what}");
+            let describe = |what: String| format!("partition {partition}, offset {offset}: {what}");
             let stream = record.stream.index();
             verdict.in_the_log += 1;
             let first = *places[stream][record.number as usize].get_or_insert(offset);
             if first != offset && self.acks == Acks::All {
-                let what = || told(format!("{record} stands at {first} too"));
+                let what = || describe(format!("{record} stands at {first} too"));
                 verdict.faults.note(FaultKind::Duplicate, what);
             } else if first != offset {
                 verdict.written_again += 1;
             } else if record.number < newest[stream] {
-                let what = || told(format!("{record} stands behind {}", newest[stream]));
+                let what = || describe(format!("{record} stands behind {}", newest[stream]));
                 verdict.faults.note(FaultKind::OutOfOrder, what);
             }
             newest[stream] = newest[stream].max(record.number);
-            if self.send_of(record).outcome == Outcome::Refused {
-                let what = || told(format!("{record} was refused"));
+            if self.send_of(record).outcome == Outcome::Rejected {
+                let what = || describe(format!("{record} was refused"));
                 verdict.faults.note(FaultKind::AbortedRead, what);
             }
         }
@@ -75,7 +75,7 @@ impl History {
 
     /// Checks that every acknowledged record is at its acknowledged offset, and that no key has a
     /// gap.
-    fn judge_sends(&self, places: &RecordOffsets, verdict: &mut Verdict) {
+    fn check_sends(&self, places: &RecordOffsets, verdict: &mut Verdict) {
         for (index, (sends, places)) in (0..).zip(self.sends.iter().zip(places)) {
             let stream = self.stream(index);
             let last_found = places.iter().rposition(Option::is_some).unwrap_or(0);
@@ -94,12 +94,12 @@ impl History {
                 if self.last_at(partition, offset as usize) == Some(record) {
                     continue;
                 }
-                let told =
+                let describe =
                     || format!("partition {partition}: {record} got offset {offset} at {at}");
                 match place {
-                    None => verdict.faults.note(FaultKind::Lost, told),
+                    None => verdict.faults.note(FaultKind::Lost, describe),
                     Some(place) => verdict.faults.note(FaultKind::InconsistentOffsets, || {
-                        format!("{}, and stands at {place}", told())
+                        format!("{}, and stands at {place}", describe())
                     }),
                 }
             }
@@ -107,20 +107,20 @@ impl History {
     }
 
     /// Checks that every record read is in the final log, and the reverse.
-    fn judge_reads(&self, partition: usize, faults: &mut Faults) {
+    fn check_reads(&self, partition: usize, faults: &mut Faults) {
         let state = &self.partitions[partition];
         for (offset, read) in state.reads.iter().enumerate() {
             let Some(read) = read else { continue };
-            let told = || {
+            let describe = || {
                 let (record, at) = (read.record, read.at);
                 format!("partition {partition}, offset {offset}: {record} was read at {at}")
             };
             match self.last_at(partition, offset) {
                 Some(record) if record == read.record => {}
                 Some(record) => faults.note(FaultKind::InconsistentOffsets, || {
-                    format!("{}, and {record} stands there", told())
+                    format!("{}, and {record} stands there", describe())
                 }),
-                None => faults.note(FaultKind::Lost, told),
+                None => faults.note(FaultKind::Lost, describe),
             }
         }
         let (end, shown, read) = (
@@ -141,7 +141,7 @@ impl History {
     /// Checks real-time order: a record sent after another was acknowledged or read must follow it
     /// in the log. Every operation touches one partition, so checking each partition suffices
     /// (Herlihy and Wing, 1990: linearizability is local).
-    fn judge_times(&self, partition: usize, faults: &mut Faults) {
+    fn check_real_time_order(&self, partition: usize, faults: &mut Faults) {
         let state = &self.partitions[partition];
         // The earliest observation of any higher offset.
         let mut first_shown: Option<(Moment, usize)> = None;
@@ -171,7 +171,7 @@ impl History {
     /// A stale end offset is legal only if a new leader passed it. The new epoch must then start at
     /// or after that offset, and all earlier records must have been sent before the new leader
     /// exposed any.
-    fn judge_old_ends(&self, partition: usize, verdict: &mut Verdict) {
+    fn check_stale_end_offsets(&self, partition: usize, verdict: &mut Verdict) {
         let state = &self.partitions[partition];
         for old in &state.old_ends {
             let starts = &state.epoch_starts;
@@ -188,7 +188,7 @@ impl History {
             verdict.faults.note(FaultKind::EndWentBack, || {
                 format!(
                     "partition {partition}, at {}: {}, though the same leader had shown more at {}",
-                    old.told_at, old.end, old.passed_at
+                    old.returned_at, old.end, old.passed_at
                 )
             });
         }

@@ -23,7 +23,7 @@ use tokio::task::JoinSet;
 use super::cluster::{Cluster, ClusterPlan, MountNamespace};
 use super::faults::FaultKind;
 use super::history::{History, LeaderChange, Moment};
-use super::{LOOK, VerifyPlan};
+use super::{CHECK_INTERVAL, VerifyPlan};
 use crate::interrupt;
 use crate::progress::Progress;
 use crate::scratch::Scratch;
@@ -57,8 +57,8 @@ struct Run {
     /// Errors returned to readers, by call and kind.
     errors: Mutex<BTreeMap<String, u64>>,
     commits: AtomicU64,
-    ends_told: AtomicU64,
-    commits_told: AtomicU64,
+    end_offset_responses: AtomicU64,
+    committed_offset_responses: AtomicU64,
 }
 
 impl Run {
@@ -128,7 +128,7 @@ async fn verify(
         .or(plan.brokers.as_deref());
     let partitions = usize::try_from(plan.partitions).context("partitions")?;
     let is_gentle = cluster.is_some() && of_cluster.is_gentle();
-    let succession = match is_gentle {
+    let leader_change = match is_gentle {
         true => LeaderChange::Transfer,
         false => LeaderChange::Election,
     };
@@ -144,13 +144,13 @@ async fn verify(
             partitions,
             plan.producers,
             plan.acks,
-            succession,
+            leader_change,
         )),
         retries: AtomicU64::new(0),
         errors: Mutex::default(),
         commits: AtomicU64::new(0),
-        ends_told: AtomicU64::new(0),
-        commits_told: AtomicU64::new(0),
+        end_offset_responses: AtomicU64::new(0),
+        committed_offset_responses: AtomicU64::new(0),
     });
     create_topic(&run, cluster.is_some()).await?;
     let (duration, is_enough) = (plan.duration, Arc::new(AtomicBool::new(false)));
@@ -195,7 +195,7 @@ async fn load(
         cluster.disturb(is_over).await?;
     }
     while !is_over() {
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(CHECK_INTERVAL).await;
     }
     ensure!(!interrupt::requested(), "interrupted: nothing was judged");
 
@@ -208,7 +208,7 @@ async fn load(
     let ends = readers::read_all(run).await?;
     let began = Instant::now();
     while began.elapsed() < CATCHING_UP && !run.history().is_read_up_to(&ends) {
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(CHECK_INTERVAL).await;
     }
     run.caught_up.store(true, Ordering::Relaxed);
     join(reading).await

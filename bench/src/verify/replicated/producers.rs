@@ -57,8 +57,8 @@ async fn produce(run: Arc<Run>, producer: Producer, number: u16) -> Result<()> {
     let (mut due, mut is_last) = (0, false);
     while !is_last {
         tokio::select! {
-            Some((record, answer)) = in_flight.next() => {
-                record_delivery(&mut run.history(), record, answer, run.now());
+            Some((record, response)) = in_flight.next() => {
+                record_delivery(&mut run.history(), record, response, run.now());
                 continue;
             }
             _ = ticks.tick() => {}
@@ -78,8 +78,8 @@ async fn produce(run: Arc<Run>, producer: Producer, number: u16) -> Result<()> {
         );
         run.fault(FaultKind::NotTested, what);
     }
-    while let Some((record, answer)) = in_flight.next().await {
-        record_delivery(&mut run.history(), record, answer, run.now());
+    while let Some((record, response)) = in_flight.next().await {
+        record_delivery(&mut run.history(), record, response, run.now());
     }
     run.retries
         .fetch_add(producer.metrics().retries, Ordering::Relaxed);
@@ -106,7 +106,7 @@ async fn send(
     let to_send = ProducerRecord::to(&run.topic).partition(partition);
     let sent = producer.send(to_send.key(&key).value(value)).await;
     if let Err(error) = &sent {
-        run.history().settle(record, Outcome::Refused);
+        run.history().settle(record, Outcome::Rejected);
         run.fault(FaultKind::NotAcknowledged, format!("{record}: {error}"));
     }
     Ok((record, sent.ok()))

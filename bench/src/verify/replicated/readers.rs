@@ -22,7 +22,7 @@ use crate::workload::payload::Payloads;
 /// Poll timeout, which bounds how long a reader takes to stop. Also the backoff after an error.
 const POLL: Duration = Duration::from_millis(100);
 /// Interval between the observer's requests, and between a member's commits.
-const TURN: Duration = Duration::from_millis(50);
+const REQUEST_INTERVAL: Duration = Duration::from_millis(50);
 /// Partitions whose ends are asked for, at most.
 const OBSERVED: usize = 16;
 /// A member that polls this many records is lagging and skips its pause.
@@ -97,7 +97,7 @@ async fn read_as_member(run: Arc<Run>, mut member: GroupConsumer) -> Result<()> 
                 note_poll(&run, &payloads, reader, &records);
                 commit(&run, &mut member, &records).await;
                 if records.len() < BEHIND {
-                    tokio::time::sleep(TURN).await;
+                    tokio::time::sleep(REQUEST_INTERVAL).await;
                 }
             }
             Err(error) => note_error(&run, "member's poll", error).await,
@@ -119,14 +119,14 @@ async fn commit(run: &Run, member: &mut GroupConsumer, records: &[ConsumerRecord
         run.history().commit(partition, offset + 1);
         places.push((partition, offset));
     }
-    let answer = member.commit_offsets(&offsets).await;
+    let response = member.commit_offsets(&offsets).await;
     for (partition, offset) in places {
-        match answer {
+        match response {
             Ok(()) => run.history().confirm_commit(partition, offset + 1),
-            Err(_) => run.history().doubt_commit(partition, offset + 1),
+            Err(_) => run.history().mark_commit_in_doubt(partition, offset + 1),
         }
     }
-    match answer {
+    match response {
         Ok(()) => drop(run.commits.fetch_add(1, Ordering::Relaxed)),
         Err(error) => note_error(run, "commit", error).await,
     }
@@ -147,16 +147,16 @@ impl RebalanceListener for Listener {
 async fn observe_ends(run: Arc<Run>, consumer: Consumer) -> Result<()> {
     let observe = async |partition: TopicPartition| {
         while reads_on(&run) {
-            let known = run.history().ask_end(index(partition.partition), run.now());
+            let known = run.history().begin_end_offset_query(index(partition.partition), run.now());
             match consumer.end_offsets(std::slice::from_ref(&partition)).await {
                 Ok(ends) => {
                     let end = ends.get(&partition).copied().map_or(0, position);
-                    run.history().tell_end(known, end, run.now());
-                    run.ends_told.fetch_add(1, Ordering::Relaxed);
+                    run.history().finish_end_offset_query(known, end, run.now());
+                    run.end_offset_responses.fetch_add(1, Ordering::Relaxed);
                 }
                 Err(error) => note_error(&run, "end offsets", error).await,
             }
-            tokio::time::sleep(2 * TURN).await;
+            tokio::time::sleep(2 * REQUEST_INTERVAL).await;
         }
     };
     futures_util::future::join_all(run.partitions().into_iter().take(OBSERVED).map(observe)).await;
@@ -166,19 +166,19 @@ async fn observe_ends(run: Arc<Run>, consumer: Consumer) -> Result<()> {
 async fn observe_commits(run: Arc<Run>, admin: Admin) -> Result<()> {
     let partitions = run.partitions();
     while reads_on(&run) {
-        let asked = (0..partitions.len()).map(|index| run.history().ask_committed(index));
+        let asked = (0..partitions.len()).map(|index| run.history().begin_committed_query(index));
         let asked: Vec<_> = asked.collect();
         match admin.group_offsets(&run.topic).await {
             Ok(offsets) => {
                 for (partition, known) in partitions.iter().zip(asked) {
                     let committed = offsets.get(partition).map_or(0, |it| position(it.offset));
-                    run.history().tell_committed(known, committed, run.now());
+                    run.history().finish_committed_query(known, committed, run.now());
                 }
-                run.commits_told.fetch_add(1, Ordering::Relaxed);
+                run.committed_offset_responses.fetch_add(1, Ordering::Relaxed);
             }
             Err(error) => note_error(&run, "group offsets", error).await,
         }
-        tokio::time::sleep(TURN).await;
+        tokio::time::sleep(REQUEST_INTERVAL).await;
     }
     Ok(())
 }
@@ -189,15 +189,15 @@ pub(super) async fn read_all(run: &Run) -> Result<Vec<usize>> {
     let partitions = run.partitions();
     let began = Instant::now();
     let ends = loop {
-        let told = consumer.end_offsets(&partitions).await;
-        let told = told.context("the leaders do not tell their ends")?;
-        let end = |partition| told.get(partition).copied().map_or(0, position);
+        let reported = consumer.end_offsets(&partitions).await;
+        let reported = reported.context("the leaders do not tell their ends")?;
+        let end = |partition| reported.get(partition).copied().map_or(0, position);
         let ends: Vec<usize> = partitions.iter().map(end).collect();
         let is_early = run.history().is_acknowledged_beyond(&ends);
         if !is_early || began.elapsed() > CATCHING_UP {
             break ends;
         }
-        tokio::time::sleep(TURN).await;
+        tokio::time::sleep(REQUEST_INTERVAL).await;
     };
     let payloads = Payloads::new(run.plan.record_size);
     let (mut reached, mut moved) = (vec![0; ends.len()], Instant::now());

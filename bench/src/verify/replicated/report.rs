@@ -55,7 +55,7 @@ pub(crate) struct ReplicatedReport {
 impl ReplicatedReport {
     pub(super) fn of(run: &Run, of_cluster: &ClusterPlan, cluster: Option<&Cluster>) -> Self {
         let (history, plan) = (run.history(), &run.plan);
-        let mut verdict = history.judge();
+        let mut verdict = history.evaluate();
         let millis = |duration: Duration| duration.as_secs_f64() * 1e3;
         let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         let kills = cluster.map(Cluster::kills).unwrap_or_default();
@@ -71,8 +71,8 @@ impl ReplicatedReport {
         for (happened, what) in [
             (verdict.acknowledged, "no record was acknowledged"),
             (count(&run.commits), "no commit was confirmed"),
-            (count(&run.ends_told), "no end was told"),
-            (count(&run.commits_told), "no committed offset was told"),
+            (count(&run.end_offset_responses), "no end was told"),
+            (count(&run.committed_offset_responses), "no committed offset was told"),
         ] {
             if happened == 0 {
                 verdict
@@ -104,7 +104,7 @@ impl ReplicatedReport {
             longest_wait_ms: millis(verdict.longest_wait),
             failovers_ms: failovers.into_iter().map(millis).collect(),
             commits: count(&run.commits),
-            questions: count(&run.ends_told) + count(&run.commits_told),
+            questions: count(&run.end_offset_responses) + count(&run.committed_offset_responses),
             old_ends: verdict.old_ends,
             errors: errors_by_kind.values().sum(),
             errors_by_kind,

@@ -8,7 +8,7 @@ use rand::Rng;
 use super::client::{ClientCommand, ClientControl, ClientExit};
 use super::history::Owner;
 use super::supervisor::Role;
-use super::{LOOK, Run, TIMEOUT, Topic, value_of};
+use super::{CHECK_INTERVAL, Run, TIMEOUT, Topic, value_of};
 
 /// Short: a job is in a commit for much of its time.
 const COMMIT_INTERVAL_MS: u32 = 20;
@@ -42,7 +42,7 @@ pub(super) async fn work(run: &Run, owner: Owner, link: &ClientControl) -> Resul
     let ended = loop {
         let finish = async {
             while link.order() != Some(ClientCommand::Finish) {
-                tokio::time::sleep(LOOK).await;
+                tokio::time::sleep(CHECK_INTERVAL).await;
             }
         };
         let running = transform.run_until(finish, async |record, output| {

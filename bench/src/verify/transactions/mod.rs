@@ -44,7 +44,7 @@ use tokio::task::JoinHandle;
 
 use super::broker::{BrokerProcess, Setup};
 use super::faults::{FaultKind, Faults};
-use super::{LOOK, VerifyPlan};
+use super::{CHECK_INTERVAL, VerifyPlan};
 use crate::interrupt;
 use crate::progress::Progress;
 use crate::scratch::Scratch;
@@ -60,7 +60,7 @@ pub(crate) use report::TransactionsReport;
 
 /// How long a stall may last before it is a fault. Also the maximum extension of a run that lacks
 /// required coverage.
-const PATIENCE: Duration = Duration::from_secs(60);
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(60);
 /// `transaction.timeout.ms` of all clients, and the jobs' session timeout. It must be shorter than
 /// the kill interval, because a broker restart resets the session timers.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -162,7 +162,7 @@ impl Run {
     async fn sleep_unless_over(&self, duration: Duration) {
         let until = Instant::now() + duration;
         while !self.is_over() && Instant::now() < until {
-            tokio::time::sleep_until(until.min(Instant::now() + LOOK).into()).await;
+            tokio::time::sleep_until(until.min(Instant::now() + CHECK_INTERVAL).into()).await;
         }
     }
 }
@@ -269,8 +269,8 @@ async fn read_last(run: &Run) -> Result<()> {
 /// Stops the load once all required scenarios have occurred, or on timeout.
 async fn wait_for_all_events(run: &Run) {
     let began = Instant::now();
-    while !run.is_over() && began.elapsed() < PATIENCE && !report::not_tested(run).is_empty() {
-        run.sleep_unless_over(10 * LOOK).await;
+    while !run.is_over() && began.elapsed() < PROGRESS_TIMEOUT && !report::not_tested(run).is_empty() {
+        run.sleep_unless_over(10 * CHECK_INTERVAL).await;
     }
     run.over.store(true, Ordering::Relaxed);
 }
@@ -286,9 +286,9 @@ async fn join_all(seats: Vec<JoinHandle<Result<()>>>) -> Result<()> {
 async fn catch_up(run: &Run, mut lists: Reader, mut outputs: Reader) -> Result<()> {
     lists.read_to_the_end(run).await?;
     let mut moved = Instant::now();
-    while run.history().waiting_for_output() > 0 && moved.elapsed() < PATIENCE {
+    while run.history().waiting_for_output() > 0 && moved.elapsed() < PROGRESS_TIMEOUT {
         let before = run.history().waiting_for_output();
-        outputs.poll(run, LOOK).await?;
+        outputs.poll(run, CHECK_INTERVAL).await?;
         if run.history().waiting_for_output() < before {
             moved = Instant::now();
         }

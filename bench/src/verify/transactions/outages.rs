@@ -8,7 +8,7 @@ use corelog_protocol::native::ApiKey;
 use rand::Rng;
 
 use super::proxy::Trap;
-use super::{LOOK, PATIENCE, Run};
+use super::{CHECK_INTERVAL, PROGRESS_TIMEOUT, Run};
 use crate::verify::broker::BrokerProcess;
 
 /// The APIs to delay, in rotation.
@@ -60,7 +60,7 @@ pub(super) fn kill(run: &Run, mut broker: BrokerProcess) -> Result<BrokerProcess
     loop {
         let due = Instant::now() + every.mul_f64(random.random_range(0.5..1.5));
         while Instant::now() < due && !run.is_over() {
-            std::thread::sleep(LOOK);
+            std::thread::sleep(CHECK_INTERVAL);
         }
         if run.is_over() {
             return Ok(broker);
@@ -83,9 +83,9 @@ fn await_commit(run: &Run, broker: &mut BrokerProcess) -> Result<bool> {
         }
         broker.ensure_alive()?;
         ensure!(
-            began.elapsed() < PATIENCE,
+            began.elapsed() < PROGRESS_TIMEOUT,
             "no transaction was committed for {} s after the broker had started",
-            PATIENCE.as_secs()
+            PROGRESS_TIMEOUT.as_secs()
         );
         std::thread::sleep(Duration::from_millis(2));
     }

@@ -25,7 +25,7 @@ use tokio::task::{AbortHandle, JoinSet};
 use super::lock;
 
 /// How long the broker's answer to a late request is waited for.
-const ANSWER: Duration = Duration::from_secs(10);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Backoff after a failed accept.
 const PAUSE: Duration = Duration::from_millis(10);
 /// Room for one read from a socket, at least.
@@ -128,12 +128,12 @@ async fn accept(listener: TcpListener, shared: Arc<Shared>) {
 
 async fn relay(client: TcpStream, shared: &Shared) -> io::Result<()> {
     let address = shared.broker.get().ok_or(io::ErrorKind::NotConnected)?;
-    let (mut answers, mut to_broker) = split(TcpStream::connect(address).await?)?;
+    let (mut responses, mut to_broker) = split(TcpStream::connect(address).await?)?;
     let (requests, to_client) = split(client)?;
     // Both own their half of the client's side, which is closed when one of them ends.
     let (api, request, trap) = tokio::select! {
         caught = pass_requests(requests, &mut to_broker, shared) => caught?,
-        ended = pass_answers(&mut answers, to_client) => return ended,
+        ended = forward_responses(&mut responses, to_client) => return ended,
     };
     lock(&shared.late).entry(api).or_default().held += 1;
     let early = request.bytes.len().saturating_sub(trap.late_bytes);
@@ -141,8 +141,8 @@ async fn relay(client: TcpStream, shared: &Shared) -> io::Result<()> {
     to_broker.write_all(early).await?;
     tokio::time::sleep(trap.delay).await;
     to_broker.write_all(late).await?;
-    let answer = answers.answer_to(request.header.correlation_id);
-    tokio::time::timeout(ANSWER, answer).await??;
+    let response = responses.response_to(request.header.correlation_id);
+    tokio::time::timeout(RESPONSE_TIMEOUT, response).await??;
     let mut all = lock(&shared.late);
     let of_api = all.entry(api).or_default();
     of_api.delivered += 1;
@@ -166,9 +166,9 @@ async fn pass_requests(
     }
 }
 
-async fn pass_answers(answers: &mut Frames, mut to_client: OwnedWriteHalf) -> io::Result<()> {
+async fn forward_responses(responses: &mut Frames, mut to_client: OwnedWriteHalf) -> io::Result<()> {
     loop {
-        to_client.write_all(&answers.next().await?.bytes).await?;
+        to_client.write_all(&responses.next().await?.bytes).await?;
     }
 }
 
@@ -211,7 +211,7 @@ impl Frames {
         }
     }
 
-    async fn answer_to(&mut self, correlation_id: u32) -> io::Result<()> {
+    async fn response_to(&mut self, correlation_id: u32) -> io::Result<()> {
         loop {
             let header = self.next().await?.header;
             if header.kind != FrameKind::Push && header.correlation_id == correlation_id {

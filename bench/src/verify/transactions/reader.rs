@@ -7,7 +7,7 @@ use anyhow::{Context, Result, ensure};
 use corelog_client::{Consumer, Offset, SeekTo, TopicPartition};
 
 use super::history::{Cursor, Pass};
-use super::{LOOK, PATIENCE, Run, Topic};
+use super::{CHECK_INTERVAL, PROGRESS_TIMEOUT, Run, Topic};
 use crate::interrupt;
 use crate::verify::faults::FaultKind;
 
@@ -23,7 +23,7 @@ pub(super) async fn read_along(run: Arc<Run>, topic: Topic) -> Result<Reader> {
     let reading = async {
         let mut reader = Reader::of_all(&run, topic, Pass::Along).await?;
         while !run.is_over() {
-            reader.poll(&run, LOOK).await?;
+            reader.poll(&run, CHECK_INTERVAL).await?;
         }
         Ok(reader)
     };
@@ -97,11 +97,11 @@ impl Reader {
             while self.consumer.position(&partition)? < Some(end) {
                 ensure!(!interrupt::requested(), "interrupted: nothing was judged");
                 ensure!(
-                    moved.elapsed() < PATIENCE,
+                    moved.elapsed() < PROGRESS_TIMEOUT,
                     "a reader of {partition} stays at {:?}, though the last stable offset is {end}",
                     self.consumer.position(&partition)?
                 );
-                if self.poll(run, LOOK).await? > 0 {
+                if self.poll(run, CHECK_INTERVAL).await? > 0 {
                     moved = Instant::now();
                 }
             }
@@ -118,8 +118,8 @@ impl Reader {
         loop {
             let stable = self.consumer.end_offsets(&partitions).await?;
             let ends = uncommitted.end_offsets(&partitions).await?;
-            if stable != ends && began.elapsed() < PATIENCE {
-                tokio::time::sleep(LOOK).await;
+            if stable != ends && began.elapsed() < PROGRESS_TIMEOUT {
+                tokio::time::sleep(CHECK_INTERVAL).await;
                 continue;
             }
             for partition in &partitions {

@@ -82,7 +82,7 @@ impl Events {
             .collect()
     }
 
-    fn judge(&self, late: Option<&BTreeMap<ApiKey, DelayedRequestStats>>, faults: &mut Faults) {
+    fn evaluate(&self, late: Option<&BTreeMap<ApiKey, DelayedRequestStats>>, faults: &mut Faults) {
         for lacking in self.lacking(late) {
             faults.note(FaultKind::NotTested, || lacking);
         }
@@ -142,7 +142,7 @@ impl TransactionsReport {
         let (totals, mut faults) = run.history().finish();
         faults.add(lock(&run.faults).clone());
         let (mut events, late) = (run.events().clone(), run.proxy.as_ref().map(Proxy::late));
-        events.judge(late.as_ref(), &mut faults);
+        events.evaluate(late.as_ref(), &mut faults);
         events.recoveries.sort_unstable();
         let recoveries = &events.recoveries;
         let millis = |duration: &Duration| duration.as_secs_f64() * 1e3;
@@ -303,34 +303,34 @@ mod tests {
         (events, TRAPPED.map(|api| (api, late)).into())
     }
 
-    fn judged(events: &Events, late: &BTreeMap<ApiKey, DelayedRequestStats>) -> Faults {
+    fn evaluated(events: &Events, late: &BTreeMap<ApiKey, DelayedRequestStats>) -> Faults {
         let mut faults = Faults::default();
-        events.judge(Some(late), &mut faults);
+        events.evaluate(Some(late), &mut faults);
         faults
     }
 
     #[test]
     fn a_run_in_which_nothing_happened_does_not_pass() {
-        let faults = judged(&Events::default(), &BTreeMap::new());
+        let faults = evaluated(&Events::default(), &BTreeMap::new());
         assert_eq!(faults.counts, [(FaultKind::NotTested, 10)].into());
     }
 
     #[test]
     fn bytes_that_were_held_and_never_arrived_prove_nothing() {
         let (events, mut late) = eventful();
-        assert!(judged(&events, &late).is_empty());
+        assert!(evaluated(&events, &late).is_empty());
         late.entry(ApiKey::Produce).or_default().delivered = 0;
-        let told = judged(&events, &late).told;
-        assert_eq!(told, ["not tested: no late Produce reached the broker"]);
+        let reported = evaluated(&events, &late).told;
+        assert_eq!(reported, ["not tested: no late Produce reached the broker"]);
     }
 
     #[test]
     fn only_a_late_request_for_an_id_may_fence_a_client_without_a_successor() {
         let (mut events, mut late) = eventful();
         events.fenced_without_successor = 1;
-        let counts = judged(&events, &late).counts;
+        let counts = evaluated(&events, &late).counts;
         assert_eq!(counts, [(FaultKind::ProducerFailed, 1)].into());
         late.entry(ApiKey::InitTransactions).or_default().held = 1;
-        assert!(judged(&events, &late).is_empty());
+        assert!(evaluated(&events, &late).is_empty());
     }
 }

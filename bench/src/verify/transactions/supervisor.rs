@@ -10,7 +10,7 @@ use rand::rngs::StdRng;
 
 use super::client::{Client, ClientCommand, ClientControl, ClientExit};
 use super::history::Owner;
-use super::{LOOK, PATIENCE, Run, TIMEOUT, appender, job};
+use super::{CHECK_INTERVAL, PROGRESS_TIMEOUT, Run, TIMEOUT, appender, job};
 use crate::interrupt;
 use crate::verify::faults::FaultKind;
 
@@ -129,10 +129,10 @@ impl Supervisor {
                 return Ok(client);
             }
             ensure!(
-                began.elapsed() < PATIENCE && !interrupt::requested(),
+                began.elapsed() < PROGRESS_TIMEOUT && !interrupt::requested(),
                 "no client got to work as {} within {} s",
                 self.name(),
-                PATIENCE.as_secs()
+                PROGRESS_TIMEOUT.as_secs()
             );
             self.bury(client).await?;
         }
@@ -144,7 +144,7 @@ impl Supervisor {
             if client.has_ended() {
                 client = self.replace(client).await?;
             }
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(CHECK_INTERVAL).await;
         }
         Ok(client)
     }
@@ -181,7 +181,7 @@ impl Supervisor {
     async fn await_fence(&self, zombie: Client) -> Result<()> {
         if !until(|| zombie.has_ended() || self.run.is_over()).await {
             self.run.fault(FaultKind::NotFenced, || {
-                let (name, seconds) = (self.name(), PATIENCE.as_secs());
+                let (name, seconds) = (self.name(), PROGRESS_TIMEOUT.as_secs());
                 format!("a zombie of {name} is at work {seconds} s after its successor began")
             });
         }
@@ -213,7 +213,7 @@ impl Supervisor {
             until(|| client.has_ended()).await,
             "a client of {} has stood still for {} s",
             self.name(),
-            PATIENCE.as_secs()
+            PROGRESS_TIMEOUT.as_secs()
         );
         let failed = |error: &anyhow::Error| {
             let what = || format!("{}: {error:#}", self.name());
@@ -227,10 +227,10 @@ impl Supervisor {
 async fn until(holds: impl Fn() -> bool) -> bool {
     let began = Instant::now();
     while !holds() {
-        if began.elapsed() > PATIENCE || interrupt::requested() {
+        if began.elapsed() > PROGRESS_TIMEOUT || interrupt::requested() {
             return false;
         }
-        tokio::time::sleep(LOOK / 4).await;
+        tokio::time::sleep(CHECK_INTERVAL / 4).await;
     }
     true
 }

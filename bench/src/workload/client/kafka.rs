@@ -31,13 +31,13 @@ use crate::plan::IN_FLIGHT;
 use crate::topics::Change;
 
 /// How long a broker may take to respond.
-const ANSWER: Duration = Duration::from_secs(30);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Timeout for DescribeConfigs.
 const SETTINGS: Duration = Duration::from_secs(10);
 /// Records of one poll, at most.
 const POLL_RECORDS: usize = 5_000;
 /// Backoff while the producer's queue is full.
-const ROOM: Duration = Duration::from_millis(1);
+const QUEUE_FULL_BACKOFF: Duration = Duration::from_millis(1);
 /// Producer queue size in KiB.
 const QUEUE_KIB: usize = 64 << 10;
 
@@ -65,18 +65,18 @@ impl ProducerContext<NoCustomPartitioner> for Acknowledgements {
     type DeliveryOpaque = usize;
 
     fn delivery(&self, result: &DeliveryResult<'_>, timed: usize) {
-        let told = &self.0;
+        let reported = &self.0;
         if let Err((error, _)) = result {
-            let mut failed = told.failed.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut failed = reported.failed.lock().unwrap_or_else(PoisonError::into_inner);
             failed.get_or_insert(error.clone());
         }
         if timed > 0 {
             let now = Instant::now();
-            let mut seen = told.timed.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut seen = reported.timed.lock().unwrap_or_else(PoisonError::into_inner);
             seen.push_back((timed, now));
         }
-        told.acknowledged.fetch_add(1, Ordering::Release);
-        told.news.notify_one();
+        reported.acknowledged.fetch_add(1, Ordering::Release);
+        reported.news.notify_one();
     }
 }
 
@@ -137,7 +137,7 @@ impl<'a> KafkaSender<'a> {
     }
 
     pub(crate) async fn prepare(&self, topic: &str) -> Result<()> {
-        let known = self.producer.client().fetch_metadata(Some(topic), ANSWER);
+        let known = self.producer.client().fetch_metadata(Some(topic), RESPONSE_TIMEOUT);
         known.context("no metadata of the topic")?;
         Ok(())
     }
@@ -165,7 +165,7 @@ impl<'a> KafkaSender<'a> {
                 Ok(()) => break,
                 Err((KafkaError::MessageProduction(RDKafkaErrorCode::QueueFull), back)) => {
                     record = back;
-                    tokio::time::sleep(ROOM).await;
+                    tokio::time::sleep(QUEUE_FULL_BACKOFF).await;
                 }
                 Err((error, _)) => {
                     let number = self.sent;
@@ -214,14 +214,14 @@ impl<'a> KafkaSender<'a> {
     }
 
     pub(crate) async fn take_all(&mut self) -> Result<()> {
-        let told = Arc::clone(&self.told);
+        let reported = Arc::clone(&self.told);
         loop {
-            let news = told.news.notified();
+            let news = reported.news.notified();
             self.take_ready().await?;
             if self.acknowledged == self.sent {
                 return Ok(());
             }
-            let waited = tokio::time::timeout(ANSWER, news).await;
+            let waited = tokio::time::timeout(RESPONSE_TIMEOUT, news).await;
             waited.with_context(|| {
                 format!(
                     "{} records were not acknowledged",
@@ -287,7 +287,7 @@ impl KafkaReceiver {
                 .all(|(new, old)| new.0 == old.0);
         if are_assigned {
             // Seeking is much faster than reassigning in librdkafka.
-            let sought = self.consumer.seek_partitions(list, ANSWER);
+            let sought = self.consumer.seek_partitions(list, RESPONSE_TIMEOUT);
             sought.context("cannot seek")?;
         } else {
             let assigned = self.consumer.assign(&list);
@@ -299,11 +299,11 @@ impl KafkaReceiver {
 
     pub(crate) async fn poll(
         &mut self,
-        patience: Duration,
+        timeout: Duration,
         mut take: impl FnMut(PartitionIndex, &[u8]),
     ) -> Result<Received> {
         let mut received = Received::default();
-        let mut next = tokio::time::timeout(patience, self.consumer.recv())
+        let mut next = tokio::time::timeout(timeout, self.consumer.recv())
             .await
             .ok();
         while let Some(message) = next {
@@ -330,8 +330,8 @@ impl KafkaReceiver {
     }
 
     /// librdkafka does not expose batches, so this counts records.
-    pub(crate) async fn poll_batches(&mut self, patience: Duration) -> Result<Received> {
-        self.poll(patience, |_, _| ()).await
+    pub(crate) async fn poll_batches(&mut self, timeout: Duration) -> Result<Received> {
+        self.poll(timeout, |_, _| ()).await
     }
 
     pub(crate) fn position(&self, partition: &TopicPartition) -> Result<Option<Offset>> {
@@ -342,7 +342,7 @@ impl KafkaReceiver {
     pub(crate) async fn ends(&self, partitions: &[TopicPartition]) -> Result<Vec<Offset>> {
         let end = |place: &TopicPartition| {
             let (topic, partition) = (&place.topic, place.partition.get());
-            leaders::end_of(self.consumer.client(), topic, partition, ANSWER)
+            leaders::end_of(self.consumer.client(), topic, partition, RESPONSE_TIMEOUT)
         };
         partitions.iter().map(end).collect()
     }
@@ -386,17 +386,17 @@ impl Levels {
 pub(crate) struct KafkaAdmin(AdminClient<DefaultClientContext>);
 
 impl KafkaAdmin {
-    pub(crate) fn new(servers: &str, patience: Duration) -> Result<Self> {
+    pub(crate) fn new(servers: &str, timeout: Duration) -> Result<Self> {
         let admin: AdminClient<DefaultClientContext> =
             config(servers).create().context("cannot start a client")?;
-        let answered = admin.inner().fetch_metadata(None, patience);
+        let answered = admin.inner().fetch_metadata(None, timeout);
         answered.context("cannot reach the brokers")?;
         Ok(Self(admin))
     }
 
     pub(crate) async fn topic(&self, name: &str) -> Result<Option<ExistingTopic>> {
-        let told = self.0.inner().fetch_metadata(None, ANSWER)?;
-        let Some(found) = told.topics().iter().find(|it| it.name() == name) else {
+        let reported = self.0.inner().fetch_metadata(None, RESPONSE_TIMEOUT)?;
+        let Some(found) = reported.topics().iter().find(|it| it.name() == name) else {
             return Ok(None);
         };
         let settings = self.settings(ResourceSpecifier::Topic(name)).await?;
@@ -416,8 +416,8 @@ impl KafkaAdmin {
     /// Detects the supported durabilities from the broker's reported settings. Creating a topic
     /// proves nothing, because some brokers accept unknown settings.
     pub(crate) async fn levels(&self) -> Result<Levels> {
-        let told = self.0.inner().fetch_metadata(None, ANSWER)?;
-        let broker = told.brokers().first().context("there is no broker")?.id();
+        let reported = self.0.inner().fetch_metadata(None, RESPONSE_TIMEOUT)?;
+        let broker = reported.brokers().first().context("there is no broker")?.id();
         let settings = self.settings(ResourceSpecifier::Broker(broker)).await?;
         let knows = |name| settings.as_ref().is_some_and(|it| it.get(name).is_some());
         Ok(if knows("log.durability") {
@@ -449,7 +449,7 @@ impl KafkaAdmin {
         ensure!(levels.have(topic.durability), "{}", levels.why());
         // As many replicas as the cluster gives by default, as in Corelog's own protocol. Not every
         // single broker understands -1 for that (KIP-464).
-        let brokers = self.0.inner().fetch_metadata(None, ANSWER)?.brokers().len();
+        let brokers = self.0.inner().fetch_metadata(None, RESPONSE_TIMEOUT)?.brokers().len();
         let replicas = TopicReplication::Fixed(if brokers > 1 { -1 } else { 1 });
         let new = NewTopic::new(topic.name, topic.partitions, replicas)
             .set("max.message.bytes", &largest);
@@ -460,25 +460,25 @@ impl KafkaAdmin {
             (Levels::WrittenAndSync, _) => new.set(FLUSH, NEVER),
             (Levels::Written, _) => new,
         };
-        let options = AdminOptions::new().operation_timeout(Some(ANSWER));
+        let options = AdminOptions::new().operation_timeout(Some(RESPONSE_TIMEOUT));
         let change = match self.topic(topic.name).await? {
             Some(_) => Change::CreateTaken,
             None => Change::Create,
         };
         let ask = || self.0.create_topics([&new], &options).map(outcome);
         change.carry_out(ask, code_of).await?;
-        leaders::wait_for_leaders(self.0.inner(), topic.name, topic.partitions, ANSWER)
+        leaders::wait_for_leaders(self.0.inner(), topic.name, topic.partitions, RESPONSE_TIMEOUT)
     }
 
     pub(crate) async fn delete_topic(&self, name: &str) -> Result<()> {
-        let options = AdminOptions::new().operation_timeout(Some(ANSWER));
+        let options = AdminOptions::new().operation_timeout(Some(RESPONSE_TIMEOUT));
         let ask = || self.0.delete_topics(&[name], &options).map(outcome);
         Change::Delete.carry_out(ask, code_of).await
     }
 }
 
-fn outcome(answer: KafkaResult<Vec<TopicResult>>) -> Result<()> {
-    for topic in answer? {
+fn outcome(response: KafkaResult<Vec<TopicResult>>) -> Result<()> {
+    for topic in response? {
         topic.map_err(|(_, code)| code)?;
     }
     Ok(())

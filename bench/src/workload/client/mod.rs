@@ -174,19 +174,19 @@ impl Receiver {
         each!(self, client => client.start_at(places).await)
     }
 
-    /// Gives each record's partition and value to `take`. Waits up to `patience` for the first.
+    /// Gives each record's partition and value to `take`. Waits up to `timeout` for the first.
     pub(crate) async fn poll(
         &mut self,
-        patience: Duration,
+        timeout: Duration,
         take: impl FnMut(PartitionIndex, &[u8]),
     ) -> Result<Received> {
-        each!(self, client => client.poll(patience, take).await)
+        each!(self, client => client.poll(timeout, take).await)
     }
 
     /// Reads without looking at records: whole batches where the client gives them, their CRC
     /// checked, whose bytes are counted then.
-    pub(crate) async fn poll_batches(&mut self, patience: Duration) -> Result<Received> {
-        each!(self, client => client.poll_batches(patience).await)
+    pub(crate) async fn poll_batches(&mut self, timeout: Duration) -> Result<Received> {
+        each!(self, client => client.poll_batches(timeout).await)
     }
 
     /// The offset of what comes next, once that is known.

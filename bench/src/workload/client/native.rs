@@ -186,13 +186,13 @@ impl NativeReceiver {
         Ok(())
     }
 
-    /// Gives each record's partition and value to `take`. Waits up to `patience` for the first.
+    /// Gives each record's partition and value to `take`. Waits up to `timeout` for the first.
     pub(crate) async fn poll(
         &mut self,
-        patience: Duration,
+        timeout: Duration,
         mut take: impl FnMut(PartitionIndex, &[u8]),
     ) -> Result<Received> {
-        let batches = self.0.poll_batches(patience, BATCHES).await;
+        let batches = self.0.poll_batches(timeout, BATCHES).await;
         let mut received = Received::default();
         for batch in batches.context("a consumer failed")? {
             let looked = batch.for_each_record(|record| {
@@ -208,8 +208,8 @@ impl NativeReceiver {
 
     /// Takes whole batches: validates them, their CRC included, and counts the records in them. The
     /// bytes are those of the batches.
-    pub(crate) async fn poll_batches(&mut self, patience: Duration) -> Result<Received> {
-        let batches = self.0.poll_batches(patience, BATCHES).await;
+    pub(crate) async fn poll_batches(&mut self, timeout: Duration) -> Result<Received> {
+        let batches = self.0.poll_batches(timeout, BATCHES).await;
         let mut received = Received::default();
         for batch in batches.context("a consumer failed")? {
             received.records += u64::from(batch.view().record_count());
@@ -239,9 +239,9 @@ impl NativeReceiver {
 pub(crate) struct NativeAdmin(Admin);
 
 impl NativeAdmin {
-    /// `patience`: how long brokers may take to respond each call.
-    pub(crate) async fn new(config: ClientConfig, patience: Duration) -> Result<Self> {
-        let config = config.set("default.api.timeout.ms", patience.as_millis());
+    /// `timeout`: how long brokers may take to respond each call.
+    pub(crate) async fn new(config: ClientConfig, timeout: Duration) -> Result<Self> {
+        let config = config.set("default.api.timeout.ms", timeout.as_millis());
         let admin = Admin::new(&config).await;
         Ok(Self(admin.context("cannot reach the brokers")?))
     }

@@ -26,20 +26,20 @@ use crate::latency::Latencies;
 use crate::plan::IN_FLIGHT;
 
 /// How long the servers may take to respond.
-const ANSWER: Duration = Duration::from_secs(30);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Messages that a consumer asks for at a time, at most, and their bytes.
 const PULL_RECORDS: usize = 5_000;
 const PULL_BYTES: usize = 8 << 20;
 
-async fn connect(servers: &str, patience: Duration, in_flight: usize) -> Result<Context> {
+async fn connect(servers: &str, timeout: Duration, in_flight: usize) -> Result<Context> {
     let addresses: Vec<&str> = servers.split(',').collect();
     let client = ConnectOptions::new()
         .name("corelog-bench")
-        .connection_timeout(patience)
+        .connection_timeout(timeout)
         .connect(&addresses[..])
         .await
         .context("cannot reach the servers")?;
-    let context = ContextBuilder::new().timeout(ANSWER);
+    let context = ContextBuilder::new().timeout(RESPONSE_TIMEOUT);
     Ok(context.max_ack_inflight(in_flight).build(client))
 }
 
@@ -73,7 +73,7 @@ impl<'a> NatsSender<'a> {
         let turn = (options.batch_size / options.record_size).max(1);
         let most_pending = IN_FLIGHT * turn;
         Ok(Self {
-            context: connect(servers, ANSWER, most_pending + 1).await?,
+            context: connect(servers, RESPONSE_TIMEOUT, most_pending + 1).await?,
             topic: (String::new(), Vec::new()),
             turn: turn as u64,
             pending: VecDeque::new(),
@@ -182,7 +182,7 @@ pub(crate) struct NatsReceiver {
 impl NatsReceiver {
     pub(crate) async fn new(servers: &str, record_size: usize) -> Result<Self> {
         Ok(Self {
-            context: connect(servers, ANSWER, 1).await?,
+            context: connect(servers, RESPONSE_TIMEOUT, 1).await?,
             places: Vec::new(),
             messages: SelectAll::new(),
             pull: (PULL_BYTES / record_size).clamp(1, PULL_RECORDS),
@@ -214,11 +214,11 @@ impl NatsReceiver {
 
     pub(crate) async fn poll(
         &mut self,
-        patience: Duration,
+        timeout: Duration,
         mut take: impl FnMut(PartitionIndex, &[u8]),
     ) -> Result<Received> {
         let mut received = Received::default();
-        let first = tokio::time::timeout(patience, self.messages.next()).await;
+        let first = tokio::time::timeout(timeout, self.messages.next()).await;
         let mut next = first.ok().flatten();
         while let Some((index, message)) = next {
             let message = message.context("a consumer failed")?;
@@ -237,8 +237,8 @@ impl NatsReceiver {
         Ok(received)
     }
 
-    pub(crate) async fn poll_batches(&mut self, patience: Duration) -> Result<Received> {
-        self.poll(patience, |_, _| ()).await
+    pub(crate) async fn poll_batches(&mut self, timeout: Duration) -> Result<Received> {
+        self.poll(timeout, |_, _| ()).await
     }
 
     pub(crate) fn position(&self, partition: &TopicPartition) -> Result<Option<Offset>> {
@@ -263,8 +263,8 @@ impl NatsReceiver {
 pub(crate) struct NatsAdmin(Context);
 
 impl NatsAdmin {
-    pub(crate) async fn new(servers: &str, patience: Duration) -> Result<Self> {
-        let context = connect(servers, patience, 1).await?;
+    pub(crate) async fn new(servers: &str, timeout: Duration) -> Result<Self> {
+        let context = connect(servers, timeout, 1).await?;
         // A server without JetStream takes connections as well.
         let first = context.stream_names().next().await.transpose();
         first.context("JetStream does not answer: start the server with --jetstream")?;
@@ -304,7 +304,7 @@ impl NatsAdmin {
 async fn partitions_of(context: &Context, topic: &str) -> Result<i32> {
     let stream = context.get_stream(name(topic, 0)).await;
     let stream = stream.context("the topic is not there")?;
-    let told = stream.cached_info().config.description.as_deref();
-    let told = told.and_then(|told| told.parse().ok());
-    told.context("the topic was not made by this run")
+    let reported = stream.cached_info().config.description.as_deref();
+    let reported = reported.and_then(|reported| reported.parse().ok());
+    reported.context("the topic was not made by this run")
 }

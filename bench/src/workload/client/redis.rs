@@ -20,17 +20,17 @@ use crate::latency::Latencies;
 use crate::plan::IN_FLIGHT;
 
 /// How long the server may take to respond.
-const ANSWER: Duration = Duration::from_secs(30);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Entries of one poll, at most, and the bytes of their values.
 const POLL_RECORDS: usize = 5_000;
 const POLL_BYTES: usize = 8 << 20;
 
-async fn connect(server: &str, patience: Duration) -> Result<MultiplexedConnection> {
+async fn connect(server: &str, timeout: Duration) -> Result<MultiplexedConnection> {
     let client = Client::open(format!("redis://{server}"))
         .with_context(|| format!("redis://{server} is no address of one server"))?;
     let config = AsyncConnectionConfig::new()
-        .set_connection_timeout(Some(patience))
-        .set_response_timeout(Some(ANSWER));
+        .set_connection_timeout(Some(timeout))
+        .set_response_timeout(Some(RESPONSE_TIMEOUT));
     let connection = client.get_multiplexed_async_connection_with_config(&config);
     connection.await.context("cannot reach the server")
 }
@@ -81,7 +81,7 @@ impl<'a> RedisSender<'a> {
         progress: &'a AtomicU64,
     ) -> Result<Self> {
         Ok(Self {
-            connection: connect(server, ANSWER).await?,
+            connection: connect(server, RESPONSE_TIMEOUT).await?,
             batch_size: options.batch_size,
             linger: Duration::from_millis(options.linger_ms.into()),
             topic: (String::new(), 1),
@@ -217,7 +217,7 @@ pub(crate) struct RedisReceiver {
 impl RedisReceiver {
     pub(crate) async fn new(server: &str, record_size: usize) -> Result<Self> {
         Ok(Self {
-            connection: connect(server, ANSWER).await?,
+            connection: connect(server, RESPONSE_TIMEOUT).await?,
             places: Vec::new(),
             count: (POLL_BYTES / record_size).clamp(1, POLL_RECORDS),
         })
@@ -230,15 +230,15 @@ impl RedisReceiver {
 
     pub(crate) async fn poll(
         &mut self,
-        patience: Duration,
+        timeout: Duration,
         mut take: impl FnMut(PartitionIndex, &[u8]),
     ) -> Result<Received> {
         let mut received = Received::default();
         let mut read = cmd("XREAD");
         // 0 would wait forever.
-        let patience_ms = u64::try_from(patience.as_millis()).unwrap_or(u64::MAX);
+        let timeout_ms = u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX);
         read.arg("COUNT").arg(self.count);
-        read.arg("BLOCK").arg(patience_ms.max(1)).arg("STREAMS");
+        read.arg("BLOCK").arg(timeout_ms.max(1)).arg("STREAMS");
         let keys: Vec<String> = self
             .places
             .iter()
@@ -274,8 +274,8 @@ impl RedisReceiver {
         Ok(received)
     }
 
-    pub(crate) async fn poll_batches(&mut self, patience: Duration) -> Result<Received> {
-        self.poll(patience, |_, _| ()).await
+    pub(crate) async fn poll_batches(&mut self, timeout: Duration) -> Result<Received> {
+        self.poll(timeout, |_, _| ()).await
     }
 
     pub(crate) fn position(&self, partition: &TopicPartition) -> Result<Option<Offset>> {
@@ -291,7 +291,7 @@ impl RedisReceiver {
             last.arg("+").arg("-").arg("COUNT").arg(1);
         }
         let mut connection = self.connection.clone();
-        let told: Vec<Value> = asking
+        let reported: Vec<Value> = asking
             .query_async(&mut connection)
             .await
             .context("cannot tell the ends of the partitions")?;
@@ -299,7 +299,7 @@ impl RedisReceiver {
             [] => Ok(Offset::ZERO),
             [entry, ..] => place_of(named(entry)?.0),
         };
-        told.iter().map(end).collect()
+        reported.iter().map(end).collect()
     }
 }
 
@@ -334,8 +334,8 @@ fn place_of(id: &[u8]) -> Result<Offset> {
 pub(crate) struct RedisAdmin(MultiplexedConnection);
 
 impl RedisAdmin {
-    pub(crate) async fn new(server: &str, patience: Duration) -> Result<Self> {
-        Ok(Self(connect(server, patience).await?))
+    pub(crate) async fn new(server: &str, timeout: Duration) -> Result<Self> {
+        Ok(Self(connect(server, timeout).await?))
     }
 
     /// Existing streams are never reused, because their entry ids are timestamps.
@@ -346,16 +346,16 @@ impl RedisAdmin {
     /// Derives the durability from the server-wide AOF settings.
     pub(crate) async fn durability(&self) -> Result<Durability> {
         let mut connection = self.0.clone();
-        let mut told = Vec::new();
+        let mut reported = Vec::new();
         for setting in ["appendonly", "appendfsync"] {
             let asking = cmd("CONFIG").arg("GET").arg(setting).take();
-            let answer: Vec<String> =
+            let response: Vec<String> =
                 asking.query_async(&mut connection).await.with_context(|| {
                     format!("cannot tell `{setting}`, which decides what is measured")
                 })?;
-            told.push(answer.into_iter().nth(1).unwrap_or_default());
+            reported.push(response.into_iter().nth(1).unwrap_or_default());
         }
-        Ok(match (told[0].as_str(), told[1].as_str()) {
+        Ok(match (reported[0].as_str(), reported[1].as_str()) {
             ("yes", "always") => Durability::Sync,
             // The AOF is written before the response, and fsynced later.
             ("yes", _) => Durability::Written,

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 
-use super::{GroupRun, LOOK, PATIENCE};
+use super::{GroupRun, CHECK_INTERVAL, TIMEOUT};
 
 /// How long to wait for a record in every partition. After that any record suffices, since large
 /// records are sent rarely.
@@ -38,11 +38,11 @@ pub(crate) async fn conduct(gathering: &GroupRun, stretch: Duration) -> Result<O
     };
     while !flows() && !gathering.is_broken_off() {
         ensure!(
-            began.elapsed() < 2 * PATIENCE,
+            began.elapsed() < 2 * TIMEOUT,
             "no record of the load reached the group within {} s",
-            2 * PATIENCE.as_secs()
+            2 * TIMEOUT.as_secs()
         );
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(CHECK_INTERVAL).await;
     }
     gathering.shares().watch(Instant::now());
     // The baseline is as long as the window that covers both rebalances, which are short by
@@ -82,12 +82,12 @@ async fn even(
             return Ok(Some(at.saturating_duration_since(since)));
         }
         ensure!(
-            began.elapsed() < PATIENCE,
+            began.elapsed() < TIMEOUT,
             "{} s after a member {what} the group is not stable again: {}",
-            PATIENCE.as_secs(),
+            TIMEOUT.as_secs(),
             gathering.shares().describe()
         );
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(CHECK_INTERVAL).await;
     }
     Ok(None)
 }
@@ -105,6 +105,6 @@ impl GroupRun {
 async fn go_on(gathering: &GroupRun, stretch: Duration) {
     let until = Instant::now() + stretch;
     while Instant::now() < until && !gathering.is_broken_off() {
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(CHECK_INTERVAL).await;
     }
 }

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 use corelog_client::PartitionIndex;
 
-use super::{GroupRun, LOOK};
+use super::{GroupRun, CHECK_INTERVAL};
 use crate::workload::client::Sender;
 use crate::workload::payload::{Epoch, Payloads, Stamp};
 
@@ -30,7 +30,7 @@ pub(crate) async fn send(
 ) -> Result<Sent> {
     sender.prepare(topic).await?;
     while !gathering.is_going() && !gathering.is_broken_off() {
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(CHECK_INTERVAL).await;
     }
     let partitions = gathering.stretches.len().max(1) as u64;
     let (began, epoch) = (Instant::now(), Epoch::now());
@@ -51,7 +51,7 @@ pub(crate) async fn send(
             sender.send(topic, Some(partition), value).await?;
         }
         sender.take_ready().await?;
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(CHECK_INTERVAL).await;
     }
     let elapsed = began.elapsed();
     sender.flush().await?;

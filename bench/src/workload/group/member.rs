@@ -9,7 +9,7 @@ use corelog_client::{
     ConsumerRecord, GroupConsumer, Listening, Rebalance, RebalanceListener, SeekTo, TopicPartition,
 };
 
-use super::{GroupRun, LOOK, PATIENCE};
+use super::{GroupRun, CHECK_INTERVAL, TIMEOUT};
 use crate::workload::consume::Consumed;
 use crate::workload::payload::Payloads;
 use crate::workload::tracker::RecordTracker;
@@ -67,7 +67,7 @@ impl<'a> Member<'a> {
             if self.gathering.is_broken_off() {
                 return Ok((self.consumed, self.tracker));
             }
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(CHECK_INTERVAL).await;
         }
         let joined = newcomer.joined.get_or_init(Instant::now);
         self.consumed.started = *joined;
@@ -93,15 +93,15 @@ impl<'a> Member<'a> {
             if gathering.is_broken_off() {
                 return Ok(false);
             }
-            if !gathering.begin_when_complete() && began.elapsed() > PATIENCE {
+            if !gathering.begin_when_complete() && began.elapsed() > TIMEOUT {
                 bail!(
                     "the group of {} is not complete after {} s: {}",
                     gathering.members,
-                    PATIENCE.as_secs(),
+                    TIMEOUT.as_secs(),
                     gathering.shares().describe()
                 );
             }
-            self.poll(LOOK).await?;
+            self.poll(CHECK_INTERVAL).await?;
         }
         self.consumed = Consumed::start();
         for partition in self.consumer.assignment() {

@@ -26,10 +26,10 @@ use crate::interrupt;
 use shares::GroupProgress;
 
 /// Poll interval for the shared state.
-const LOOK: Duration = Duration::from_millis(1);
+const CHECK_INTERVAL: Duration = Duration::from_millis(1);
 
 /// Timeout without progress.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// What all clients around one group share.
 pub(crate) struct GroupRun {
@@ -121,7 +121,7 @@ impl GroupRun {
             return false;
         }
         let shares = self.shares();
-        shares.delivered() >= self.sent.load(Ordering::Acquire) || shares.idle() > PATIENCE
+        shares.delivered() >= self.sent.load(Ordering::Acquire) || shares.idle() > TIMEOUT
     }
 }
 

@@ -2,15 +2,15 @@
 
 use corelog_protocol::TopicId;
 
-use crate::group_consumers::rig::{Fixture, Reader, shares, until};
+use crate::group_consumers::fixture::{Fixture, Reader, shares, until};
 
 const GROUP: &str = "order-processors";
 
 /// This many consumers, once the three partitions are theirs.
-async fn consumers(rig: &Fixture, count: usize, expected: &[usize]) -> Vec<Reader> {
+async fn consumers(fixture: &Fixture, count: usize, expected: &[usize]) -> Vec<Reader> {
     let mut readers = Vec::new();
     for _ in 0..count {
-        readers.push(rig.member(GROUP, "orders").await);
+        readers.push(fixture.member(GROUP, "orders").await);
     }
     until(&mut readers, |it| {
         shares(it, 3).as_deref() == Some(expected)
@@ -20,19 +20,19 @@ async fn consumers(rig: &Fixture, count: usize, expected: &[usize]) -> Vec<Reade
 }
 
 /// Appends this many records to each partition, and reads until everybody together has them.
-async fn fill_and_read(rig: &Fixture, topic: TopicId, readers: &mut [Reader], records: usize) {
+async fn fill_and_read(fixture: &Fixture, topic: TopicId, readers: &mut [Reader], records: usize) {
     let count = |it: &[Reader]| it.iter().map(|reader| reader.read.len()).sum::<usize>();
     let wanted = count(readers) + 3 * records;
-    rig.fill(topic, 0..3, records);
+    fixture.fill(topic, 0..3, records);
     until(readers, |it| count(it) >= wanted).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn three_consumers_on_three_partitions_read_one_each() {
-    let rig = Fixture::start();
-    let topic = rig.create("orders", 3);
-    let mut readers = consumers(&rig, 3, &[1, 1, 1]).await;
-    fill_and_read(&rig, topic, &mut readers, 10).await;
+    let fixture = Fixture::start();
+    let topic = fixture.create("orders", 3);
+    let mut readers = consumers(&fixture, 3, &[1, 1, 1]).await;
+    fill_and_read(&fixture, topic, &mut readers, 10).await;
     // Each partition is consumed by exactly one consumer.
     for reader in &readers {
         assert_eq!(reader.read.len(), 10);
@@ -46,15 +46,15 @@ async fn three_consumers_on_three_partitions_read_one_each() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_fourth_consumer_is_idle() {
-    let rig = Fixture::start();
-    let topic = rig.create("orders", 3);
-    let mut readers = consumers(&rig, 3, &[1, 1, 1]).await;
+    let fixture = Fixture::start();
+    let topic = fixture.create("orders", 3);
+    let mut readers = consumers(&fixture, 3, &[1, 1, 1]).await;
     let before: Vec<_> = readers.iter().map(Reader::assigned).collect();
-    readers.push(rig.member(GROUP, "orders").await);
-    while rig.describe(GROUP).members.len() < 4 {
+    readers.push(fixture.member(GROUP, "orders").await);
+    while fixture.describe(GROUP).members.len() < 4 {
         readers[3].turn().await;
     }
-    fill_and_read(&rig, topic, &mut readers, 10).await;
+    fill_and_read(&fixture, topic, &mut readers, 10).await;
     assert_eq!(shares(&readers, 3), Some(vec![0, 1, 1, 1]));
     assert!(readers[3].read.is_empty());
     // Nobody lost anything to it.
@@ -65,10 +65,10 @@ async fn a_fourth_consumer_is_idle() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn when_a_consumer_leaves_another_goes_on_with_its_partition() {
-    let rig = Fixture::start();
-    let topic = rig.create("orders", 3);
-    let mut readers = consumers(&rig, 4, &[0, 1, 1, 1]).await;
-    fill_and_read(&rig, topic, &mut readers, 5).await;
+    let fixture = Fixture::start();
+    let topic = fixture.create("orders", 3);
+    let mut readers = consumers(&fixture, 4, &[0, 1, 1, 1]).await;
+    fill_and_read(&fixture, topic, &mut readers, 5).await;
     let leaver = readers.iter().position(|it| !it.assigned().is_empty());
     let leaver = readers.remove(leaver.unwrap());
     let name = leaver.assigned()[0].clone();
@@ -79,7 +79,7 @@ async fn when_a_consumer_leaves_another_goes_on_with_its_partition() {
         reader.heard.clear();
     }
     until(&mut readers, |it| shares(it, 3) == Some(vec![1, 1, 1])).await;
-    fill_and_read(&rig, topic, &mut readers, 1).await;
+    fill_and_read(&fixture, topic, &mut readers, 1).await;
     // Nobody reads again what the one that left had committed, and the others notice nothing.
     for reader in &readers {
         assert_eq!(reader.read.len(), 1);
@@ -91,11 +91,11 @@ async fn when_a_consumer_leaves_another_goes_on_with_its_partition() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_group_reads_every_record() {
-    let rig = Fixture::start();
-    let topic = rig.create("orders", 3);
-    let mut readers = consumers(&rig, 2, &[1, 2]).await;
-    let mut other = vec![rig.member("order-analysts", "orders").await];
-    fill_and_read(&rig, topic, &mut readers, 4).await;
+    let fixture = Fixture::start();
+    let topic = fixture.create("orders", 3);
+    let mut readers = consumers(&fixture, 2, &[1, 2]).await;
+    let mut other = vec![fixture.member("order-analysts", "orders").await];
+    fill_and_read(&fixture, topic, &mut readers, 4).await;
     until(&mut other, |it| it[0].read.len() >= 12).await;
     for partition in ["orders-0", "orders-1", "orders-2"] {
         assert_eq!(other[0].offsets(partition), [0, 1, 2, 3]);

@@ -3,14 +3,14 @@
 use corelog_client::MorePartitions;
 use corelog_protocol::native::GroupState;
 
-use crate::group_consumers::rig::{Fixture, Reader, shares, until};
+use crate::group_consumers::fixture::{Fixture, Reader, shares, until};
 
 const GROUP: &str = "order-processors";
 
-async fn consumers(rig: &Fixture, count: usize) -> Vec<Reader> {
+async fn consumers(fixture: &Fixture, count: usize) -> Vec<Reader> {
     let mut readers = Vec::new();
     for _ in 0..count {
-        readers.push(rig.member(GROUP, "orders").await);
+        readers.push(fixture.member(GROUP, "orders").await);
     }
     let share = 6 / count;
     until(&mut readers, |it| shares(it, 6) == Some(vec![share; count])).await;
@@ -19,24 +19,24 @@ async fn consumers(rig: &Fixture, count: usize) -> Vec<Reader> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_steps_when_consumer_4_joins() {
-    let rig = Fixture::start();
-    let topic = rig.create("orders", 6);
-    let mut readers = consumers(&rig, 3).await;
+    let fixture = Fixture::start();
+    let topic = fixture.create("orders", 6);
+    let mut readers = consumers(&fixture, 3).await;
     let before: Vec<_> = readers.iter().map(Reader::assigned).collect();
-    let epoch = rig.describe(GROUP).epoch;
+    let epoch = fixture.describe(GROUP).epoch;
     for reader in &readers {
         reader.heard.clear();
     }
     // 1. It joins, and 3. the coordinator starts a rebalance: the group's epoch rises.
-    readers.push(rig.member(GROUP, "orders").await);
+    readers.push(fixture.member(GROUP, "orders").await);
     let mut fourth = readers.pop().unwrap();
     fourth.turn().await;
-    while rig.describe(GROUP).epoch == epoch {
+    while fixture.describe(GROUP).epoch == epoch {
         fourth.turn().await;
     }
     // 2. Consumers keep reading the partitions they retain, even before the others learn of the
     //    rebalance.
-    rig.fill(topic, 0..6, 1);
+    fixture.fill(topic, 0..6, 1);
     for reader in &mut readers {
         reader.until(|it| !it.read.is_empty()).await;
     }
@@ -57,7 +57,7 @@ async fn the_steps_when_consumer_4_joins() {
         }
     }
     // 5. Everybody consumes what is its own, and each record was read once.
-    rig.fill(topic, 0..6, 1);
+    fixture.fill(topic, 0..6, 1);
     until(&mut readers, |it| {
         it.iter().map(|reader| reader.read.len()).sum::<usize>() >= 12
     })
@@ -67,18 +67,18 @@ async fn the_steps_when_consumer_4_joins() {
         let all: Vec<i64> = readers.iter().flat_map(|it| it.offsets(&name)).collect();
         assert_eq!(all.len(), 2, "{name}: {all:?}");
     }
-    let group = rig.describe(GROUP);
+    let group = fixture.describe(GROUP);
     assert_eq!(group.state, GroupState::Stable);
     assert!(group.epoch > epoch);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn trigger_consumer_joins_group() {
-    let rig = Fixture::start();
-    rig.create("orders", 6);
-    let mut readers = consumers(&rig, 1).await;
+    let fixture = Fixture::start();
+    fixture.create("orders", 6);
+    let mut readers = consumers(&fixture, 1).await;
     readers[0].heard.clear();
-    readers.push(rig.member(GROUP, "orders").await);
+    readers.push(fixture.member(GROUP, "orders").await);
     until(&mut readers, |it| shares(it, 6) == Some(vec![3, 3])).await;
     let given = readers[1].assigned().join(" ");
     // What it keeps was never taken away from it.
@@ -88,19 +88,19 @@ async fn trigger_consumer_joins_group() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn trigger_consumer_leaves_group() {
-    let rig = Fixture::start();
-    rig.create("orders", 6);
-    let mut readers = consumers(&rig, 2).await;
+    let fixture = Fixture::start();
+    fixture.create("orders", 6);
+    let mut readers = consumers(&fixture, 2).await;
     readers.remove(0).consumer.close().await.unwrap();
     until(&mut readers, |it| shares(it, 6) == Some(vec![6])).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn trigger_new_partition_added_to_topic() {
-    let rig = Fixture::start();
-    let topic = rig.create("orders", 6);
-    let mut readers = consumers(&rig, 2).await;
-    let admin = rig.admin().await;
+    let fixture = Fixture::start();
+    let topic = fixture.create("orders", 6);
+    let mut readers = consumers(&fixture, 2).await;
+    let admin = fixture.admin().await;
     let more = MorePartitions {
         name: "orders".to_owned(),
         count: 8,
@@ -109,7 +109,7 @@ async fn trigger_new_partition_added_to_topic() {
         added.unwrap();
     }
     until(&mut readers, |it| shares(it, 8) == Some(vec![4, 4])).await;
-    rig.fill(topic, 6..8, 1);
+    fixture.fill(topic, 6..8, 1);
     until(&mut readers, |it| {
         it.iter().map(|reader| reader.read.len()).sum::<usize>() == 2
     })
@@ -118,15 +118,15 @@ async fn trigger_new_partition_added_to_topic() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn trigger_consumer_session_timeout() {
-    let rig = Fixture::start_where_members_die();
-    let topic = rig.create("orders", 6);
-    let mut readers = consumers(&rig, 2).await;
+    let fixture = Fixture::start_where_members_die();
+    let topic = fixture.create("orders", 6);
+    let mut readers = consumers(&fixture, 2).await;
     // Crash without leaving the group.
     drop(readers.remove(0));
     until(&mut readers, |it| shares(it, 6) == Some(vec![6])).await;
-    rig.fill(topic, 0..6, 1);
+    fixture.fill(topic, 0..6, 1);
     until(&mut readers, |it| it[0].read.len() == 6).await;
-    let metrics = rig.metrics();
+    let metrics = fixture.metrics();
     assert_eq!(metrics.sum("corelog_group_members_fenced_total", ""), 1.0);
     assert_eq!(metrics.sum("corelog_groups", ""), 1.0);
 }

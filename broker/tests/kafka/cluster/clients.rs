@@ -100,15 +100,15 @@ fn each_leader_serves_and_the_others_name_it(cluster: &Cluster, seen: &MetadataV
             |node, host: &str, port: i32| (node, format!("{host}:{port}").parse().unwrap());
         let body = wrong.ask(KafkaApi::Produce, 10, &produce);
         let response = ProduceResponse::decode(&body, 10).unwrap();
-        let told = &response.responses[0].partition_responses[0];
+        let reported = &response.responses[0].partition_responses[0];
         let named = response
             .node_endpoints
             .iter()
             .map(|it| endpoint(it.node_id, it.host, it.port));
         assert_eq!(
             (
-                code(told.error_code),
-                told.current_leader.leader_id,
+                code(reported.error_code),
+                reported.current_leader.leader_id,
                 named.collect()
             ),
             expected
@@ -118,15 +118,15 @@ fn each_leader_serves_and_the_others_name_it(cluster: &Cluster, seen: &MetadataV
         fetch.topics[0].partitions[0].partition = partition;
         let body = wrong.ask(KafkaApi::Fetch, 16, &fetch);
         let response = FetchResponse::decode(&body, 16).unwrap();
-        let told = &response.responses[0].partitions[0];
+        let reported = &response.responses[0].partitions[0];
         let named = response
             .node_endpoints
             .iter()
             .map(|it| endpoint(it.node_id, it.host, it.port));
         assert_eq!(
             (
-                code(told.error_code),
-                told.current_leader.leader_id,
+                code(reported.error_code),
+                reported.current_leader.leader_id,
                 named.collect()
             ),
             expected
@@ -175,7 +175,7 @@ fn ask_coordinator(client: &mut KafkaClient, key_type: i8, key: &str) -> ErrorCo
 }
 
 fn coordinators_are_on_all_brokers(cluster: &Cluster, seen: &MetadataView) {
-    for (key_type, answer) in [
+    for (key_type, response) in [
         (GROUP, ErrorCode::UnknownMemberId),
         (TRANSACTION, ErrorCode::None),
     ] {
@@ -189,7 +189,7 @@ fn coordinators_are_on_all_brokers(cluster: &Cluster, seen: &MetadataView) {
         );
         for (key, node) in found {
             let mut right = KafkaClient::connect(seen.address(node));
-            until(|| ask_coordinator(&mut right, key_type, key) == answer);
+            until(|| ask_coordinator(&mut right, key_type, key) == response);
             let mut wrong = connect(cluster, if node == 1 { 3 } else { 1 });
             until(|| ask_coordinator(&mut wrong, key_type, key) == ErrorCode::NotCoordinator);
         }

@@ -39,12 +39,12 @@ impl MetadataView {
     /// Makes the topic, if it is not there.
     fn at(client: &mut KafkaClient, topic: &str) -> Self {
         let body = client.ask(KafkaApi::Metadata, 12, &metadata_of(topic));
-        let told = MetadataResponse::decode(&body, 12).unwrap();
-        let nodes = told.brokers.iter().map(|it| {
+        let reported = MetadataResponse::decode(&body, 12).unwrap();
+        let nodes = reported.brokers.iter().map(|it| {
             let address = format!("{}:{}", it.host, it.port).parse().unwrap();
             (it.node_id, address, it.rack.map(str::to_owned))
         });
-        let partitions = told.topics[0].partitions.iter();
+        let partitions = reported.topics[0].partitions.iter();
         let partitions = partitions.map(|it| {
             (
                 code(it.error_code),
@@ -53,9 +53,9 @@ impl MetadataView {
             )
         });
         assert!(
-            told.brokers
+            reported.brokers
                 .iter()
-                .any(|it| it.node_id == told.controller_id)
+                .any(|it| it.node_id == reported.controller_id)
         );
         Self {
             nodes: nodes.collect(),

@@ -96,7 +96,7 @@ fn brokers_share_their_defaults_and_take_settings_for_each_other(cluster: &Clust
 
     let overruled = if shared == "1000000" { 3 } else { 1 };
     let warning = format!("not this broker's: log.retention.ms={shared}");
-    until(|| cluster.broker(overruled).said().contains(&warning));
+    until(|| cluster.broker(overruled).stderr_text().contains(&warning));
 
     let change = [("log.retention.ms", 0, Some("7000"))];
     assert_eq!(
@@ -122,9 +122,9 @@ fn quorum(client: &mut KafkaClient) -> [Vec<(i32, TopicId)>; 2] {
     };
     let body = client.ask(KafkaApi::DescribeQuorum, 2, &request);
     let response = DescribeQuorumResponse::decode(&body, 2).unwrap();
-    let told = &response.topics[0].partitions[0];
+    let reported = &response.topics[0].partitions[0];
     let member = |it: &ReplicaState| (it.replica_id, it.replica_directory_id);
-    [&told.current_voters, &told.observers].map(|members| members.iter().map(member).collect())
+    [&reported.current_voters, &reported.observers].map(|members| members.iter().map(member).collect())
 }
 
 fn ids(members: &[(i32, TopicId)]) -> Vec<i32> {

@@ -51,9 +51,9 @@ fn fetch(cluster: &Cluster, broker: i32, rack_id: &str, offset: i64) -> (ErrorCo
     };
     let body = client.ask(KafkaApi::Fetch, 11, &request);
     let response = FetchResponse::decode(&body, 11).unwrap();
-    let told = &response.responses[0].partitions[0];
+    let reported = &response.responses[0].partitions[0];
     let records = values_in(&client.fetch_in(11, &request).1).len();
-    (code(told.error_code), told.preferred_read_replica, records)
+    (code(reported.error_code), reported.preferred_read_replica, records)
 }
 
 #[test]

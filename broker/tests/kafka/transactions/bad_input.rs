@@ -18,8 +18,8 @@ use crate::kafka::client::produce_of;
 
 #[test]
 fn an_id_needs_a_name_and_a_time_out_within_the_maximum() {
-    let folder = TempDir::new().unwrap();
-    let broker = start(folder.path());
+    let dir = TempDir::new().unwrap();
+    let broker = start(dir.path());
     let mut producer = Producer::connect(broker.kafka(), "writer", V2);
     for timeout_ms in [i32::MIN, -1, 0, 900_001, i32::MAX] {
         let error = producer.init(timeout_ms);
@@ -48,8 +48,8 @@ fn an_id_needs_a_name_and_a_time_out_within_the_maximum() {
 
 #[test]
 fn ids_and_epochs_that_were_never_given_out_write_nothing() {
-    let folder = TempDir::new().unwrap();
-    let broker = start(folder.path());
+    let dir = TempDir::new().unwrap();
+    let broker = start(dir.path());
     for versions in [V1, V2] {
         let real = Producer::new(&broker, "writer", versions);
         let (unknown, fenced) = (
@@ -87,8 +87,8 @@ fn ids_and_epochs_that_were_never_given_out_write_nothing() {
 
 #[test]
 fn a_transaction_without_data_is_no_commit() {
-    let folder = TempDir::new().unwrap();
-    let broker = start(folder.path());
+    let dir = TempDir::new().unwrap();
+    let broker = start(dir.path());
     let mut older = Producer::new(&broker, "older", V1);
     assert_eq!(
         [older.end(true), older.end(false)],
@@ -111,8 +111,8 @@ fn a_transaction_without_data_is_no_commit() {
 
 #[test]
 fn partitions_are_added_all_or_none_and_only_those_are_written_to() {
-    let folder = TempDir::new().unwrap();
-    let broker = start(folder.path());
+    let dir = TempDir::new().unwrap();
+    let broker = start(dir.path());
     let mut producer = Producer::new(&broker, "writer", V1);
     let named = [
         (TOPIC, 0),
@@ -144,8 +144,8 @@ fn partitions_are_added_all_or_none_and_only_those_are_written_to() {
 
 #[test]
 fn sequences_begin_at_zero_in_every_epoch_and_leave_no_gap() {
-    let folder = TempDir::new().unwrap();
-    let broker = start(folder.path());
+    let dir = TempDir::new().unwrap();
+    let broker = start(dir.path());
     let mut producer = Producer::new(&broker, "writer", V2);
     for value in ["first", "second"] {
         for sequence in [1, i32::MAX] {
@@ -169,8 +169,8 @@ fn sequences_begin_at_zero_in_every_epoch_and_leave_no_gap() {
 
 #[test]
 fn a_transaction_is_not_written_without_acknowledgements() {
-    let folder = TempDir::new().unwrap();
-    let broker = start(folder.path());
+    let dir = TempDir::new().unwrap();
+    let broker = start(dir.path());
     let mut producer = Producer::new(&broker, "writer", V2);
     let batch = producer.batch(0, "value");
     let request = ProduceRequest {
@@ -193,8 +193,8 @@ fn a_transaction_is_not_written_without_acknowledgements() {
 
 #[test]
 fn no_client_writes_markers_or_a_coordinator_s_records_by_itself() {
-    let folder = TempDir::new().unwrap();
-    let broker = start(folder.path());
+    let dir = TempDir::new().unwrap();
+    let broker = start(dir.path());
     let mut producer = Producer::new(&broker, "writer", V2);
     producer.write(0, "open");
     let marker = EndMarker {

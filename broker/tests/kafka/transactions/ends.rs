@@ -12,8 +12,8 @@ use crate::kafka::KafkaClient;
 
 #[test]
 fn clients_are_told_that_they_may_speak_the_newer_protocol() {
-    let folder = TempDir::new().unwrap();
-    let broker = start(folder.path());
+    let dir = TempDir::new().unwrap();
+    let broker = start(dir.path());
     let request = ApiVersionsRequest {
         client_software_name: "test",
         client_software_version: "1",
@@ -33,8 +33,8 @@ fn clients_are_told_that_they_may_speak_the_newer_protocol() {
 #[test]
 fn a_transaction_is_seen_whole_or_not_at_all() {
     for versions in [OLDEST, V1, V2] {
-        let folder = TempDir::new().unwrap();
-        let broker = start(folder.path());
+        let dir = TempDir::new().unwrap();
+        let broker = start(dir.path());
         let mut reader = Reader::new(&broker);
         let mut producer = Producer::new(&broker, "writer", versions);
         let epoch = producer.epoch;
@@ -68,8 +68,8 @@ fn a_transaction_is_seen_whole_or_not_at_all() {
 #[test]
 fn what_is_repeated_is_answered_as_before_and_done_once() {
     for versions in [V1, V2] {
-        let folder = TempDir::new().unwrap();
-        let broker = start(folder.path());
+        let dir = TempDir::new().unwrap();
+        let broker = start(dir.path());
         let mut producer = Producer::new(&broker, "writer", versions);
         let batch = producer.batch(0, "once");
         producer.write(0, "once");
@@ -97,8 +97,8 @@ fn the_next_owner_of_an_id_aborts_what_is_open_and_fences_the_one_before() {
         (V1, ErrorCode::ProducerFenced),
         (V2, ErrorCode::ProducerFenced),
     ] {
-        let folder = TempDir::new().unwrap();
-        let broker = start(folder.path());
+        let dir = TempDir::new().unwrap();
+        let broker = start(dir.path());
         let mut zombie = Producer::new(&broker, "writer", versions);
         zombie.write(0, "zombie");
         zombie.write_offset(7);
@@ -128,8 +128,8 @@ fn the_next_owner_of_an_id_aborts_what_is_open_and_fences_the_one_before() {
 #[test]
 fn a_transaction_that_outlasts_its_time_out_is_aborted_and_its_producer_may_go_on() {
     for versions in [V1, V2] {
-        let folder = TempDir::new().unwrap();
-        let broker = start(folder.path());
+        let dir = TempDir::new().unwrap();
+        let broker = start(dir.path());
         let mut reader = Reader::new(&broker);
         let mut producer = Producer::connect(broker.kafka(), "slow", versions);
         // On a busy machine the time may be over before the record is written.

@@ -21,8 +21,8 @@ fn reconnected(producer: &Producer, broker: &BrokerProcess, skip_a_core: bool) -
 
 #[test]
 fn a_late_end_does_not_end_the_next_transaction() {
-    let folder = TempDir::new().unwrap();
-    let broker = start(folder.path());
+    let dir = TempDir::new().unwrap();
+    let broker = start(dir.path());
     let mut reader = Reader::new(&broker);
     for (partition, versions, skip_a_core) in [(0, V1, false), (1, V1, true), (2, V2, false)] {
         let mut old = Producer::new(&broker, "writer", versions);
@@ -44,8 +44,8 @@ fn a_late_end_does_not_end_the_next_transaction() {
 
 #[test]
 fn late_partitions_begin_no_transaction() {
-    let folder = TempDir::new().unwrap();
-    let broker = start(folder.path());
+    let dir = TempDir::new().unwrap();
+    let broker = start(dir.path());
     let mut first = Producer::new(&broker, "writer", V1);
     let mut second = first.reconnected(&broker);
     second.write(0, "value");
@@ -60,8 +60,8 @@ fn late_partitions_begin_no_transaction() {
 
 #[test]
 fn late_offsets_are_not_committed_with_the_next_transaction() {
-    let folder = TempDir::new().unwrap();
-    let broker = start(folder.path());
+    let dir = TempDir::new().unwrap();
+    let broker = start(dir.path());
     let mut reader = Reader::new(&broker);
     for (base, versions, skip_a_core) in [(0, V1, false), (100, V1, true), (200, V2, false)] {
         let mut old = Producer::new(&broker, "writer", versions);
@@ -83,8 +83,8 @@ fn late_offsets_are_not_committed_with_the_next_transaction() {
 /// A late batch would open a hanging transaction (KIP-890).
 #[test]
 fn a_late_batch_opens_no_transaction() {
-    let folder = TempDir::new().unwrap();
-    let broker = start(folder.path());
+    let dir = TempDir::new().unwrap();
+    let broker = start(dir.path());
     let mut reader = Reader::new(&broker);
     for (partition, versions, error) in [
         (0, V1, ErrorCode::InvalidTxnState),
@@ -102,8 +102,8 @@ fn a_late_batch_opens_no_transaction() {
 
 #[test]
 fn a_standby_that_connected_long_ago_takes_over() {
-    let folder = TempDir::new().unwrap();
-    let broker = start(folder.path());
+    let dir = TempDir::new().unwrap();
+    let broker = start(dir.path());
     let mut standby = Producer::connect(broker.kafka(), "writer", V1);
     let mut active = Producer::new(&broker, "writer", V1);
     active.write(0, "active");

@@ -25,21 +25,21 @@ const SETTINGS: &str = "\
     group.initial.rebalance.delay.ms = 0\n";
 
 /// A broker of two cores with an empty [`TOPIC`]. `settings` go beside the usual ones.
-fn start_with(folder: &Path, settings: &str) -> BrokerProcess {
-    let broker = BrokerProcess::start_with(folder, 2, &format!("{SETTINGS}{settings}"));
+fn start_with(dir: &Path, settings: &str) -> BrokerProcess {
+    let broker = BrokerProcess::start_with(dir, 2, &format!("{SETTINGS}{settings}"));
     let topic = NewTopicBuilder::new(TOPIC, PARTITIONS);
     broker.connect().create_topic(topic);
     broker
 }
 
-fn start(folder: &Path) -> BrokerProcess {
-    start_with(folder, "")
+fn start(dir: &Path) -> BrokerProcess {
+    start_with(dir, "")
 }
 
 /// Kills the broker, and starts it again with one core.
-fn crash(broker: BrokerProcess, folder: &Path) -> BrokerProcess {
+fn crash(broker: BrokerProcess, dir: &Path) -> BrokerProcess {
     broker.kill();
-    BrokerProcess::start_with(folder, 1, SETTINGS)
+    BrokerProcess::start_with(dir, 1, SETTINGS)
 }
 
 fn code(number: i16) -> ErrorCode {
@@ -47,10 +47,10 @@ fn code(number: i16) -> ErrorCode {
 }
 
 /// Retries while the coordinator is busy, as real clients do.
-fn patiently<T>(mut ask: impl FnMut() -> (ErrorCode, T)) -> (ErrorCode, T) {
-    let mut answer = None;
+fn with_retries<T>(mut ask: impl FnMut() -> (ErrorCode, T)) -> (ErrorCode, T) {
+    let mut response = None;
     until(|| {
-        let (error, _) = answer.insert(ask());
+        let (error, _) = response.insert(ask());
         !matches!(
             error,
             ErrorCode::CoordinatorLoadInProgress
@@ -59,5 +59,5 @@ fn patiently<T>(mut ask: impl FnMut() -> (ErrorCode, T)) -> (ErrorCode, T) {
                 | ErrorCode::NotEnoughReplicas
         )
     });
-    answer.unwrap()
+    response.unwrap()
 }

@@ -11,15 +11,15 @@ use tempfile::TempDir;
 
 use super::producer::{GROUP, OLDEST, Producer, V1, V2};
 use super::reader::Reader;
-use super::{PARTITIONS, TOPIC, code, patiently, start};
+use super::{PARTITIONS, TOPIC, code, with_retries, start};
 
 const FIRST_WITH_ALL_TOPICS: i16 = 2;
 const FIRST_WITH_REQUIRE_STABLE: i16 = 7;
 
 #[test]
 fn offsets_count_once_their_transaction_is_committed() {
-    let folder = TempDir::new().unwrap();
-    let broker = start(folder.path());
+    let dir = TempDir::new().unwrap();
+    let broker = start(dir.path());
     let mut reader = Reader::new(&broker);
     for (offset, versions) in [(10, OLDEST), (20, V1), (30, V2)] {
         let mut producer = Producer::new(&broker, "writer", versions);
@@ -34,8 +34,8 @@ fn offsets_count_once_their_transaction_is_committed() {
 
 #[test]
 fn every_version_of_offset_fetch_hides_pending_offsets_and_says_so_if_asked() {
-    let folder = TempDir::new().unwrap();
-    let broker = start(folder.path());
+    let dir = TempDir::new().unwrap();
+    let broker = start(dir.path());
     let mut reader = Reader::new(&broker);
     let mut producer = Producer::new(&broker, "writer", V2);
     for (before, pending) in [(-1, 10), (10, 20)] {
@@ -57,9 +57,9 @@ fn every_version_of_offset_fetch_hides_pending_offsets_and_says_so_if_asked() {
 }
 
 #[test]
-fn what_is_not_there_is_refused_partition_by_partition() {
-    let folder = TempDir::new().unwrap();
-    let broker = start(folder.path());
+fn what_is_not_there_is_rejected_partition_by_partition() {
+    let dir = TempDir::new().unwrap();
+    let broker = start(dir.path());
     let mut reader = Reader::new(&broker);
     let mut producer = Producer::new(&broker, "writer", V2);
     for (version, unknown_topic) in [
@@ -98,9 +98,9 @@ fn as_member(producer: &mut Producer, topic_id: TopicId, member: &str, epoch: i3
 }
 
 #[test]
-fn a_classic_group_that_moved_on_refuses_offsets() {
-    let folder = TempDir::new().unwrap();
-    let broker = start(folder.path());
+fn a_classic_group_that_moved_on_rejects_offsets() {
+    let dir = TempDir::new().unwrap();
+    let broker = start(dir.path());
     let mut reader = Reader::new(&broker);
     let request = JoinGroupRequest {
         group_id: GROUP,
@@ -113,7 +113,7 @@ fn a_classic_group_that_moved_on_refuses_offsets() {
         }],
         ..Default::default()
     };
-    let (error, (member, generation)) = patiently(|| {
+    let (error, (member, generation)) = with_retries(|| {
         let body = reader.client.ask(KafkaApi::JoinGroup, 3, &request);
         let joined = JoinGroupResponse::decode(&body, 3).unwrap();
         let member = (joined.member_id.to_owned(), joined.generation_id);
@@ -135,9 +135,9 @@ fn a_classic_group_that_moved_on_refuses_offsets() {
 }
 
 #[test]
-fn a_consumer_group_that_moved_on_refuses_offsets() {
-    let folder = TempDir::new().unwrap();
-    let broker = start(folder.path());
+fn a_consumer_group_that_moved_on_rejects_offsets() {
+    let dir = TempDir::new().unwrap();
+    let broker = start(dir.path());
     let mut reader = Reader::new(&broker);
     let mut producer = Producer::new(&broker, "writer", V2);
     let gone = as_member(&mut producer, reader.topic_id, "member", 1);
@@ -150,7 +150,7 @@ fn a_consumer_group_that_moved_on_refuses_offsets() {
         topic_partitions: Some(Vec::new()),
         ..Default::default()
     };
-    let (error, epoch) = patiently(|| {
+    let (error, epoch) = with_retries(|| {
         let body = reader
             .client
             .ask(KafkaApi::ConsumerGroupHeartbeat, 1, &request);

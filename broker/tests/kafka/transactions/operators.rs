@@ -18,13 +18,13 @@ use tempfile::TempDir;
 
 use super::producer::{Producer, TIMEOUT_MS, V1, V2};
 use super::reader::Reader;
-use super::{PARTITIONS, TOPIC, code, patiently, start, start_with};
+use super::{PARTITIONS, TOPIC, code, with_retries, start, start_with};
 use crate::harness::until;
 use crate::kafka::KafkaClient;
 
 /// The error, and each id with its state.
 fn list(client: &mut KafkaClient, request: &ListTransactionsRequest<'_>) -> (ErrorCode, String) {
-    patiently(|| {
+    with_retries(|| {
         let body = client.ask(KafkaApi::ListTransactions, 2, request);
         let response = ListTransactionsResponse::decode(&body, 2).unwrap();
         let listed = response.transaction_states.iter();
@@ -37,8 +37,8 @@ fn list(client: &mut KafkaClient, request: &ListTransactionsRequest<'_>) -> (Err
 
 #[test]
 fn transactions_are_listed_by_state_producer_age_and_pattern() {
-    let folder = TempDir::new().unwrap();
-    let broker = start(folder.path());
+    let dir = TempDir::new().unwrap();
+    let broker = start(dir.path());
     let mut client = KafkaClient::connect(broker.kafka());
     let all = ListTransactionsRequest::default;
     assert_eq!(list(&mut client, &all()), (ErrorCode::None, String::new()));
@@ -85,8 +85,8 @@ fn transactions_are_listed_by_state_producer_age_and_pattern() {
 
 #[test]
 fn each_node_coordinates_and_lists_the_ids_of_its_own_core() {
-    let folder = TempDir::new().unwrap();
-    let broker = start_with(folder.path(), "kafka.shard.listeners = true\n");
+    let dir = TempDir::new().unwrap();
+    let broker = start_with(dir.path(), "kafka.shard.listeners = true\n");
     // One for each partition of the coordinators' topic.
     let names = ["a", "b", "c", "d"];
     let request = FindCoordinatorRequest {
@@ -120,8 +120,8 @@ fn each_node_coordinates_and_lists_the_ids_of_its_own_core() {
 
 #[test]
 fn a_transaction_is_described_with_its_partitions() {
-    let folder = TempDir::new().unwrap();
-    let broker = start(folder.path());
+    let dir = TempDir::new().unwrap();
+    let broker = start(dir.path());
     let mut producer = Producer::new(&broker, "writer", V2);
     producer.write(2, "value");
     producer.write(0, "value");
@@ -129,7 +129,7 @@ fn a_transaction_is_described_with_its_partitions() {
     let request = DescribeTransactionsRequest {
         transactional_ids: vec!["writer", "", "writer", "nobody"],
     };
-    let (_, body) = patiently(|| {
+    let (_, body) = with_retries(|| {
         let body = producer
             .client
             .ask(KafkaApi::DescribeTransactions, 0, &request);
@@ -177,8 +177,8 @@ fn only_producer(client: &mut KafkaClient, partition: i32) -> ProducerState {
 
 #[test]
 fn a_partition_tells_where_a_producer_s_open_transaction_begins() {
-    let folder = TempDir::new().unwrap();
-    let broker = start(folder.path());
+    let dir = TempDir::new().unwrap();
+    let broker = start(dir.path());
     let mut reader = Reader::new(&broker);
     let mut producer = Producer::new(&broker, "writer", V2);
     producer.write(0, "value");
@@ -203,8 +203,8 @@ fn a_partition_tells_where_a_producer_s_open_transaction_begins() {
 
 #[test]
 fn a_client_s_marker_may_only_abort_and_aborts_the_whole_transaction() {
-    let folder = TempDir::new().unwrap();
-    let broker = start(folder.path());
+    let dir = TempDir::new().unwrap();
+    let broker = start(dir.path());
     let mut reader = Reader::new(&broker);
     for (version, versions) in [(1, V1), (2, V2)] {
         let mut producer = Producer::new(&broker, "writer", versions);
@@ -257,8 +257,8 @@ fn a_client_s_marker_may_only_abort_and_aborts_the_whole_transaction() {
 
 #[test]
 fn one_request_is_told_of_2000_ids_and_writes_as_many_markers() {
-    let folder = TempDir::new().unwrap();
-    let broker = start(folder.path());
+    let dir = TempDir::new().unwrap();
+    let broker = start(dir.path());
     let mut client = KafkaClient::connect(broker.kafka());
     let names: Vec<_> = (0..=2000).map(|number| number.to_string()).collect();
     let request = DescribeTransactionsRequest {

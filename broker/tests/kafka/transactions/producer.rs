@@ -18,7 +18,7 @@ use corelog_protocol::kafka::{KafkaApi, KafkaMessage};
 use corelog_protocol::record::{BatchBuilder, ProducerStamp};
 use corelog_protocol::{Compression, ErrorCode, ProducerEpoch, ProducerId, Sequence, Timestamp};
 
-use super::{TOPIC, code, patiently};
+use super::{TOPIC, code, with_retries};
 use crate::harness::BrokerProcess;
 use crate::kafka::KafkaClient;
 use crate::kafka::client::produce_of;
@@ -110,7 +110,7 @@ impl Producer {
             producer_id: self.id,
             producer_epoch: self.epoch,
         };
-        let (error, given) = patiently(|| {
+        let (error, given) = with_retries(|| {
             let body = self.client.ask(KafkaApi::InitProducerId, version, &request);
             let response = InitProducerIdResponse::decode(&body, version).unwrap();
             (code(response.error_code), response)
@@ -141,7 +141,7 @@ impl Producer {
             producer_epoch: self.epoch,
             topics: topics.collect(),
         };
-        let (_, errors) = patiently(|| {
+        let (_, errors) = with_retries(|| {
             let body = self
                 .client
                 .ask(KafkaApi::AddPartitionsToTxn, version, &request);
@@ -174,7 +174,7 @@ impl Producer {
             let response = AddOffsetsToTxnResponse::decode(&body, version).unwrap();
             (code(response.error_code), ())
         };
-        patiently(ask).0
+        with_retries(ask).0
     }
 
     /// The next batch for a partition: one record.
@@ -198,7 +198,7 @@ impl Producer {
             transactional_id: Some(self.name),
             ..produce_of(acks, TOPIC, partition, batch)
         };
-        patiently(|| {
+        with_retries(|| {
             let body = self.client.ask(KafkaApi::Produce, version, &request);
             let response = ProduceResponse::decode(&body, version).unwrap();
             let produced = &response.responses[0].partition_responses[0];
@@ -245,7 +245,7 @@ impl Producer {
     /// Sends TxnOffsetCommit without AddOffsetsToTxn. Returns each partition's error.
     pub(super) fn send_offsets(&mut self, request: &TxnOffsetCommitRequest<'_>) -> Vec<ErrorCode> {
         let version = self.versions.offsets;
-        let (_, errors) = patiently(|| {
+        let (_, errors) = with_retries(|| {
             let body = self.client.ask(KafkaApi::TxnOffsetCommit, version, request);
             let response = TxnOffsetCommitResponse::decode(&body, version).unwrap();
             let partitions = response.topics.iter().flat_map(|it| &it.partitions);
@@ -275,7 +275,7 @@ impl Producer {
             producer_epoch: self.epoch,
             committed,
         };
-        let (error, next) = patiently(|| {
+        let (error, next) = with_retries(|| {
             let body = self.client.ask(KafkaApi::EndTxn, version, &request);
             let response = EndTxnResponse::decode(&body, version).unwrap();
             (code(response.error_code), response)

@@ -13,7 +13,7 @@ use corelog_protocol::record::{EndMarker, split_batches};
 use corelog_protocol::{ErrorCode, TopicId, TransactionOutcome};
 
 use super::producer::GROUP;
-use super::{TOPIC, code, patiently};
+use super::{TOPIC, code, with_retries};
 use crate::harness::{BrokerProcess, until, values_in};
 use crate::kafka::KafkaClient;
 use crate::kafka::client::fetch_of;
@@ -151,7 +151,7 @@ impl Reader {
             groups: vec![other, group],
             require_stable: stable,
         };
-        patiently(|| {
+        with_retries(|| {
             let body = self.client.ask(KafkaApi::OffsetFetch, version, &request);
             let response = OffsetFetchResponse::decode(&body, version).unwrap();
             let (error, offset) = match response.groups.get(1) {

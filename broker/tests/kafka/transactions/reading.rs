@@ -19,8 +19,8 @@ use crate::harness::{BrokerProcess, NewTopicBuilder, batch_of, until};
 
 #[test]
 fn committed_readers_end_where_the_first_open_transaction_begins() {
-    let folder = TempDir::new().unwrap();
-    let broker = start(folder.path());
+    let dir = TempDir::new().unwrap();
+    let broker = start(dir.path());
     let mut reader = Reader::new(&broker);
     let mut open = Producer::new(&broker, "open", V2);
     let mut aborted = Producer::new(&broker, "aborted", V1);
@@ -67,8 +67,8 @@ fn committed_readers_end_where_the_first_open_transaction_begins() {
 /// committed ones.
 #[test]
 fn reads_of_every_size_at_every_offset_show_what_is_committed() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start_with(folder.path(), 2, SETTINGS);
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start_with(dir.path(), 2, SETTINGS);
     broker
         .connect()
         .create_topic(NewTopicBuilder::new(TOPIC, 1));
@@ -124,8 +124,8 @@ fn reads_of_every_size_at_every_offset_show_what_is_committed() {
 
 #[test]
 fn a_fetch_that_waits_is_answered_when_the_transaction_ends() {
-    let folder = TempDir::new().unwrap();
-    let broker = start(folder.path());
+    let dir = TempDir::new().unwrap();
+    let broker = start(dir.path());
     let mut producer = Producer::new(&broker, "writer", V2);
     for (partition, others) in [(0, 0), (1, PARTITIONS - 2)] {
         producer.write(partition, "first");
@@ -143,7 +143,7 @@ fn a_fetch_that_waits_is_answered_when_the_transaction_ends() {
         producer.write(partition, "second");
         producer.commit();
         for (reader, asked) in &mut readers {
-            let body = reader.client.answer_to(*asked, KafkaApi::Fetch, FETCH);
+            let body = reader.client.response_to(*asked, KafkaApi::Fetch, FETCH);
             let response = FetchResponse::decode(&body, FETCH).unwrap();
             let read = Read::of(&response.responses[0].partitions[0]);
             assert_eq!(read.values, ["first", "second"]);
@@ -153,25 +153,25 @@ fn a_fetch_that_waits_is_answered_when_the_transaction_ends() {
 
 #[test]
 fn a_session_is_told_where_the_last_stable_offset_has_moved() {
-    let folder = TempDir::new().unwrap();
-    let broker = start(folder.path());
+    let dir = TempDir::new().unwrap();
+    let broker = start(dir.path());
     let mut producer = Producer::new(&broker, "writer", V2);
     producer.write(0, "aborted");
     let mut reader = Reader::new(&broker);
     let mut step = |request: FetchRequest<'_>| {
         let body = reader.client.ask(KafkaApi::Fetch, FETCH, &request);
         let response = FetchResponse::decode(&body, FETCH).unwrap();
-        let told = response
+        let reported = response
             .responses
             .first()
             .map(|it| Read::of(&it.partitions[0]));
-        (response.session_id, told)
+        (response.session_id, reported)
     };
-    let (session_id, told) = step(FetchRequest {
+    let (session_id, reported) = step(FetchRequest {
         session_epoch: 0,
         ..committed_from(0, 0)
     });
-    assert_eq!(told.unwrap().last_stable_offset, 0);
+    assert_eq!(reported.unwrap().last_stable_offset, 0);
     let next = |session_epoch| FetchRequest {
         session_id,
         session_epoch,
@@ -181,15 +181,15 @@ fn a_session_is_told_where_the_last_stable_offset_has_moved() {
     assert!(step(next(1)).1.is_none(), "nothing is new");
     producer.abort();
     Reader::new(&broker).settled(0);
-    let told = step(next(2)).1.unwrap();
-    assert_eq!((told.last_stable_offset, told.next_offset), (2, Some(2)));
-    assert_eq!(told.aborted, Some(vec![(producer.id, 0)]));
+    let reported = step(next(2)).1.unwrap();
+    assert_eq!((reported.last_stable_offset, reported.next_offset), (2, Some(2)));
+    assert_eq!(reported.aborted, Some(vec![(producer.id, 0)]));
 }
 
 #[test]
 fn a_native_subscription_is_pushed_ended_transactions_with_their_list() {
-    let folder = TempDir::new().unwrap();
-    let broker = start(folder.path());
+    let dir = TempDir::new().unwrap();
+    let broker = start(dir.path());
     let mut producer = Producer::new(&broker, "writer", V1);
     let topic_id = Reader::new(&broker).topic_id;
     let mut subscribers = [0, 1].map(|shard| {

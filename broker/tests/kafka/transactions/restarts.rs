@@ -13,15 +13,15 @@ use super::{PARTITIONS, crash, start};
 #[test]
 fn a_producer_goes_on_in_the_same_transaction() {
     for versions in [V1, V2] {
-        let folder = TempDir::new().unwrap();
-        let broker = start(folder.path());
+        let dir = TempDir::new().unwrap();
+        let broker = start(dir.path());
         let mut producer = Producer::new(&broker, "writer", versions);
         producer.write(0, "aborted");
         producer.abort();
         let batch = producer.batch(0, "before");
         producer.write(0, "before");
         producer.write_offset(5);
-        let broker = crash(broker, folder.path());
+        let broker = crash(broker, dir.path());
         let mut reader = Reader::new(&broker);
         let read = reader.committed(0);
         assert_eq!((read.last_stable_offset, read.values.len()), (2, 0));
@@ -47,8 +47,8 @@ fn a_producer_goes_on_in_the_same_transaction() {
 #[test]
 fn an_end_that_was_answered_holds_and_is_answered_again() {
     for (versions, committed) in [(V1, true), (V2, true), (V2, false)] {
-        let folder = TempDir::new().unwrap();
-        let broker = start(folder.path());
+        let dir = TempDir::new().unwrap();
+        let broker = start(dir.path());
         let mut producer = Producer::new(&broker, "writer", versions);
         for partition in 0..PARTITIONS {
             producer.write(partition, "value");
@@ -56,7 +56,7 @@ fn an_end_that_was_answered_holds_and_is_answered_again() {
         producer.write_offset(5);
         let epoch = producer.epoch;
         assert_eq!(producer.end(committed), ErrorCode::None);
-        let broker = crash(broker, folder.path());
+        let broker = crash(broker, dir.path());
         let mut reader = Reader::new(&broker);
         for partition in 0..PARTITIONS {
             assert_eq!(reader.settled(partition).len(), usize::from(committed));
@@ -73,12 +73,12 @@ fn an_end_that_was_answered_holds_and_is_answered_again() {
 /// A broker that forgot an epoch would let a zombie write again.
 #[test]
 fn a_zombie_stays_fenced() {
-    let folder = TempDir::new().unwrap();
-    let broker = start(folder.path());
+    let dir = TempDir::new().unwrap();
+    let broker = start(dir.path());
     let mut zombie = Producer::new(&broker, "writer", V1);
     zombie.write(0, "zombie");
     let owner = Producer::new(&broker, "writer", V1);
-    let broker = crash(broker, folder.path());
+    let broker = crash(broker, dir.path());
     let mut zombie = zombie.reconnected(&broker);
     assert_eq!(zombie.produce(0, "zombie"), ErrorCode::InvalidProducerEpoch);
     assert_eq!(zombie.end(true), ErrorCode::ProducerFenced);

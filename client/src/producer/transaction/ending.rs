@@ -113,9 +113,9 @@ async fn end(
     outcome: TransactionOutcome,
     was_asked: bool,
 ) -> Result<(), TransactionError> {
-    let answer = requests::end(shared, transactions, outcome, was_asked).await;
+    let response = requests::end(shared, transactions, outcome, was_asked).await;
     let mut state = transactions.state();
-    match answer {
+    match response {
         Ok(next) => {
             shared.identity.set(next);
             state.ended(outcome);

@@ -156,8 +156,8 @@ impl<'a> Attempts<'a> {
     {
         let transactions = self.transactions;
         loop {
-            let answer = self.make(transactions.coordinator.call(request)).await;
-            match answer.map(|answer| without_error::<R>(answer?)) {
+            let reply = self.make(transactions.coordinator.call(request)).await;
+            match reply.map(|reply| without_error::<R>(reply?)) {
                 Some(Ok(response)) => {
                     self.succeeded();
                     return Ok(response);

@@ -190,13 +190,13 @@ fn a_later_version_is_read_as_the_newest_known() {
 }
 
 #[test]
-fn a_count_that_the_bytes_cannot_hold_is_refused_before_anything_is_reserved() {
+fn a_count_that_the_bytes_cannot_hold_is_rejected_before_anything_is_reserved() {
     let blob = [0, 0, 0x7f, 0xff, 0xff, 0xff, 0, 0, 0, 0];
-    let refused = ConsumerAssignment::decode(&blob).unwrap_err();
+    let rejected = ConsumerAssignment::decode(&blob).unwrap_err();
     let problem = ReadProblem::CountBeyondBytes {
         count: i32::MAX as usize,
         element_bytes: TOPIC_BYTES_MIN,
         available: 4,
     };
-    assert_eq!(refused, Reader::error_at(2, "AssignedPartitions", problem));
+    assert_eq!(rejected, Reader::error_at(2, "AssignedPartitions", problem));
 }

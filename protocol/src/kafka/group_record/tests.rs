@@ -422,31 +422,31 @@ fn what_coordinators_do_not_keep_is_told_apart() {
 }
 
 #[test]
-fn a_newer_version_of_a_value_is_refused_by_name() {
-    let refused = decode_value(GROUP_KEY, "0005").unwrap_err();
+fn a_newer_version_of_a_value_is_rejected_by_name() {
+    let rejected = decode_value(GROUP_KEY, "0005").unwrap_err();
     assert_eq!(
-        refused.to_string(),
+        rejected.to_string(),
         "the value of a record of type 2 of __consumer_offsets has version 5, versions 0 to 4 are \
          known"
     );
-    let refused = decode_value("0003 0001 67", "ffff").unwrap_err();
+    let rejected = decode_value("0003 0001 67", "ffff").unwrap_err();
     assert!(matches!(
-        refused,
+        rejected,
         GroupRecordError::ValueVersion { found: -1, .. }
     ));
 }
 
 #[test]
 fn damage_is_named_with_its_field_and_place() {
-    let refused = decode_value(COMMIT_KEY, "0003 ffffffffffffffff").unwrap_err();
+    let rejected = decode_value(COMMIT_KEY, "0003 ffffffffffffffff").unwrap_err();
     assert_eq!(
-        refused.to_string(),
+        rejected.to_string(),
         "the value of a record of type 1 of __consumer_offsets is damaged: \
          field leaderEpoch at byte 10: needs 4 bytes, 0 are left"
     );
-    let refused = decode_value("0007 0001 67 0001 61", "0000 ffffffff07").unwrap_err();
-    let GroupRecordError::Value { error, .. } = refused else {
-        panic!("{refused:?}");
+    let rejected = decode_value("0007 0001 67 0001 61", "0000 ffffffff07").unwrap_err();
+    let GroupRecordError::Value { error, .. } = rejected else {
+        panic!("{rejected:?}");
     };
     assert!(matches!(
         error.problem,
@@ -461,9 +461,9 @@ fn an_id_that_no_string_holds_is_not_written() {
         value: None,
     };
     assert!(record(32_767).encode().is_ok());
-    let refused = record(32_768).encode().unwrap_err();
+    let rejected = record(32_768).encode().unwrap_err();
     assert!(matches!(
-        refused,
+        rejected,
         WriteError::TooLong {
             length: 32_768,
             max: 32_767,

@@ -88,7 +88,7 @@ fn an_error_names_the_field_and_its_place() {
 }
 
 #[test]
-fn lengths_below_minus_one_and_forbidden_nulls_are_refused() {
+fn lengths_below_minus_one_and_forbidden_nulls_are_rejected() {
     let minus_two = [0xff, 0xff, 0xff, 0xfe];
     let length = ReadProblem::NegativeLength { length: -2 };
     assert_eq!(problem(Reader::new(&minus_two).nullable_bytes("b")), length);
@@ -107,7 +107,7 @@ fn lengths_below_minus_one_and_forbidden_nulls_are_refused() {
 }
 
 #[test]
-fn a_varint_of_more_than_32_bits_is_refused() {
+fn a_varint_of_more_than_32_bits_is_rejected() {
     let longest = [0xff, 0xff, 0xff, 0xff, 0x1f];
     assert_eq!(
         problem(Reader::new(&longest).unsigned_varint("v")),
@@ -158,13 +158,13 @@ fn tagged_fields_rise_and_are_read_to_their_end() {
     };
     assert_eq!(read(&[0]), Ok(None));
     assert_eq!(read(&[2, 1, 2, 0xaa, 0xaa, 3, 1, 9]), Ok(Some(9)));
-    let refused = [
+    let rejected = [
         (&[2, 3, 1, 9, 3, 1, 9][..], ReadProblem::TagOrder { tag: 3 }),
         (&[2, 3, 1, 9, 1, 0], ReadProblem::TagOrder { tag: 1 }),
         (&[1, 3, 2, 9, 9], ReadProblem::Trailing { extra: 1 }),
         (&[0, 9], ReadProblem::Trailing { extra: 1 }),
     ];
-    for (bytes, expected) in refused {
+    for (bytes, expected) in rejected {
         assert_eq!(problem(read(bytes)), expected, "{bytes:?}");
     }
     // The position of a field inside of a tagged field counts from the message's begin.

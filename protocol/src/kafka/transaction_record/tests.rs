@@ -145,19 +145,19 @@ fn a_tombstone_has_only_a_key_and_another_type_is_skipped() {
 }
 
 #[test]
-fn what_no_coordinator_writes_is_refused_by_name() {
-    let refused = |parts: &[&str]| decode(&hex(parts)).unwrap_err().to_string();
-    assert!(refused(&["0002"]).contains("version 2, versions 0 to 1 are known"));
-    assert!(refused(&[HEAD, "06", TOPICS, TIMES, NO_TAGS]).contains("state 6"));
-    assert!(refused(&["0001 00000000000003e8 ffff"]).contains("ProducerEpoch"));
-    assert!(refused(&[HEAD, "01 ffffffff07"]).contains("TransactionPartitions"));
-    assert!(refused(&[HEAD, "01", TOPICS, TIMES, NO_TAGS, "00"]).contains("1 bytes follow"));
+fn what_no_coordinator_writes_is_rejected_by_name() {
+    let rejected = |parts: &[&str]| decode(&hex(parts)).unwrap_err().to_string();
+    assert!(rejected(&["0002"]).contains("version 2, versions 0 to 1 are known"));
+    assert!(rejected(&[HEAD, "06", TOPICS, TIMES, NO_TAGS]).contains("state 6"));
+    assert!(rejected(&["0001 00000000000003e8 ffff"]).contains("ProducerEpoch"));
+    assert!(rejected(&[HEAD, "01 ffffffff07"]).contains("TransactionPartitions"));
+    assert!(rejected(&[HEAD, "01", TOPICS, TIMES, NO_TAGS, "00"]).contains("1 bytes follow"));
     let key = TransactionRecord::decode(&hex(&["0000 0005 61"]), None);
     assert!(matches!(key, Err(TransactionRecordError::Key(_))));
 }
 
 #[test]
-fn a_damaged_value_is_refused_or_is_read_as_one_that_can_be_written() {
+fn a_damaged_value_is_rejected_or_is_read_as_one_that_can_be_written() {
     let (_, whole) = record(Some(at_the_last_epoch())).encode().unwrap();
     let whole = whole.unwrap();
     for at in 0..whole.len() {

@@ -179,7 +179,7 @@ fn an_empty_batch_keeps_its_offsets_and_its_producer() {
 }
 
 #[test]
-fn records_that_do_not_decode_are_refused() {
+fn records_that_do_not_decode_are_rejected() {
     let mut bytes = ten_records(Compression::Zstd);
     let last = bytes.len() - 1;
     bytes[last - 20] ^= 0x55;

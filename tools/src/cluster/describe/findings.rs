@@ -194,7 +194,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_fenced_broker_is_told_with_its_partitions_and_what_it_means_for_the_quorum() {
+    fn a_fenced_broker_is_reported_with_its_partitions_and_what_it_means_for_the_quorum() {
         let told = told(&overview(
             Some(1),
             [State::Live, State::Fenced, State::Live],

@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn trouble_is_unhealthy_and_shown_whether_or_not_the_broker_is_fenced() {
+    fn a_fault_is_unhealthy_and_shown_whether_or_not_the_broker_is_fenced() {
         for state in [State::Live, State::Fenced] {
             let told = health(|it| {
                 it.brokers[1].state = state;
@@ -256,12 +256,12 @@ mod tests {
 
     #[test]
     fn a_leader_that_does_not_serve_is_unhealthy_whatever_the_metadata_says() {
-        let refused = NotServed {
+        let rejected = NotServed {
             topic: "orders".to_owned(),
             partition: 4,
             error: "it refuses".to_owned(),
         };
-        let told = Health::new(overview(Some(1), [State::Live; 3]), vec![refused]);
+        let told = Health::new(overview(Some(1), [State::Live; 3]), vec![rejected]);
         assert!(!told.healthy);
         let what = &told.findings[0].what;
         assert!(what.ends_with("orders-4; the first: it refuses"), "{what}");

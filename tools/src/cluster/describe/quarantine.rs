@@ -15,13 +15,13 @@ pub(super) fn findings(replicas: &Replicas) -> impl Iterator<Item = Finding> {
 
 fn finding(broker: BrokerId, quarantine: &Quarantine) -> Finding {
     let named = &quarantine.folders[..quarantine.folders.len().min(NAMED)];
-    let folders = match (quarantine.count as usize).saturating_sub(named.len()) {
+    let directories = match (quarantine.count as usize).saturating_sub(named.len()) {
         0 => named.join(", "),
         more => format!("{} and {more} more", named.join(", ")),
     };
     Finding {
         what: format!(
-            "broker {broker} keeps folders in quarantine that may hold the last copy of acknowledged records: {folders}"
+            "broker {broker} keeps folders in quarantine that may hold the last copy of acknowledged records: {directories}"
         ),
         remedy: format!(
             "on its machine, read each with `corelog log dump --records {}/FOLDER`, produce again what the topic lacks, then \
@@ -36,7 +36,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_finding_names_the_first_folders_and_where_they_lie() {
+    fn a_finding_names_the_first_directories_and_where_they_lie() {
         let mut quarantine = Quarantine::default();
         quarantine.path = "/data/quarantine".to_owned();
         quarantine.folders = (0..10).map(|it| format!("orders-{it}.1.cut")).collect();

@@ -232,19 +232,19 @@ fn check(arguments: &StartArguments, config: &BrokerConfig, path: &Path) -> Resu
     )))
 }
 
-fn write(folder: &Path, text: &str) -> anyhow::Result<()> {
-    if folder
+fn write(dir: &Path, text: &str) -> anyhow::Result<()> {
+    if dir
         .read_dir()
         .is_ok_and(|mut entries| entries.next().is_some())
     {
         bail!(
             "{} is not empty, and has no {FILE}: choose a new folder with --data-dir",
-            folder.display()
+            dir.display()
         );
     }
-    std::fs::create_dir_all(folder)
-        .and_then(|()| std::fs::write(folder.join(FILE), text))
-        .with_context(|| format!("cannot write to {}", folder.display()))
+    std::fs::create_dir_all(dir)
+        .and_then(|()| std::fs::write(dir.join(FILE), text))
+        .with_context(|| format!("cannot write to {}", dir.display()))
 }
 
 fn has_usual_ports(config: &BrokerConfig) -> bool {
@@ -313,8 +313,8 @@ mod tests {
     fn laid_out(file: &str, cores: Option<u16>, available: &[usize]) -> Vec<String> {
         let config = read(Path::new(FILE), &format!("{file}{SMALL}"), &[]).unwrap();
         let brokers = brokers(&config, cores, available).into_iter();
-        let told = brokers.map(|it| format!("{} {} {}", it.cores, it.listen.kafka, it.listen.http));
-        told.map(|it| it.replace("localhost", "")).collect()
+        let reported = brokers.map(|it| format!("{} {} {}", it.cores, it.listen.kafka, it.listen.http));
+        reported.map(|it| it.replace("localhost", "")).collect()
     }
 
     #[test]

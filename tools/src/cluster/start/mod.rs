@@ -139,8 +139,8 @@ impl Running {
                 }
                 () = &mut slow, if may_be_slow && !has_served => {
                     may_be_slow = false;
-                    let folder = self.layout.folder.display();
-                    output::tell(format_args!("corelog: the brokers still start; their logs are in {folder}"));
+                    let dir = self.layout.folder.display();
+                    output::tell(format_args!("corelog: the brokers still start; their logs are in {dir}"));
                     continue;
                 }
             };
@@ -226,10 +226,10 @@ impl Running {
             let all = json!({ "pid": pid, "native": native, "kafka": kafka, "brokers": brokers });
             return writeln!(out, "{all}");
         }
-        let folder = self.layout.folder.display();
+        let dir = self.layout.folder.display();
         writeln!(
             out,
-            "{} brokers serve; data and logs are in {folder}",
+            "{} brokers serve; data and logs are in {dir}",
             self.processes.len()
         )?;
         let mut table = Table::new(&["BROKER", "PID", "NATIVE", "KAFKA", "HTTP"]);

@@ -25,13 +25,13 @@ pub(super) fn run(arguments: &DumpArguments, format: Format) -> anyhow::Result<E
                     return Err(NotALog::new(&path, "is no file of a log").into());
                 }
             }
-            LogPath::Partition(folder) => {
-                let segments = folder.segments.iter().map(|segment| &segment.path);
-                dump_all(segments.chain(&folder.others), arguments, &mut lines)?;
+            LogPath::Partition(dir) => {
+                let segments = dir.segments.iter().map(|segment| &segment.path);
+                dump_all(segments.chain(&dir.others), arguments, &mut lines)?;
             }
-            LogPath::Data(folder) => {
-                dump_all(folder.journal.iter(), arguments, &mut lines)?;
-                for partition in &folder.partitions {
+            LogPath::Data(dir) => {
+                dump_all(dir.journal.iter(), arguments, &mut lines)?;
+                for partition in &dir.partitions {
                     let segments = partition.segments.iter().map(|segment| &segment.path);
                     dump_all(segments.chain(&partition.others), arguments, &mut lines)?;
                 }

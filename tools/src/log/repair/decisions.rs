@@ -21,7 +21,7 @@ use crate::log::small_file::{LARGEST_INDEX, read_bounded};
 use crate::log::txn_index;
 
 /// Prefix of the transaction state topic's partition directories.
-pub(super) const STATE_FOLDERS: &str = "__transaction_state-";
+pub(super) const STATE_DIRECTORY_PREFIX: &str = "__transaction_state-";
 /// A coordinator writes no larger batch.
 const LARGEST_BATCH: usize = 64 << 20;
 /// The first `transaction.version` in which ending a transaction bumps the producer epoch.
@@ -63,7 +63,7 @@ impl Checkpointed {
     /// Reads the transaction indexes before the repair changes them. `None` if the checkpoint
     /// predates transaction support.
     pub(super) fn read(
-        folder: &PartitionDirectory,
+        dir: &PartitionDirectory,
         place: &PartitionPlace,
         is_suspect: bool,
     ) -> Option<Checkpointed> {
@@ -72,7 +72,7 @@ impl Checkpointed {
         }
         let list = |base_offset: Offset, named: &Summary| {
             let segment = SegmentFile {
-                path: folder.path.join(format!("{:020}.log", base_offset.get())),
+                path: dir.path.join(format!("{:020}.log", base_offset.get())),
                 base_offset,
                 bytes: 0,
             };
@@ -148,7 +148,7 @@ impl History {
     fn note(
         &mut self,
         open: &OpenTransaction,
-        folder: &str,
+        dir: &str,
         value: &TransactionValue,
         follows_gap: bool,
     ) {
@@ -172,7 +172,7 @@ impl History {
         }
         let is_named = value.topics.iter().any(|topic| {
             let mut indexes = topic.partitions.iter();
-            indexes.any(|index| format!("{}-{index}", topic.name) == folder)
+            indexes.any(|index| format!("{}-{index}", topic.name) == dir)
         });
         let mut new = Recorded {
             started: value.started,
@@ -227,11 +227,11 @@ impl History {
     }
 }
 
-/// The decision of each of `open`, by the partitions of `__transaction_state` in `state`. `folder`
+/// The decision of each of `open`, by the partitions of `__transaction_state` in `state`. `dir`
 /// is the name of the repaired partition.
 pub(super) fn recorded(
     state: &[PartitionDirectory],
-    folder: &str,
+    dir: &str,
     open: &[OpenTransaction],
 ) -> io::Result<Vec<Decision>> {
     if open.is_empty() {
@@ -251,7 +251,7 @@ pub(super) fn recorded(
                 next_offset = batch.next_offset();
                 for value in &values {
                     for (history, open) in histories.iter_mut().zip(open) {
-                        history.note(open, folder, value, follows_gap);
+                        history.note(open, dir, value, follows_gap);
                     }
                 }
             })?;

@@ -13,7 +13,7 @@ use crate::log::verify::journal::DurableState;
 /// Describes the first loss that would keep the partition offline at startup. `found` has a scan of
 /// each segment.
 pub(super) fn first_loss(
-    folder: &PartitionDirectory,
+    dir: &PartitionDirectory,
     known: DurableState<'_>,
     segments: &[SegmentFile],
     found: &[SegmentScan],
@@ -45,7 +45,7 @@ pub(super) fn first_loss(
                     found.is_whole(segment.bytes) && headers::path_of(&segment.path).exists()
                 };
                 let is_explained =
-                    folder.path.join(FIRST_DIRTY).exists() || manifest::was_repaired(folder);
+                    dir.path.join(FIRST_DIRTY).exists() || manifest::was_repaired(dir);
                 (before.is_none_or(is_as_written) && !is_explained)
                     .then(|| "a segment is not there".to_owned())?
             }

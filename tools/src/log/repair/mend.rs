@@ -79,11 +79,11 @@ pub(super) fn problems(found: &SegmentScan) -> String {
 /// Describes the header corrections, the first few in full.
 fn fixes(fixes: &[Fix]) -> String {
     const MOST: usize = 5;
-    let mut told: Vec<String> = fixes.iter().take(MOST).map(fix).collect();
+    let mut reported: Vec<String> = fixes.iter().take(MOST).map(fix).collect();
     if let more @ 1.. = fixes.len().saturating_sub(MOST) {
-        told.push(format!("and {more} more"));
+        reported.push(format!("and {more} more"));
     }
-    told.join("; ")
+    reported.join("; ")
 }
 
 fn fix(fix: &Fix) -> String {

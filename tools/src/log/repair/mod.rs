@@ -49,7 +49,7 @@ pub(super) struct Unrepaired {
 }
 
 pub(super) fn run(arguments: &RepairArguments, format: Format) -> anyhow::Result<ExitCode> {
-    let (root, journal, mut folders) = match LogPath::find(&arguments.path)? {
+    let (root, journal, mut directories) = match LogPath::find(&arguments.path)? {
         LogPath::Data(data) => (data.root, data.journal, data.partitions),
         LogPath::Partition(folder) => match root_of(&folder.path) {
             Some(root) => match LogPath::find(&root)? {
@@ -68,14 +68,14 @@ pub(super) fn run(arguments: &RepairArguments, format: Format) -> anyhow::Result
     };
     if !arguments.partition.is_empty() {
         for name in &arguments.partition {
-            if !folders.iter().any(|folder| folder.name() == *name) {
+            if !directories.iter().any(|folder| folder.name() == *name) {
                 let path = root.join(DATA_FOLDER).join(name);
                 return Err(NotALog::new(&path, "is no partition's folder").into());
             }
         }
-        folders.retain(|folder| arguments.partition.contains(&folder.name()));
+        directories.retain(|folder| arguments.partition.contains(&folder.name()));
     }
-    if arguments.accept && folders.len() != 1 {
+    if arguments.accept && directories.len() != 1 {
         let problem = "has several partitions: --accept wants one, named with --partition";
         return Err(NotALog::new(&arguments.path, problem).into());
     }
@@ -95,7 +95,7 @@ pub(super) fn run(arguments: &RepairArguments, format: Format) -> anyhow::Result
         steps: Vec::new(),
         left: Vec::new(),
     };
-    for folder in &folders {
+    for folder in &directories {
         let mut repair = Repair {
             root: &root,
             folder,
@@ -127,8 +127,8 @@ pub(super) fn run(arguments: &RepairArguments, format: Format) -> anyhow::Result
             (_, _) => writeln!(out, "Nothing was changed: --apply does it."),
         }
     })?;
-    let is_mended = report.left.is_empty() && (report.applied || report.steps.is_empty());
-    Ok(ExitCode::from(u8::from(!is_mended)))
+    let is_repaired = report.left.is_empty() && (report.applied || report.steps.is_empty());
+    Ok(ExitCode::from(u8::from(!is_repaired)))
 }
 
 /// The partitions of `__transaction_state` in a data directory.
@@ -137,7 +137,7 @@ fn transaction_state(root: &Path) -> anyhow::Result<Vec<PartitionDirectory>> {
         return Ok(Vec::new());
     };
     data.partitions
-        .retain(|it| it.name().starts_with(decisions::STATE_FOLDERS));
+        .retain(|it| it.name().starts_with(decisions::STATE_DIRECTORY_PREFIX));
     Ok(data.partitions)
 }
 
@@ -151,8 +151,8 @@ fn root_of(partition: &Path) -> Option<PathBuf> {
     is_ours.then(|| root.to_owned())
 }
 
-pub(super) fn segments_of(folder: &PartitionDirectory) -> String {
-    match folder.segments.len() {
+pub(super) fn segments_of(dir: &PartitionDirectory) -> String {
+    match dir.segments.len() {
         1 => "1 segment".to_owned(),
         count => format!("{count} segments"),
     }

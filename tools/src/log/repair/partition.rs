@@ -160,7 +160,7 @@ impl Repair<'_> {
         }
         let mut follower = (has_transactions && (accept || !known.is_for_the_replay()))
             .then(|| TransactionScanner::new(place, !accept));
-        let mut mended = self.segments(
+        let mut repaired = self.segments(
             &log.segments,
             &mut standing,
             freedom,
@@ -169,14 +169,14 @@ impl Repair<'_> {
         )?;
         if let Some(follower) = follower.as_mut().filter(|_| accept) {
             let end = standing.next_offset;
-            (mended.endings, mended.told) = self.end_open(follower, checkpointed.as_ref(), end)?;
+            (repaired.endings, repaired.told) = self.end_open(follower, checkpointed.as_ref(), end)?;
         }
-        mended.loss = loss;
+        repaired.loss = loss;
         // Do not derive leader epochs from corrupt headers.
         let are_believed = standing
             .segments
             .iter()
-            .all(|found| !matches!(found.headers, Headers::Changed { .. }) || found.is_mended());
+            .all(|found| !matches!(found.headers, Headers::Changed { .. }) || found.is_repaired());
         let are_ours_to_write = place.is_none() && !known.is_for_the_replay() && are_believed;
         if self.accept || are_ours_to_write {
             self.epochs((&standing.epochs, standing.next_offset), &quarantine)?;
@@ -188,7 +188,7 @@ impl Repair<'_> {
             let kept = kept.map(|segment| (segment.base_offset, segment.path.as_path()));
             let kept: Vec<_> = kept.filter(|(_, path)| path.exists()).collect();
             let standing = (&standing, &kept[..]);
-            self.accept((id, place), checkpoints, standing, mended, &quarantine)?;
+            self.accept((id, place), checkpoints, standing, repaired, &quarantine)?;
         }
         Ok(())
     }
@@ -215,7 +215,7 @@ impl Repair<'_> {
         let open = follower.open_transactions();
         let recorded = decisions::recorded(self.transaction_state, &self.folder.name(), &open);
         let recorded = recorded.context("cannot read __transaction_state")?;
-        let (mut outcomes, mut told) = (Vec::new(), String::new());
+        let (mut outcomes, mut reported) = (Vec::new(), String::new());
         for (open, recorded) in open.iter().zip(recorded) {
             let decision = checkpointed.map(|it| it.decision(open, end));
             let decision = decision.filter(|it| *it != Decision::Unknown);
@@ -231,12 +231,12 @@ impl Repair<'_> {
                 ),
             };
             let (id, first) = (open.producer_id, open.first_offset);
-            told.push_str(&format!(
+            reported.push_str(&format!(
                 "; {verb} the transaction of producer {id} from offset {first}{why}"
             ));
             outcomes.extend(outcome.map(|outcome| (id, outcome)));
         }
-        Ok((follower.end_open(end, &outcomes), told))
+        Ok((follower.end_open(end, &outcomes), reported))
     }
 
     /// Repairs the segments and their transaction indexes. A log without transactions needs no
@@ -249,7 +249,7 @@ impl Repair<'_> {
         mut follower: Option<&mut TransactionScanner<'_>>,
         quarantine: &Quarantine,
     ) -> anyhow::Result<RepairedLog> {
-        let mut mended = RepairedLog::default();
+        let mut repaired = RepairedLog::default();
         for (n, (segment, found)) in segments.iter().zip(&mut standing.segments).enumerate() {
             let (base, end) = (segment.base_offset, segments.get(n + 1));
             let end = end.map(|next| next.base_offset);
@@ -259,7 +259,7 @@ impl Repair<'_> {
             let Some(length) = self.segment(segment, found, freedom(base), quarantine)? else {
                 continue;
             };
-            mended.last = Some((base, length));
+            repaired.last = Some((base, length));
             let is_whole = found.is_whole(segment.bytes);
             let is_left = found.unreadable.is_some()
                 || (freedom(base) == RepairScope::IndexesOnly && !is_whole)
@@ -268,15 +268,15 @@ impl Repair<'_> {
             if let Some(list) = list.filter(|_| !is_left) {
                 self.list(segment, &list, is_whole, quarantine)?;
                 if list.summary.entries > 0 {
-                    mended.transactions.lists.insert(base, list.summary);
+                    repaired.transactions.lists.insert(base, list.summary);
                 }
             }
         }
         if let Some(follower) = follower {
-            mended.transactions.end = standing.next_offset;
-            mended.open = follower.open();
+            repaired.transactions.end = standing.next_offset;
+            repaired.open = follower.open();
         }
-        Ok(mended)
+        Ok(repaired)
     }
 
     /// Repairs the transaction index of an intact or already repaired segment.
@@ -375,7 +375,7 @@ impl Repair<'_> {
             quarantine.perform(&acts)?;
         }
         let is_gone = found.is_lost() && freedom == RepairScope::Closed;
-        Ok((!is_gone).then(|| found.mended_bytes()))
+        Ok((!is_gone).then(|| found.repaired_bytes()))
     }
 
     /// Handles the header checksums of an otherwise intact segment.
@@ -445,12 +445,12 @@ impl Repair<'_> {
         (id, known): (TopicPartition, Option<&PartitionPlace>),
         checkpoints: &Checkpoints,
         (standing, kept): (&LogScan, &[(Offset, &Path)]),
-        mut mended: RepairedLog,
+        mut repaired: RepairedLog,
         quarantine: &Quarantine,
     ) -> anyhow::Result<()> {
-        let (segment_base, position) = mended.last.unwrap_or((Offset::ZERO, 0));
+        let (segment_base, position) = repaired.last.unwrap_or((Offset::ZERO, 0));
         let path_of = |base: Offset| self.folder.path.join(format!("{:020}.log", base.get()));
-        if checkpoints.suspicion(id).is_none() && mended.loss.is_none() {
+        if checkpoints.suspicion(id).is_none() && repaired.loss.is_none() {
             // Nothing to do if no checkpoint has the partition (the broker adopts its files), or if
             // the checkpoint already matches.
             let Some(known) = known else { return Ok(()) };
@@ -468,36 +468,36 @@ impl Repair<'_> {
         let first = first.map_or(Offset::ZERO, |segment| segment.base_offset);
         let log_start = known.map_or(first, |known| known.log_start.max(first));
         let log_start = log_start.min(standing.next_offset);
-        let loss = mended.loss.as_ref().map(|it| format!(", although {it}"));
+        let loss = repaired.loss.as_ref().map(|it| format!(", although {it}"));
         let what = format!(
             "serve it with what its segments hold, offsets {log_start} up to, but not including, \
              {}{}{}",
             standing.next_offset,
             loss.unwrap_or_default(),
-            mended.told
+            repaired.told
         );
         if !self.step(&self.folder.path.clone(), what) {
             return Ok(());
         }
         let (end, of_markers) = (standing.next_offset, path_of(standing.next_offset));
         let (mut kept, mut stands) = (kept.to_vec(), (segment_base, position, end));
-        let endings = &mended.endings;
+        let endings = &repaired.endings;
         if endings.count > 0 {
             write_markers(&of_markers, end, endings, quarantine)?;
             kept.retain(|(base, _)| *base < end);
             kept.push((end, &of_markers));
             let next_offset = Offset::new(end.get() + endings.count);
             stands = (end, endings.markers.len() as u64, next_offset);
-            mended.transactions.end = next_offset;
+            repaired.transactions.end = next_offset;
             if !endings.entries.is_empty() {
-                mended
+                repaired
                     .transactions
                     .lists
                     .insert(end, Summary::of(&endings.entries));
             }
         }
         let (segment_base, position, next_offset) = stands;
-        let producers = remembered(&kept, known, end, &mended.open)?;
+        let producers = remembered(&kept, known, end, &repaired.open)?;
         let active = path_of(segment_base);
         let block_crc = partial_block::crc(&active, position);
         let place = PartitionPlace {
@@ -509,7 +509,7 @@ impl Repair<'_> {
             log_start,
             block_crc: block_crc.with_context(|| format!("cannot read {}", active.display()))?,
             epochs: standing.epochs.clone(),
-            producers: producers.with_transactions(mended.transactions),
+            producers: producers.with_transactions(repaired.transactions),
         };
         checkpoints.accept(id, &place, quarantine)
     }
@@ -534,10 +534,10 @@ fn write_markers(
     quarantine.replace_list(&txn_index::path_of(&segment), &list)
 }
 
-fn owner_of(folder: &PartitionDirectory) -> Option<TopicPartition> {
-    let name = folder.name();
+fn owner_of(dir: &PartitionDirectory) -> Option<TopicPartition> {
+    let name = dir.name();
     let partition = name.rsplit_once('-')?.1.parse::<i32>().ok()?;
-    let metadata = folder.path.join("partition.metadata");
+    let metadata = dir.path.join("partition.metadata");
     Some(TopicPartition {
         topic_id: topic_id(&read_bounded(&metadata, LARGEST_TEXT).ok()?)?,
         partition: PartitionIndex::try_from(partition).ok()?,

@@ -101,9 +101,9 @@ mod tests {
 
     #[test]
     fn what_the_segments_hold_is_remembered_and_what_is_lost_is_not() {
-        let folder = TempDir::new().unwrap();
-        let first = folder.path().join("00000000000000000000.log");
-        let second = folder.path().join("00000000000000000003.log");
+        let dir = TempDir::new().unwrap();
+        let first = dir.path().join("00000000000000000000.log");
+        let second = dir.path().join("00000000000000000003.log");
         fs::write(&first, [batch(7, 0), batch(8, 1), batch(7, 2)].concat()).unwrap();
         fs::write(&second, [batch(9, 3), batch(7, 4)].concat()).unwrap();
         let segments = [(Offset::ZERO, &*first), (Offset::new(3), &*second)];

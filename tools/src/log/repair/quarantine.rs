@@ -171,8 +171,8 @@ impl Quarantine {
     fn place(&self, name: &str) -> anyhow::Result<PathBuf> {
         fs::create_dir_all(&self.folder)
             .with_context(|| format!("cannot create {}", self.folder.display()))?;
-        for folder in self.folder.ancestors().take(3) {
-            sync(folder)?;
+        for dir in self.folder.ancestors().take(3) {
+            sync(dir)?;
         }
         let place = self.folder.join(name);
         anyhow::ensure!(!place.exists(), "{} is there already", place.display());
@@ -354,7 +354,7 @@ fn sync_parent(file: &Path) -> anyhow::Result<()> {
     sync(file.parent().unwrap_or(file))
 }
 
-fn sync(folder: &Path) -> anyhow::Result<()> {
-    let synced = File::open(folder).and_then(|folder| folder.sync_all());
-    synced.with_context(|| format!("cannot sync {}", folder.display()))
+fn sync(dir: &Path) -> anyhow::Result<()> {
+    let synced = File::open(dir).and_then(|dir| dir.sync_all());
+    synced.with_context(|| format!("cannot sync {}", dir.display()))
 }

@@ -93,14 +93,14 @@ impl SegmentScan {
     }
 
     /// Its length when it is repaired.
-    pub(crate) fn mended_bytes(&self) -> u64 {
+    pub(crate) fn repaired_bytes(&self) -> u64 {
         let markers = self.restored.iter().map(|it| it.bytes.len() as u64);
         self.kept_bytes() + markers.sum::<u64>()
     }
 
     /// Nothing is left of it.
     pub(crate) fn is_lost(&self) -> bool {
-        self.mended_bytes() == 0
+        self.repaired_bytes() == 0
     }
 
     pub(crate) fn first_lost(&self) -> u64 {
@@ -116,7 +116,7 @@ impl SegmentScan {
     }
 
     /// Whether bytes are dropped or corrected, which explains a header checksum mismatch.
-    pub(crate) fn is_mended(&self) -> bool {
+    pub(crate) fn is_repaired(&self) -> bool {
         self.first_problem.is_some() || !self.fixes.is_empty()
     }
 

@@ -18,12 +18,12 @@ pub(super) fn finding(
     }
     let named = place?.transactions().lists.get(&segment.base_offset);
     let named = named.copied().unwrap_or_default();
-    let told = |it: Summary| format!("{} entries with CRC {:#010x}", it.entries, it.crc);
+    let describe = |it: Summary| format!("{} entries with CRC {:#010x}", it.entries, it.crc);
     (named != verdict.summary).then(|| {
         let what = format!(
             "it holds {}, and the checkpoint says {}; the broker makes it anew from the batches",
-            told(verdict.summary),
-            told(named)
+            describe(verdict.summary),
+            describe(named)
         );
         Finding::note(&path_of(segment), what)
     })

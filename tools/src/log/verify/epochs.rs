@@ -9,14 +9,14 @@ use super::finding::Finding;
 use super::journal::DurableState;
 use crate::log::small_file::{LARGEST_TEXT, epochs_contradicted, leader_epochs, read_bounded};
 
-/// What is wrong with the file in `folder`. `batches` has each of their epochs, with its first and
+/// What is wrong with the file in `dir`. `batches` has each of their epochs, with its first and
 /// its next offset.
 pub(super) fn finding(
-    folder: &Path,
+    dir: &Path,
     batches: &[(LeaderEpoch, Offset, Offset)],
     known: DurableState<'_>,
 ) -> Option<Finding> {
-    let path = folder.join("leader-epoch-checkpoint");
+    let path = dir.join("leader-epoch-checkpoint");
     let entries = match read_bounded(&path, LARGEST_TEXT) {
         Ok(bytes) if bytes.iter().all(|byte| *byte == 0) => {
             return Some(torn(&path, "it is empty"));

@@ -64,7 +64,7 @@ impl Finding {
         self
     }
 
-    pub(crate) fn mended_by(mut self, command: &str) -> Finding {
+    pub(crate) fn with_remedy(mut self, command: &str) -> Finding {
         if self.severity == Severity::Damage {
             self.mend = Some(command.to_owned());
         }

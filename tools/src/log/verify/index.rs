@@ -108,7 +108,7 @@ impl IndexCheck {
         finding: impl FnOnce(&Self) -> Finding,
     ) {
         if !std::mem::replace(&mut self.told[file], true) {
-            findings.add(finding(self).mended_by(&self.mend));
+            findings.add(finding(self).with_remedy(&self.mend));
         }
     }
 

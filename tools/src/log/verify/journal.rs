@@ -33,7 +33,7 @@ pub(crate) struct JournalState {
     /// Segment manifests, for partitions whose checkpoint has one.
     manifests: BTreeMap<TopicPartition, SegmentManifest>,
     /// Updates from journal groups that no checkpoint covers.
-    news: BTreeMap<TopicPartition, JournalUpdates>,
+    updates: BTreeMap<TopicPartition, JournalUpdates>,
     /// The partitions that the shards' checkpoints name.
     overlaid: BTreeSet<TopicPartition>,
     /// The partitions in any journal group, checkpointed or not.
@@ -63,7 +63,7 @@ pub(crate) struct DurableState<'a> {
     pub(crate) place: Option<&'a PartitionPlace>,
     /// The closed segments that this checkpoint lists.
     pub(crate) manifest: Option<&'a SegmentManifest>,
-    news: Option<JournalUpdates>,
+    updates: Option<JournalUpdates>,
     journal_is_in_doubt: bool,
     /// Startup restores its partial block if a power loss tore it.
     pub(crate) has_saved_block: bool,
@@ -73,7 +73,7 @@ impl DurableState<'_> {
     /// Whether only the journals know the partition, so that replay will rewrite its segments
     /// regardless of their contents.
     pub(crate) fn is_for_the_replay(&self) -> bool {
-        self.place.is_none() && (self.news.is_some() || self.journal_is_in_doubt)
+        self.place.is_none() && (self.updates.is_some() || self.journal_is_in_doubt)
     }
 
     /// A checkpoint or a journal knows it, so startup does not take it over from its files.
@@ -83,13 +83,13 @@ impl DurableState<'_> {
 
     /// The journals hold something of it that no checkpoint covers.
     pub(crate) fn is_behind_the_journal(&self) -> bool {
-        self.news.is_some()
+        self.updates.is_some()
     }
 
     /// Where the log begins.
     pub(crate) fn log_start(&self) -> Option<Offset> {
-        let news = self.news.map(|news| news.log_start);
-        self.place.map(|place| place.log_start).max(news)
+        let updates = self.updates.map(|updates| updates.log_start);
+        self.place.map(|place| place.log_start).max(updates)
     }
 
     /// Whether a lost journal group may have advanced the log start offset.
@@ -118,13 +118,13 @@ struct Group {
 
 /// Reads all files of a journal directory and tells what is wrong with them.
 pub(super) fn check(
-    folder: &Path,
+    dir: &Path,
     files: &[PathBuf],
     findings: &mut Findings,
     progress: &Progress,
 ) -> JournalState {
     let mut found = JournalState::default();
-    let path = folder.join(START_CHECKPOINT);
+    let path = dir.join(START_CHECKPOINT);
     match read_checkpoint(&path) {
         Ok((start, manifests)) => {
             found.manifests = manifests;
@@ -170,8 +170,8 @@ pub(super) fn check(
 }
 
 /// Reads a journal directory, discarding the findings.
-pub(crate) fn read(folder: &Path, files: &[PathBuf]) -> JournalState {
-    check(folder, files, &mut Findings::default(), &Progress::new(0))
+pub(crate) fn read(dir: &Path, files: &[PathBuf]) -> JournalState {
+    check(dir, files, &mut Findings::default(), &Progress::new(0))
 }
 
 fn read_checkpoint(
@@ -200,7 +200,7 @@ impl JournalState {
         DurableState {
             place: self.places.get(&id),
             manifest: self.manifests.get(&id),
-            news: self.news.get(&id).copied(),
+            updates: self.updates.get(&id).copied(),
             journal_is_in_doubt: self.is_in_doubt,
             has_saved_block: self.touched.contains(&id) && self.saved_blocks.contains(&id),
         }
@@ -208,13 +208,13 @@ impl JournalState {
 
     /// The non-empty partitions, each with a phrase naming the evidence.
     pub(super) fn partitions_with_records(&self) -> Vec<(TopicPartition, String)> {
-        let ids: BTreeSet<_> = self.places.keys().chain(self.news.keys()).collect();
+        let ids: BTreeSet<_> = self.places.keys().chain(self.updates.keys()).collect();
         let with_records = ids.into_iter().filter_map(|&id| {
             let known = self.known(id);
             let checkpointed = known.place.map(|it| (it.next_offset, "the checkpoint"));
-            let journaled = known.news.map(|it| (it.next_offset, "the journal"));
+            let journaled = known.updates.map(|it| (it.next_offset, "the journal"));
             let (end, witness) = checkpointed.max(journaled)?;
-            let is_deleted = known.news.is_some_and(|it| it.is_deleted);
+            let is_deleted = known.updates.is_some_and(|it| it.is_deleted);
             (!is_deleted && Some(end) > known.log_start()).then(|| {
                 (
                     id,
@@ -351,12 +351,12 @@ impl JournalState {
             if is_covered {
                 continue;
             }
-            let said = self.news.entry(id).or_insert(JournalUpdates {
+            let update = self.updates.entry(id).or_insert(JournalUpdates {
                 log_start: Offset::ZERO,
                 next_offset: Offset::ZERO,
                 is_deleted: false,
             });
-            said.log_start = said.log_start.max(entry.log_start);
+            update.log_start = update.log_start.max(entry.log_start);
             // A partition's checkpoint may be ahead of its shard's after it was truncated or left
             // the shard.
             let is_applied = self
@@ -364,9 +364,9 @@ impl JournalState {
                 .get(&id)
                 .is_some_and(|it| group.sequence() <= it.applied_sequence);
             if matches!(entry.kind, "append" | "extent") && !is_applied {
-                said.next_offset = said.next_offset.max(entry.next_offset);
+                update.next_offset = update.next_offset.max(entry.next_offset);
             }
-            said.is_deleted |= entry.kind == "delete";
+            update.is_deleted |= entry.kind == "delete";
         }
         Ok(())
     }
@@ -393,7 +393,7 @@ impl Shard {
     /// Returns whether any group after the checkpoint, up to the last fsynced one, is missing or
     /// corrupt.
     fn check(&mut self, findings: &mut Findings) -> bool {
-        const MEND: &str = "start the broker: it serves every partition that is in no doubt, and \
+        const REMEDY: &str = "start the broker: it serves every partition that is in no doubt, and \
                             names the others";
         // Among groups with the same sequence number, prefer the intact one.
         self.groups
@@ -407,7 +407,7 @@ impl Shard {
                 position,
                 ..Finding::damage(&path, what)
             };
-            findings.add(finding.mended_by(MEND));
+            findings.add(finding.with_remedy(REMEDY));
             is_in_doubt = true;
         };
         let missing = |next: u64, last: u64| match last - next {

@@ -11,20 +11,20 @@ use crate::log::small_file::{LARGEST_TEXT, leader_epochs, read_bounded};
 /// Looks for traces that only a checkpoint leaves in the directory. `start` is the partition's
 /// entry in `start.checkpoint`.
 pub(super) fn finding(
-    folder: &PartitionDirectory,
+    dir: &PartitionDirectory,
     start: Option<&PartitionPlace>,
 ) -> Option<Finding> {
     let sign = match start {
-        Some(start) => segment_cut_behind(folder, start)?,
-        None => epochs_beside_records(folder)?,
+        Some(start) => segment_cut_behind(dir, start)?,
+        None => epochs_beside_records(dir)?,
     };
     let what = format!("no shard's checkpoint names it, and one did once: {sign}");
-    Some(Finding::damage(&folder.path, what))
+    Some(Finding::damage(&dir.path, what))
 }
 
 /// A crash leaves whole blocks behind the known end.
-fn segment_cut_behind(folder: &PartitionDirectory, start: &PartitionPlace) -> Option<String> {
-    let cut = folder.segments.iter().find(|segment| {
+fn segment_cut_behind(dir: &PartitionDirectory, start: &PartitionPlace) -> Option<String> {
+    let cut = dir.segments.iter().find(|segment| {
         let known = match segment.base_offset == start.segment_base {
             true => start.position,
             false => 0,
@@ -37,10 +37,10 @@ fn segment_cut_behind(folder: &PartitionDirectory, start: &PartitionPlace) -> Op
     Some(format!("segment {base} was cut to its {bytes} bytes"))
 }
 
-fn epochs_beside_records(folder: &PartitionDirectory) -> Option<String> {
-    let text = read_bounded(&folder.path.join("leader-epoch-checkpoint"), LARGEST_TEXT).ok()?;
+fn epochs_beside_records(dir: &PartitionDirectory) -> Option<String> {
+    let text = read_bounded(&dir.path.join("leader-epoch-checkpoint"), LARGEST_TEXT).ok()?;
     let has_epochs = leader_epochs(&text).is_ok_and(|epochs| !epochs.is_empty());
-    let mut segments = folder.segments.iter();
+    let mut segments = dir.segments.iter();
     let is_begun = segments.any(|it| it.base_offset > Offset::ZERO || it.bytes > 0);
     (has_epochs && is_begun).then(|| "it has a leader-epoch-checkpoint".to_owned())
 }

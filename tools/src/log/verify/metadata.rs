@@ -29,12 +29,12 @@ pub(super) fn check(root: &Path, findings: &mut Findings) -> Option<Assignment> 
         CheckError::NotChecked { path, .. } => Finding::note(path, error.to_string()),
         _ => Finding::damage(root, error.to_string()),
     };
-    findings.add(finding.mended_by(RESTORE_METADATA));
+    findings.add(finding.with_remedy(RESTORE_METADATA));
     None
 }
 
 /// Every partition with records must have its directory, and the metadata must know it.
-pub(super) fn check_folders(
+pub(super) fn check_directories(
     root: &Path,
     assignment: Option<&Assignment>,
     journal: &JournalState,
@@ -42,7 +42,7 @@ pub(super) fn check_folders(
     findings: &mut Findings,
 ) {
     let data = root.join(DATA_FOLDER);
-    let names = owners.iter().map(|(id, folder)| (folder.name(), *id));
+    let names = owners.iter().map(|(id, dir)| (dir.name(), *id));
     let names: BTreeMap<String, TopicPartition> = names.collect();
     for (id, records) in journal.partitions_with_records() {
         if assignment.is_some_and(|it| it.has_given_up(id)) {
@@ -50,18 +50,18 @@ pub(super) fn check_folders(
         }
         let name = assignment.map(|it| it.here.get(&id));
         let finding = match (owners.get(&id), name) {
-            (Some(folder), Some(Some(name))) if folder.name() != *name => {
+            (Some(dir), Some(Some(name))) if dir.name() != *name => {
                 let what =
                     format!("it holds partition {name}, which a broker seeks under that name");
-                Finding::damage(&folder.path, what)
+                Finding::damage(&dir.path, what)
             }
             (Some(_), None | Some(Some(_))) => continue,
-            (Some(folder), Some(None)) => {
+            (Some(dir), Some(None)) => {
                 let what = format!(
                     "the metadata does not know partition {id}, and {records}: the metadata is older than \
                      the records"
                 );
-                Finding::damage(&folder.path, what).mended_by(RESTORE_METADATA)
+                Finding::damage(&dir.path, what).with_remedy(RESTORE_METADATA)
             }
             (None, Some(Some(name))) => {
                 let problem = match (names.get(name), data.join(name).is_dir()) {
@@ -70,11 +70,11 @@ pub(super) fn check_folders(
                     (None, false) => "the folder is missing",
                 };
                 let what = format!("{problem}, and {records}");
-                Finding::damage(&data.join(name), what).mended_by(RESTORE_PARTITION)
+                Finding::damage(&data.join(name), what).with_remedy(RESTORE_PARTITION)
             }
             (None, _) => {
                 let what = format!("no folder belongs to partition {id}, and {records}");
-                Finding::damage(&data, what).mended_by(RESTORE_PARTITION)
+                Finding::damage(&data, what).with_remedy(RESTORE_PARTITION)
             }
         };
         findings.add(finding);

@@ -59,9 +59,9 @@ pub(super) fn run(arguments: &VerifyArguments, format: Format) -> anyhow::Result
         progress: &progress,
     };
     match &place {
-        LogPath::Data(folder) => verify.data(folder),
-        LogPath::Partition(folder) => {
-            verify.partition(folder, DurableState::default(), &mend_of(&folder.path));
+        LogPath::Data(dir) => verify.data(dir),
+        LogPath::Partition(dir) => {
+            verify.partition(dir, DurableState::default(), &repair_command(&dir.path));
         }
         LogPath::File(path) => verify.file(path)?,
     }
@@ -98,8 +98,8 @@ fn print(out: &mut dyn Write, report: &Report) -> std::io::Result<()> {
             write!(out, ", offset {offset}")?;
         }
         writeln!(out, ": {}", finding.what)?;
-        if let Some(mend) = &finding.mend {
-            writeln!(out, "{:6} -> {mend}", "")?;
+        if let Some(remedy) = &finding.mend {
+            writeln!(out, "{:6} -> {remedy}", "")?;
         }
     }
     if report.left_out > 0 {
@@ -131,20 +131,20 @@ fn print(out: &mut dyn Write, report: &Report) -> std::io::Result<()> {
 fn bytes_of(place: &LogPath) -> u64 {
     let length = |path: &PathBuf| path.metadata().map_or(0, |metadata| metadata.len());
     match place {
-        LogPath::Data(folder) => {
-            let partitions = folder.partitions.iter().map(PartitionDirectory::bytes);
-            let journals = folder
+        LogPath::Data(dir) => {
+            let partitions = dir.partitions.iter().map(PartitionDirectory::bytes);
+            let journals = dir
                 .journal
                 .iter()
                 .filter(|path| path.extension().is_some_and(|it| it == "journal"));
             partitions.sum::<u64>() + journals.map(length).sum::<u64>()
         }
-        LogPath::Partition(folder) => folder.bytes(),
+        LogPath::Partition(dir) => dir.bytes(),
         LogPath::File(path) => length(path),
     }
 }
 
-fn mend_of(path: &Path) -> String {
+fn repair_command(path: &Path) -> String {
     format!("corelog log repair {} --apply", path.display())
 }
 
@@ -156,32 +156,32 @@ struct Verify<'a> {
 }
 
 impl Verify<'_> {
-    fn data(&mut self, folder: &DataDirectory) {
-        for path in &folder.strangers {
+    fn data(&mut self, dir: &DataDirectory) {
+        for path in &dir.unknown_files {
             let what = "no broker puts this here";
             self.findings.add(Finding::note(path, what));
         }
-        let is_ours = is_corelogs(&folder.root);
+        let is_ours = is_corelogs(&dir.root);
         // A directory has no checkpoint until its first startup writes one.
         let is_journal = |path: &PathBuf| ShardFile::of(path).is_some();
-        let has_log = !folder.partitions.is_empty() || folder.journal.iter().any(is_journal);
-        let has_start = folder
+        let has_log = !dir.partitions.is_empty() || dir.journal.iter().any(is_journal);
+        let has_start = dir
             .root
             .join(JOURNAL_FOLDER)
             .join(START_CHECKPOINT)
             .exists();
         let journal = if is_ours && (has_log || has_start) {
-            let path = folder.root.join(JOURNAL_FOLDER);
-            journal::check(&path, &folder.journal, &mut self.findings, self.progress)
+            let path = dir.root.join(JOURNAL_FOLDER);
+            journal::check(&path, &dir.journal, &mut self.findings, self.progress)
         } else {
             JournalState::default()
         };
         // Read after the journals, so that even with a running broker the metadata has every
         // journaled partition.
-        let assignment = is_ours.then(|| metadata::check(&folder.root, &mut self.findings));
+        let assignment = is_ours.then(|| metadata::check(&dir.root, &mut self.findings));
         let assignment = assignment.flatten();
         let mut owners: BTreeMap<TopicPartition, &PartitionDirectory> = BTreeMap::new();
-        for partition in &folder.partitions {
+        for partition in &dir.partitions {
             let owner = self.owner(partition, is_ours);
             if let Some(owner) = owner
                 && let Some(other) = owners.insert(owner, partition)
@@ -189,13 +189,13 @@ impl Verify<'_> {
                 let what = format!("it is the same partition as {}", other.path.display());
                 self.findings.add(Finding::damage(&partition.path, what));
             }
-            let mend = format!(
+            let remedy = format!(
                 "corelog log repair {} --partition {} --apply",
-                folder.root.display(),
+                dir.root.display(),
                 partition.name()
             );
             let known = owner.map(|owner| journal.known(owner)).unwrap_or_default();
-            self.partition(partition, known, &mend);
+            self.partition(partition, known, &remedy);
             let is_here = |id: &TopicPartition| {
                 assignment
                     .as_ref()
@@ -206,60 +206,60 @@ impl Verify<'_> {
                 .is_some_and(|id| journal.may_leave_out(id))
                 && let Some(finding) = left_out::finding(partition, known.place)
             {
-                let mend = mend.replace(" --apply", " --accept --apply");
-                self.findings.add(finding.mended_by(&mend));
+                let remedy = remedy.replace(" --apply", " --accept --apply");
+                self.findings.add(finding.with_remedy(&remedy));
             }
         }
-        self.suspects(folder, &journal, &owners);
-        let (root, findings) = (&folder.root, &mut self.findings);
-        metadata::check_folders(root, assignment.as_ref(), &journal, &owners, findings);
+        self.suspects(dir, &journal, &owners);
+        let (root, findings) = (&dir.root, &mut self.findings);
+        metadata::check_directories(root, assignment.as_ref(), &journal, &owners, findings);
     }
 
     fn suspects(
         &mut self,
-        folder: &DataDirectory,
+        dir: &DataDirectory,
         journal: &JournalState,
         owners: &BTreeMap<TopicPartition, &PartitionDirectory>,
     ) {
         let suspects = journal.start.iter().flat_map(|start| &start.suspects);
         for suspect in suspects {
             let owner = owners.get(&suspect.topic_partition);
-            let (path, mend) = match owner {
+            let (path, remedy) = match owner {
                 Some(owner) => {
-                    let mend = format!(
+                    let remedy = format!(
                         "corelog log repair {} --partition {} --accept --apply",
-                        folder.root.display(),
+                        dir.root.display(),
                         owner.name()
                     );
-                    (owner.path.clone(), Some(mend))
+                    (owner.path.clone(), Some(remedy))
                 }
-                None => (folder.root.join(DATA_FOLDER), None),
+                None => (dir.root.join(DATA_FOLDER), None),
             };
             let what = format!(
                 "partition {} is suspect and not served: {}",
                 suspect.topic_partition, suspect.reason
             );
             let finding = Finding::damage(&path, what);
-            self.findings.add(match mend {
-                Some(mend) => finding.mended_by(&mend),
+            self.findings.add(match remedy {
+                Some(remedy) => finding.with_remedy(&remedy),
                 None => finding,
             });
         }
     }
 
     /// Identifies a directory's partition from its name and `partition.metadata`.
-    fn owner(&mut self, folder: &PartitionDirectory, is_ours: bool) -> Option<TopicPartition> {
-        let name = folder.name();
+    fn owner(&mut self, dir: &PartitionDirectory, is_ours: bool) -> Option<TopicPartition> {
+        let name = dir.name();
         let partition = name.rsplit_once('-').and_then(|(_, number)| {
             let number: i32 = number.parse().ok()?;
             PartitionIndex::try_from(number).ok()
         });
         let Some(partition) = partition else {
             let what = "its name is no topic and partition";
-            self.findings.add(Finding::note(&folder.path, what));
+            self.findings.add(Finding::note(&dir.path, what));
             return None;
         };
-        let path = folder.path.join("partition.metadata");
+        let path = dir.path.join("partition.metadata");
         match read_bounded(&path, LARGEST_TEXT) {
             Ok(bytes) => match topic_id(&bytes) {
                 Some(topic_id) => Some(TopicPartition {
@@ -281,9 +281,9 @@ impl Verify<'_> {
         }
     }
 
-    fn partition(&mut self, folder: &PartitionDirectory, known: DurableState<'_>, mend: &str) {
-        self.others(folder);
-        self.check(known, mend, true).run(folder);
+    fn partition(&mut self, dir: &PartitionDirectory, known: DurableState<'_>, remedy: &str) {
+        self.others(dir);
+        self.check(known, remedy, true).run(dir);
     }
 
     fn check<'b>(
@@ -316,7 +316,7 @@ impl Verify<'_> {
     }
 
     /// Checks a partition's non-segment files.
-    fn others(&mut self, folder: &PartitionDirectory) {
+    fn others(&mut self, dir: &PartitionDirectory) {
         /// Names of Kafka's and our files.
         const KNOWN: [&str; 4] = [
             "partition.metadata",
@@ -326,12 +326,12 @@ impl Verify<'_> {
         ];
         /// Left by an operation that was interrupted; startup removes or finishes it.
         const TRANSIENT: [&str; 4] = ["deleted", "cleaned", "swap", "tmp"];
-        let bases: BTreeSet<String> = folder
+        let bases: BTreeSet<String> = dir
             .segments
             .iter()
             .map(|segment| format!("{:020}", segment.base_offset.get()))
             .collect();
-        for path in &folder.others {
+        for path in &dir.others {
             let name = path.file_name().unwrap_or_default().to_string_lossy();
             let (stem, extension) = name.split_once('.').unwrap_or((&name, ""));
             let last = extension.rsplit('.').next().unwrap_or_default();
@@ -352,9 +352,9 @@ impl Verify<'_> {
     }
 
     fn file(&mut self, path: &Path) -> anyhow::Result<()> {
-        let mend = mend_of(path.parent().unwrap_or(path));
+        let remedy = repair_command(path.parent().unwrap_or(path));
         if let Some(segment) = segment_of(path)?.or(swap_of(path)?) {
-            self.check(DurableState::default(), &mend, false)
+            self.check(DurableState::default(), &remedy, false)
                 .segment(&segment, true);
             return Ok(());
         }
@@ -365,16 +365,16 @@ impl Verify<'_> {
                 let log = path.with_extension("log");
                 match segment_of(&log)? {
                     Some(segment) => self
-                        .check(DurableState::default(), &mend, false)
+                        .check(DurableState::default(), &remedy, false)
                         .segment(&segment, true),
-                    None => self.lone_index(path, &mend),
+                    None => self.lone_index(path, &remedy),
                 }
             }
             "txnindex" => {
                 let Some(segment) = segment_of(&path.with_extension("log"))? else {
                     return Err(NotALog::new(path, "cannot be checked without its segment").into());
                 };
-                self.check(DurableState::default(), &mend, false)
+                self.check(DurableState::default(), &remedy, false)
                     .segment(&segment, true);
             }
             "checkpoint" => self.lone_checkpoint(path)?,
@@ -397,12 +397,12 @@ impl Verify<'_> {
         Ok(())
     }
 
-    fn lone_index(&mut self, path: &Path, mend: &str) {
+    fn lone_index(&mut self, path: &Path, remedy: &str) {
         let log = path.with_extension("log");
         let check = IndexCheck::load(
             &log,
             corelog_protocol::Offset::ZERO,
-            mend,
+            remedy,
             Severity::Damage,
             &mut self.findings,
         );

@@ -82,25 +82,25 @@ pub(super) struct PartitionCheck<'a> {
 }
 
 impl PartitionCheck<'_> {
-    pub(super) fn run(&mut self, folder: &PartitionDirectory) {
+    pub(super) fn run(&mut self, dir: &PartitionDirectory) {
         self.totals.partitions += 1;
-        self.is_compacted_by_us = folder.path.join(FIRST_DIRTY).exists();
+        self.is_compacted_by_us = dir.path.join(FIRST_DIRTY).exists();
         self.was_repaired = self.known.place.is_some()
             && self.known.manifest.is_none()
-            && manifest::was_repaired(folder);
+            && manifest::was_repaired(dir);
         let closed_end = self.known.place.map(|place| place.segment_base);
-        let log = SettledLog::of(folder, closed_end).unwrap_or_else(|error| {
+        let log = SettledLog::of(dir, closed_end).unwrap_or_else(|error| {
             let what = format!("what compaction left in it cannot be read: {error}");
-            self.findings.add(Finding::damage(&folder.path, what));
+            self.findings.add(Finding::damage(&dir.path, what));
             SettledLog {
-                segments: folder.segments.clone(),
+                segments: dir.segments.clone(),
                 swaps: Vec::new(),
             }
         });
         for swap in &log.swaps {
             self.swap(swap);
         }
-        self.check_place(folder, &log.segments);
+        self.check_place(dir, &log.segments);
         let changed = self.changed_begun_block(&log.segments);
         if self.known.has_saved_block {
             self.torn_from = changed.map(|(_, from)| from);
@@ -110,7 +110,7 @@ impl PartitionCheck<'_> {
             self.segment(segment, number == last);
             self.previous = Some(segment.clone());
         }
-        self.end(folder, log.segments.last());
+        self.end(dir, log.segments.last());
         if let Some((active, from)) = changed.filter(|_| !self.has_damaged_batches) {
             let what = "its last block is not what the checkpoint says";
             let finding = match self.torn_from {
@@ -120,10 +120,10 @@ impl PartitionCheck<'_> {
                 None => Finding::damage(&active.path, what),
             };
             self.findings
-                .add(finding.at(from).mended_by(&self.accept()));
+                .add(finding.at(from).with_remedy(&self.accept()));
         }
-        if let Some(finding) = epochs::finding(&folder.path, &self.epochs, self.known) {
-            self.findings.add(finding.mended_by(&self.mend));
+        if let Some(finding) = epochs::finding(&dir.path, &self.epochs, self.known) {
+            self.findings.add(finding.with_remedy(&self.mend));
         }
     }
 
@@ -160,11 +160,11 @@ impl PartitionCheck<'_> {
             SwapOutcome::IsNotNeeded { problem } => damaged(problem, "they are all there"),
             SwapOutcome::IsTheSegment { problem } => damaged(problem, "not all of them are there"),
         };
-        self.findings.add(finding.mended_by(&self.mend));
+        self.findings.add(finding.with_remedy(&self.mend));
     }
 
     /// Checks the segment files against the checkpoint.
-    fn check_place(&mut self, folder: &PartitionDirectory, segments: &[SegmentFile]) {
+    fn check_place(&mut self, dir: &PartitionDirectory, segments: &[SegmentFile]) {
         let Some(place) = self.known.place else {
             return;
         };
@@ -172,7 +172,7 @@ impl PartitionCheck<'_> {
         let active = active.find(|segment| segment.base_offset == place.segment_base);
         let held = active.map_or(0, |segment| segment.bytes);
         if held < place.position {
-            let path = folder
+            let path = dir
                 .path
                 .join(format!("{:020}.log", place.segment_base.get()));
             let what = format!(
@@ -184,7 +184,7 @@ impl PartitionCheck<'_> {
                 ))
             );
             let finding = Finding::damage(&path, what).at(held);
-            self.findings.add(finding.mended_by(&self.accept()));
+            self.findings.add(finding.with_remedy(&self.accept()));
         }
         if let Some(listed) = self.known.manifest {
             for segment in manifest::foreign_segments(listed, segments) {
@@ -202,17 +202,17 @@ impl PartitionCheck<'_> {
             let what = format!("its first segment begins at offset {first}, and the log at ");
             let finding = if self.known.may_begin_later() {
                 let rest = "by the checkpoint; what the journal said of it later is lost";
-                Finding::note(&folder.path, format!("{what}{log_start} {rest}"))
+                Finding::note(&dir.path, format!("{what}{log_start} {rest}"))
             } else if self.is_known(Hole {
                 from: log_start,
                 to: first,
             }) {
-                Finding::note(&folder.path, format!("{what}{log_start}: {KNOWN_HOLE}"))
+                Finding::note(&dir.path, format!("{what}{log_start}: {KNOWN_HOLE}"))
             } else {
-                Finding::damage(&folder.path, format!("{what}{log_start}"))
+                Finding::damage(&dir.path, format!("{what}{log_start}"))
             };
             let finding = finding.of_offset(log_start.get());
-            self.findings.add(finding.mended_by(&self.accept()));
+            self.findings.add(finding.with_remedy(&self.accept()));
         }
     }
 
@@ -270,7 +270,7 @@ impl PartitionCheck<'_> {
         if let Some(next) = self.next_offset {
             finding = finding.of_offset(next.get());
         }
-        self.findings.add(finding.mended_by(&self.mend));
+        self.findings.add(finding.with_remedy(&self.mend));
     }
 
     pub(super) fn segment(&mut self, segment: &SegmentFile, is_last: bool) {
@@ -292,7 +292,7 @@ impl PartitionCheck<'_> {
         }
         self.next_offset = Some(base);
         self.end_is_lost = false;
-        let told = self.told;
+        let reported = self.told;
         // A broker writes its indexes without an fsync.
         let torn = match self.known.is_brokers() {
             true => Severity::Note,
@@ -330,10 +330,10 @@ impl PartitionCheck<'_> {
                 let what = format!("it is {problem}");
                 let finding = Finding::damage(&headers::path_of(&segment.path), what);
                 let finding = finding.with_severity(severity);
-                self.findings.add(finding.mended_by(&self.mend));
+                self.findings.add(finding.with_remedy(&self.mend));
             }
             // An earlier finding describes the same corruption in more detail.
-            Headers::Changed { .. } if self.told > told => {}
+            Headers::Changed { .. } if self.told > reported => {}
             Headers::Changed { from, to } => {
                 let what = format!(
                     "the base offset, the leader epoch or the length of a batch between here and \
@@ -352,7 +352,7 @@ impl PartitionCheck<'_> {
             return;
         }
         if let Some(finding) = aborted::finding(segment, list.finish(), self.known.place) {
-            self.findings.add(finding.mended_by(&self.mend));
+            self.findings.add(finding.with_remedy(&self.mend));
         }
     }
 
@@ -482,11 +482,11 @@ impl PartitionCheck<'_> {
         }
         self.epoch = epoch;
         let Some(found) = epoch else { return };
-        let room = self.epochs.len() < MOST_EPOCHS;
+        let has_capacity = self.epochs.len() < MOST_EPOCHS;
         match self.epochs.last_mut() {
             Some(last) if last.0 == found => last.2 = batch.next_offset(),
             Some(last) if last.0 > found => {}
-            _ if room => self
+            _ if has_capacity => self
                 .epochs
                 .push((found, batch.base_offset(), batch.next_offset())),
             _ => {}
@@ -587,18 +587,18 @@ impl PartitionCheck<'_> {
             false => Finding::note(file, what),
         };
         self.findings
-            .add(finding.of_offset(from.get()).mended_by(&self.accept()));
+            .add(finding.of_offset(from.get()).with_remedy(&self.accept()));
     }
 
     /// The log continues where the checkpoint says, in a segment that may have no file yet.
-    fn end(&mut self, folder: &PartitionDirectory, last: Option<&SegmentFile>) {
+    fn end(&mut self, dir: &PartitionDirectory, last: Option<&SegmentFile>) {
         let (Some(place), Some(last), Some(next)) = (self.known.place, last, self.next_offset)
         else {
             return;
         };
         let is_closed = last.base_offset < place.segment_base;
         if is_closed && place.position == 0 && next < place.segment_base && !self.end_is_lost {
-            let path = folder
+            let path = dir
                 .path
                 .join(format!("{:020}.log", place.segment_base.get()));
             self.hole(&path, next, place.segment_base);

@@ -15,7 +15,7 @@ struct Fixture {
     there: Link,
 }
 
-async fn scene() -> Fixture {
+async fn fixture() -> Fixture {
     let (network, port) = (Network::default(), Port::reserve().unwrap());
     let broker = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
     let proxy = network
@@ -37,8 +37,8 @@ async fn scene() -> Fixture {
 }
 
 #[tokio::test]
-async fn a_link_that_is_cut_one_way_holds_those_bytes_until_it_is_mended() {
-    let mut it = scene().await;
+async fn a_link_that_is_cut_one_way_holds_those_bytes_until_it_is_repaired() {
+    let mut it = fixture().await;
     it.network.trouble(&[it.there], LinkFault::Held);
     it.caller.write_u8(1).await.unwrap();
     for _ in 0..10 {
@@ -47,13 +47,13 @@ async fn a_link_that_is_cut_one_way_holds_those_bytes_until_it_is_mended() {
     }
     let early = it.called.try_read(&mut [0]).unwrap_err();
     assert_eq!(early.kind(), io::ErrorKind::WouldBlock);
-    it.network.mend();
+    it.network.heal();
     assert_eq!(it.called.read_u8().await.unwrap(), 1);
 }
 
 #[tokio::test]
 async fn a_slow_link_delays_and_a_closed_one_ends_both_sides() {
-    let mut it = scene().await;
+    let mut it = fixture().await;
     let (began, delay) = (Instant::now(), Duration::from_millis(30));
     it.network.trouble(&[it.there], LinkFault::Delayed(delay));
     it.caller.write_u8(1).await.unwrap();
@@ -66,10 +66,10 @@ async fn a_slow_link_delays_and_a_closed_one_ends_both_sides() {
 
 #[tokio::test]
 async fn the_proxy_of_a_dead_broker_refuses_and_passes_its_last_bytes_on() {
-    let mut it = scene().await;
+    let mut it = fixture().await;
     it.proxy.close().await;
-    let refused = TcpStream::connect(it.port.address).await.unwrap_err();
-    assert_eq!(refused.kind(), io::ErrorKind::ConnectionRefused);
+    let rejected = TcpStream::connect(it.port.address).await.unwrap_err();
+    assert_eq!(rejected.kind(), io::ErrorKind::ConnectionRefused);
     it.called.write_u8(3).await.unwrap();
     drop(it.called);
     assert_eq!(it.caller.read_u8().await.unwrap(), 3);

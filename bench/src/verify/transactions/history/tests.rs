@@ -60,18 +60,18 @@ impl Scenario {
         self
     }
 
-    fn judge(&self) -> (Totals, Faults) {
+    fn evaluate(&self) -> (Totals, Faults) {
         let mut history = History::new(2, 1);
         let (committed, aborted) = (Some(Outcome::Committed), Some(Outcome::Aborted));
-        for told in [committed, aborted, None, None, committed] {
+        for reported in [committed, aborted, None, None, committed] {
             let (transaction, numbers) = history.begin(&[0, 1]);
             for number in numbers {
                 history.acknowledged(number, in_its_place(number).1);
             }
-            if told != aborted {
+            if reported != aborted {
                 history.commit_asked(transaction, FIRST);
             }
-            if let Some(outcome) = told {
+            if let Some(outcome) = reported {
                 history.ended(transaction, FIRST, outcome);
             }
         }
@@ -90,7 +90,7 @@ impl Scenario {
     }
 
     fn kinds(&self) -> Vec<FaultKind> {
-        self.judge().1.counts.into_keys().collect()
+        self.evaluate().1.counts.into_keys().collect()
     }
 }
 
@@ -112,7 +112,7 @@ fn kinds_so_far(history: &History) -> Vec<FaultKind> {
 
 #[test]
 fn a_sound_history_has_no_fault_whichever_way_its_unanswered_commits_went() {
-    let (totals, faults) = Scenario::sound().judge();
+    let (totals, faults) = Scenario::sound().evaluate();
     assert_eq!(faults, Faults::default());
     let expected = Totals {
         commits: 2,
@@ -133,7 +133,7 @@ fn an_aborted_read_is_found() {
     let story = Scenario::sound().with(in_its_place(3));
     assert_eq!(story.kinds(), [FaultKind::AbortedRead]);
     assert_eq!(
-        story.judge().1.told,
+        story.evaluate().1.told,
         [
             "aborted read: the transaction of 2..4 (aborted): partition 0 at 2, never read; \
              partition 1 at 2, there"
@@ -195,7 +195,7 @@ fn a_number_that_is_read_elsewhere_than_it_was_acknowledged_is_found() {
 
 #[test]
 fn an_output_that_is_missing_doubled_or_of_an_aborted_input_is_found() {
-    for (outputs, told) in [
+    for (outputs, reported) in [
         (vec![0, 1, 4, 5, 8], "9 has no output"),
         (vec![0, 1, 4, 5, 4, 8, 9], "4 has a second output"),
         (vec![0, 1, 2, 4, 5, 8, 9], "2 is in no list"),
@@ -205,8 +205,8 @@ fn an_output_that_is_missing_doubled_or_of_an_aborted_input_is_found() {
             ..Scenario::sound()
         };
         assert_eq!(story.kinds(), [FaultKind::NotExactlyOnce]);
-        let faults = story.judge().1;
-        assert!(faults.told[0].contains(told), "{faults:?}");
+        let faults = story.evaluate().1;
+        assert!(faults.told[0].contains(reported), "{faults:?}");
     }
 }
 
@@ -217,7 +217,7 @@ fn an_output_that_the_live_reader_missed_is_found() {
         ..Scenario::sound()
     };
     assert_eq!(story.kinds(), [FaultKind::NotExactlyOnce]);
-    let faults = story.judge().1;
+    let faults = story.evaluate().1;
     assert!(faults.told[0].contains("never given"), "{faults:?}");
 }
 

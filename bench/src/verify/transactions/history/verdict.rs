@@ -41,9 +41,9 @@ impl History {
             let numbers = transaction.numbers();
             let elements = &self.elements[numbers.start as usize..numbers.end as usize];
             totals.count(transaction, elements);
-            judge_lists(transaction, elements, &mut faults);
-            judge_order(transaction, elements, &mut faults);
-            judge_outputs(transaction, elements, &mut faults);
+            check_lists(transaction, elements, &mut faults);
+            check_order(transaction, elements, &mut faults);
+            check_outputs(transaction, elements, &mut faults);
         }
         (totals, faults)
     }
@@ -73,7 +73,7 @@ fn marked(elements: &[Element], mark: u8) -> usize {
     elements.iter().filter(|it| it.marks & mark != 0).count()
 }
 
-fn judge_lists(transaction: Transaction, elements: &[Element], faults: &mut Faults) {
+fn check_lists(transaction: Transaction, elements: &[Element], faults: &mut Faults) {
     let (read, there) = (marked(elements, READ), marked(elements, READ_LAST));
     let kind = match transaction.state {
         State::Open | State::Fenced | State::Aborted if read == 0 => return,
@@ -90,7 +90,7 @@ fn judge_lists(transaction: Transaction, elements: &[Element], faults: &mut Faul
     });
 }
 
-fn judge_order(transaction: Transaction, elements: &[Element], faults: &mut Faults) {
+fn check_order(transaction: Transaction, elements: &[Element], faults: &mut Faults) {
     let there = || elements.iter().filter(|it| it.marks & READ_LAST != 0);
     for (place, earlier) in there().enumerate() {
         let mut later = there().skip(place + 1);
@@ -103,7 +103,7 @@ fn judge_order(transaction: Transaction, elements: &[Element], faults: &mut Faul
     }
 }
 
-fn judge_outputs(transaction: Transaction, elements: &[Element], faults: &mut Faults) {
+fn check_outputs(transaction: Transaction, elements: &[Element], faults: &mut Faults) {
     for (number, element) in transaction.numbers().zip(elements) {
         let has = |mark| element.marks & mark != 0;
         let wrong = match (has(READ_LAST), has(OUTPUT_ALONG), has(OUTPUT_LAST)) {

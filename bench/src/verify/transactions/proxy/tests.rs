@@ -41,12 +41,12 @@ async fn what_no_trap_is_set_for_passes_both_ways() {
     let (proxy, mut client, mut broker) = connected().await;
     proxy.set_trap(ApiKey::Produce, AT_ONCE);
     let request = frame(FrameKind::Request, ApiKey::Fetch, 1);
-    let answer = frame(FrameKind::Response, ApiKey::Fetch, 1);
+    let response = frame(FrameKind::Response, ApiKey::Fetch, 1);
     client.write_all(&request).await.unwrap();
     expect(&mut broker, &request).await;
-    broker.write_all(&answer).await.unwrap();
+    broker.write_all(&response).await.unwrap();
     drop(broker);
-    assert_eq!(rest_of(&mut client).await, answer);
+    assert_eq!(rest_of(&mut client).await, response);
     assert!(proxy.late().is_empty());
 }
 
@@ -73,8 +73,8 @@ async fn late_bytes_count_as_delivered_only_when_the_broker_answers_them() {
         let request = frame(FrameKind::Request, ApiKey::Produce, 7);
         client.write_all(&request).await.unwrap();
         expect(&mut broker, &request).await;
-        let answer = frame(FrameKind::Response, ApiKey::Produce, answered);
-        broker.write_all(&answer).await.unwrap();
+        let response = frame(FrameKind::Response, ApiKey::Produce, answered);
+        broker.write_all(&response).await.unwrap();
         broker.shutdown().await.unwrap();
         assert_eq!(rest_of(&mut broker).await, b"");
         assert_eq!(rest_of(&mut client).await, b"");

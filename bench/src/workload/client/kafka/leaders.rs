@@ -18,9 +18,9 @@ pub(super) fn wait_for_leaders(
     client: &Client<impl ClientContext>,
     topic: &str,
     partitions: i32,
-    patience: Duration,
+    timeout: Duration,
 ) -> Result<()> {
-    let deadline = Instant::now() + patience;
+    let deadline = Instant::now() + timeout;
     for partition in 0..partitions {
         let left = deadline.saturating_duration_since(Instant::now());
         end_of(client, topic, partition, left)?;
@@ -33,9 +33,9 @@ pub(super) fn end_of(
     client: &Client<impl ClientContext>,
     topic: &str,
     partition: i32,
-    patience: Duration,
+    timeout: Duration,
 ) -> Result<Offset> {
-    let deadline = Instant::now() + patience;
+    let deadline = Instant::now() + timeout;
     let left = || deadline.saturating_duration_since(Instant::now());
     loop {
         match client.fetch_watermarks(topic, partition, left()) {
@@ -97,7 +97,7 @@ mod tests {
     use super::super::config;
     use super::*;
 
-    const PATIENCE: Duration = Duration::from_secs(30);
+    const TIMEOUT: Duration = Duration::from_secs(30);
 
     /// librdkafka's own broker for tests, with a topic of two partitions.
     fn cluster() -> MockCluster<'static, DefaultProducerContext> {
@@ -116,9 +116,9 @@ mod tests {
     #[test]
     fn a_leader_that_does_not_know_yet_that_it_leads_is_asked_again() {
         let cluster = cluster();
-        let refusal = RDKafkaRespErr::RD_KAFKA_RESP_ERR_NOT_LEADER_FOR_PARTITION;
-        cluster.request_errors(RDKafkaApiKey::ListOffsets, &[refusal; 20]);
-        wait_for_leaders(client(&cluster).inner(), "new", 2, PATIENCE).unwrap();
+        let rejection = RDKafkaRespErr::RD_KAFKA_RESP_ERR_NOT_LEADER_FOR_PARTITION;
+        cluster.request_errors(RDKafkaApiKey::ListOffsets, &[rejection; 20]);
+        wait_for_leaders(client(&cluster).inner(), "new", 2, TIMEOUT).unwrap();
     }
 
     #[test]
@@ -126,24 +126,24 @@ mod tests {
         let cluster = cluster();
         cluster.partition_leader("new", 1, None).unwrap();
         let client = client(&cluster);
-        end_of(client.inner(), "new", 0, PATIENCE).unwrap();
+        end_of(client.inner(), "new", 0, TIMEOUT).unwrap();
         let soon = Duration::from_millis(300);
         let error = end_of(client.inner(), "new", 1, soon).unwrap_err();
         assert!(error.to_string().contains("new-1"), "{error:#}");
         thread::scope(|scope| {
-            let waits = scope.spawn(|| wait_for_leaders(client.inner(), "new", 2, PATIENCE));
+            let waits = scope.spawn(|| wait_for_leaders(client.inner(), "new", 2, TIMEOUT));
             cluster.partition_leader("new", 1, Some(1)).unwrap();
             waits.join().unwrap().unwrap();
         });
     }
 
     #[test]
-    fn an_error_that_does_not_pass_is_told_at_once() {
+    fn an_error_that_does_not_pass_is_reported_at_once() {
         let cluster = cluster();
-        let refusal = RDKafkaRespErr::RD_KAFKA_RESP_ERR_TOPIC_AUTHORIZATION_FAILED;
-        cluster.request_errors(RDKafkaApiKey::ListOffsets, &[refusal; 2]);
+        let rejection = RDKafkaRespErr::RD_KAFKA_RESP_ERR_TOPIC_AUTHORIZATION_FAILED;
+        cluster.request_errors(RDKafkaApiKey::ListOffsets, &[rejection; 2]);
         let began = Instant::now();
-        end_of(client(&cluster).inner(), "new", 0, PATIENCE).unwrap_err();
-        assert!(began.elapsed() < PATIENCE / 2);
+        end_of(client(&cluster).inner(), "new", 0, TIMEOUT).unwrap_err();
+        assert!(began.elapsed() < TIMEOUT / 2);
     }
 }

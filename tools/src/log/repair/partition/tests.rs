@@ -36,19 +36,19 @@ impl Folder {
     /// A directory as Kafka has it, with two segments and their indexes.
     fn new() -> Folder {
         let root = tempfile::tempdir().unwrap();
-        let folder = Folder { root };
-        fs::create_dir_all(folder.partition()).unwrap();
+        let dir = Folder { root };
+        fs::create_dir_all(dir.partition()).unwrap();
         for (from, to) in [(0, 100), (100, 200)] {
-            let path = folder.log(from);
+            let path = dir.log(from);
             fs::write(&path, batches(from, to)).unwrap();
             let segment = SegmentFile {
                 bytes: fs::metadata(&path).unwrap().len(),
                 path,
                 base_offset: Offset::new(from),
             };
-            folder.quarantine().perform(&reindex(&segment)).unwrap();
+            dir.quarantine().perform(&reindex(&segment)).unwrap();
         }
-        folder
+        dir
     }
 
     fn partition(&self) -> PathBuf {
@@ -106,12 +106,12 @@ impl Folder {
 
     fn files(&self, below: &str) -> BTreeMap<PathBuf, Vec<u8>> {
         let mut files = BTreeMap::new();
-        let mut folders = vec![self.root.path().join(below)];
-        while let Some(folder) = folders.pop() {
-            for entry in fs::read_dir(folder).into_iter().flatten() {
+        let mut directories = vec![self.root.path().join(below)];
+        while let Some(dir) = directories.pop() {
+            for entry in fs::read_dir(dir).into_iter().flatten() {
                 let path = entry.unwrap().path();
                 if path.is_dir() {
-                    folders.push(path);
+                    directories.push(path);
                 } else {
                     let name = path.strip_prefix(self.root.path()).unwrap().to_owned();
                     files.insert(name, fs::read(path).unwrap());
@@ -131,8 +131,8 @@ impl Folder {
 
 /// Every file that was there is somewhere, byte for byte; or its front and its end are.
 #[track_caller]
-fn assert_nothing_lost(before: &BTreeMap<PathBuf, Vec<u8>>, folder: &Folder, when: &str) {
-    let now = folder.files("");
+fn assert_nothing_lost(before: &BTreeMap<PathBuf, Vec<u8>>, dir: &Folder, when: &str) {
+    let now = dir.files("");
     for (name, bytes) in before {
         let is_whole = now.values().any(|found| found == bytes);
         let is_in_two = now.values().any(|front| {
@@ -153,26 +153,26 @@ fn assert_survives_interruptions(freedom: RepairScope, damage: impl Fn(&Folder))
         .unwrap();
     let expected = uninterrupted.logs();
     for done in 0..=acts {
-        let folder = Folder::new();
-        damage(&folder);
-        let before = folder.files("events-0");
-        let planned = folder.acts(freedom);
-        folder.quarantine().perform(&planned[..done]).unwrap();
+        let dir = Folder::new();
+        damage(&dir);
+        let before = dir.files("events-0");
+        let planned = dir.acts(freedom);
+        dir.quarantine().perform(&planned[..done]).unwrap();
         if let Some(RepairAction::Replace { from, to, .. }) = planned.get(done) {
             // Interrupted in the middle of writing.
             let half = &fs::read(from).unwrap()[..5000];
             fs::write(format!("{}.tmp", to.display()), half).unwrap();
         }
         let when = format!("after {done} of {planned:#?}");
-        assert_nothing_lost(&before, &folder, &when);
-        folder.repair();
-        assert_nothing_lost(&before, &folder, &when);
-        assert!(folder.logs() == expected, "another end {when}");
-        assert_eq!(folder.repair(), 0, "not finished {when}");
-        let mut indexes = folder.files("events-0");
+        assert_nothing_lost(&before, &dir, &when);
+        dir.repair();
+        assert_nothing_lost(&before, &dir, &when);
+        assert!(dir.logs() == expected, "another end {when}");
+        assert_eq!(dir.repair(), 0, "not finished {when}");
+        let mut indexes = dir.files("events-0");
         indexes.retain(|name, _| name.extension().is_some_and(|it| it == "index"));
-        for segment in folder.read().segments {
-            let name = segment.path.strip_prefix(folder.root.path()).unwrap();
+        for segment in dir.read().segments {
+            let name = segment.path.strip_prefix(dir.root.path()).unwrap();
             if let Some(index) = indexes.get(&name.with_extension("index")) {
                 assert!(*index == indexes_of(&segment).unwrap().0, "{when}");
             }
@@ -182,9 +182,9 @@ fn assert_survives_interruptions(freedom: RepairScope, damage: impl Fn(&Folder))
 
 #[test]
 fn a_repair_that_keeps_parts_of_a_segment_may_be_interrupted() {
-    assert_survives_interruptions(RepairScope::Full, |folder| {
+    assert_survives_interruptions(RepairScope::Full, |dir| {
         let size = batch(0).len();
-        folder.change(&folder.log(0), |bytes| {
+        dir.change(&dir.log(0), |bytes| {
             bytes[3 * size + 500] ^= 1;
             bytes[6 * size + 2] ^= 1;
         });
@@ -193,35 +193,35 @@ fn a_repair_that_keeps_parts_of_a_segment_may_be_interrupted() {
 
 #[test]
 fn a_repair_that_cuts_a_torn_end_may_be_interrupted() {
-    assert_survives_interruptions(RepairScope::Full, |folder| {
-        folder.change(&folder.log(100), |bytes| bytes.truncate(bytes.len() - 9));
+    assert_survives_interruptions(RepairScope::Full, |dir| {
+        dir.change(&dir.log(100), |bytes| bytes.truncate(bytes.len() - 9));
     });
 }
 
 #[test]
 fn a_repair_that_takes_a_swap_for_the_segment_may_be_interrupted() {
-    assert_survives_interruptions(RepairScope::Full, |folder| {
-        let swap = folder.log(0).with_extension("log.swap");
-        let third = folder.log(200);
+    assert_survives_interruptions(RepairScope::Full, |dir| {
+        let swap = dir.log(0).with_extension("log.swap");
+        let third = dir.log(200);
         fs::write(&third, batches(200, 300)).unwrap();
         fs::write(&swap, [batches(0, 60), batches(160, 200)].concat()).unwrap();
-        folder.change(&swap, |bytes| bytes[batch(0).len() + 100] ^= 1);
+        dir.change(&swap, |bytes| bytes[batch(0).len() + 100] ^= 1);
         for extension in ["log", "index", "timeindex"] {
-            fs::remove_file(folder.log(100).with_extension(extension)).unwrap();
+            fs::remove_file(dir.log(100).with_extension(extension)).unwrap();
         }
     });
 }
 
 #[test]
 fn a_repair_that_takes_a_segment_out_may_be_interrupted() {
-    let folder = Folder::new();
-    folder.change(&folder.log(0), |bytes| bytes.fill(0xee));
-    let before = folder.files("events-0");
-    let acts = folder.acts(RepairScope::Closed);
+    let dir = Folder::new();
+    dir.change(&dir.log(0), |bytes| bytes.fill(0xee));
+    let before = dir.files("events-0");
+    let acts = dir.acts(RepairScope::Closed);
     for done in 0..acts.len() {
-        folder.quarantine().perform(&acts[done..=done]).unwrap();
-        assert_nothing_lost(&before, &folder, &format!("after {done}"));
+        dir.quarantine().perform(&acts[done..=done]).unwrap();
+        assert_nothing_lost(&before, &dir, &format!("after {done}"));
         // The log is the last to go: until then a repair finds it.
-        assert_eq!(folder.log(0).exists(), done + 1 < acts.len());
+        assert_eq!(dir.log(0).exists(), done + 1 < acts.len());
     }
 }

@@ -30,7 +30,7 @@ fn dense(batches: i64) -> Vec<ScannedBatch> {
     log(&[(0, &batches)])
 }
 
-fn judged_in_windows_of(window: usize, log: &[ScannedBatch]) -> Vec<BatchDecision> {
+fn checked_in_windows_of(window: usize, log: &[ScannedBatch]) -> Vec<BatchDecision> {
     let mut order_checker = OrderChecker {
         window,
         ..OrderChecker::new()
@@ -48,10 +48,10 @@ fn judged_in_windows_of(window: usize, log: &[ScannedBatch]) -> Vec<BatchDecisio
     verdicts
 }
 
-fn judged(log: &[ScannedBatch]) -> Vec<BatchDecision> {
-    let all_at_once = judged_in_windows_of(WINDOW, log);
+fn checked(log: &[ScannedBatch]) -> Vec<BatchDecision> {
+    let all_at_once = checked_in_windows_of(WINDOW, log);
     // The decision does not depend on where the windows happen to lie.
-    assert_eq!(judged_in_windows_of(16, log), all_at_once);
+    assert_eq!(checked_in_windows_of(16, log), all_at_once);
     all_at_once
 }
 
@@ -82,11 +82,11 @@ fn what_is_in_order_stays_with_its_gaps() {
     ]);
     let mut expected = as_they_say(&compacted);
     // The last one has no epoch, which falls behind one that has.
-    assert!(goes(&judged(&compacted)[3]));
+    assert!(goes(&checked(&compacted)[3]));
     expected.pop();
-    assert_eq!(judged(&compacted[..3]), expected);
+    assert_eq!(checked(&compacted[..3]), expected);
     let long = dense(200);
-    assert_eq!(judged(&long), as_they_say(&long));
+    assert_eq!(checked(&long), as_they_say(&long));
 }
 
 /// One bit of a base offset turns, and everything behind the batch looked out of order.
@@ -98,7 +98,7 @@ fn any_bit_of_any_base_offset_is_put_right() {
         for bit in 0..64 {
             let mut log = whole.clone();
             log[batch].base_offset ^= 1 << bit;
-            let verdicts = judged(&log);
+            let verdicts = checked(&log);
             assert_eq!(verdicts, expected, "batch {batch}, bit {bit}");
         }
     }
@@ -113,7 +113,7 @@ fn the_last_batch_of_a_log_is_not_put_right() {
     for bit in 0..64 {
         let mut log = whole.clone();
         log[19].base_offset ^= 1 << bit;
-        let verdicts = judged(&log);
+        let verdicts = checked(&log);
         assert_eq!(verdicts[..19], expected[..19], "bit {bit}");
         let is_ahead = log[19].base_offset > whole[19].base_offset;
         let fits = is_ahead && log[19].base_offset < i64::from(i32::MAX);
@@ -129,16 +129,16 @@ fn any_bit_of_any_epoch_is_put_right_where_its_neighbours_agree() {
         for bit in 0..32 {
             let mut log = whole.clone();
             log[batch].epoch ^= 1 << bit;
-            assert_eq!(judged(&log), expected, "batch {batch}, bit {bit}");
+            assert_eq!(checked(&log), expected, "batch {batch}, bit {bit}");
         }
     }
     // Between two epochs it may be either's: only this one goes.
     let mut log = log(&[(0, &[(0, 1, 1), (1, 1, 1), (2, 1, 9), (3, 1, 2), (4, 1, 2)])]);
-    let verdicts = judged(&log);
+    let verdicts = checked(&log);
     assert!(goes(&verdicts[2]));
     assert_eq!(verdicts.iter().filter(|it| goes(it)).count(), 1);
     log[2].epoch = 2;
-    assert_eq!(judged(&log), as_they_say(&log));
+    assert_eq!(checked(&log), as_they_say(&log));
 }
 
 /// More than one bit is no accident of one bit: the batch may belong elsewhere.
@@ -148,7 +148,7 @@ fn a_batch_of_another_place_goes_alone() {
         let whole = dense(40);
         let mut log = whole.clone();
         log[20].base_offset = claimed;
-        let verdicts = judged(&log);
+        let verdicts = checked(&log);
         let mut expected = as_they_say(&whole);
         expected[20] = verdicts[20];
         assert!(goes(&verdicts[20]), "{claimed}");
@@ -164,7 +164,7 @@ fn several_wrong_offsets_leave_the_others_in_service() {
     for (n, batch) in wrong.into_iter().enumerate() {
         log[batch].base_offset ^= 1 << (62 - n);
     }
-    let verdicts = judged(&log);
+    let verdicts = checked(&log);
     for (n, verdict) in verdicts.iter().enumerate() {
         let says = stays(whole[n].base_offset, 4);
         // Only one whose neighbours are both right is corrected.
@@ -189,7 +189,7 @@ fn a_batch_beside_a_hole_is_not_put_right() {
     }
     gap_behind[9].base_offset ^= 1 << 40;
     for log in [lost_before, lost_behind, gap_behind] {
-        let verdicts = judged(&log);
+        let verdicts = checked(&log);
         assert!(goes(&verdicts[9]));
         assert_eq!(verdicts.iter().filter(|it| goes(it)).count(), 1);
     }
@@ -206,7 +206,7 @@ fn the_names_of_segments_bound_their_batches() {
     for (batch, bit) in [(0, 50), (1, 2), (2, 3), (3, 63), (4, 33)] {
         let mut log = whole.clone();
         log[batch].base_offset ^= 1 << bit;
-        assert_eq!(judged(&log), expected, "batch {batch}");
+        assert_eq!(checked(&log), expected, "batch {batch}");
     }
 }
 
@@ -221,7 +221,7 @@ fn batches_of_swapped_files_are_never_given_other_offsets() {
         (24, &[(8, 8, 0)]),
         (32, &[(32, 4, 0), (36, 4, 0)]),
     ]);
-    let verdicts = judged(&swapped);
+    let verdicts = checked(&swapped);
     let says = as_they_say(&swapped);
     for (n, verdict) in verdicts.iter().enumerate() {
         assert!(goes(verdict) || *verdict == says[n], "batch {n}");
@@ -234,13 +234,13 @@ fn batches_of_swapped_files_are_never_given_other_offsets() {
 fn of_segments_that_overlap_the_longer_run_stays() {
     let early: Vec<_> = [0, 10, 900, 910, 920].map(|base| (base, 10, 0)).into();
     let late: Vec<_> = (2..30).map(|n| (10 * n, 10, 0)).collect();
-    let verdicts = judged(&log(&[(0, &early), (20, &late)]));
+    let verdicts = checked(&log(&[(0, &early), (20, &late)]));
     assert!(verdicts[2..5].iter().all(goes));
     assert_eq!(verdicts.iter().filter(|it| goes(it)).count(), 3);
 
     let long: Vec<_> = (0..30).map(|n| (10 * n, 10, 0)).collect();
     let short: Vec<_> = (10..14).map(|n| (10 * n + 5, 10, 0)).collect();
-    let verdicts = judged(&log(&[(0, &long), (105, &short)]));
+    let verdicts = checked(&log(&[(0, &long), (105, &short)]));
     assert!(verdicts[30..].iter().all(goes));
     assert_eq!(verdicts.iter().filter(|it| goes(it)).count(), 4);
 }

@@ -157,12 +157,12 @@ fn named_replicas_keep_their_order_for_one_partition_and_share_the_lead_of_sever
 fn brokers_that_are_away_drained_or_unknown_get_nothing() {
     let mut brokers = brokers(&[""; 5]);
     (brokers[3].fenced, brokers[4].draining) = (true, true);
-    let refusal = |wish| {
+    let rejection = |wish| {
         place(&mut on_three(3), &brokers, &wish)
             .unwrap_err()
             .to_string()
     };
-    let too_few = refusal(PlacementGoal {
+    let too_few = rejection(PlacementGoal {
         factor: Some(4),
         ..PlacementGoal::default()
     });
@@ -170,7 +170,7 @@ fn brokers_that_are_away_drained_or_unknown_get_nothing() {
         too_few.contains("only 3 brokers can hold them"),
         "{too_few}"
     );
-    let unknown = refusal(PlacementGoal {
+    let unknown = rejection(PlacementGoal {
         onto: ids(&[1, 9]),
         ..PlacementGoal::default()
     });

@@ -10,7 +10,7 @@ use corelog_protocol::native::{
     HelloRequest, decode_frame, encode_frame,
 };
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(crate) struct RawClient {
     stream: TcpStream,
@@ -22,8 +22,8 @@ impl RawClient {
     pub(crate) fn connect(native: SocketAddr) -> Self {
         let stream = TcpStream::connect(native).unwrap();
         stream.set_nodelay(true).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
-        stream.set_write_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+        stream.set_write_timeout(Some(TIMEOUT)).unwrap();
         Self {
             stream,
             received: BytesMut::new(),
@@ -32,11 +32,11 @@ impl RawClient {
 
     /// A connection whose Hello was answered.
     pub(crate) fn greeted(native: SocketAddr) -> Self {
-        let mut stranger = Self::connect(native);
-        stranger.send(&frame(0, &hello(), &[]));
-        let answer = stranger.receive().expect("a Hello is answered");
-        assert_eq!(answer.header.kind, FrameKind::Response);
-        stranger
+        let mut raw_client = Self::connect(native);
+        raw_client.send(&frame(0, &hello(), &[]));
+        let response = raw_client.receive().expect("a Hello is answered");
+        assert_eq!(response.header.kind, FrameKind::Response);
+        raw_client
     }
 
     pub(crate) fn send(&mut self, bytes: &[u8]) {

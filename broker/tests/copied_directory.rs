@@ -17,14 +17,14 @@ const SETTINGS: &str = "journal.file.bytes = '4 MiB'\njournal.files = 2\n";
 const HELD: usize = 3 + 4;
 
 /// The number of preallocated files, and how many of them have holes.
-fn held(folder: &Path) -> (usize, usize) {
-    let data = folder.join("data");
-    let folders = [data.join("journal"), data];
-    let files = folders.iter().flat_map(|it| std::fs::read_dir(it).unwrap());
-    let holds_room = |name: &str| name.ends_with(".journal") || name.starts_with(".reserve-");
+fn held(dir: &Path) -> (usize, usize) {
+    let data = dir.join("data");
+    let directories = [data.join("journal"), data];
+    let files = directories.iter().flat_map(|it| std::fs::read_dir(it).unwrap());
+    let holds_space = |name: &str| name.ends_with(".journal") || name.starts_with(".reserve-");
     let found: Vec<_> = files
         .map(|entry| entry.unwrap())
-        .filter(|entry| holds_room(&entry.file_name().to_string_lossy()))
+        .filter(|entry| holds_space(&entry.file_name().to_string_lossy()))
         .map(|entry| entry.metadata().unwrap())
         .collect();
     // One that has no length yet is still being filled.
@@ -35,15 +35,15 @@ fn held(folder: &Path) -> (usize, usize) {
 
 #[test]
 fn a_sparse_copy_starts_and_takes_records() {
-    let folder = TempDir::new().unwrap();
-    let (first, copy) = (folder.path().join("first"), folder.path().join("copy"));
+    let dir = TempDir::new().unwrap();
+    let (first, copy) = (dir.path().join("first"), dir.path().join("copy"));
     std::fs::create_dir(&first).unwrap();
     let broker = BrokerProcess::start_with(&first, 1, SETTINGS);
     let mut connection = broker.connect();
     let topic = connection.create_topic(NewTopicBuilder::new("copied", 1));
     let mut produce = |value: &str| {
-        let answer = connection.produce(topic, 0, &batch_of([value]));
-        assert_eq!(answer.error, ErrorCode::None, "{:?}", answer.error_message);
+        let response = connection.produce(topic, 0, &batch_of([value]));
+        assert_eq!(response.error, ErrorCode::None, "{:?}", response.error_message);
     };
     produce("one");
     until(|| held(&first) == (HELD, 0));
@@ -58,8 +58,8 @@ fn a_sparse_copy_starts_and_takes_records() {
 
     let broker = BrokerProcess::start_with(&copy, 1, SETTINGS);
     let mut connection = broker.connect();
-    let answer = connection.produce(topic, 0, &batch_of(["two"]));
-    assert_eq!(answer.error, ErrorCode::None, "{:?}", answer.error_message);
+    let response = connection.produce(topic, 0, &batch_of(["two"]));
+    assert_eq!(response.error, ErrorCode::None, "{:?}", response.error_message);
     assert_eq!(connection.read_all(topic, 0).len(), 2);
     until(|| held(&copy) == (HELD, 0));
     assert!(broker.stop().success());

@@ -16,8 +16,8 @@ use tempfile::TempDir;
 use crate::harness::{BrokerProcess, Connection, Metrics, NewTopicBuilder, batch_of};
 
 /// How long one poll waits: short, so that many members can be polled in turn by one task.
-const TURN: Duration = Duration::from_millis(5);
-const PATIENCE: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 const SETTINGS: &str = "
     offsets.topic.num.partitions = 4
@@ -61,13 +61,13 @@ impl Fixture {
         let folder = TempDir::new().unwrap();
         let settings = format!("{SETTINGS}{sessions}{settings}");
         std::fs::write(folder.path().join("settings.toml"), settings).unwrap();
-        let mut rig = Self {
+        let mut fixture = Self {
             folder,
             broker: None,
             address: SocketAddr::from(([127, 0, 0, 1], 0)),
         };
-        rig.start_broker();
-        rig
+        fixture.start_broker();
+        fixture
     }
 
     pub(crate) fn start_broker(&mut self) {
@@ -107,8 +107,8 @@ impl Fixture {
         for partition in partitions {
             for number in 0..records {
                 let text = format!("{partition}: {number}");
-                let answer = connection.produce(topic, partition, &batch_of([text.as_str()]));
-                assert_eq!(answer.error, ErrorCode::None, "{:?}", answer.error_message);
+                let response = connection.produce(topic, partition, &batch_of([text.as_str()]));
+                assert_eq!(response.error, ErrorCode::None, "{:?}", response.error_message);
             }
         }
     }
@@ -159,7 +159,7 @@ pub(super) struct Reader {
 
 impl Reader {
     pub(super) async fn new(config: &ClientConfig) -> Self {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         let mut consumer = loop {
             match GroupConsumer::new(config).await {
                 Ok(consumer) => break consumer,
@@ -185,7 +185,7 @@ impl Reader {
     }
 
     pub(super) async fn turn(&mut self) {
-        match self.consumer.poll(TURN).await {
+        match self.consumer.poll(POLL_INTERVAL).await {
             Ok(records) => self.read.extend(records.iter().map(|record| {
                 let partition = format!("{}-{}", record.topic, record.partition);
                 (partition, record.offset.get())
@@ -196,7 +196,7 @@ impl Reader {
 
     /// Polls until `wanted`.
     pub(super) async fn until(&mut self, wanted: impl Fn(&Self) -> bool) {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         while !wanted(self) {
             assert!(
                 Instant::now() < deadline,
@@ -223,7 +223,7 @@ impl Reader {
 
 /// Polls all members in turn until `wanted`.
 pub(super) async fn until(readers: &mut [Reader], wanted: impl Fn(&[Reader]) -> bool) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while !wanted(readers) {
         assert!(
             Instant::now() < deadline,

@@ -16,12 +16,12 @@ const RECORDS: usize = 200;
 
 /// A data directory with a topic of two partitions, each of several segments, left by a clean
 /// shutdown.
-struct DataFolder {
+struct DataDirectory {
     folder: TempDir,
     topic: TopicId,
 }
 
-impl DataFolder {
+impl DataDirectory {
     fn new() -> Self {
         let folder = TempDir::new().unwrap();
         let broker = BrokerProcess::start(folder.path(), 1);
@@ -32,8 +32,8 @@ impl DataFolder {
         let topic = connection.create_topic(topic);
         for number in 0..RECORDS {
             for partition in [HARMED, WHOLE] {
-                let answer = produce(&mut connection, topic, partition, number);
-                assert_eq!(answer.0, ErrorCode::None, "{}", answer.1);
+                let response = produce(&mut connection, topic, partition, number);
+                assert_eq!(response.0, ErrorCode::None, "{}", response.1);
             }
         }
         assert!(broker.stop().success());
@@ -76,12 +76,12 @@ impl DataFolder {
 
     /// As [`DataFolder::assert_served`], with the harmed partition refused for a reason that names
     /// these things.
-    fn assert_one_refused(&self, named: &[&str]) {
+    fn assert_one_rejected(&self, named: &[&str]) {
         self.assert_served(|connection, topic| {
-            let refused = produce(connection, topic, HARMED, 0);
-            assert_eq!(refused.0, ErrorCode::KafkaStorageError, "{}", refused.1);
+            let rejected = produce(connection, topic, HARMED, 0);
+            assert_eq!(rejected.0, ErrorCode::KafkaStorageError, "{}", rejected.1);
             for name in named {
-                assert!(refused.1.contains(name), "no {name:?} in {:?}", refused.1);
+                assert!(rejected.1.contains(name), "no {name:?} in {:?}", rejected.1);
             }
             let (read, _) = connection.fetch(topic, HARMED, Offset::ZERO, Duration::ZERO);
             assert_eq!(read.error, ErrorCode::KafkaStorageError);
@@ -100,8 +100,8 @@ fn produce(
     number: usize,
 ) -> (ErrorCode, String) {
     let batch = batch_of([text(number).as_str()]);
-    let answer = connection.produce(topic, partition, &batch);
-    (answer.error, answer.error_message.unwrap_or_default())
+    let response = connection.produce(topic, partition, &batch);
+    (response.error, response.error_message.unwrap_or_default())
 }
 
 fn assert_holds_all(connection: &mut Connection, topic: TopicId, partition: i32) {
@@ -117,22 +117,22 @@ fn assert_holds_all(connection: &mut Connection, topic: TopicId, partition: i32)
 fn read_up_to_the_damage(connection: &mut Connection, topic: TopicId) -> (i64, ErrorCode, String) {
     let mut offset = Offset::ZERO;
     loop {
-        let (answer, payload) = connection.fetch(topic, HARMED, offset, Duration::ZERO);
-        if answer.error != ErrorCode::None {
-            let message = answer.error_message.unwrap_or_default();
-            return (offset.get(), answer.error, message);
+        let (response, payload) = connection.fetch(topic, HARMED, offset, Duration::ZERO);
+        if response.error != ErrorCode::None {
+            let message = response.error_message.unwrap_or_default();
+            return (offset.get(), response.error, message);
         }
         for (at, value) in crate::harness::values_in(&payload) {
             assert_eq!(value, text(usize::try_from(at.get()).unwrap()));
             offset = at.checked_add(1).unwrap();
         }
-        assert!(offset < answer.high_watermark, "the damage was not noticed");
+        assert!(offset < response.high_watermark, "the damage was not noticed");
     }
 }
 
 #[test]
 fn a_flipped_bit_in_a_closed_segment_is_never_served() {
-    let data = DataFolder::new();
+    let data = DataDirectory::new();
     let segment = data.segments()[1].clone();
     let mut bytes = fs::read(&segment).unwrap();
     let middle = bytes.len() / 2;
@@ -147,8 +147,8 @@ fn a_flipped_bit_in_a_closed_segment_is_never_served() {
 }
 
 #[test]
-fn a_damaged_header_in_a_closed_segment_is_told_to_whoever_reads_it() {
-    let data = DataFolder::new();
+fn a_damaged_header_in_a_closed_segment_is_reported_to_whoever_reads_it() {
+    let data = DataDirectory::new();
     let segment = data.segments()[1].clone();
     let mut bytes = fs::read(&segment).unwrap();
     let first_batch = 12 + u32::from_be_bytes(bytes[8..12].try_into().unwrap()) as usize;
@@ -174,8 +174,8 @@ fn a_damaged_header_in_a_closed_segment_is_told_to_whoever_reads_it() {
 
 /// The partial block has a copy beside the checkpoint.
 #[test]
-fn a_flipped_bit_in_the_last_block_is_mended() {
-    let data = DataFolder::new();
+fn a_flipped_bit_in_the_last_block_is_repaired() {
+    let data = DataDirectory::new();
     let segment = data.segments().pop().unwrap();
     let mut bytes = fs::read(&segment).unwrap();
     let last = bytes.len() - 10;
@@ -186,7 +186,7 @@ fn a_flipped_bit_in_the_last_block_is_mended() {
 
 #[test]
 fn a_cut_segment_is_noticed() {
-    let data = DataFolder::new();
+    let data = DataDirectory::new();
     let segment = data.segments().pop().unwrap();
     let length = fs::metadata(&segment).unwrap().len();
     // More than the last block, of which there is a copy.
@@ -197,9 +197,9 @@ fn a_cut_segment_is_noticed() {
         .set_len(length - 9000)
         .unwrap();
     let name = segment.file_name().unwrap().to_str().unwrap().to_owned();
-    data.assert_one_refused(&[&name, &(length - 9000).to_string(), &length.to_string()]);
+    data.assert_one_rejected(&[&name, &(length - 9000).to_string(), &length.to_string()]);
 
-    let data = DataFolder::new();
+    let data = DataDirectory::new();
     let closed = data.segments()[1].clone();
     let length = fs::metadata(&closed).unwrap().len();
     fs::OpenOptions::new()
@@ -209,74 +209,74 @@ fn a_cut_segment_is_noticed() {
         .set_len(length - 2000)
         .unwrap();
     let name = closed.file_name().unwrap().to_str().unwrap();
-    data.assert_one_refused(&[name, &(length - 2000).to_string(), &length.to_string()]);
+    data.assert_one_rejected(&[name, &(length - 2000).to_string(), &length.to_string()]);
 }
 
 #[test]
 fn a_missing_closed_segment_makes_the_partition_suspect() {
-    let data = DataFolder::new();
+    let data = DataDirectory::new();
     let closed = data.segments()[1].clone();
     fs::remove_file(&closed).unwrap();
-    data.assert_one_refused(&[closed.file_name().unwrap().to_str().unwrap(), "missing"]);
+    data.assert_one_rejected(&[closed.file_name().unwrap().to_str().unwrap(), "missing"]);
 }
 
 #[test]
 fn swapped_segment_files_are_noticed() {
-    let data = DataFolder::new();
+    let data = DataDirectory::new();
     let segments = data.segments();
     let aside = data.path().join("aside");
     fs::rename(&segments[0], &aside).unwrap();
     fs::rename(&segments[1], &segments[0]).unwrap();
     fs::rename(&aside, &segments[1]).unwrap();
-    data.assert_one_refused(&[segments[0].file_name().unwrap().to_str().unwrap()]);
+    data.assert_one_rejected(&[segments[0].file_name().unwrap().to_str().unwrap()]);
 }
 
 #[test]
 fn a_missing_active_segment_makes_the_partition_suspect() {
-    let data = DataFolder::new();
+    let data = DataDirectory::new();
     let segment = data.segments().pop().unwrap();
     fs::remove_file(&segment).unwrap();
     let name = segment.file_name().unwrap().to_str().unwrap().to_owned();
-    data.assert_one_refused(&[&name, "missing"]);
+    data.assert_one_rejected(&[&name, "missing"]);
 }
 
 #[test]
-fn a_folder_in_the_place_of_a_segment_costs_that_partition_only() {
-    let data = DataFolder::new();
+fn a_directory_in_the_place_of_a_segment_costs_that_partition_only() {
+    let data = DataDirectory::new();
     let segment = data.segments().pop().unwrap();
     fs::remove_file(&segment).unwrap();
     fs::create_dir(&segment).unwrap();
     let name = segment.file_name().unwrap().to_str().unwrap().to_owned();
-    data.assert_one_refused(&[&name]);
+    data.assert_one_rejected(&[&name]);
 }
 
 #[test]
-fn a_file_in_the_place_of_a_partitions_folder_costs_that_partition_only() {
-    let data = DataFolder::new();
+fn a_file_in_the_place_of_a_partitions_directory_costs_that_partition_only() {
+    let data = DataDirectory::new();
     fs::remove_dir_all(data.partition(HARMED)).unwrap();
     fs::write(data.partition(HARMED), "what is this").unwrap();
-    data.assert_one_refused(&["it-0"]);
+    data.assert_one_rejected(&["it-0"]);
 }
 
 #[test]
-fn a_missing_partition_folder_is_not_taken_for_an_empty_log() {
-    let data = DataFolder::new();
+fn a_missing_partition_directory_is_not_taken_for_an_empty_log() {
+    let data = DataDirectory::new();
     fs::remove_dir_all(data.partition(HARMED)).unwrap();
-    data.assert_one_refused(&["missing"]);
+    data.assert_one_rejected(&["missing"]);
 }
 
 #[test]
-fn another_topics_folder_is_not_taken_for_ones_own() {
-    let data = DataFolder::new();
+fn another_topics_directory_is_not_taken_for_ones_own() {
+    let data = DataDirectory::new();
     let metadata = data.partition(HARMED).join("partition.metadata");
     let other = "version: 0\ntopic_id: AAAAAAAAAAAAAAAAAAAABQ";
     fs::write(metadata, other).unwrap();
-    data.assert_one_refused(&["AAAAAAAAAAAAAAAAAAAABQ", "belongs to topic id"]);
+    data.assert_one_rejected(&["AAAAAAAAAAAAAAAAAAAABQ", "belongs to topic id"]);
 }
 
 #[test]
 fn caches_that_are_lost_or_full_of_noise_cost_nothing() {
-    let data = DataFolder::new();
+    let data = DataDirectory::new();
     for entry in fs::read_dir(data.partition(HARMED)).unwrap() {
         let path = entry.unwrap().path();
         match path.extension().and_then(|it| it.to_str()) {
@@ -294,8 +294,8 @@ fn caches_that_are_lost_or_full_of_noise_cost_nothing() {
 }
 
 #[test]
-fn files_of_strangers_are_left_alone() {
-    let data = DataFolder::new();
+fn unknown_files_are_left_alone() {
+    let data = DataDirectory::new();
     let strangers = [
         data.path().join("notes.txt"),
         data.path().join("data/lost+found"),
@@ -305,16 +305,16 @@ fn files_of_strangers_are_left_alone() {
         data.partition(HARMED).join("README"),
         data.path().join("journal/notes.txt"),
     ];
-    for stranger in &strangers {
-        fs::write(stranger, "mine").unwrap();
+    for raw_client in &strangers {
+        fs::write(raw_client, "mine").unwrap();
     }
     data.assert_served(|connection, topic| assert_holds_all(connection, topic, HARMED));
-    for stranger in &strangers {
+    for raw_client in &strangers {
         assert_eq!(
-            fs::read(stranger).unwrap(),
+            fs::read(raw_client).unwrap(),
             b"mine",
             "{}",
-            stranger.display()
+            raw_client.display()
         );
     }
 }
@@ -326,26 +326,26 @@ fn newer_checkpoint() -> String {
 
 #[test]
 fn what_another_version_left_of_an_older_run_does_not_matter() {
-    let data = DataFolder::new();
+    let data = DataDirectory::new();
     let of_no_shard = data.path().join("journal/shard-7.checkpoint");
     fs::write(of_no_shard, newer_checkpoint()).unwrap();
     let broker = BrokerProcess::start(data.path(), 1);
-    let answer = produce(&mut broker.connect(), data.topic, HARMED, RECORDS);
-    assert_eq!(answer.0, ErrorCode::None, "{}", answer.1);
+    let response = produce(&mut broker.connect(), data.topic, HARMED, RECORDS);
+    assert_eq!(response.0, ErrorCode::None, "{}", response.1);
     assert!(broker.stop().success());
 }
 
 /// Without the checkpoint the acknowledged offsets are unknown, so serving an empty log would hide
 /// data loss.
 #[test]
-fn a_missing_damaged_or_newer_checkpoint_is_refused_with_what_to_do() {
+fn a_missing_damaged_or_newer_checkpoint_is_rejected_with_what_to_do() {
     let newer = newer_checkpoint();
     for (instead, remedy) in [
         (None, "restore it from a backup"),
         (Some("noise"), "restore it from a backup"),
         (Some(&*newer), "start the version that wrote it"),
     ] {
-        let data = DataFolder::new();
+        let data = DataDirectory::new();
         let checkpoints: Vec<PathBuf> = fs::read_dir(data.path().join("journal"))
             .unwrap()
             .map(|entry| entry.unwrap().path())
@@ -359,12 +359,12 @@ fn a_missing_damaged_or_newer_checkpoint_is_refused_with_what_to_do() {
             }
         }
         for _ in 0..2 {
-            let refused = BrokerProcess::try_start(data.path(), 1, &[]).err().unwrap();
-            assert_eq!(refused.status.code(), Some(1), "{}", refused.errors);
-            let said = &refused.errors;
-            assert!(said.contains("checkpoint"), "{said}");
-            assert!(said.contains(remedy), "{said}");
-            assert!(!said.contains("panicked"), "{said}");
+            let rejected = BrokerProcess::try_start(data.path(), 1, &[]).err().unwrap();
+            assert_eq!(rejected.status.code(), Some(1), "{}", rejected.errors);
+            let message = &rejected.errors;
+            assert!(message.contains("checkpoint"), "{message}");
+            assert!(message.contains(remedy), "{message}");
+            assert!(!message.contains("panicked"), "{message}");
         }
     }
 }
@@ -373,10 +373,10 @@ fn a_missing_damaged_or_newer_checkpoint_is_refused_with_what_to_do() {
 /// its log end offsets are stale.
 #[test]
 fn an_older_checkpoint_is_not_taken_for_the_last_one() {
-    let data = DataFolder::new();
+    let data = DataDirectory::new();
     let broker = BrokerProcess::start(data.path(), 1);
-    let answer = produce(&mut broker.connect(), data.topic, HARMED, RECORDS);
-    assert_eq!(answer.0, ErrorCode::None, "{}", answer.1);
+    let response = produce(&mut broker.connect(), data.topic, HARMED, RECORDS);
+    assert_eq!(response.0, ErrorCode::None, "{}", response.1);
     assert!(broker.stop().success());
     for entry in fs::read_dir(data.path().join("journal")).unwrap() {
         let path = entry.unwrap().path();
@@ -384,13 +384,13 @@ fn an_older_checkpoint_is_not_taken_for_the_last_one() {
             fs::remove_file(path).unwrap();
         }
     }
-    data.assert_one_refused(&["no checkpoint names it, and one did once"]);
+    data.assert_one_rejected(&["no checkpoint names it, and one did once"]);
 }
 
 /// Simulates the checkpoint of a shard that lost track of its partitions.
 #[test]
 fn a_checkpoint_that_names_no_partition_is_not_believed() {
-    let data = DataFolder::new();
+    let data = DataDirectory::new();
     let path = data.path().join("journal/shard-0.checkpoint");
     let mut checkpoint = fs::read(&path).unwrap();
     // The header ends with the numbers of partitions and of suspects; a checksum covers what is
@@ -411,15 +411,15 @@ fn a_checkpoint_that_names_no_partition_is_not_believed() {
         let broker = BrokerProcess::start(data.path(), 1);
         let mut connection = broker.connect();
         for partition in [HARMED, WHOLE] {
-            let refused = produce(&mut connection, data.topic, partition, 0);
-            assert_eq!(refused.0, ErrorCode::KafkaStorageError, "{}", refused.1);
-            assert!(refused.1.contains("does not name it"), "{}", refused.1);
-            assert!(refused.1.contains("corelog log repair"), "{}", refused.1);
+            let rejected = produce(&mut connection, data.topic, partition, 0);
+            assert_eq!(rejected.0, ErrorCode::KafkaStorageError, "{}", rejected.1);
+            assert!(rejected.1.contains("does not name it"), "{}", rejected.1);
+            assert!(rejected.1.contains("corelog log repair"), "{}", rejected.1);
         }
         let health = broker.health();
         assert!(health.body.contains("degraded"), "{}", health.body);
-        let said = "2 partitions are not served";
-        assert!(health.body.contains(said), "{}", health.body);
+        let message = "2 partitions are not served";
+        assert!(health.body.contains(message), "{}", health.body);
         assert!(broker.stop().success());
         assert_eq!(names(), before, "its files changed");
     }

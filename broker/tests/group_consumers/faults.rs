@@ -2,16 +2,16 @@
 
 use corelog_client::GroupError;
 
-use super::rig::{Fixture, Reader, partition, shares, until};
+use super::fixture::{Fixture, Reader, partition, shares, until};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_group_goes_on_after_its_broker_was_killed() {
-    let mut rig = Fixture::start();
-    let topic = rig.create("orders", 2);
-    rig.fill(topic, 0..2, 5);
+    let mut fixture = Fixture::start();
+    let topic = fixture.create("orders", 2);
+    fixture.fill(topic, 0..2, 5);
     let mut readers = vec![
-        rig.member("billing", "orders").await,
-        rig.member("billing", "orders").await,
+        fixture.member("billing", "orders").await,
+        fixture.member("billing", "orders").await,
     ];
     until(&mut readers, |it| {
         shares(it, 2) == Some(vec![1, 1]) && it.iter().map(|it| it.read.len()).sum::<usize>() >= 10
@@ -20,17 +20,17 @@ async fn a_group_goes_on_after_its_broker_was_killed() {
     for reader in &readers {
         reader.consumer.commit().await.unwrap();
     }
-    rig.kill_broker();
+    fixture.kill_broker();
     for _ in 0..3 {
         for reader in &mut readers {
             reader.turn().await;
         }
     }
-    rig.start_broker();
+    fixture.start_broker();
     for reader in &mut readers {
         reader.read.clear();
     }
-    rig.fill(topic, 0..2, 5);
+    fixture.fill(topic, 0..2, 5);
     until(&mut readers, |it| {
         shares(it, 2) == Some(vec![1, 1]) && it.iter().map(|it| it.read.len()).sum::<usize>() >= 10
     })
@@ -44,15 +44,15 @@ async fn a_group_goes_on_after_its_broker_was_killed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_commit_waits_for_the_broker_to_come_back() {
-    let mut rig = Fixture::start();
-    let topic = rig.create("orders", 1);
-    rig.fill(topic, 0..1, 5);
-    let config = rig.config("billing").set("enable.auto.commit", false);
+    let mut fixture = Fixture::start();
+    let topic = fixture.create("orders", 1);
+    fixture.fill(topic, 0..1, 5);
+    let config = fixture.config("billing").set("enable.auto.commit", false);
     let mut reader = Reader::subscribed(&config, "orders").await;
     reader.until(|it| it.read.len() == 5).await;
-    rig.kill_broker();
+    fixture.kill_broker();
     let commit = reader.consumer.commit_async().unwrap();
-    rig.start_broker();
+    fixture.start_broker();
     commit.await.unwrap();
     let name = partition("orders", 0);
     let found = reader.consumer.committed(std::slice::from_ref(&name)).await;
@@ -64,13 +64,13 @@ async fn a_commit_waits_for_the_broker_to_come_back() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_commit_without_a_broker_ends_with_the_time_allowed() {
-    let mut rig = Fixture::start();
-    let topic = rig.create("orders", 1);
-    rig.fill(topic, 0..1, 1);
-    let config = rig.config("billing").set("default.api.timeout.ms", 300);
+    let mut fixture = Fixture::start();
+    let topic = fixture.create("orders", 1);
+    fixture.fill(topic, 0..1, 1);
+    let config = fixture.config("billing").set("default.api.timeout.ms", 300);
     let mut reader = Reader::subscribed(&config, "orders").await;
     reader.until(|it| it.read.len() == 1).await;
-    rig.kill_broker();
+    fixture.kill_broker();
     let error = reader.consumer.commit().await.unwrap_err();
     assert!(
         matches!(&error, GroupError::Timeout { action, .. } if *action == "committing offsets"),
@@ -83,16 +83,16 @@ async fn a_commit_without_a_broker_ends_with_the_time_allowed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_topic_that_is_deleted_and_created_again_is_read_from_its_start() {
-    let rig = Fixture::start();
-    let topic = rig.create("orders", 1);
-    rig.fill(topic, 0..1, 5);
-    let mut reader = rig.member("billing", "orders").await;
+    let fixture = Fixture::start();
+    let topic = fixture.create("orders", 1);
+    fixture.fill(topic, 0..1, 5);
+    let mut reader = fixture.member("billing", "orders").await;
     reader.until(|it| it.read.len() == 5).await;
     reader.consumer.commit().await.unwrap();
     reader.read.clear();
-    rig.connect().delete_topic("orders");
-    let topic = rig.create("orders", 1);
-    rig.fill(topic, 0..1, 8);
+    fixture.connect().delete_topic("orders");
+    let topic = fixture.create("orders", 1);
+    fixture.fill(topic, 0..1, 8);
     reader.until(|it| it.read.len() == 8).await;
     assert_eq!(reader.offsets("orders-0"), (0..8).collect::<Vec<i64>>());
     assert!(reader.errors.is_empty(), "{:?}", reader.errors);
@@ -100,9 +100,9 @@ async fn a_topic_that_is_deleted_and_created_again_is_read_from_its_start() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_second_static_member_of_one_name_waits_and_says_so() {
-    let rig = Fixture::start();
-    rig.create("orders", 1);
-    let config = rig.config("billing").set("group.instance.id", "one");
+    let fixture = Fixture::start();
+    fixture.create("orders", 1);
+    let config = fixture.config("billing").set("group.instance.id", "one");
     let mut first = Reader::subscribed(&config, "orders").await;
     first.until(|it| it.assigned().len() == 1).await;
     let impatient = config.set("default.api.timeout.ms", 200);

@@ -17,9 +17,9 @@ pub(crate) struct Fixture {
 
 impl Fixture {
     pub(crate) fn start() -> anyhow::Result<Self> {
-        let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?;
+        let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?;
         let broker = Broker::start(BrokerConfig {
-            data_dir: folder.path().to_owned(),
+            data_dir: dir.path().to_owned(),
             listen: ListenAddress::new("127.0.0.1", 0),
             kafka_listen: None,
             http_listen: ListenAddress::new("127.0.0.1", 0),
@@ -30,7 +30,7 @@ impl Fixture {
         })?;
         Ok(Self {
             broker,
-            _folder: folder,
+            _folder: dir,
         })
     }
 

@@ -39,12 +39,12 @@ pub(crate) fn batches(from: i64, to: i64, epoch: i32) -> Vec<u8> {
         .collect()
 }
 
-pub(crate) fn segment(folder: &Path, base: i64) -> PathBuf {
-    folder.join(format!("{base:020}.log"))
+pub(crate) fn segment(dir: &Path, base: i64) -> PathBuf {
+    dir.join(format!("{base:020}.log"))
 }
 
 /// Writes a segment and its indexes.
-pub(crate) fn write_segment(folder: &Path, base: i64, bytes: &[u8]) {
+pub(crate) fn write_segment(dir: &Path, base: i64, bytes: &[u8]) {
     let mut index = IndexBuilder::new(Offset::new(base), 4096);
     let mut position = 0;
     for batch in split_batches(bytes) {
@@ -59,20 +59,20 @@ pub(crate) fn write_segment(folder: &Path, base: i64, bytes: &[u8]) {
         position += u32::try_from(size).unwrap();
     }
     let (offsets, times) = index.finish();
-    let log = segment(folder, base);
+    let log = segment(dir, base);
     fs::write(log.with_extension("index"), offsets).unwrap();
     fs::write(log.with_extension("timeindex"), times).unwrap();
     fs::write(log, bytes).unwrap();
 }
 
 /// Offsets 0 to 2,999 in three segments, two leader epochs.
-pub(crate) fn write_partition(folder: &Path) {
-    fs::create_dir_all(folder).unwrap();
-    write_segment(folder, 0, &batches(0, 1000, 1));
-    write_segment(folder, 1000, &batches(1000, 2000, 1));
-    write_segment(folder, 2000, &batches(2000, 3000, 4));
+pub(crate) fn write_partition(dir: &Path) {
+    fs::create_dir_all(dir).unwrap();
+    write_segment(dir, 0, &batches(0, 1000, 1));
+    write_segment(dir, 1000, &batches(1000, 2000, 1));
+    write_segment(dir, 2000, &batches(2000, 3000, 4));
     fs::write(
-        folder.join("leader-epoch-checkpoint"),
+        dir.join("leader-epoch-checkpoint"),
         "0\n2\n1 0\n4 2000\n",
     )
     .unwrap();
@@ -109,9 +109,9 @@ pub(crate) fn log(arguments: &[&str], path: &Path) -> Output {
 /// What `corelog log verify --format json` says, with its exit code.
 pub(crate) fn verify(path: &Path) -> (i32, Value) {
     let output = log(&["verify", "--records", "--format", "json"], path);
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
+    let message = String::from_utf8_lossy(&output.stderr).into_owned();
     let report = serde_json::from_slice(&output.stdout);
-    let report = report.unwrap_or_else(|error| panic!("{error}: {said}"));
+    let report = report.unwrap_or_else(|error| panic!("{error}: {message}"));
     (output.status.code().unwrap(), report)
 }
 
@@ -133,8 +133,8 @@ pub(crate) fn damages(report: &Value) -> Vec<(String, String)> {
 
 /// Asserts that `verify` reports this corruption in `file`.
 #[track_caller]
-pub(crate) fn assert_damage(folder: &Path, file: &str, what: &str) {
-    let (code, report) = verify(folder);
+pub(crate) fn assert_damage(dir: &Path, file: &str, what: &str) {
+    let (code, report) = verify(dir);
     assert_eq!(code, 1, "{report:#}");
     let found = damages(&report);
     assert!(
