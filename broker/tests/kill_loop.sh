@@ -4,7 +4,7 @@
 # usage: kill_loop.sh [ROUNDS]
 set -euo pipefail
 cd "$(dirname "$0")/../.."
-# The selections are those of .ci/nightly, so that nothing is compiled once more for this.
+# Same packages and features as .ci/nightly, to avoid a rebuild.
 cargo build --release --workspace --bins --locked
 target=$(realpath "${CARGO_TARGET_DIR:-target}")
 CORELOG_TEST_BROKER="$target/release/corelog-broker" CORELOG_TEST_KILL_ROUNDS="${1:-200}" \

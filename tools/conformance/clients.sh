@@ -3,12 +3,12 @@
 all=(kcat confluent-kafka kafka-python-3 platformatic kafkajs kafka-python-2 aiokafka
     franz-go sarama sarama-1.43 kafka-go java-4 java-3 java-2 kafka-tools kafka-streams kafka-connect spring-kafka
     exchange-with-kafka rdkafka)
-# Those whose checks are compiled here, in the order of `all`.
+# Clients whose checks are compiled here, in the order of `all`.
 compiled=(franz-go sarama sarama-1.43 kafka-go java-4 java-3 java-2 kafka-tools kafka-streams kafka-connect spring-kafka
     exchange-with-kafka rdkafka)
-# Those that are soon installed and soon done.
+# Clients that install and run quickly.
 quick=(confluent-kafka kafkajs franz-go sarama sarama-1.43 kafka-go)
-# No client takes so long; one that does is ended.
+# Timeout for one client.
 client_seconds=900
 
 # --- Each function installs a client, or fails. What is there from an earlier run is kept.
@@ -34,7 +34,7 @@ from_pypi() {
         --target "$folder" "$@" && echo "$*" >"$folder/.done"
 }
 
-# What kafka-python and aiokafka look for when they compress.
+# Compression libraries for kafka-python and aiokafka.
 codecs=(python-snappy==0.7.3 cramjam==2.14.0 lz4==4.4.5 zstandard==0.25.0 xxhash==4.1.0)
 
 install_confluent-kafka() { from_pypi confluent-kafka confluent-kafka==2.16.1; }
@@ -132,7 +132,7 @@ install_rdkafka() {
     nice -n 10 cargo build "${options[@]}" --target-dir "$clients/rdkafka" || cat "$work/install-rdkafka" >&3
 }
 
-# Installs a client and keeps why it failed.
+# Installs a client and records the reason if that fails.
 install() {
     "install_$1" 3>&2 >"$work/install-$1" 2>&1 && return 0
     {

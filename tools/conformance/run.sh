@@ -20,11 +20,11 @@
 # Exit codes: 0 all well, 1 a check failed, 2 wrong usage, 3 no client could be installed. A client that could not be
 # installed is named by a line `SKIPPED CLIENT (why)` and fails nothing.
 set -uo pipefail
-# Every job is a group of its own, so that it can be ended with all that it has started.
+# Each job gets its own process group, so that it can be killed with its children.
 set -m
 here=$(cd "$(dirname "$0")" && pwd)
 
-# Checks of the second run, with a node for each shard: those in which it matters who leads what.
+# Checks of the second run, with a node for each shard: those that depend on partition leadership.
 shard_checks='metadata|list-of-topics|round-trip|produce-and-consume|query-of-offsets|offsets-for|commits|group-goes-on|two-|admin-topics|admin-configs|admin-groups|admin-delete'
 shard_checks+='|transactions-commit|transactions-fenced|transactions-offsets|transactions-admin'
 # Clients wait more than they compute, and so some run at a time.
@@ -69,7 +69,7 @@ done
 [[ ! $table || (${#only[@]} = 0 && ! $checks && $brokers = 1) ]] || usage
 [ ${#only[@]} -gt 0 ] || only=("${all[@]}")
 
-# The beginnings of the names that begin as one of the first list does, and as one of the second.
+# Intersects two lists of name prefixes.
 in_both() {
     local IFS='|' one other both=()
     for one in $1; do
@@ -126,7 +126,7 @@ installed() { [ ! -e "$work/skipped/$1" ]; }
 start_broker() {
     local name=$1 waited=0 out=$work/$1.out && shift
     local command=("$broker" --listen 127.0.0.1:0 --http-listen 127.0.0.1:0 --kafka-listen 127.0.0.1:0)
-    # Kafka's session: the clients leave the brokers little of a small machine.
+    # Kafka's session timeout: on a small machine the clients starve the brokers of CPU.
     [ "$brokers" = 1 ] || command=("$CORELOG" cluster start --brokers "$brokers" --free-ports --program "$broker"
         --set broker.session.timeout.ms=9000)
     : >"$out"
@@ -176,7 +176,7 @@ check() {
         export NODES=$((2 * brokers)) CHECKS=$shard_checks
     fi
     NATIVE=${native[$on]} "run_$client" "$client" "${kafka[$on]}" >"$told" 2>"$told.log" || status=$?
-    # 0 and 1 are the checks' own words; whatever else, the client did not come to its end.
+    # The checks exit with 0 or 1; any other status means that the client crashed or timed out.
     [ "$status" -le 1 ] && grep -q "^version" "$told" || echo "FAIL $client its-whole-run (exit code $status)" >>"$told"
     sed -E -i "s/^(ok|FAIL|skip|version) $client( |$)/\1 $name\2/" "$told"
     if grep -q "^FAIL" "$told"; then

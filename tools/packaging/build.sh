@@ -37,11 +37,11 @@ work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 mkdir "$work/bin"
 for name in corelog-broker corelog; do
-    # Names of functions stay, for backtraces.
+    # Keep the symbols, for backtraces.
     strip --strip-debug -o "$work/bin/$name" "$bins/$name"
 done
 
-# What the newest function of the C library asks for that the binaries use.
+# The minimum glibc version that the binaries need.
 libc_version() {
     objdump -T "$work"/bin/* | grep -o 'GLIBC_[0-9.]*' | sed 's/GLIBC_//' | sort -uV | tail -n 1
 }
@@ -77,7 +77,7 @@ Description: log broker that speaks Kafka's protocol
  direct I/O, no page cache. Kafka's clients connect to it as they do to Kafka.
 CONTROL
     mkdir -p "$out"
-    # `apt install ./corelog_*.deb` is to find one.
+    # `apt install ./corelog_*.deb` must match only one file.
     rm -f "$out"/corelog_*_"$architecture".deb
     local package=$out/corelog_${build}_$architecture.deb
     dpkg-deb --root-owner-group --build "$root" "$package"

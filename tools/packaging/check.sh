@@ -4,7 +4,7 @@
 #
 #   tools/packaging/check.sh corelog_VERSION_ARCHITECTURE.deb
 set -euo pipefail
-# Where dpkg and useradd are, and an ordinary user does not look.
+# dpkg and useradd need directories that an ordinary user's PATH lacks.
 PATH=$PATH:/usr/sbin:/sbin
 package=$(realpath "${1:?which package?}")
 work=$(mktemp -d)

@@ -19,7 +19,7 @@ const GROUP: usize = 4;
 const RATE: u64 = 10_000;
 const RECORD_SIZE: ByteSize = ByteSize(128);
 const LARGEST_RECORD: ByteSize = ByteSize(1 << 20);
-/// The whole log is kept until it is judged.
+/// The whole log is kept until it is checked.
 const LARGEST_LOG: u64 = 3 << 30;
 /// Bytes of a record beyond its value, about.
 const OVERHEAD: u64 = 32;
@@ -44,7 +44,7 @@ mod cluster {
     pub(super) const PRODUCERS: usize = 3;
     pub(super) const GROUP: usize = 2;
     pub(super) const RATE: u64 = 2_000;
-    /// The history holds about 80 bytes for each when it is judged.
+    /// The history holds about 80 bytes for each when it is checked.
     pub(super) const MOST_RECORDS: u64 = 20_000_000;
 }
 

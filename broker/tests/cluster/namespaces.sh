@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Three brokers in network namespaces of their own, whose packets the kernel drops: in one direction or both, all or a
 # third of them, in silence or with a reset. A proxy cannot show what TCP itself makes of that. Clients reach every
-# broker all the while; `corelog-bench --verify --cluster 3` is the load and the judge.
+# broker all the while; `corelog-bench --verify --cluster 3` generates the load and checks it.
 #
 # Needs root, ip(8) and nft(8). Every link, rule and mount is in a namespace that ends with this script.
 # usage: namespaces.sh BINARIES [SECONDS] [SEED]
@@ -10,7 +10,7 @@ binaries=$(realpath "${1:?the folder with corelog, corelog-broker and corelog-be
 seconds=${2:-120}
 seed=${3:-$RANDOM}
 
-# It goes on as the first process of new namespaces, so that nothing outlives it.
+# Re-executes itself as PID 1 of new namespaces, so that nothing outlives it.
 if [ $$ != 1 ]; then
     command -v nft > /dev/null || { echo "there is no nft: install nftables" >&2; exit 1; }
     exec unshare --net --mount --pid --fork --kill-child --mount-proc "$BASH" "$0" "$binaries" "$seconds" "$seed"
@@ -84,7 +84,7 @@ while ((SECONDS < end)) && kill -0 "$load" 2> /dev/null; do
     sleep $((1 + RANDOM % 4))
     one=$((1 + RANDOM % 3))
     others=($((one % 3 + 1)) $(((one + 1) % 3 + 1)))
-    # From both others, or from one that the third still reaches.
+    # Isolate the broker from both peers, or from only one.
     ((RANDOM % 2)) || others=("${others[RANDOM % 2]}")
     verdict=${verdicts[RANDOM % ${#verdicts[@]}]}
     direction=$((RANDOM % 3))
@@ -104,7 +104,7 @@ await_ready
 kill -TERM "${brokers[@]}"
 for broker in "${brokers[@]}"; do wait "$broker"; done
 
-# The bytes of a replica. Each broker closes its segments when it likes; a clean stop leaves no zeros behind the last.
+# The bytes of a replica. Brokers roll segments independently; a clean shutdown truncates the padding.
 digest() { cat "$1"/*.log | sha256sum; }
 for partition in "$folder"/broker-1/data/corelog-bench-*; do
     name=$(basename "$partition")

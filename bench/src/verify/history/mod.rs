@@ -378,13 +378,13 @@ impl History {
     ) {
         let CommittedOffsetQuery { partition, offset } = known;
         let state = &mut self.partitions[partition];
-        let describe = format!("partition {partition}, at {at}: the group is at {committed}");
+        let context = format!("partition {partition}, at {at}: the group is at {committed}");
         if committed < offset && state.commit_in_doubt != Some(committed) {
-            let what = || format!("{describe}, after it was at {offset}");
+            let what = || format!("{context}, after it was at {offset}");
             self.faults.note(FaultKind::CommitLost, what);
         }
         if committed > state.commit_sent {
-            let what = || format!("{describe}, which nobody has committed");
+            let what = || format!("{context}, which nobody has committed");
             self.faults.note(FaultKind::Skipped, what);
         }
         state.committed = state.committed.max(committed);
