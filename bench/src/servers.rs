@@ -143,7 +143,9 @@ mod tests {
     fn the_protocol_stands_before_the_brokers() {
         assert_eq!("a:1,b:2".parse(), Ok(Servers::Native("a:1,b:2".to_owned())));
         let reported = |text: &str| text.parse::<Servers>().map(|it| it.to_string());
-        assert!(reported("http://a:1").is_err_and(|error| error.contains("`http://` is no protocol")));
+        assert!(
+            reported("http://a:1").is_err_and(|error| error.contains("`http://` is no protocol"))
+        );
         assert!(reported("").is_err());
         for (protocol, is_in) in [
             ("kafka", cfg!(feature = "kafka")),

@@ -36,9 +36,7 @@ fn dir() -> tempfile::TempDir {
 #[test]
 fn a_value_out_of_range_is_rejected_with_its_range() {
     let dir = dir();
-    let output = bench(dir.path(), &["--record-size", "8"])
-        .output()
-        .unwrap();
+    let output = bench(dir.path(), &["--record-size", "8"]).output().unwrap();
     assert_eq!(output.status.code(), Some(1));
     let error = stderr(&output);
     assert!(
@@ -327,9 +325,7 @@ fn a_workload_that_cannot_be_is_rejected_before_anything_starts() {
     let file = files.path().join("odd.toml");
     std::fs::write(&file, "[[workload]]\nkind = \"mixed\"\nrate = 9").unwrap();
     let file = file.to_str().unwrap();
-    let output = bench(dir.path(), &["--workload", file])
-        .output()
-        .unwrap();
+    let output = bench(dir.path(), &["--workload", file]).output().unwrap();
     assert_eq!(output.status.code(), Some(1));
     let error = stderr(&output);
     assert!(

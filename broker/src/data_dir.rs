@@ -153,9 +153,7 @@ impl FolderLock {
     /// # Errors
     /// [`DataDirError::InUse`] while a broker runs there.
     pub fn take(dir: &Path) -> Result<FolderLock, DataDirError> {
-        Ok(FolderLock {
-            _file: lock(dir)?,
-        })
+        Ok(FolderLock { _file: lock(dir)? })
     }
 }
 

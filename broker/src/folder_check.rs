@@ -134,7 +134,7 @@ impl Assignment {
                     partition: index,
                 };
                 if partition.replicas.contains(&broker) {
-                    assignment.here.insert(id, topic.partition_folder(index));
+                    assignment.here.insert(id, topic.partition_dir_name(index));
                 } else {
                     assignment.elsewhere.insert(id);
                 }

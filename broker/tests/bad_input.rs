@@ -45,7 +45,12 @@ impl Bystander {
     fn assert_unharmed(&mut self) {
         let batch = batch_of([format!("record {}", self.produced).as_str()]);
         let response = self.connection.produce(self.topic_id, 0, &batch);
-        assert_eq!(response.error, ErrorCode::None, "{:?}", response.error_message);
+        assert_eq!(
+            response.error,
+            ErrorCode::None,
+            "{:?}",
+            response.error_message
+        );
         assert_eq!(response.base_offset, Offset::new(self.produced));
         self.produced += 1;
     }
@@ -221,7 +226,9 @@ fn metadata_that_is_no_table_is_rejected_and_the_connection_goes_on() {
     let mut raw_client = RawClient::greeted(broker.native());
     raw_client.send(&frame(4, &ApiVersionsRequest {}, &[]));
     let response = raw_client.receive().expect("an answer");
-    let listed = ApiVersionsResponse::decode(&response.metadata).unwrap().apis;
+    let listed = ApiVersionsResponse::decode(&response.metadata)
+        .unwrap()
+        .apis;
     let listed = listed.into_iter().map(|listed| listed.api);
     for api in listed.chain([ApiKey::Goodbye.code()]) {
         for metadata in [&[][..], &[9], &[0xFF; 64]] {
@@ -465,8 +472,7 @@ fn a_failed_produce_without_acks_closes_the_connection() {
 #[test]
 fn a_silent_connection_is_told_and_closed() {
     let dir = TempDir::new().unwrap();
-    let broker =
-        BrokerProcess::start_with(dir.path(), 1, "connection.hello.timeout.ms = 1000\n");
+    let broker = BrokerProcess::start_with(dir.path(), 1, "connection.hello.timeout.ms = 1000\n");
     let mut bystander = Bystander::new(&broker);
     let mut silent = RawClient::connect(broker.native());
     // Bytes that never make a Hello do not count as one.
@@ -488,8 +494,7 @@ fn a_silent_connection_is_told_and_closed() {
 #[test]
 fn a_frame_that_stands_still_is_told_and_closed() {
     let dir = TempDir::new().unwrap();
-    let broker =
-        BrokerProcess::start_with(dir.path(), 1, "connection.stall.timeout.ms = 1000\n");
+    let broker = BrokerProcess::start_with(dir.path(), 1, "connection.stall.timeout.ms = 1000\n");
     let mut bystander = Bystander::new(&broker);
     let mut raw_client = RawClient::greeted(broker.native());
     raw_client.send(&frame(7, &MetadataRequest { topics: None }, &[])[..30]);
@@ -593,7 +598,12 @@ fn a_peer_that_takes_nothing_is_dropped() {
     let value = "x".repeat(900_000);
     let large = batch_of([value.as_str()]);
     let response = bystander.connection.produce(topic_id, 0, &large);
-    assert_eq!(response.error, ErrorCode::None, "{:?}", response.error_message);
+    assert_eq!(
+        response.error,
+        ErrorCode::None,
+        "{:?}",
+        response.error_message
+    );
     bystander.produced += 1;
     // Asks for ten times what the sockets' buffers hold and reads none of it.
     let mut greedy = broker.connect();

@@ -20,7 +20,9 @@ const HELD: usize = 3 + 4;
 fn held(dir: &Path) -> (usize, usize) {
     let data = dir.join("data");
     let directories = [data.join("journal"), data];
-    let files = directories.iter().flat_map(|it| std::fs::read_dir(it).unwrap());
+    let files = directories
+        .iter()
+        .flat_map(|it| std::fs::read_dir(it).unwrap());
     let holds_space = |name: &str| name.ends_with(".journal") || name.starts_with(".reserve-");
     let found: Vec<_> = files
         .map(|entry| entry.unwrap())
@@ -43,7 +45,12 @@ fn a_sparse_copy_starts_and_takes_records() {
     let topic = connection.create_topic(NewTopicBuilder::new("copied", 1));
     let mut produce = |value: &str| {
         let response = connection.produce(topic, 0, &batch_of([value]));
-        assert_eq!(response.error, ErrorCode::None, "{:?}", response.error_message);
+        assert_eq!(
+            response.error,
+            ErrorCode::None,
+            "{:?}",
+            response.error_message
+        );
     };
     produce("one");
     until(|| held(&first) == (HELD, 0));
@@ -59,7 +66,12 @@ fn a_sparse_copy_starts_and_takes_records() {
     let broker = BrokerProcess::start_with(&copy, 1, SETTINGS);
     let mut connection = broker.connect();
     let response = connection.produce(topic, 0, &batch_of(["two"]));
-    assert_eq!(response.error, ErrorCode::None, "{:?}", response.error_message);
+    assert_eq!(
+        response.error,
+        ErrorCode::None,
+        "{:?}",
+        response.error_message
+    );
     assert_eq!(connection.read_all(topic, 0).len(), 2);
     until(|| held(&copy) == (HELD, 0));
     assert!(broker.stop().success());

@@ -126,7 +126,10 @@ fn read_up_to_the_damage(connection: &mut Connection, topic: TopicId) -> (i64, E
             assert_eq!(value, text(usize::try_from(at.get()).unwrap()));
             offset = at.checked_add(1).unwrap();
         }
-        assert!(offset < response.high_watermark, "the damage was not noticed");
+        assert!(
+            offset < response.high_watermark,
+            "the damage was not noticed"
+        );
     }
 }
 

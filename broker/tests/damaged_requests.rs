@@ -224,7 +224,12 @@ fn thousands_of_damaged_requests_harm_nobody() {
             .collect();
         attacker.send(&requests);
         let response = bystander.produce(mine, 0, &batch_of(["unharmed"]));
-        assert_eq!(response.error, ErrorCode::None, "{:?}", response.error_message);
+        assert_eq!(
+            response.error,
+            ErrorCode::None,
+            "{:?}",
+            response.error_message
+        );
         assert_eq!(response.base_offset.get(), round as i64);
     }
     until(|| broker.metrics().total("corelog_connections") == 1.0);

@@ -29,7 +29,12 @@ fn fill(connection: &mut Connection, topic: TopicId, offsets: std::ops::Range<i6
     for offset in offsets {
         let text = format!("{offset} {}", "p".repeat(900));
         let response = connection.produce(topic, 0, &batch_of([text.as_str()]));
-        assert_eq!(response.error, ErrorCode::None, "{:?}", response.error_message);
+        assert_eq!(
+            response.error,
+            ErrorCode::None,
+            "{:?}",
+            response.error_message
+        );
         assert_eq!(response.base_offset, Offset::new(offset));
     }
 }

@@ -130,7 +130,12 @@ fn what_kafka_left_in_a_new_data_directory_is_served() {
         assert_eq!(connection.read_all(topic.id, 0).len(), records);
         assert_eq!(connection.read_all(topic.id, 2).len(), 1);
         let response = connection.produce(topic.id, 0, &batch_of(["new"]));
-        assert_eq!(response.error, ErrorCode::None, "{:?}", response.error_message);
+        assert_eq!(
+            response.error,
+            ErrorCode::None,
+            "{:?}",
+            response.error_message
+        );
         assert_eq!(response.base_offset.get(), records as i64);
         broker.kill();
         broker = BrokerProcess::start(dir.path(), 2);

@@ -61,7 +61,12 @@ fn hold_connections<C: Idle>(count: usize) {
     let mut produce = |round: i64| {
         for partition in 0..2 {
             let response = client.produce(topic_id, partition, &batch_of(["still here"]));
-            assert_eq!(response.error, ErrorCode::None, "{:?}", response.error_message);
+            assert_eq!(
+                response.error,
+                ErrorCode::None,
+                "{:?}",
+                response.error_message
+            );
             assert_eq!(response.base_offset.get(), round);
         }
     };

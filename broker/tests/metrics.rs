@@ -17,7 +17,12 @@ use crate::kafka::KafkaClient;
 
 fn produce(connection: &mut Connection, topic: TopicId, partition: i32, values: &[&str]) {
     let response = connection.produce(topic, partition, &batch_of(values.iter().copied()));
-    assert_eq!(response.error, ErrorCode::None, "{:?}", response.error_message);
+    assert_eq!(
+        response.error,
+        ErrorCode::None,
+        "{:?}",
+        response.error_message
+    );
 }
 
 fn commit(connection: &mut Connection, group: &str, topic_id: TopicId, offset: i64) {

@@ -30,7 +30,9 @@ fn produce_to_all(connection: &mut Connection, topic: TopicId, partitions: i32) 
 fn try_to_connect(broker: &BrokerProcess) -> Result<RawClient, ErrorResponse> {
     let mut raw_client = RawClient::connect(broker.native());
     raw_client.send(&frame(0, &hello(), &[]));
-    let response = raw_client.receive().expect("an answer comes before the end");
+    let response = raw_client
+        .receive()
+        .expect("an answer comes before the end");
     match response.header.kind {
         FrameKind::Error => Err(ErrorResponse::decode(&response.metadata).unwrap()),
         _ => Ok(raw_client),
@@ -111,7 +113,12 @@ fn a_log_without_a_free_file_gives_up_idle_ones_waits_and_goes_on() {
         assert!(!produced.is_finished());
         broker.limit_open_files(1000);
         let response = produced.join().unwrap();
-        assert_eq!(response.error, ErrorCode::None, "{:?}", response.error_message);
+        assert_eq!(
+            response.error,
+            ErrorCode::None,
+            "{:?}",
+            response.error_message
+        );
     });
     produce_to_all(&mut connection, topic, 20);
     assert!(broker.stop().success());

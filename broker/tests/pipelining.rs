@@ -32,7 +32,12 @@ fn produces_of_one_partition_are_appended_and_answered_in_the_order_sent() {
         let frame = client.receive().expect("every request is answered");
         let response = ProduceResponse::decode(&frame.metadata).unwrap();
         let response = &response.partitions[0];
-        assert_eq!(response.error, ErrorCode::None, "{:?}", response.error_message);
+        assert_eq!(
+            response.error,
+            ErrorCode::None,
+            "{:?}",
+            response.error_message
+        );
         let partition = response.partition.get() as usize;
         answered[partition].push((frame.header.correlation_id, response.base_offset.get()));
     }

@@ -22,7 +22,12 @@ fn small_segments(name: &str) -> NewTopicBuilder {
 fn fill(connection: &mut Connection, topic: TopicId, count: usize) {
     for _ in 0..count {
         let response = connection.produce(topic, 0, &batch_of(["p".repeat(1000).as_str()]));
-        assert_eq!(response.error, ErrorCode::None, "{:?}", response.error_message);
+        assert_eq!(
+            response.error,
+            ErrorCode::None,
+            "{:?}",
+            response.error_message
+        );
     }
 }
 
@@ -35,7 +40,12 @@ fn fill_aged(connection: &mut Connection, topic: TopicId, count: usize, age_ms: 
             .append(time, None, Some(&[b'p'; 1000]), &[])
             .unwrap();
         let response = connection.produce(topic, 0, &builder.finish(None));
-        assert_eq!(response.error, ErrorCode::None, "{:?}", response.error_message);
+        assert_eq!(
+            response.error,
+            ErrorCode::None,
+            "{:?}",
+            response.error_message
+        );
     }
 }
 
@@ -135,7 +145,12 @@ fn a_changed_retention_counts_at_once_and_a_compacted_topic_has_none() {
                 .append(old, Some(b"key"), Some(&[b'p'; 1000]), &[])
                 .unwrap();
             let response = connection.produce(topic, 0, &builder.finish(None));
-            assert_eq!(response.error, ErrorCode::None, "{:?}", response.error_message);
+            assert_eq!(
+                response.error,
+                ErrorCode::None,
+                "{:?}",
+                response.error_message
+            );
         }
     }
     let checks = || broker.metrics().total("corelog_retention_checks_total");

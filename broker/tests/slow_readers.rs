@@ -58,7 +58,12 @@ fn produce_round(broker: &BrokerProcess, topic_id: TopicId, round: usize) -> Dur
     for partition in 0..PARTITIONS {
         let before = Instant::now();
         let response = producer.produce(topic_id, partition, &batch);
-        assert_eq!(response.error, ErrorCode::None, "{:?}", response.error_message);
+        assert_eq!(
+            response.error,
+            ErrorCode::None,
+            "{:?}",
+            response.error_message
+        );
         longest = longest.max(before.elapsed());
     }
     longest

@@ -129,7 +129,12 @@ fn too_few_open_files_are_rejected_and_the_number_reported_is_enough() {
     let topic = connection.create_topic(NewTopicBuilder::new("works", 50));
     for partition in 0..50 {
         let response = connection.produce(topic, partition, &batch_of(["a value"]));
-        assert_eq!(response.error, ErrorCode::None, "{:?}", response.error_message);
+        assert_eq!(
+            response.error,
+            ErrorCode::None,
+            "{:?}",
+            response.error_message
+        );
     }
     assert!(broker.stop().success());
 }

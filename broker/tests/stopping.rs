@@ -42,7 +42,12 @@ fn clients_that_never_read_do_not_keep_the_broker_from_stopping() {
     let mut acknowledged = 0;
     while acknowledged * VALUE_BYTES < UNREAD_BYTES {
         let response = honest.produce(topic_id, 0, &large);
-        assert_eq!(response.error, ErrorCode::None, "{:?}", response.error_message);
+        assert_eq!(
+            response.error,
+            ErrorCode::None,
+            "{:?}",
+            response.error_message
+        );
         acknowledged += 1;
     }
     let end = Offset::new(i64::try_from(acknowledged).unwrap());

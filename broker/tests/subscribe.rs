@@ -328,8 +328,7 @@ fn a_subscription_ends_with_its_topic() {
 #[test]
 fn a_reader_that_grants_credit_and_does_not_read_holds_little_and_is_dropped() {
     let dir = TempDir::new().unwrap();
-    let broker =
-        BrokerProcess::start_with(dir.path(), 1, "connection.stall.timeout.ms = 1000\n");
+    let broker = BrokerProcess::start_with(dir.path(), 1, "connection.stall.timeout.ms = 1000\n");
     let mut producer = broker.connect();
     let topic_id = producer.create_topic(NewTopicBuilder::new("flood", 1));
     let value = "x".repeat(1_000_000);

@@ -30,7 +30,12 @@ fn now() -> i64 {
 /// The timestamp and timestamp type of every record.
 fn stored(connection: &mut Connection, topic: TopicId) -> Vec<(i64, TimestampType)> {
     let (response, payload) = connection.fetch(topic, 0, Offset::ZERO, Duration::ZERO);
-    assert_eq!(response.error, ErrorCode::None, "{:?}", response.error_message);
+    assert_eq!(
+        response.error,
+        ErrorCode::None,
+        "{:?}",
+        response.error_message
+    );
     let mut stored = Vec::new();
     for batch in split_batches(&payload) {
         let batch = batch.unwrap();
@@ -63,7 +68,12 @@ fn create_time_is_the_producers() {
     let topic = connection.create_topic(NewTopicBuilder::new("created", 1));
     let times = [now(), 5, Timestamp::NONE.get(), now() + HOUR / 2];
     let response = connection.produce(topic, 0, &batch_at(&times));
-    assert_eq!(response.error, ErrorCode::None, "{:?}", response.error_message);
+    assert_eq!(
+        response.error,
+        ErrorCode::None,
+        "{:?}",
+        response.error_message
+    );
     assert_eq!(response.log_append_time, None);
     let expected: Vec<_> = times
         .iter()
@@ -84,7 +94,12 @@ fn log_append_time_is_the_leaders_whatever_the_producer_says() {
     let topic = connection.create_topic(stamped);
     let before = now();
     let response = connection.produce(topic, 0, &batch_at(&[5, -1, now() + 100 * HOUR]));
-    assert_eq!(response.error, ErrorCode::None, "{:?}", response.error_message);
+    assert_eq!(
+        response.error,
+        ErrorCode::None,
+        "{:?}",
+        response.error_message
+    );
     let time = response.log_append_time.unwrap().get();
     assert!((before..=now()).contains(&time), "{time}");
     let expected = [(time, TimestampType::LogAppendTime); 3];
@@ -143,6 +158,11 @@ fn a_record_too_far_behind_is_rejected_wherever_it_stands_in_its_batch() {
     }
     let fine = [now() - 1000, Timestamp::NONE.get(), now()];
     let response = connection.produce(topic, 0, &batch_at(&fine));
-    assert_eq!(response.error, ErrorCode::None, "{:?}", response.error_message);
+    assert_eq!(
+        response.error,
+        ErrorCode::None,
+        "{:?}",
+        response.error_message
+    );
     assert_eq!(stored(&mut connection, topic).len(), 3);
 }

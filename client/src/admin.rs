@@ -123,7 +123,10 @@ impl Admin {
             .map(|topic| {
                 let response = take_first(&mut created, |created| created.name == topic.name)
                     .ok_or_else(|| missing("creating topics", &topic.name))?;
-                Ok(check_error(response.error, &response.error_message, &topic.name).map(|()| response))
+                Ok(
+                    check_error(response.error, &response.error_message, &topic.name)
+                        .map(|()| response),
+                )
             })
             .collect()
     }

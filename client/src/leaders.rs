@@ -83,7 +83,8 @@ pub(crate) async fn query_leaders<I: LeaderOperation>(
             .iter()
             .any(|(partition, _)| image.topics.contains_key(&partition.topic));
         let remaining = within.saturating_sub(start.elapsed());
-        for (partition, response) in ask_leaders(cluster, &image, operation, &left, remaining).await {
+        for (partition, response) in ask_leaders(cluster, &image, operation, &left, remaining).await
+        {
             match response {
                 PartitionOutcome::Found(response) => {
                     found.insert(partition, Ok(response));
@@ -205,7 +206,12 @@ async fn ask_leaders<I: LeaderOperation>(
         let asking = ask_leader(cluster, node, operation, asked, names);
         let answers = tokio::time::timeout(within, asking).await;
         answers.unwrap_or_else(|_elapsed| {
-            let again = |name| (name, PartitionOutcome::Retriable(format!("{node} does not answer")));
+            let again = |name| {
+                (
+                    name,
+                    PartitionOutcome::Retriable(format!("{node} does not answer")),
+                )
+            };
             unanswered.into_iter().map(again).collect()
         })
     });

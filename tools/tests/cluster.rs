@@ -96,7 +96,10 @@ impl Cluster {
         while !message.contains("has ended") {
             message = self.command.next_error();
         }
-        assert!(message.contains(&format!("broker {id} has ended")), "{message}");
+        assert!(
+            message.contains(&format!("broker {id} has ended")),
+            "{message}"
+        );
         assert!(
             message.contains(&format!("kill -USR1 {}", self.told["pid"])),
             "{message}"

@@ -81,11 +81,7 @@ fn the_furthest_copy_is_recovered_once_somebody_has_said_yes() {
     assert_eq!(snapshot(), before);
 
     // A directory that was prepared to join by mistake can still be recovered.
-    assert!(
-        recover(&[&dir], &["--join", "--yes"], "")
-            .status
-            .success()
-    );
+    assert!(recover(&[&dir], &["--join", "--yes"], "").status.success());
     let done = recover(&[&behind, &dir], &[], "yes\n");
     let message = String::from_utf8(done.stdout).unwrap();
     assert!(

@@ -4,7 +4,7 @@ use std::process::{Output, Stdio};
 
 use serde_json::Value;
 
-use crate::harness::{TestBroker, Running, corelog};
+use crate::harness::{Running, TestBroker, corelog};
 
 fn json(output: &[u8]) -> Value {
     serde_json::from_slice(output).unwrap()
@@ -154,7 +154,10 @@ fn a_topic_lives_from_create_to_delete() {
     assert!(message.contains("--if-not-exists"), "{message}");
     let other = broker.output(&["topic", "create", "orders", "--partitions", "4"]);
     let message = stderr(&other);
-    assert!(message.trim_end().ends_with("it has 3 partitions"), "{message}");
+    assert!(
+        message.trim_end().ends_with("it has 3 partitions"),
+        "{message}"
+    );
     broker.run(&["topic", "create", "orders", "--if-not-exists"]);
 
     let listed = json(&broker.run(&["topic", "list", "--format", "json"]));
@@ -343,7 +346,10 @@ fn the_oldest_records_are_deleted_partition_by_partition() {
     assert_eq!(both.stdout, b"orders-0 starts at 4\n");
     let message = stderr(&both);
     assert!(message.contains("OFFSET_OUT_OF_RANGE"), "{message}");
-    assert!(message.contains("from 0 up to the high watermark 1"), "{message}");
+    assert!(
+        message.contains("from 0 up to the high watermark 1"),
+        "{message}"
+    );
 
     let all = broker.run(&[&delete[..], &["end", "--format", "json"]].concat());
     let all = json(&all);

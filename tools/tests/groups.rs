@@ -4,7 +4,7 @@ use std::process::Output;
 
 use serde_json::Value;
 
-use crate::harness::{TestBroker, Running};
+use crate::harness::{Running, TestBroker};
 
 fn json(output: &[u8]) -> Value {
     serde_json::from_slice(output).unwrap()

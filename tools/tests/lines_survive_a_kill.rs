@@ -8,7 +8,7 @@ use std::process::Stdio;
 
 use serde::Deserialize;
 
-use crate::harness::{TestBroker, Running};
+use crate::harness::{Running, TestBroker};
 
 const LINES: usize = 500_000;
 

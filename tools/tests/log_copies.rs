@@ -108,14 +108,8 @@ fn a_segment_that_was_closed_after_a_cut_into_a_gap_is_well() {
         log.append_as_is(&batches(35, 55, 4)).await.unwrap();
     });
     // Nothing says yet that this log has gaps.
-    assert_damage(
-        dir.path(),
-        "00000000000000000035.log",
-        "from 20 up to 35",
-    );
-    let compacted = dir
-        .path()
-        .join("data/events-0/cleaner-offset-checkpoint");
+    assert_damage(dir.path(), "00000000000000000035.log", "from 20 up to 35");
+    let compacted = dir.path().join("data/events-0/cleaner-offset-checkpoint");
     fs::write(compacted, "0\n1\nevents 0 0\n").unwrap();
     verify_log(dir.path());
 }

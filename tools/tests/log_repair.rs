@@ -10,7 +10,7 @@ use corelog_broker::log::inspect::{BLOCK, GROUP_HEADER_BYTES, JournalGroup};
 use corelog_protocol::Compression;
 use corelog_protocol::record::split_batches;
 
-use crate::harness::{TestBroker, Running};
+use crate::harness::{Running, TestBroker};
 use crate::log_directory;
 use crate::log_directory::{
     batch, batches, flip, positions, segment, verify, write_partition, write_segment,
@@ -72,7 +72,10 @@ fn assert_repairs(root: &Path, what: &str) {
     let before = files_below(root);
     let (code, message) = repair(root, &[]);
     assert_eq!(code, 1, "{message}");
-    assert!(message.contains("would") && message.contains(what), "{message}");
+    assert!(
+        message.contains("would") && message.contains(what),
+        "{message}"
+    );
     assert!(files_below(root) == before, "files changed without --apply");
     let (code, message) = repair(root, &["--apply"]);
     assert_eq!(code, 0, "{message}");
@@ -173,8 +176,15 @@ fn a_turned_bit_in_a_header_is_turned_back() {
         let damaged = fs::read(&path).unwrap();
         let (_, report) = verify(root.path());
         let reported = log_directory::damages(&report);
-        let reported: Vec<_> = reported.iter().filter(|it| it.0.ends_with(".log")).collect();
-        assert_eq!(reported.len(), 1, "one wrong header is told once: {reported:#?}");
+        let reported: Vec<_> = reported
+            .iter()
+            .filter(|it| it.0.ends_with(".log"))
+            .collect();
+        assert_eq!(
+            reported.len(),
+            1,
+            "one wrong header is told once: {reported:#?}"
+        );
         let field = match byte < 8 {
             true => "base offset",
             false => "leader epoch",

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use corelog_broker::log::inspect::Checkpoint;
 use corelog_protocol::Compression;
 
-use crate::harness::{TestBroker, Running};
+use crate::harness::{Running, TestBroker};
 use crate::log_directory::{
     assert_damage, batch, batches, flip, log, positions, segment, verify, write_partition,
     write_segment,

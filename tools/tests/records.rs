@@ -6,7 +6,7 @@ use std::process::Stdio;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::harness::{TestBroker, Running};
+use crate::harness::{Running, TestBroker};
 
 struct Fixture {
     broker: TestBroker,
@@ -155,7 +155,10 @@ fn records_are_printed_as_a_template_says() {
         "NULL\tNULL\n"
     );
     let message = shop.rejected_with(2, &["consume", "orders", "-f", "%x"]);
-    assert!(message.contains("%x means nothing: expected %t"), "{message}");
+    assert!(
+        message.contains("%x means nothing: expected %t"),
+        "{message}"
+    );
     let message = shop.rejected_with(2, &["consume", "orders", "-f", "%s", "--format", "json"]);
     assert!(message.contains("leave one out"), "{message}");
 }

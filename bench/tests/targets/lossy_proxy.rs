@@ -47,7 +47,12 @@ impl LossyProxy {
     }
 }
 
-fn pass_on(client: TcpStream, broker: TcpStream, protocol: impl WireProtocol, lost: Arc<AtomicU64>) {
+fn pass_on(
+    client: TcpStream,
+    broker: TcpStream,
+    protocol: impl WireProtocol,
+    lost: Arc<AtomicU64>,
+) {
     for socket in [&client, &broker] {
         socket.set_nodelay(true).unwrap();
     }

@@ -10,8 +10,8 @@ use corelog_protocol::native::{
 use corelog_protocol::record::BatchBuilder;
 use corelog_protocol::{Acks, Compression, ErrorCode, Offset, PartitionIndex, Timestamp, TopicId};
 
-use crate::pipeline::Pipeline;
 use crate::fixture::Fixture;
+use crate::pipeline::Pipeline;
 
 const GROUPS: u64 = 200;
 const PARTITIONS: i32 = 50;

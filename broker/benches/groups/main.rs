@@ -14,9 +14,9 @@
 #![expect(clippy::disallowed_methods, reason = "measures real time")]
 
 mod commits;
+mod fixture;
 mod pipeline;
 mod rebalance;
-mod fixture;
 
 use tracing_subscriber::EnvFilter;
 

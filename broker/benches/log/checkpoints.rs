@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use corelog_broker::log::LogConfig;
 
-use crate::latency::while_running;
 use crate::fixture::{dirty, median, open};
+use crate::latency::while_running;
 
 const PARTITIONS: i32 = 1000;
 const ROUNDS: usize = 7;

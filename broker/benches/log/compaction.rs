@@ -10,8 +10,8 @@ use corelog_broker::runtime::{now, sleep};
 use corelog_protocol::record::BatchBuilder;
 use corelog_protocol::{Compression, Durability, Offset, Timestamp};
 
-use crate::latency::while_running;
 use crate::fixture::{Fixture, append, median, open};
+use crate::latency::while_running;
 
 const ROUNDS: usize = 5;
 const LOG_BYTES: u64 = 256 << 20;

@@ -8,8 +8,8 @@ use corelog_broker::log::{LogConfig, PartitionLog};
 use corelog_broker::runtime::{now, sleep};
 use corelog_protocol::Durability;
 
-use crate::latency::while_running;
 use crate::fixture::{append, median, open, record};
+use crate::latency::while_running;
 
 const ROUNDS: usize = 5;
 const SEGMENTS: usize = 16;

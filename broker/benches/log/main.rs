@@ -19,10 +19,10 @@
 mod checkpoints;
 mod compaction;
 mod deletion;
+mod fixture;
 mod latency;
 mod opening;
 mod partitions;
-mod fixture;
 mod truncation;
 
 use std::path::PathBuf;

@@ -246,7 +246,7 @@ impl Import {
                 continue;
             };
             for &partition in &found.partitions {
-                let dir = topic.partition_folder(partition);
+                let dir = topic.partition_dir_name(partition);
                 let id = TopicPartition {
                     topic_id: topic.id,
                     partition,

@@ -310,7 +310,12 @@ impl Lifecycle {
         let mut errors = Vec::new();
         for (phase, indexes) in steps {
             begins(phase);
-            let done = join_all(indexes.iter().map(|mesh_index| self.step(*mesh_index, phase))).await;
+            let done = join_all(
+                indexes
+                    .iter()
+                    .map(|mesh_index| self.step(*mesh_index, phase)),
+            )
+            .await;
             errors.extend(done.into_iter().flatten());
         }
         errors

@@ -407,7 +407,7 @@ pub(super) fn known_topics(image: &MetadataImage, broker: BrokerId) -> KnownTopi
                     topic_id: topic.id,
                     partition: index,
                 };
-                known.partitions.insert(id, topic.partition_folder(index));
+                known.partitions.insert(id, topic.partition_dir_name(index));
             }
         }
     }
@@ -419,7 +419,7 @@ fn absence_in(known: &StartupMetadata, id: TopicPartition) -> Option<AbsenceReas
     let Some(topic) = known.image.topic_by_id(id.topic_id) else {
         return known.is_confirmed.then_some(AbsenceReason::TopicGone);
     };
-    let folder = topic.partition_folder(id.partition);
+    let folder = topic.partition_dir_name(id.partition);
     Some(match topic.partition(id.partition) {
         None if !known.is_confirmed => AbsenceReason::NotInTopic { folder },
         Some(_) | None => AbsenceReason::Elsewhere { folder },

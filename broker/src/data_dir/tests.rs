@@ -205,7 +205,10 @@ fn a_directory_of_kafka_s_own_is_rejected_and_stays_as_it_is() {
         "#\n#Mon Dec 21 10:39:53 UTC 2026\nnode.id=1\nversion=1\ncluster.id=4L6g3nShT-eMCtK\n";
     fs::write(dir.path().join(META), text).unwrap();
     let rejected = DataDir::open(&config(dir.path())).unwrap_err();
-    assert!(matches!(rejected, DataDirError::Kafkas { .. }), "{rejected}");
+    assert!(
+        matches!(rejected, DataDirError::Kafkas { .. }),
+        "{rejected}"
+    );
     assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
 }
 

@@ -34,7 +34,10 @@ where
 
     fn cluster(&self) -> Option<ReplyReceiver<ClusterSnapshot>> {
         let (reply, response) = remote::channel();
-        reply.send(ClusterSnapshot::default()).ok().map(|()| response)
+        reply
+            .send(ClusterSnapshot::default())
+            .ok()
+            .map(|()| response)
     }
 
     fn lags(&self, _: ShardId) -> Option<ReplyReceiver<corelog_telemetry::metrics::FollowerLags>> {
@@ -97,7 +100,9 @@ fn start(
     shards: usize,
     respond: impl Fn(ShardId) -> Option<ShardSnapshot> + Send + Sync + 'static,
 ) -> Served {
-    serve_with(shards, started(), move |shard| respond(shard).map(ready_reply))
+    serve_with(shards, started(), move |shard| {
+        respond(shard).map(ready_reply)
+    })
 }
 
 fn started() -> Progress {

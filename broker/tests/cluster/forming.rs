@@ -145,7 +145,11 @@ fn wrong_nodes_are_refused(cluster: &mut Cluster) {
         "tells others to reach it at {}, which is themselves",
         elsewhere.ip()
     );
-    reported(rejection(2, &["--set", far, "--print-config"]), 2, &loopback);
+    reported(
+        rejection(2, &["--set", far, "--print-config"]),
+        2,
+        &loopback,
+    );
 }
 
 async fn a_node_of_another_cluster_stays_outside(cluster: &mut Cluster) {

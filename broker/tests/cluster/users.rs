@@ -38,7 +38,10 @@ pub(super) async fn eventually(what: &str, mut holds: impl AsyncFnMut() -> bool)
 
 /// Waits until a broker has logged `words`.
 pub(super) async fn says(cluster: &Cluster, id: i32, words: &str) {
-    eventually(words, async || cluster.broker(id).stderr_text().contains(words)).await;
+    eventually(words, async || {
+        cluster.broker(id).stderr_text().contains(words)
+    })
+    .await;
 }
 
 /// Request and connect timeouts exceed the test's, so recovery cannot depend on them.

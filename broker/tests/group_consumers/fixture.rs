@@ -108,7 +108,12 @@ impl Fixture {
             for number in 0..records {
                 let text = format!("{partition}: {number}");
                 let response = connection.produce(topic, partition, &batch_of([text.as_str()]));
-                assert_eq!(response.error, ErrorCode::None, "{:?}", response.error_message);
+                assert_eq!(
+                    response.error,
+                    ErrorCode::None,
+                    "{:?}",
+                    response.error_message
+                );
             }
         }
     }

@@ -5,7 +5,7 @@
 
 mod commits;
 mod consumer_architecture;
+mod faults;
 pub(crate) mod fixture;
 mod sharing;
 mod subscriptions;
-mod faults;

@@ -58,7 +58,9 @@ async fn another_subscription_replaces_the_first() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_subscription_to_nothing_is_rejected() {
     let fixture = Fixture::start();
-    let mut consumer = GroupConsumer::new(&fixture.config("billing")).await.unwrap();
+    let mut consumer = GroupConsumer::new(&fixture.config("billing"))
+        .await
+        .unwrap();
     let nothing: [String; 0] = [];
     for rejected in [consumer.subscribe(nothing), consumer.subscribe_pattern("")] {
         assert!(matches!(rejected, Err(GroupError::EmptySubscription)));
@@ -86,7 +88,9 @@ async fn a_pattern_that_does_not_compile_is_an_error_of_poll_and_can_be_repaired
 async fn an_assignor_that_there_is_not_is_an_error_of_poll() {
     let fixture = Fixture::start();
     fixture.create("orders", 1);
-    let config = fixture.config("billing").set("group.remote.assignor", "fair");
+    let config = fixture
+        .config("billing")
+        .set("group.remote.assignor", "fair");
     let mut reader = Reader::subscribed(&config, "orders").await;
     reader.until(|it| !it.errors.is_empty()).await;
     let rejected = &reader.errors[0];
@@ -110,7 +114,9 @@ async fn members_choose_among_the_assignors_that_the_broker_is_told() {
     assert!(error.contains("use one of `range`"), "{error}");
     for config in [
         fixture.config("shipping"),
-        fixture.config("returns").set("group.remote.assignor", "range"),
+        fixture
+            .config("returns")
+            .set("group.remote.assignor", "range"),
     ] {
         let mut reader = Reader::subscribed(&config, "orders").await;
         reader.until(|it| it.assigned() == ["orders-0"]).await;

@@ -6,9 +6,9 @@
 mod broker_process;
 mod connection;
 mod metrics;
+mod raw_client;
 mod records;
 mod small_disk;
-mod raw_client;
 mod until;
 
 use std::path::PathBuf;
@@ -16,9 +16,9 @@ use std::path::PathBuf;
 pub(crate) use broker_process::{BrokerProcess, StartupFailure};
 pub(crate) use connection::{Connection, NewTopicBuilder};
 pub(crate) use metrics::{Health, Metrics};
+pub(crate) use raw_client::{RawClient, frame, hello, raw_frame};
 pub(crate) use records::{batch_of, values_in};
 pub(crate) use small_disk::SmallDisk;
-pub(crate) use raw_client::{RawClient, frame, hello, raw_frame};
 pub(crate) use until::until;
 
 /// The broker built with the tests, or the one that `CORELOG_TEST_BROKER` names, such as a release

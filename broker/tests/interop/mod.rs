@@ -107,7 +107,12 @@ fn folder_of_ours(dir: &Path) -> PathBuf {
     for batch in 0..BATCHES {
         let bytes = our_batch(batch * RECORDS, codec(batch));
         let response = connection.produce(topic, 0, &bytes);
-        assert_eq!(response.error, ErrorCode::None, "{:?}", response.error_message);
+        assert_eq!(
+            response.error,
+            ErrorCode::None,
+            "{:?}",
+            response.error_message
+        );
     }
     assert!(broker.stop().success());
     dir.join("data/ours-0")
@@ -236,7 +241,12 @@ fn adopt(dir: &Path, write: impl FnOnce(&Path) -> Vec<DecodedRecord>) {
     assert_same(&read_all(&mut connection, topic, &expected), &expected);
     let next = expected.last().unwrap().offset + 1;
     let response = connection.produce(topic, 0, &our_batch(0, Compression::None));
-    assert_eq!(response.error, ErrorCode::None, "{:?}", response.error_message);
+    assert_eq!(
+        response.error,
+        ErrorCode::None,
+        "{:?}",
+        response.error_message
+    );
     assert_eq!(
         response.base_offset.get(),
         next,
@@ -260,7 +270,12 @@ fn read_all(
     let mut at = Offset::new(expected[0].offset);
     loop {
         let (response, bytes) = connection.fetch(topic, 0, at, Duration::ZERO);
-        assert_eq!(response.error, ErrorCode::None, "{:?}", response.error_message);
+        assert_eq!(
+            response.error,
+            ErrorCode::None,
+            "{:?}",
+            response.error_message
+        );
         if bytes.is_empty() {
             return found;
         }

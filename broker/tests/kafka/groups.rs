@@ -220,7 +220,10 @@ fn members_meet_and_get_what_their_leader_decides() {
         member: "nobody".to_owned(),
         ..leader
     };
-    assert_eq!(heartbeat(&mut first, &raw_client), ErrorCode::UnknownMemberId);
+    assert_eq!(
+        heartbeat(&mut first, &raw_client),
+        ErrorCode::UnknownMemberId
+    );
     assert_eq!(leave(&mut second, &follower.member), (0, 0));
     until(|| {
         let here = Joined {

@@ -2,7 +2,9 @@
 
 use corelog_client::{Consumer, Offset, Producer, ProducerRecord, Remedy, TransactionError};
 
-use super::{Fixture, POLL_INTERVAL, committed, connecting, partition, with_timeout, fixture, write};
+use super::{
+    Fixture, POLL_INTERVAL, committed, connecting, fixture, partition, with_timeout, write,
+};
 
 async fn producer(fixture: &Fixture) -> Producer {
     let config = connecting(fixture).set("transactional.id", "billing-1");

@@ -7,7 +7,7 @@ use corelog_client::{
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 
-use super::{Fixture, POLL_INTERVAL, committed, connecting, with_timeout, fixture};
+use super::{Fixture, POLL_INTERVAL, committed, connecting, fixture, with_timeout};
 
 const PARTITIONS: i32 = 4;
 
@@ -59,7 +59,11 @@ impl Job {
             }
             self.feeder.flush().await.unwrap();
             drop(
-                tokio::time::timeout(POLL_INTERVAL, instance.seen.clone().wait_for(|it| *it > before)).await,
+                tokio::time::timeout(
+                    POLL_INTERVAL,
+                    instance.seen.clone().wait_for(|it| *it > before),
+                )
+                .await,
             );
         }
     }

@@ -102,7 +102,10 @@ impl Admin {
         let brokers = self.describe_cluster().await?.brokers;
         let asking = brokers.iter().map(|broker| self.cluster.answers(broker.id));
         let responses = join_all(asking).await;
-        let answering = brokers.iter().zip(responses).filter(|(_, responses)| *responses);
+        let answering = brokers
+            .iter()
+            .zip(responses)
+            .filter(|(_, responses)| *responses);
         Ok(answering.map(|(broker, _)| broker.id).collect())
     }
 

@@ -128,7 +128,8 @@ fn settings(response: ConfigResourceDescription) -> Result<Vec<ConfigDescription
     match response.kind {
         _ if response.error == ErrorCode::None => Ok(response.configs),
         ConfigResourceKind::Topic => {
-            check_error(response.error, &response.error_message, &response.name).map(|()| response.configs)
+            check_error(response.error, &response.error_message, &response.name)
+                .map(|()| response.configs)
         }
         ConfigResourceKind::Broker => Err(AdminError::Broker {
             broker: response.name,

@@ -44,7 +44,8 @@ impl Admin {
             let response = take_first(&mut listed, |listed| listed.name == *topic)
                 .ok_or_else(|| missing(ACTION, topic))?;
             let accepted = check_error(response.error, &None, topic);
-            Ok(accepted.map(|()| PartitionInfo::list(&Topic::read((*topic).into(), response, None))))
+            Ok(accepted
+                .map(|()| PartitionInfo::list(&Topic::read((*topic).into(), response, None))))
         });
         partitions.collect()
     }

@@ -287,15 +287,15 @@ fn partition_error(
 
 /// Selects the part of each response whose error code decides whether to retry.
 macro_rules! impl_from_coordinator {
-    ($($response:ty: |$answer:ident| $part:expr;)*) => {
+    ($($response:ty: |$value:ident| $part:expr;)*) => {
         $(impl CoordinatorResponse for $response {
             fn error(&self) -> ErrorCode {
-                let $response = self;
+                let $value = self;
                 $part.map_or(ErrorCode::None, |part| part.error)
             }
 
             fn error_message(&self) -> Option<&str> {
-                let $response = self;
+                let $value = self;
                 $part?.error_message.as_deref()
             }
 

@@ -77,7 +77,10 @@ async fn open(
         }
     };
     check_peer(dial, &response)?;
-    connection.shared().broker.get_or_init(|| response.broker_id);
+    connection
+        .shared()
+        .broker
+        .get_or_init(|| response.broker_id);
     connection.set_send_limits(FrameLimits {
         max_metadata: response.max_frame_metadata,
         max_payload: response.max_frame_payload,

@@ -109,7 +109,9 @@ impl OpenBatch {
         let mut builder = Box::new(BatchBuilder::new(settings.compression, 0));
         let size = size_after(&builder, timestamp, record);
         check_size(size, settings, source.memory).map_err(OpenError::Refused)?;
-        let reservation = source.take(size, settings).map_err(OpenError::WantsMemory)?;
+        let reservation = source
+            .take(size, settings)
+            .map_err(OpenError::WantsMemory)?;
         builder.make_room(allocated(&reservation, size, settings));
         let mut open = Self {
             number,

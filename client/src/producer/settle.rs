@@ -127,7 +127,11 @@ fn settle_each(
 
 /// Assigns consecutive offsets from `base_offset`. This is valid because possible duplicates are
 /// always sent alone.
-fn acknowledge_all(sent: InFlightBatches, response: &ProducePartitionResponse, shared: &Arc<Shared>) {
+fn acknowledge_all(
+    sent: InFlightBatches,
+    response: &ProducePartitionResponse,
+    shared: &Arc<Shared>,
+) {
     let mut base_offset = Some(response.base_offset);
     for part in sent.parts() {
         let records = i64::from(part.batch.records);

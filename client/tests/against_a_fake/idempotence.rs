@@ -36,7 +36,10 @@ async fn a_batch_rejected_for_good_leaves_the_others_in_order() {
     broker.change(|state| state.script.hold_produce = false);
     let results = join_all(deliveries).await;
     let rejected = results.iter().filter(|result| result.is_err()).count();
-    assert!((1..20).contains(&rejected), "{rejected} records were refused");
+    assert!(
+        (1..20).contains(&rejected),
+        "{rejected} records were refused"
+    );
     assert!(results[150].is_err());
     let written = results.iter().zip(&values);
     let written: Vec<&String> = written.filter(|it| it.0.is_ok()).map(|it| it.1).collect();

@@ -38,9 +38,15 @@ fn the_directories_of_a_killed_cluster_hold_everything_and_the_broker_that_was_b
     assert_holds_what_was_written(&cluster);
 
     let reported = cluster.run(&["cluster", "upgrade"]);
-    assert!(reported.contains("--finalize` raises it to 3"), "{reported}");
+    assert!(
+        reported.contains("--finalize` raises it to 3"),
+        "{reported}"
+    );
     let reported = cluster.run(&["cluster", "upgrade", "--finalize", "--yes"]);
-    assert!(reported.contains("at feature level 3, the highest"), "{reported}");
+    assert!(
+        reported.contains("at feature level 3, the highest"),
+        "{reported}"
+    );
     assert_holds_what_was_written(&cluster);
 
     cluster.produce("orders", 0..6);

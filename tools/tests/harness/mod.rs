@@ -1,5 +1,8 @@
 //! A real broker process, and the `corelog` binary against it.
-#![allow(dead_code, reason = "only the broker's tests use all of `broker_process`")]
+#![allow(
+    dead_code,
+    reason = "only the broker's tests use all of `broker_process`"
+)]
 
 #[path = "../../../broker/tests/harness/broker_process.rs"]
 mod broker_process;

@@ -71,11 +71,7 @@ pub(crate) fn write_partition(dir: &Path) {
     write_segment(dir, 0, &batches(0, 1000, 1));
     write_segment(dir, 1000, &batches(1000, 2000, 1));
     write_segment(dir, 2000, &batches(2000, 3000, 4));
-    fs::write(
-        dir.join("leader-epoch-checkpoint"),
-        "0\n2\n1 0\n4 2000\n",
-    )
-    .unwrap();
+    fs::write(dir.join("leader-epoch-checkpoint"), "0\n2\n1 0\n4 2000\n").unwrap();
 }
 
 /// Where each batch of a segment begins.

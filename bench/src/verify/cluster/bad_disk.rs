@@ -15,7 +15,7 @@ use tokio::task::spawn_blocking;
 
 use super::damage::{Damage, copy_directory};
 use super::node::{self, Node};
-use super::{Cluster, CHECK_INTERVAL, TIMEOUT};
+use super::{CHECK_INTERVAL, Cluster, TIMEOUT};
 use crate::interrupt;
 
 /// How long one poll of the damaged partition waits.

@@ -15,7 +15,7 @@ use tokio::sync::MutexGuard;
 use super::network::{Link, LinkFault};
 use super::node::{self, Node};
 use super::plan::Disturbance;
-use super::{Cluster, Kill, CHECK_INTERVAL, REPLICAS};
+use super::{CHECK_INTERVAL, Cluster, Kill, REPLICAS};
 use crate::interrupt;
 
 /// Fault durations in seconds: `SHORT` stays below the broker session timeout, `LONG` reaches it.

@@ -95,7 +95,9 @@ pub(super) fn find_diverged(broker: i32, data_dir: &Path, faults: &mut Faults) -
     if !quarantine.exists() {
         return Ok(());
     }
-    for entry in fs::read_dir(&quarantine).with_context(|| format!("cannot list {}", quarantine.display()))? {
+    for entry in fs::read_dir(&quarantine)
+        .with_context(|| format!("cannot list {}", quarantine.display()))?
+    {
         let path = entry?.path();
         if path.extension().is_some_and(|it| it == "diverged") {
             let what = || format!("broker {broker} has set {} aside", path.display());

@@ -65,7 +65,11 @@ fn a_duplicate_is_found_wherever_it_stands() {
         for place in twice + 1..=GOOD.len() {
             let mut log = GOOD.to_vec();
             log.insert(place, record);
-            assert_eq!(faults_in(&log), [FaultKind::Duplicate], "{twice} at {place}");
+            assert_eq!(
+                faults_in(&log),
+                [FaultKind::Duplicate],
+                "{twice} at {place}"
+            );
         }
     }
 }

@@ -290,10 +290,14 @@ impl History {
         let reader = &mut self.readers[reader.0];
         match reader.next[partition].replace(offset + 1) {
             Some(due) if offset < due => {
-                faults.note(FaultKind::PollWentBack, || describe(&format!("{due} was due")));
+                faults.note(FaultKind::PollWentBack, || {
+                    describe(&format!("{due} was due"))
+                });
             }
             Some(due) if offset > due => {
-                faults.note(FaultKind::PollSkipped, || describe(&format!("{due} was due")));
+                faults.note(FaultKind::PollSkipped, || {
+                    describe(&format!("{due} was due"))
+                });
             }
             None if offset > state.given_to_group => {
                 let what = || describe(&format!("the group was at {}", state.given_to_group));
@@ -302,7 +306,8 @@ impl History {
             None if offset < reader.committed[partition]
                 && state.commit_in_doubt != Some(offset) =>
             {
-                let what = || describe(&format!("the group was at {}", reader.committed[partition]));
+                let what =
+                    || describe(&format!("the group was at {}", reader.committed[partition]));
                 faults.note(FaultKind::CommitLost, what);
             }
             Some(_) | None => {}
@@ -312,7 +317,9 @@ impl History {
         }
         state.ends.show(offset + 1, at);
         let Some(record) = record else {
-            return faults.note(FaultKind::Stranger, || describe("nobody has sent that here"));
+            return faults.note(FaultKind::Stranger, || {
+                describe("nobody has sent that here")
+            });
         };
         if state.reads.len() <= offset {
             state.reads.resize(offset + 1, None);
@@ -326,14 +333,23 @@ impl History {
     }
 
     /// Call before requesting a partition's end offset.
-    pub(super) fn begin_end_offset_query(&mut self, partition: usize, at: Moment) -> EndOffsetQuery {
+    pub(super) fn begin_end_offset_query(
+        &mut self,
+        partition: usize,
+        at: Moment,
+    ) -> EndOffsetQuery {
         let ends = &mut self.partitions[partition].ends;
         ends.expire_leases(at);
         let known = ends.clone();
         EndOffsetQuery { partition, known }
     }
 
-    pub(super) fn finish_end_offset_query(&mut self, query: EndOffsetQuery, end: usize, at: Moment) {
+    pub(super) fn finish_end_offset_query(
+        &mut self,
+        query: EndOffsetQuery,
+        end: usize,
+        at: Moment,
+    ) {
         let EndOffsetQuery { partition, known } = query;
         let (state, due) = (&mut self.partitions[partition], known.due());
         if end < due {
@@ -429,7 +445,8 @@ impl History {
                 true => FaultKind::PollWentBack,
                 false => FaultKind::PollSkipped,
             };
-            self.faults.note(kind, || describe(&format!("{due} was due")));
+            self.faults
+                .note(kind, || describe(&format!("{due} was due")));
         }
         if record.is_none() {
             let what = || describe("nobody has sent that here");

@@ -97,7 +97,9 @@ fn play_with(leader_change: LeaderChange, acks: Acks, steps: &[Step], log: &str)
                 history.commit(0, offset);
                 history.mark_commit_in_doubt(0, offset);
             }
-            Committed(offset) => history.finish_committed_query(history.begin_committed_query(0), offset, at),
+            Committed(offset) => {
+                history.finish_committed_query(history.begin_committed_query(0), offset, at)
+            }
         }
     }
     let mut offset = 0;

@@ -147,7 +147,9 @@ impl RebalanceListener for Listener {
 async fn observe_ends(run: Arc<Run>, consumer: Consumer) -> Result<()> {
     let observe = async |partition: TopicPartition| {
         while reads_on(&run) {
-            let known = run.history().begin_end_offset_query(index(partition.partition), run.now());
+            let known = run
+                .history()
+                .begin_end_offset_query(index(partition.partition), run.now());
             match consumer.end_offsets(std::slice::from_ref(&partition)).await {
                 Ok(ends) => {
                     let end = ends.get(&partition).copied().map_or(0, position);
@@ -172,9 +174,11 @@ async fn observe_commits(run: Arc<Run>, admin: Admin) -> Result<()> {
             Ok(offsets) => {
                 for (partition, known) in partitions.iter().zip(asked) {
                     let committed = offsets.get(partition).map_or(0, |it| position(it.offset));
-                    run.history().finish_committed_query(known, committed, run.now());
+                    run.history()
+                        .finish_committed_query(known, committed, run.now());
                 }
-                run.committed_offset_responses.fetch_add(1, Ordering::Relaxed);
+                run.committed_offset_responses
+                    .fetch_add(1, Ordering::Relaxed);
             }
             Err(error) => note_error(&run, "group offsets", error).await,
         }

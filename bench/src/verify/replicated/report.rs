@@ -72,7 +72,10 @@ impl ReplicatedReport {
             (verdict.acknowledged, "no record was acknowledged"),
             (count(&run.commits), "no commit was confirmed"),
             (count(&run.end_offset_responses), "no end was told"),
-            (count(&run.committed_offset_responses), "no committed offset was told"),
+            (
+                count(&run.committed_offset_responses),
+                "no committed offset was told",
+            ),
         ] {
             if happened == 0 {
                 verdict

@@ -269,7 +269,10 @@ async fn read_last(run: &Run) -> Result<()> {
 /// Stops the load once all required scenarios have occurred, or on timeout.
 async fn wait_for_all_events(run: &Run) {
     let began = Instant::now();
-    while !run.is_over() && began.elapsed() < PROGRESS_TIMEOUT && !report::not_tested(run).is_empty() {
+    while !run.is_over()
+        && began.elapsed() < PROGRESS_TIMEOUT
+        && !report::not_tested(run).is_empty()
+    {
         run.sleep_unless_over(10 * CHECK_INTERVAL).await;
     }
     run.over.store(true, Ordering::Relaxed);

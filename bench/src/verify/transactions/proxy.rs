@@ -166,7 +166,10 @@ async fn pass_requests(
     }
 }
 
-async fn forward_responses(responses: &mut Frames, mut to_client: OwnedWriteHalf) -> io::Result<()> {
+async fn forward_responses(
+    responses: &mut Frames,
+    mut to_client: OwnedWriteHalf,
+) -> io::Result<()> {
     loop {
         to_client.write_all(&responses.next().await?.bytes).await?;
     }

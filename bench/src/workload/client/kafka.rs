@@ -67,12 +67,18 @@ impl ProducerContext<NoCustomPartitioner> for Acknowledgements {
     fn delivery(&self, result: &DeliveryResult<'_>, timed: usize) {
         let reported = &self.0;
         if let Err((error, _)) = result {
-            let mut failed = reported.failed.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut failed = reported
+                .failed
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner);
             failed.get_or_insert(error.clone());
         }
         if timed > 0 {
             let now = Instant::now();
-            let mut seen = reported.timed.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut seen = reported
+                .timed
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner);
             seen.push_back((timed, now));
         }
         reported.acknowledged.fetch_add(1, Ordering::Release);
@@ -137,7 +143,10 @@ impl<'a> KafkaSender<'a> {
     }
 
     pub(crate) async fn prepare(&self, topic: &str) -> Result<()> {
-        let known = self.producer.client().fetch_metadata(Some(topic), RESPONSE_TIMEOUT);
+        let known = self
+            .producer
+            .client()
+            .fetch_metadata(Some(topic), RESPONSE_TIMEOUT);
         known.context("no metadata of the topic")?;
         Ok(())
     }
@@ -417,7 +426,11 @@ impl KafkaAdmin {
     /// proves nothing, because some brokers accept unknown settings.
     pub(crate) async fn levels(&self) -> Result<Levels> {
         let reported = self.0.inner().fetch_metadata(None, RESPONSE_TIMEOUT)?;
-        let broker = reported.brokers().first().context("there is no broker")?.id();
+        let broker = reported
+            .brokers()
+            .first()
+            .context("there is no broker")?
+            .id();
         let settings = self.settings(ResourceSpecifier::Broker(broker)).await?;
         let knows = |name| settings.as_ref().is_some_and(|it| it.get(name).is_some());
         Ok(if knows("log.durability") {
@@ -449,7 +462,12 @@ impl KafkaAdmin {
         ensure!(levels.have(topic.durability), "{}", levels.why());
         // As many replicas as the cluster gives by default, as in Corelog's own protocol. Not every
         // single broker understands -1 for that (KIP-464).
-        let brokers = self.0.inner().fetch_metadata(None, RESPONSE_TIMEOUT)?.brokers().len();
+        let brokers = self
+            .0
+            .inner()
+            .fetch_metadata(None, RESPONSE_TIMEOUT)?
+            .brokers()
+            .len();
         let replicas = TopicReplication::Fixed(if brokers > 1 { -1 } else { 1 });
         let new = NewTopic::new(topic.name, topic.partitions, replicas)
             .set("max.message.bytes", &largest);
@@ -467,7 +485,12 @@ impl KafkaAdmin {
         };
         let ask = || self.0.create_topics([&new], &options).map(outcome);
         change.carry_out(ask, code_of).await?;
-        leaders::wait_for_leaders(self.0.inner(), topic.name, topic.partitions, RESPONSE_TIMEOUT)
+        leaders::wait_for_leaders(
+            self.0.inner(),
+            topic.name,
+            topic.partitions,
+            RESPONSE_TIMEOUT,
+        )
     }
 
     pub(crate) async fn delete_topic(&self, name: &str) -> Result<()> {

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 
-use super::{GroupRun, CHECK_INTERVAL, TIMEOUT};
+use super::{CHECK_INTERVAL, GroupRun, TIMEOUT};
 
 /// How long to wait for a record in every partition. After that any record suffices, since large
 /// records are sent rarely.

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 use corelog_client::PartitionIndex;
 
-use super::{GroupRun, CHECK_INTERVAL};
+use super::{CHECK_INTERVAL, GroupRun};
 use crate::workload::client::Sender;
 use crate::workload::payload::{Epoch, Payloads, Stamp};
 

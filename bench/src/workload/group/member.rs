@@ -9,7 +9,7 @@ use corelog_client::{
     ConsumerRecord, GroupConsumer, Listening, Rebalance, RebalanceListener, SeekTo, TopicPartition,
 };
 
-use super::{GroupRun, CHECK_INTERVAL, TIMEOUT};
+use super::{CHECK_INTERVAL, GroupRun, TIMEOUT};
 use crate::workload::consume::Consumed;
 use crate::workload::payload::Payloads;
 use crate::workload::tracker::RecordTracker;

@@ -156,15 +156,31 @@ mod tests {
 
     #[test]
     fn other_nodes_are_told_the_most_particular_address() {
-        let advertised = |settings: &[&str]| configured(settings).unwrap().peer_address(7).to_string();
+        let advertised =
+            |settings: &[&str]| configured(settings).unwrap().peer_address(7).to_string();
         assert_eq!(advertised(&[]), "127.0.0.1:7");
-        assert_eq!(advertised(&["advertised.host=a", "advertised.port=8"]), "a:8");
+        assert_eq!(
+            advertised(&["advertised.host=a", "advertised.port=8"]),
+            "a:8"
+        );
         assert_eq!(advertised(&["advertised.host=a", "peer.listen=b:0"]), "b:7");
-        assert_eq!(advertised(&["advertised.host=a", "peer.listen=[::]:0"]), "a:7");
-        assert_eq!(advertised(&["cluster.nodes=1@c:9", "peer.listen=b:0"]), "b:7");
-        assert_eq!(advertised(&["cluster.nodes=1@c:9", "peer.listen=[::]:0"]), "c:7");
+        assert_eq!(
+            advertised(&["advertised.host=a", "peer.listen=[::]:0"]),
+            "a:7"
+        );
+        assert_eq!(
+            advertised(&["cluster.nodes=1@c:9", "peer.listen=b:0"]),
+            "b:7"
+        );
+        assert_eq!(
+            advertised(&["cluster.nodes=1@c:9", "peer.listen=[::]:0"]),
+            "c:7"
+        );
         assert_eq!(advertised(&["cluster.nodes=1@c:9"]), "c:9");
-        assert_eq!(advertised(&["cluster.nodes=1@c:9", "peer.advertised=d:5"]), "d:5");
+        assert_eq!(
+            advertised(&["cluster.nodes=1@c:9", "peer.advertised=d:5"]),
+            "d:5"
+        );
     }
 
     #[test]

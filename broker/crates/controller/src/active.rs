@@ -10,13 +10,13 @@ use corelog_peer::{Call, Reply, Request};
 use corelog_protocol::{BrokerId, ErrorCode};
 use corelog_runtime::{now, timeout};
 
-use super::event_loop::ControllerEvent;
 use super::bootstrap::VOTERS;
 use super::calls::{
     ChangeVoters, Execute, ExecuteResponse, Heartbeat, Join, LeaseHeartbeat, Register, ViewCluster,
 };
 use super::decide::brokers::{check_directory, check_level};
 use super::decide::unregister::reject_running;
+use super::event_loop::ControllerEvent;
 use super::member::Controller;
 use super::node::{id_in_use, identify};
 use super::quorum::{MembersError, Quorum, Role};
@@ -209,7 +209,9 @@ impl Controller {
         let broker = member.broker;
         match &outcome {
             // A new disk runs under the id, or the broker has started meanwhile.
-            Outcome::UnregisterBroker(Ok(_)) if self.is_reachable(broker, member.directory).await => {
+            Outcome::UnregisterBroker(Ok(_))
+                if self.is_reachable(broker, member.directory).await =>
+            {
                 Ok(outcome)
             }
             Outcome::UnregisterBroker(Ok(_)) => {

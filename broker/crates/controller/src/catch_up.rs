@@ -110,7 +110,7 @@ impl Controller {
         let mut only_here = image.topics().flat_map(|topic| {
             let partitions = topic.indexed_partitions();
             let only_here = partitions.filter(move |(_, it)| it.replicas[..] == [me]);
-            only_here.map(|(index, _)| topic.partition_folder(index))
+            only_here.map(|(index, _)| topic.partition_dir_name(index))
         });
         let named: Vec<String> = only_here.by_ref().take(PARTITIONS_LISTED_MAX).collect();
         if named.is_empty() {

@@ -21,10 +21,10 @@ use corelog_types::LEASE_DURATION;
 use futures_util::future::select;
 
 use super::active::not_a_member_message;
-use super::event_loop::ControllerEvent;
 use super::calls::{Confirmation, Heartbeat, HeartbeatResponse, LeaseHeartbeat};
 use super::canary::{Canary, is_planted};
 use super::decide::end_single_replica_recoveries;
+use super::event_loop::ControllerEvent;
 use super::health::BrokerHealth;
 use super::member::Controller;
 use super::node::identify;
@@ -127,7 +127,11 @@ impl Controller {
 
     /// Sends a heartbeat every interval, and at once when the applied offset advances, the
     /// controller changes or shutdown begins.
-    async fn heartbeat_loop(self, first: Heartbeat, mut probe_shards: impl FnMut() -> BrokerHealth) {
+    async fn heartbeat_loop(
+        self,
+        first: Heartbeat,
+        mut probe_shards: impl FnMut() -> BrokerHealth,
+    ) {
         let newest = Rc::new(LatestHeartbeat {
             beat: RefCell::new(first),
             number: WaitFor::new(0),
@@ -194,7 +198,11 @@ impl Controller {
             let next = (!is_idle_standalone).then(|| renew_lease_at.map_or(due, |at| at.min(due)));
             let (changed, time) = (watch.changed(), until(next));
             let (applied_advanced, shutdown) = (pin!(applied_advanced), pin!(shutdown));
-            select(select(applied_advanced, shutdown), select(pin!(changed), pin!(time))).await;
+            select(
+                select(applied_advanced, shutdown),
+                select(pin!(changed), pin!(time)),
+            )
+            .await;
         }
     }
 

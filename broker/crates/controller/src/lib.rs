@@ -20,7 +20,6 @@
 
 mod active;
 mod applied;
-mod event_loop;
 mod bootstrap;
 #[cfg(test)]
 mod call_fixtures;
@@ -30,6 +29,7 @@ mod catch_up;
 mod confirmations;
 mod decide;
 mod election_stats;
+mod event_loop;
 mod health;
 mod heartbeats;
 mod member;

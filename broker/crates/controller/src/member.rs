@@ -23,12 +23,12 @@ use futures_util::future::{Either, LocalBoxFuture, select};
 
 use super::active::not_a_member_message;
 use super::applied::AppliedOffsets;
-use super::event_loop::{BATCH_EVENTS_MAX, ControllerEvent, EventLoop, EventResult, QueuedEvent};
 use super::calls::{
     ChangeVoters, Execute, ExecuteResponse, HeartbeatResponse, Register, ViewCluster,
 };
 use super::confirmations::Confirmations;
 use super::decide::{ControllerConfig, outcome_below_feature_level};
+use super::event_loop::{BATCH_EVENTS_MAX, ControllerEvent, EventLoop, EventResult, QueuedEvent};
 use super::health::SelfCheck;
 use super::node::{IDENTIFY_TIMEOUT, JoinError, LocalNode, StartupWait};
 use super::quorum::{Quorum, Role};

@@ -16,10 +16,10 @@ use corelog_protocol::{BrokerId, ErrorCode};
 use corelog_runtime::{Event, Instant, Progress, Storage, now, sleep, spawn, timeout};
 use futures_util::future::{LocalBoxFuture, join_all};
 
-use super::event_loop::random_id;
 use super::bootstrap::{BootstrapStep, ProbedNode, next_step, next_step_to_rejoin, wants_vote};
 use super::calls::{ClusterInfo, Heartbeat, Identify, Join, LeaseHeartbeat, NodeInfo};
 use super::decide::brokers::RegistrationError;
+use super::event_loop::random_id;
 use super::member::Controller;
 use super::quorum::{Quorum, QuorumOptions};
 use super::store::{EmptyStore, Member, MetadataError, MetadataStore, Opened, State};
@@ -173,7 +173,8 @@ impl Node {
         let quorum = Quorum::start(store, Rc::clone(&self.peers), options).await?;
         let controller = Controller::start(Rc::clone(&self.own), Rc::clone(&self.peers), quorum);
         if config.cluster_nodes.len() > 1 {
-            controller.spawn_background(Rc::clone(self).watch_peers(probe_client, controller.clone()));
+            controller
+                .spawn_background(Rc::clone(self).watch_peers(probe_client, controller.clone()));
         }
         self.controller.replace(Some(controller.clone()));
         self.is_forming.set(false);
@@ -410,7 +411,10 @@ impl Node {
 fn reject_if_recovered(store: &MetadataStore, probed: &[ProbedNode]) -> Result<(), JoinError> {
     let is_later =
         |it: &ClusterInfo| it.id == store.cluster_id() && it.recoveries > store.node().recoveries();
-    for ProbedNode { broker, response, .. } in probed {
+    for ProbedNode {
+        broker, response, ..
+    } in probed
+    {
         let cluster = response.as_ref().ok().and_then(|it| it.cluster.as_ref());
         if cluster.is_some_and(is_later) {
             return Err(JoinError::Refused(format!(

@@ -153,7 +153,10 @@ impl Sessions {
 
     /// Whether every unfenced broker has reported that it applied `offset`.
     pub(super) fn all_have_applied(&self, image: &MetadataImage, offset: i64) -> bool {
-        let has_applied = |broker| self.session_of(broker).is_some_and(|it| it.beat.applied >= offset);
+        let has_applied = |broker| {
+            self.session_of(broker)
+                .is_some_and(|it| it.beat.applied >= offset)
+        };
         image.live_brokers().all(has_applied)
     }
 
@@ -298,7 +301,8 @@ impl Sessions {
 
     fn fence_reason(&self, broker: &BrokerRegistration, now: Instant) -> Option<String> {
         let session = self.session_of(broker);
-        let silence = now.duration_since(session.map_or(self.active_since, |it| it.at.max(self.active_since)));
+        let silence = now
+            .duration_since(session.map_or(self.active_since, |it| it.at.max(self.active_since)));
         match session {
             Some(session) if session.has_exited => Some("its process has ended".to_owned()),
             _ if silence >= self.timeout => Some(format!(

@@ -157,7 +157,10 @@ mod tests {
             let empty = MetadataImage::empty(BrokerDefaults::default());
             let records = [created(configs), later];
             let messages = of(&records[1..], &empty.apply(&records).unwrap());
-            assert!(messages[0].contains("produces of topic `t`"), "{messages:?}");
+            assert!(
+                messages[0].contains("produces of topic `t`"),
+                "{messages:?}"
+            );
         }
     }
 }

@@ -13,7 +13,7 @@ use corelog_runtime::Instant;
 use corelog_shard::Backpressure;
 use corelog_telemetry::metrics::{RequestKind, ShardMetrics};
 
-use super::close::{CloseReason, CloseMode};
+use super::close::{CloseMode, CloseReason};
 use super::options::ListenerOptions;
 use super::wake::WakeSlot;
 use super::watch::{Phase, Tick, TimeoutTracker, Timeouts};

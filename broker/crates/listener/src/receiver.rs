@@ -185,7 +185,8 @@ impl<F: Framing> Receiver<F> {
             // Create a new future for each poll, so that no buffer is held in between. The read is
             // cancel-safe.
             let poll =
-                pin!(socket.read_buf(&mut frames.spare_capacity(charged, budget.is_exhausted()))).poll(context);
+                pin!(socket.read_buf(&mut frames.spare_capacity(charged, budget.is_exhausted())))
+                    .poll(context);
             if poll.is_pending() {
                 *bytes_since_yield = 0;
                 frames.release_unused_memory();

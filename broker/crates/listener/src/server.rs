@@ -331,7 +331,10 @@ pub(super) async fn enforce_timeouts<C: ProtocolConnection>(server: Rc<Server<C>
 }
 
 /// Serves one protocol's connections that migrate here from other shards.
-pub(super) async fn adopt<C: ProtocolConnection>(server: Rc<Server<C>>, listener_kind: ListenerKind) {
+pub(super) async fn adopt<C: ProtocolConnection>(
+    server: Rc<Server<C>>,
+    listener_kind: ListenerKind,
+) {
     loop {
         let MigratedConnection {
             socket,

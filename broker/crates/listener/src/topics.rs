@@ -22,7 +22,7 @@ pub(super) async fn create(
         topics: topics.collect(),
         validate_only,
     };
-    let results = match router.control(command).await {
+    let results = match router.send_to_controller(command).await {
         Ok(Outcome::CreateTopics(results)) => results,
         other => return Err(wrong_outcome(other)),
     };
@@ -47,6 +47,8 @@ fn internal_topic_error(name: &str) -> TopicError {
 pub(super) fn wrong_outcome(outcome: Result<Outcome, ControllerError>) -> ApiError {
     match outcome {
         Err(error) => ApiError::new(error.code(), error.to_string()),
-        Ok(outcome) => unreachable!("the controller's response does not match the command: {outcome:?}"),
+        Ok(outcome) => {
+            unreachable!("the controller's response does not match the command: {outcome:?}")
+        }
     }
 }

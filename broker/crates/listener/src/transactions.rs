@@ -38,7 +38,11 @@ pub(super) fn check_acks(acks: Acks) -> Result<(), ApiError> {
 }
 
 /// Sends a command to the transactional id's coordinator.
-pub(super) async fn call_coordinator(router: &Router, id: &str, command: Command) -> Result<Response, ApiError> {
+pub(super) async fn call_coordinator(
+    router: &Router,
+    id: &str,
+    command: Command,
+) -> Result<Response, ApiError> {
     let id = TransactionalId::try_from(id)?;
     router.transaction(id, command).await.result
 }

@@ -210,7 +210,11 @@ mod tests {
 
     /// The sweep, counted from the start of the wait, at which `watch` is found overdue.
     fn first_overdue(watch: &TimeoutTracker, is_used: bool) -> Option<Tick> {
-        (0..100).find(|&now| watch.expired_timeout(now, is_used, false, &timeouts()).is_some())
+        (0..100).find(|&now| {
+            watch
+                .expired_timeout(now, is_used, false, &timeouts())
+                .is_some()
+        })
     }
 
     #[test]
@@ -283,12 +287,19 @@ mod tests {
         let watch = watch_after_handshake();
         watch.enter(Phase::Muted, 0);
         watch.set_holding(Some(1));
-        let expired_timeout = |now, memory_pressure| watch.expired_timeout(now, true, memory_pressure, &timeouts());
+        let expired_timeout =
+            |now, memory_pressure| watch.expired_timeout(now, true, memory_pressure, &timeouts());
         assert!(expired_timeout(1 + 4, true).is_none());
-        assert!(matches!(expired_timeout(1 + 5, true), Some(CloseReason::HeldMemory(_))));
+        assert!(matches!(
+            expired_timeout(1 + 5, true),
+            Some(CloseReason::HeldMemory(_))
+        ));
         assert!(expired_timeout(1 + 5, false).is_none());
         watch.set_holding(Some(3));
-        assert!(expired_timeout(1 + 5, true).is_none(), "some of the records were sent");
+        assert!(
+            expired_timeout(1 + 5, true).is_none(),
+            "some of the records were sent"
+        );
         watch.set_holding(None);
         assert!(expired_timeout(99, true).is_none());
     }

@@ -76,7 +76,9 @@ pub(super) fn right_port(
         CloseReason::NativeClient => {
             let broker = image.brokers.get(&broker)?;
             let host_and_port = host_and_port(&broker.host, broker.port);
-            Some(format!("native clients connect to {host_and_port} (listen)"))
+            Some(format!(
+                "native clients connect to {host_and_port} (listen)"
+            ))
         }
         CloseReason::KafkaClient(_) => Some(match &config.kafka_listen {
             None => "this broker serves none of them: kafka.listen is empty".to_owned(),

@@ -21,7 +21,6 @@
 //!
 //! Formats: `broker/docs/on_disk_format.md`.
 
-mod replica_quarantine;
 pub mod canary;
 mod checkpoint;
 mod compaction;
@@ -39,6 +38,7 @@ mod producers;
 mod quarantine;
 mod reading;
 mod recovery;
+mod replica_quarantine;
 mod resources;
 mod segments;
 mod shard_log;
@@ -49,7 +49,6 @@ mod tests;
 mod transactions;
 mod truncation;
 
-pub use replica_quarantine::{CorruptCopyAction, QuarantineReason};
 pub use compaction::Throttler;
 pub use error::{AppendError, LogError, LogFailure, ReadError, RearrangeError, RecoveryError};
 pub use opening::{CreatedLogs, DirSnapshot, NewPartition};
@@ -68,6 +67,7 @@ pub use recovery::{
     RecoveryRules, Suspect, encode_log_start, read_log_starts, recover, recover_telling,
     recover_with_rules,
 };
+pub use replica_quarantine::{CorruptCopyAction, QuarantineReason};
 pub use resources::{
     FetchMemory, FetchPermit, FlushPace, LogStats, MIN_RESERVED_BYTES, failure_marker,
 };

@@ -1,8 +1,8 @@
 //! Opens existing logs and creates new ones. Both work on many partitions at once, to share reads
 //! and fsyncs.
 
-mod txn_indexes;
 mod manifest;
+mod txn_indexes;
 mod unknown_transactions;
 
 use std::collections::BTreeMap;
@@ -416,8 +416,7 @@ impl LogLoader<'_> {
             }
             directory::claim(storage, id, dir).await?;
         }
-        if start.transactions.is_unknown()
-            && !may_hold_foreign_transactions(dir, &entries, &start)
+        if start.transactions.is_unknown() && !may_hold_foreign_transactions(dir, &entries, &start)
         {
             start.transactions = Checkpointed::default();
         }
@@ -436,9 +435,7 @@ impl LogLoader<'_> {
             (transactions, TxnIndexState::Known(unverified_indexes))
         };
         let first_dirty = match &self.config.compaction {
-            Some(_) => {
-                first_dirty::read(storage, dir, start.log_start, start.segment_base).await
-            }
+            Some(_) => first_dirty::read(storage, dir, start.log_start, start.segment_base).await,
             None => None,
         };
         let first_dirty = first_dirty.unwrap_or(start.log_start);
@@ -453,9 +450,7 @@ impl LogLoader<'_> {
             segments,
             tail,
         };
-        let log = self
-            .shard
-            .new_log(self.id, self.dir, opened, first_dirty);
+        let log = self.shard.new_log(self.id, self.dir, opened, first_dirty);
         log.retire_below_log_start();
         Ok((Rc::new(log), lists))
     }

@@ -132,7 +132,10 @@ impl ShardLog {
         };
         log.mark_deleted();
         let has_disk_space = || resources.disk_space.blocked_checkpoint_path().is_none();
-        resources.commits.record_deletion(id, has_disk_space).await?;
+        resources
+            .commits
+            .record_deletion(id, has_disk_space)
+            .await?;
         // Wait before taking the checkpoint lock: the compaction may itself be waiting for a
         // checkpoint, through memory or a truncation.
         log.compaction.ended().await;
@@ -276,15 +279,17 @@ impl ShardLog {
     /// The most bytes that one append can ever get memory for.
     #[doc(hidden)]
     #[inline]
-    pub fn largest_batches(&self) -> usize {
-        self.resources().memory.largest_batches()
+    pub fn max_append_bytes(&self) -> usize {
+        self.resources().memory.max_append_bytes()
     }
 
     /// Whether memory pinned by fetches is blocking another fetch or an append.
     #[doc(hidden)]
     pub fn is_fetch_memory_contended(&self) -> bool {
         let Resources {
-            fetch_memory, memory, ..
+            fetch_memory,
+            memory,
+            ..
         } = &**self.resources();
         // A permit for the whole limit may represent a larger read.
         let held = match fetch_memory.lent() {

@@ -7,8 +7,8 @@ mod registration;
 use corelog_types::{Field, put_count};
 
 use self::partitions::{
-    read_changes, read_partitions, version_of_changes,
-    version_of_partitions, write_changes, write_partitions,
+    read_changes, read_partitions, version_of_changes, version_of_partitions, write_changes,
+    write_partitions,
 };
 use self::reader::Reader;
 use self::registration::{read_registration, write_registration};

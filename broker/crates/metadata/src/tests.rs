@@ -250,7 +250,7 @@ fn registering_a_broker_raises_the_epochs_of_what_it_leads() {
     assert_eq!(image.offset, 2);
     let (topic, second) = image.partition(other, PartitionIndex::new(1)).unwrap();
     assert_eq!(second.partition_epoch, 8);
-    assert_eq!(topic.partition_folder(PartitionIndex::new(1)), "events-1");
+    assert_eq!(topic.partition_dir_name(PartitionIndex::new(1)), "events-1");
 }
 
 #[test]

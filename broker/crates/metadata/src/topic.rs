@@ -50,7 +50,7 @@ impl TopicImage {
     }
 
     /// The name of a partition's directory: `orders-3`, as Kafka names it.
-    pub fn partition_folder(&self, partition: PartitionIndex) -> String {
+    pub fn partition_dir_name(&self, partition: PartitionIndex) -> String {
         format!("{}-{partition}", self.name)
     }
 

@@ -191,7 +191,10 @@ async fn accept_unboxed(listener: Listener, peer_acceptor: PeerAcceptor) {
                 continue;
             }
         };
-        let (peer_acceptor, slot) = (peer_acceptor.clone(), pending.enter(PENDING_CONNECTIONS_MAX));
+        let (peer_acceptor, slot) = (
+            peer_acceptor.clone(),
+            pending.enter(PENDING_CONNECTIONS_MAX),
+        );
         let sort = async move {
             let give_up = slot.during(corelog_runtime::sleep(FIRST_FRAME_TIMEOUT));
             if let Some((socket, bytes_read)) = peer_acceptor.sort(socket, give_up).await

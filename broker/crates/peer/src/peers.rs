@@ -141,5 +141,6 @@ impl Drop for Peers {
 async fn ask<C: Call>(link: Rc<Link>, call: &C, timeout: Duration) -> Result<C::Answer, LinkError> {
     let body = call::encode(call).map_err(LinkError::NotSent)?;
     let response = link.call(C::KIND, body, timeout).await?;
-    call::decode(&response).map_err(|error| LinkError::Closed(format!("it cannot be read: {error}")))
+    call::decode(&response)
+        .map_err(|error| LinkError::Closed(format!("it cannot be read: {error}")))
 }

@@ -14,7 +14,7 @@ pub enum ObservedEvent {
         log: Rc<PartitionLog>,
         marks: PartitionOffsets,
         /// The highest log start offset that may be reported to consumers.
-        told_start: Offset,
+        reported_start: Offset,
         leads: bool,
     },
 }

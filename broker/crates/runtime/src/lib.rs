@@ -62,7 +62,7 @@ pub use sim::{SimulatedDisk, Simulator};
 pub use sync::{
     Closed, Event, Notified, Notify, Permit, Semaphore, ShutdownSignal, WaitFor, oneshot, queue,
 };
-pub use task::{Task, beside, pend_once, spawn, yield_now};
+pub use task::{Task, beside, spawn, yield_now, yield_to_ready_tasks};
 pub use time::{
     Alarm, Elapsed, Instant, now, random_u64, sleep, sleep_until, thread_cpu_time, timeout,
     unix_millis,

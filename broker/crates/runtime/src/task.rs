@@ -65,7 +65,7 @@ impl<T> Unpin for Task<T> {}
 pub async fn yield_now() {
     match backend::expect_current() {
         Backend::Real => engine::yield_now().await,
-        Backend::Simulated(_) => pend_once().await,
+        Backend::Simulated(_) => yield_to_ready_tasks().await,
     }
 }
 
@@ -73,7 +73,7 @@ pub async fn yield_now() {
 /// of such threads. Dropping the future does not cancel the work.
 pub async fn beside<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> io::Result<T> {
     if let Backend::Simulated(_) = backend::expect_current() {
-        pend_once().await;
+        yield_to_ready_tasks().await;
         return Ok(work());
     }
     let (sender, result) = remote::channel();
@@ -86,7 +86,7 @@ pub async fn beside<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static
 }
 
 /// Yields to the ready tasks. Unlike [`yield_now`], it does not wait for the next I/O poll.
-pub async fn pend_once() {
+pub async fn yield_to_ready_tasks() {
     let mut pended = false;
     poll_fn(|context| {
         if pended {

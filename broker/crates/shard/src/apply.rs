@@ -68,8 +68,13 @@ impl ShardState {
             .await;
         // A replica that is assigned back finds its old log still open if quarantining it ran out
         // of space. A directory can have only one open log.
-        for owned in changes.opened.extract_if(.., |it| self.storage.log().is_open(it.id)) {
-            self.replicas.damaged().note(owned.id, ReplicaFault::Diverged);
+        for owned in changes
+            .opened
+            .extract_if(.., |it| self.storage.log().is_open(it.id))
+        {
+            self.replicas
+                .damaged()
+                .note(owned.id, ReplicaFault::Diverged);
             let slot = self.offline(&owned, "its earlier replica has to go to quarantine first");
             self.replicas.insert(owned.id, slot);
         }
@@ -167,7 +172,10 @@ impl ShardState {
                     let config = LogConfig::from(&*owned.topic.config);
                     let directory = owned.directory();
                     let start = found.clone();
-                    let opened = self.storage.log().open_viewed(owned.id, &directory, config, start, view);
+                    let opened = self
+                        .storage
+                        .log()
+                        .open_viewed(owned.id, &directory, config, start, view);
                     let slot = match opened.await {
                         Ok(log) => self.open_partition(image, &owned, log),
                         Err(error) => self.not_opened(image, &owned, found, &error),
@@ -260,7 +268,7 @@ impl ShardState {
         self.coordinators.end(id).await;
         let deleted = match (new.topic_by_id(id.topic_id), slot) {
             (Some(topic), slot) => {
-                let directory = topic.partition_folder(id.partition);
+                let directory = topic.partition_dir_name(id.partition);
                 let is_empty =
                     matches!(&slot, PartitionSlot::Open(it) if it.log_end_offset().get() == 0);
                 let has_failed_before =
@@ -281,7 +289,7 @@ impl ShardState {
             // The shard's image is still the old one, which has the topic.
             (None, PartitionSlot::Offline(_)) => match self.image().topic_by_id(id.topic_id) {
                 Some(topic) => {
-                    let directory = topic.partition_folder(id.partition);
+                    let directory = topic.partition_dir_name(id.partition);
                     self.storage.log().delete_unopened(id, &directory).await
                 }
                 None => Ok(()),

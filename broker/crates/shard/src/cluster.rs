@@ -14,7 +14,10 @@ use super::message::ShardMessage;
 use super::state::ShardState;
 
 impl ShardState {
-    pub(super) async fn control(&self, command: Command) -> Result<Outcome, ControllerError> {
+    pub(super) async fn send_to_controller(
+        &self,
+        command: Command,
+    ) -> Result<Outcome, ControllerError> {
         let request = |reply| ShardMessage::Controller { command, reply };
         self.mesh.call_metadata_thread(request).await
     }
@@ -50,7 +53,10 @@ impl Router {
 
     /// Whether `matters` holds for a leader that seems to have just died.
     pub fn has_recently_lost_leader(&self, matters: impl FnMut(BrokerId) -> bool) -> bool {
-        self.shard.peers.replication().has_recently_lost_leader(matters)
+        self.shard
+            .peers
+            .replication()
+            .has_recently_lost_leader(matters)
     }
 
     /// Waits for a failover, at most [`FAILOVER_WAIT`], while `leads` holds for a broker that seems to

@@ -19,7 +19,7 @@ pub(super) async fn compact_logs(shard: Rc<ShardState>, backoff: Duration) {
         // Wait for current metadata: the cleanup policy or tombstone retention may have changed.
         shard.registered().await;
         let readable = |id| match shard.replicas.get(id) {
-            Some(PartitionSlot::Open(partition)) => Some(partition.marks().last_stable_offset),
+            Some(PartitionSlot::Open(partition)) => Some(partition.offsets().last_stable_offset),
             Some(PartitionSlot::Offline(_)) | None => None,
         };
         match shard.storage.log().compact_next(readable).await {

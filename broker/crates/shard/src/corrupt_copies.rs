@@ -49,7 +49,8 @@ fn decide(shard: &ShardState, image: &MetadataImage, directory: &str) -> Option<
     let Some((topic, state)) = topic.and_then(|it| Some((it, it.partition(index)?))) else {
         return (shard.id().get() == 0).then_some(CorruptCopyAction::Remove);
     };
-    (shard_of(topic.id, index, shard.shards()) == shard.id()).then(|| by_state(state, shard.broker_id()))
+    (shard_of(topic.id, index, shard.shards()) == shard.id())
+        .then(|| by_state(state, shard.broker_id()))
 }
 
 fn by_state(state: &PartitionImage, broker: BrokerId) -> CorruptCopyAction {

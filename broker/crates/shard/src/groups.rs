@@ -121,7 +121,8 @@ impl ShardState {
     pub(super) fn start_coordinators(self: &Rc<Self>) {
         let image = self.image();
         let topic = image.topic(OFFSETS_TOPIC);
-        self.coordinators.groups()
+        self.coordinators
+            .groups()
             .registry
             .set_topic_id(topic.map(|topic| topic.id));
         let Some(topic) = topic else {

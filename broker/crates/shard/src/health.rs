@@ -29,12 +29,13 @@ impl ShardState {
                     .then(|| format!("its disk has not answered for {} ms", stalled.as_millis())),
             },
             is_disk_full: self.storage.log().short_of_room_for().is_some(),
-            has_followers: (self.peers.replication().last_echo()).is_some_and(|at| at.elapsed() < max_wait),
+            has_followers: (self.peers.replication().last_echo())
+                .is_some_and(|at| at.elapsed() < max_wait),
             append_progress: self.storage.log().append_progress(),
             unserved: self.replicas.find_offline(|id| {
                 let (topic, state) = image.partition(id.topic_id, id.partition)?;
                 (state.leader == Some(self.broker_id()) && state.in_sync_replicas.len() > 1)
-                    .then(|| topic.partition_folder(id.partition))
+                    .then(|| topic.partition_dir_name(id.partition))
             }),
         }
     }

@@ -112,7 +112,7 @@ fn extent(shard: &Shard) -> (i64, i64) {
     let Some(PartitionSlot::Open(partition)) = shard.0.replicas.get(ID) else {
         panic!("it is not served: {:?}", rejection(shard));
     };
-    let marks = partition.marks();
+    let marks = partition.offsets();
     (marks.log_start_offset.get(), marks.high_watermark.get())
 }
 

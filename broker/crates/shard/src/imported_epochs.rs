@@ -35,7 +35,7 @@ impl ImportedEpochs {
     /// Called after a role change. Records the partition if it leads and its log has a higher
     /// epoch.
     pub(super) fn note(&self, id: TopicPartition, partition: &Partition) {
-        let Some(leader_epoch) = partition.leads_in() else {
+        let Some(leader_epoch) = partition.epoch_if_leader() else {
             return;
         };
         if let Some(last) = partition
@@ -74,7 +74,7 @@ async fn raise(shard: Weak<ShardState>, topics: ByTopic) {
         let command = Command::RaiseLeaderEpochs {
             topics: topics.clone(),
         };
-        match shard.control(command).await {
+        match shard.send_to_controller(command).await {
             Ok(_) | Err(ControllerError::Stopping) => return,
             Err(error) if !has_warned => {
                 tracing::warn!(%error, "cannot raise leader epochs above those of imported records; retrying");

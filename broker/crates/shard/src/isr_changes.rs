@@ -22,9 +22,17 @@ const BACKOFF: Duration = Duration::from_millis(50);
 
 /// Runs until the shard closes.
 pub(super) async fn propose_changes(shard: Rc<ShardState>) {
-    while let Some(changes) = shard.peers.replication().proposals(PROPOSALS_PER_COMMAND).await {
+    while let Some(changes) = shard
+        .peers
+        .replication()
+        .proposals(PROPOSALS_PER_COMMAND)
+        .await
+    {
         let proposals = changes.into_iter().map(proposal).collect();
-        match shard.control(Command::ChangeInSync { proposals }).await {
+        match shard
+            .send_to_controller(Command::ChangeInSync { proposals })
+            .await
+        {
             Ok(Outcome::ChangeInSync(results)) if results.iter().any(Result::is_ok) => continue,
             Ok(_) => {}
             Err(ControllerError::Stopping) => return,

@@ -149,7 +149,9 @@ async fn offer(shard: Rc<ShardState>, attempts: Vec<Rc<Attempt>>) {
         partition_epoch: offer.partition_epoch,
     };
     let partitions = offered.iter().map(to_epochs).collect();
-    let response = shard.control(Command::HandedOver { partitions }).await;
+    let response = shard
+        .send_to_controller(Command::HandedOver { partitions })
+        .await;
     for (position, (attempt, offer)) in offered.iter().enumerate() {
         let is_accepted = match &response {
             Ok(Outcome::HandedOver(results)) => results.get(position).map(Result::is_ok),
@@ -168,7 +170,10 @@ async fn offer(shard: Rc<ShardState>, attempts: Vec<Rc<Attempt>>) {
 
 impl ShardState {
     fn requested_transfer(&self, id: TopicPartition) -> Option<(Rc<Partition>, BrokerId)> {
-        let (partition, _) = self.replicas.led(id).filter(|_| !self.storage.log().is_closing())?;
+        let (partition, _) = self
+            .replicas
+            .led(id)
+            .filter(|_| !self.storage.log().is_closing())?;
         let image = self.latest_image();
         let (_, state) = image.partition(id.topic_id, id.partition)?;
         Some((partition, state.successor?))

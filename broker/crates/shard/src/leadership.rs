@@ -22,7 +22,7 @@ impl ShardState {
         partition: &Partition,
         previous_epoch: Option<LeaderEpoch>,
     ) {
-        let (state, leads_in) = (owned.state(), partition.leads_in());
+        let (state, epoch_if_leader) = (owned.state(), partition.epoch_if_leader());
         partition.set_unproven_before(state.recovering_since.max(state.compared_since));
         if state.replicas.len() == 1 {
             return partition.update_lease(None);
@@ -37,7 +37,7 @@ impl ShardState {
             read_index: self.replicas.read_index(),
             partition_epoch: state.partition_epoch,
             electable_replicas: others.copied().filter(could_lead).collect(),
-            beginning: match leads_in {
+            origin: match epoch_if_leader {
                 // No other broker has led in between.
                 Some(epoch) if previous_epoch.is_some_and(|it| epoch.get() - it.get() <= 1) => {
                     LeadershipOrigin::Continued
@@ -48,7 +48,7 @@ impl ShardState {
                 _ => LeadershipOrigin::Uncontested,
             },
         }));
-        if leads_in.is_some() && state.successor.is_some() {
+        if epoch_if_leader.is_some() && state.successor.is_some() {
             self.replicas.leader_transfers().request(owned.id);
         }
     }

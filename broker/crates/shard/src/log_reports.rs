@@ -45,7 +45,7 @@ pub(super) async fn report_logs(shard: Rc<ShardState>) {
                 incarnation: shard.ownership().incarnation,
                 logs,
             };
-            match shard.control(command).await {
+            match shard.send_to_controller(command).await {
                 Ok(_) => {}
                 Err(ControllerError::Stopping) => return,
                 Err(error) => tracing::debug!(%error, "log report failed; retrying"),
@@ -67,7 +67,8 @@ impl ShardState {
             let leaderless = topic.indexed_partitions();
             let leaderless =
                 leaderless.filter(|(_, it)| it.leader.is_none() && it.replicas.len() > 1);
-            offline.extend(leaderless.filter_map(|(index, _)| self.ownership().owned(topic, index)));
+            offline
+                .extend(leaderless.filter_map(|(index, _)| self.ownership().owned(topic, index)));
         }
         let damaged = self.replicas.damaged().ids().into_iter().filter_map(|id| {
             let owned = self

@@ -42,7 +42,7 @@ pub(super) struct OwnedPartition {
 impl OwnedPartition {
     /// The partition's directory under `data/`, named as in Kafka.
     pub(super) fn directory(&self) -> String {
-        self.topic.partition_folder(self.id.partition)
+        self.topic.partition_dir_name(self.id.partition)
     }
 
     pub(super) fn state(&self) -> &PartitionImage {

@@ -95,7 +95,9 @@ impl Shard {
         let shard = &self.0;
         let parts = ReplicationParts {
             broker: shard.broker_id(),
-            peers: shard.peer_client().expect("peer connections are set up first"),
+            peers: shard
+                .peer_client()
+                .expect("peer connections are set up first"),
             log: shard.storage.log().clone(),
             metrics: Rc::clone(&shard.metrics),
             damaged: Rc::clone(shard.replicas.damaged()),

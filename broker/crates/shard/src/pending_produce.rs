@@ -72,7 +72,7 @@ impl Backpressure {
     /// Waits until the queue has capacity again.
     pub async fn wait_for_capacity(&self) {
         match &self.0 {
-            Full::Partition(partition) => partition.room().await,
+            Full::Partition(partition) => partition.wait_for_capacity().await,
             Full::Forwarder(forwarder) => forwarder.wait_for_capacity().await,
         }
     }

@@ -119,9 +119,11 @@ impl ShardState {
     /// Fetches the next block. The caller must hold `request_lock`, and `next` must be empty.
     async fn fetch_producer_ids(&self) -> Result<(), ApiError> {
         let ids = self.coordinators.producer_ids();
-        let block = match self.control(Command::AllocateProducerIds).await {
+        let block = match self.send_to_controller(Command::AllocateProducerIds).await {
             Ok(Outcome::AllocateProducerIds(block)) => block,
-            Ok(other) => unreachable!("the controller's response does not match the command: {other:?}"),
+            Ok(other) => {
+                unreachable!("the controller's response does not match the command: {other:?}")
+            }
             Err(error) => {
                 let rejection = no_block(&error);
                 ids.failures

@@ -75,7 +75,9 @@ impl ShardState {
     pub(super) fn schedule_repair(&self, owned: &OwnedPartition) -> bool {
         let has_others = owned.state().replicas.len() > 1;
         if has_others {
-            self.replicas.damaged().note(owned.id, ReplicaFault::Damaged);
+            self.replicas
+                .damaged()
+                .note(owned.id, ReplicaFault::Damaged);
         }
         has_others
     }
@@ -90,7 +92,7 @@ impl ShardState {
             incarnation: self.ownership().incarnation,
             partitions: ids.iter().map(|id| (id.topic_id, id.partition)).collect(),
         };
-        let Outcome::ReplicaDamaged(results) = self.control(command).await? else {
+        let Outcome::ReplicaDamaged(results) = self.send_to_controller(command).await? else {
             return Ok(Vec::new());
         };
         let released = ids.iter().zip(results).filter(|(_, result)| result.is_ok());
@@ -136,7 +138,9 @@ impl ShardState {
     /// Whether another broker leads and this replica is in neither the ISR nor the ELR.
     fn has_source(&self, owned: &OwnedPartition) -> bool {
         let state = owned.state();
-        state.leader.is_some_and(|leader| leader != self.broker_id())
+        state
+            .leader
+            .is_some_and(|leader| leader != self.broker_id())
             && state
                 .complete_replicas()
                 .all(|holder| holder != self.broker_id())
@@ -198,7 +202,8 @@ impl ShardState {
         let found =
             "this replica was moved away, and may hold acknowledged records that its leader lacks";
         match self
-            .storage.log()
+            .storage
+            .log()
             .set_aside(id, directory, QuarantineReason::Diverged)
             .await
         {

@@ -69,7 +69,9 @@ impl Replicas {
     /// The partition and its leader epoch, if it is open and is the leader.
     pub(super) fn led(&self, id: TopicPartition) -> Option<(Rc<Partition>, LeaderEpoch)> {
         match self.get(id)? {
-            PartitionSlot::Open(partition) => partition.leads_in().map(|epoch| (partition, epoch)),
+            PartitionSlot::Open(partition) => {
+                partition.epoch_if_leader().map(|epoch| (partition, epoch))
+            }
             PartitionSlot::Offline(_) => None,
         }
     }

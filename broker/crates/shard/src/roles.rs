@@ -34,7 +34,7 @@ impl ShardState {
             self.replicas.mailbox_commands(),
         );
         self.update_lease_inputs(owned, &partition, None);
-        emit(|| ObservedEvent::Role(owned.id, partition.leads_in()));
+        emit(|| ObservedEvent::Role(owned.id, partition.epoch_if_leader()));
         self.replicas.imported_epochs().note(owned.id, &partition);
         let partition = Rc::new(partition);
         self.assign_replication_role(image, owned, &partition);
@@ -49,14 +49,17 @@ impl ShardState {
             let Some(PartitionSlot::Open(partition)) = self.replicas.get(owned.id) else {
                 continue;
             };
-            let previous_epoch = partition.leads_in();
-            partition.assign(&self.ownership().assignment(image, &owned), &owned.topic.config);
+            let previous_epoch = partition.epoch_if_leader();
+            partition.assign(
+                &self.ownership().assignment(image, &owned),
+                &owned.topic.config,
+            );
             self.assign_replication_role(image, &owned, &partition);
             self.update_lease_inputs(&owned, &partition, previous_epoch);
-            if partition.leads_in() == previous_epoch {
+            if partition.epoch_if_leader() == previous_epoch {
                 continue;
             }
-            emit(|| ObservedEvent::Role(owned.id, partition.leads_in()));
+            emit(|| ObservedEvent::Role(owned.id, partition.epoch_if_leader()));
             self.replicas.imported_epochs().note(owned.id, &partition);
             if previous_epoch.is_some() && self.coordinators.owns_topic(owned.id.topic_id) {
                 ended.push(self.coordinators.end(owned.id));
@@ -78,7 +81,8 @@ impl ShardState {
         partition: &Rc<Partition>,
     ) {
         let replication_role = self.ownership().replication_role(image, owned);
-        self.peers.replication()
+        self.peers
+            .replication()
             .assign(owned.id, partition, replication_role);
     }
 }

@@ -116,9 +116,9 @@ impl Router {
             ));
         }
         match self.find(command.topic_partition) {
-            PartitionLocation::Local(partition) => {
-                PendingProduce::local(partition.produce_batches(command, self.shard.coordinators.origin(sender)))
-            }
+            PartitionLocation::Local(partition) => PendingProduce::local(
+                partition.produce_batches(command, self.shard.coordinators.origin(sender)),
+            ),
             PartitionLocation::OtherShard(owner) => {
                 let command = command.map(Batches::into_bytes);
                 let response = self.forward(self.shard.mesh.forwarders().request(owner), |reply| {
@@ -130,7 +130,9 @@ impl Router {
                 });
                 PendingProduce::forwarded(response, self.hint(owner))
             }
-            PartitionLocation::NotLeader(leader) => PendingProduce::completed(not_leader_outcome(leader)),
+            PartitionLocation::NotLeader(leader) => {
+                PendingProduce::completed(not_leader_outcome(leader))
+            }
             PartitionLocation::Unavailable(rejection) => PendingProduce::rejected(rejection),
         }
     }
@@ -141,7 +143,8 @@ impl Router {
         match self.find(command.topic_partition) {
             PartitionLocation::Local(partition) => partition.fetch(command).await,
             PartitionLocation::OtherShard(owner) => {
-                self.fetch_from_shard(ReadFrom::Leader, command, owner).await
+                self.fetch_from_shard(ReadFrom::Leader, command, owner)
+                    .await
             }
             PartitionLocation::NotLeader(leader) => not_leader_outcome(leader),
             PartitionLocation::Unavailable(rejection) => Outcome::rejected(rejection, None),
@@ -322,11 +325,11 @@ impl Router {
     }
 
     /// Executes a controller command. When this returns, every shard has applied the result.
-    pub async fn control(
+    pub async fn send_to_controller(
         &self,
         command: command::Command,
     ) -> Result<command::Outcome, ControllerError> {
-        self.shard.control(command).await
+        self.shard.send_to_controller(command).await
     }
 
     /// Free space on the data directory's file system, if it is reported.
@@ -340,8 +343,15 @@ impl Router {
     }
 
     /// Waits for the next connection migrated to this shard for the given listener.
-    pub async fn next_migrated_connection(&self, listener_kind: ListenerKind) -> MigratedConnection {
-        self.shard.mesh.migrated_connections().next(listener_kind).await
+    pub async fn next_migrated_connection(
+        &self,
+        listener_kind: ListenerKind,
+    ) -> MigratedConnection {
+        self.shard
+            .mesh
+            .migrated_connections()
+            .next(listener_kind)
+            .await
     }
 
     pub(super) fn forward<T: Send + 'static>(

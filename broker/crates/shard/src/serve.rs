@@ -38,7 +38,9 @@ pub(super) async fn serve(shard: Rc<ShardState>, stops: queue::Sender<StopReques
             } => {
                 let reply = ProduceReply::Forwarded(reply);
                 match local(&shard, command.topic_partition) {
-                    Ok(partition) => partition.submit(command, shard.coordinators.origin(sender), reply),
+                    Ok(partition) => {
+                        partition.submit(command, shard.coordinators.origin(sender), reply)
+                    }
                     Err(rejection) => reply.send(Outcome::rejected(rejection, None)),
                 }
             }
@@ -59,7 +61,9 @@ pub(super) async fn serve(shard: Rc<ShardState>, stops: queue::Sender<StopReques
                 let partition = local(&shard, command.topic_partition);
                 spawn(async move {
                     let outcome = match partition {
-                        Ok(partition) => partition.list_confirmed_offsets(command, received_at).await,
+                        Ok(partition) => {
+                            partition.list_confirmed_offsets(command, received_at).await
+                        }
                         Err(rejection) => Outcome::rejected(rejection, None),
                     };
                     let _ = reply.send(outcome);
@@ -190,7 +194,9 @@ pub(super) async fn serve(shard: Rc<ShardState>, stops: queue::Sender<StopReques
                 .detach();
             }
             ShardMessage::Snapshot { reply } => drop(reply.send(shard.snapshot())),
-            ShardMessage::FollowerLags { reply } => drop(reply.send(shard.peers.replication().lags())),
+            ShardMessage::FollowerLags { reply } => {
+                drop(reply.send(shard.peers.replication().lags()))
+            }
             ShardMessage::Stats { offsets_max, reply } => {
                 let shard = Rc::clone(&shard);
                 spawn(async move { drop(reply.send(shard.stats(offsets_max).await)) }).detach();
@@ -241,7 +247,8 @@ pub(super) async fn fetch_local(
     let outcome = partition.fetch_from(source, command).await;
     match &outcome.result {
         Err(damage)
-            if damage.code == ErrorCode::CorruptMessage && partition.leads_in().is_none() =>
+            if damage.code == ErrorCode::CorruptMessage
+                && partition.epoch_if_leader().is_none() =>
         {
             shard.peers.replication().give_up(id, &damage.message);
             let text = "this replica is corrupt: fetch from the leader";

@@ -274,7 +274,11 @@ impl ShardState {
         ));
         snapshot.unusable_partitions = offline;
         snapshot.short_of_room = self.storage.log().short_of_room_for().is_some();
-        snapshot.failure = self.storage.log().failure().map(|failure| failure.to_string());
+        snapshot.failure = self
+            .storage
+            .log()
+            .failure()
+            .map(|failure| failure.to_string());
         snapshot
     }
 }

@@ -70,7 +70,12 @@ impl ShardState {
                 shard: parts.id,
                 shards: parts.shards,
             },
-            mesh: ShardMesh::new(parts.mesh, &parts.metrics, parts.shards, parts.mesh_messages),
+            mesh: ShardMesh::new(
+                parts.mesh,
+                &parts.metrics,
+                parts.shards,
+                parts.mesh_messages,
+            ),
             replicas: Replicas::new(parts.mailbox_commands),
             coordinators: ShardCoordinators::new(
                 GroupCoordinators::new(parts.coordinators, parts.offsets_topic),

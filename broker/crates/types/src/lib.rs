@@ -18,7 +18,9 @@ pub use group_id::{GroupId, ID_BYTES_MAX, IdTooLong, MemberId};
 pub use read_index::ReadIndex;
 pub use rejection::{ApiError, RecordRejection};
 pub use topic_partition::TopicPartition;
-pub use transaction_request::{Marker, ProducerIdAndEpoch, Protocol, Sender, TransactionalId};
+pub use transaction_request::{
+    Marker, ProducerIdAndEpoch, Sender, TransactionVersion, TransactionalId,
+};
 
 /// How long a leader's lease lasts, from when the leader asked for it.
 pub const LEASE_DURATION: Duration = Duration::from_secs(1);

@@ -61,7 +61,7 @@ impl fmt::Display for ProducerIdAndEpoch {
 
 /// The version of Kafka's transaction protocol that a producer uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Protocol {
+pub enum TransactionVersion {
     /// KIP-98: the producer calls AddPartitionsToTxn itself, and keeps its epoch across
     /// transactions.
     V1,
@@ -73,7 +73,7 @@ pub enum Protocol {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Sender {
     pub transactional_id: TransactionalId,
-    pub protocol: Protocol,
+    pub protocol: TransactionVersion,
     /// When its connection was accepted.
     pub connected: Instant,
 }

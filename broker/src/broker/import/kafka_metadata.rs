@@ -59,9 +59,7 @@ impl KafkaMetadata {
             .into_iter()
             .chain(logs.map(|name| (name, behind.unwrap_or(0))))
         {
-            let bytes = storage
-                .read_file(&dir.join(name), FILE_BYTES_MAX)
-                .await?;
+            let bytes = storage.read_file(&dir.join(name), FILE_BYTES_MAX).await?;
             metadata.apply_batches(&bytes, from);
         }
         Ok(metadata)

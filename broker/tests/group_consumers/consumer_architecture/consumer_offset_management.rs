@@ -55,7 +55,9 @@ async fn strategy_1_auto_commit_may_cause_duplicates() {
     let topic = fixture.create("orders", 1);
     fixture.fill(topic, 0..1, 10);
     // An auto-commit interval longer than the test.
-    let config = fixture.config(GROUP).set("auto.commit.interval.ms", 600_000);
+    let config = fixture
+        .config(GROUP)
+        .set("auto.commit.interval.ms", 600_000);
     let mut reader = Reader::subscribed(&config, "orders").await;
     reader.until(|it| it.read.len() == 10).await;
     assert_eq!(committed(&reader, 0).await, None);

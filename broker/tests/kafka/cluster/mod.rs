@@ -53,7 +53,8 @@ impl MetadataView {
             )
         });
         assert!(
-            reported.brokers
+            reported
+                .brokers
                 .iter()
                 .any(|it| it.node_id == reported.controller_id)
         );

@@ -124,7 +124,8 @@ fn quorum(client: &mut KafkaClient) -> [Vec<(i32, TopicId)>; 2] {
     let response = DescribeQuorumResponse::decode(&body, 2).unwrap();
     let reported = &response.topics[0].partitions[0];
     let member = |it: &ReplicaState| (it.replica_id, it.replica_directory_id);
-    [&reported.current_voters, &reported.observers].map(|members| members.iter().map(member).collect())
+    [&reported.current_voters, &reported.observers]
+        .map(|members| members.iter().map(member).collect())
 }
 
 fn ids(members: &[(i32, TopicId)]) -> Vec<i32> {

@@ -53,7 +53,11 @@ fn fetch(cluster: &Cluster, broker: i32, rack_id: &str, offset: i64) -> (ErrorCo
     let response = FetchResponse::decode(&body, 11).unwrap();
     let reported = &response.responses[0].partitions[0];
     let records = values_in(&client.fetch_in(11, &request).1).len();
-    (code(reported.error_code), reported.preferred_read_replica, records)
+    (
+        code(reported.error_code),
+        reported.preferred_read_replica,
+        records,
+    )
 }
 
 #[test]

@@ -11,7 +11,7 @@ use tempfile::TempDir;
 
 use super::producer::{GROUP, OLDEST, Producer, V1, V2};
 use super::reader::Reader;
-use super::{PARTITIONS, TOPIC, code, with_retries, start};
+use super::{PARTITIONS, TOPIC, code, start, with_retries};
 
 const FIRST_WITH_ALL_TOPICS: i16 = 2;
 const FIRST_WITH_REQUIRE_STABLE: i16 = 7;

@@ -18,7 +18,7 @@ use tempfile::TempDir;
 
 use super::producer::{Producer, TIMEOUT_MS, V1, V2};
 use super::reader::Reader;
-use super::{PARTITIONS, TOPIC, code, with_retries, start, start_with};
+use super::{PARTITIONS, TOPIC, code, start, start_with, with_retries};
 use crate::harness::until;
 use crate::kafka::KafkaClient;
 

@@ -182,7 +182,10 @@ fn a_session_is_told_where_the_last_stable_offset_has_moved() {
     producer.abort();
     Reader::new(&broker).settled(0);
     let reported = step(next(2)).1.unwrap();
-    assert_eq!((reported.last_stable_offset, reported.next_offset), (2, Some(2)));
+    assert_eq!(
+        (reported.last_stable_offset, reported.next_offset),
+        (2, Some(2))
+    );
     assert_eq!(reported.aborted, Some(vec![(producer.id, 0)]));
 }
 

@@ -313,7 +313,8 @@ mod tests {
     fn laid_out(file: &str, cores: Option<u16>, available: &[usize]) -> Vec<String> {
         let config = read(Path::new(FILE), &format!("{file}{SMALL}"), &[]).unwrap();
         let brokers = brokers(&config, cores, available).into_iter();
-        let reported = brokers.map(|it| format!("{} {} {}", it.cores, it.listen.kafka, it.listen.http));
+        let reported =
+            brokers.map(|it| format!("{} {} {}", it.cores, it.listen.kafka, it.listen.http));
         reported.map(|it| it.replace("localhost", "")).collect()
     }
 

@@ -169,7 +169,8 @@ impl Repair<'_> {
         )?;
         if let Some(follower) = follower.as_mut().filter(|_| accept) {
             let end = standing.next_offset;
-            (repaired.endings, repaired.told) = self.end_open(follower, checkpointed.as_ref(), end)?;
+            (repaired.endings, repaired.told) =
+                self.end_open(follower, checkpointed.as_ref(), end)?;
         }
         repaired.loss = loss;
         // Do not derive leader epochs from corrupt headers.

@@ -10,10 +10,7 @@ use crate::log::small_file::{LARGEST_TEXT, leader_epochs, read_bounded};
 
 /// Looks for traces that only a checkpoint leaves in the directory. `start` is the partition's
 /// entry in `start.checkpoint`.
-pub(super) fn finding(
-    dir: &PartitionDirectory,
-    start: Option<&PartitionPlace>,
-) -> Option<Finding> {
+pub(super) fn finding(dir: &PartitionDirectory, start: Option<&PartitionPlace>) -> Option<Finding> {
     let sign = match start {
         Some(start) => segment_cut_behind(dir, start)?,
         None => epochs_beside_records(dir)?,

@@ -486,9 +486,10 @@ impl PartitionCheck<'_> {
         match self.epochs.last_mut() {
             Some(last) if last.0 == found => last.2 = batch.next_offset(),
             Some(last) if last.0 > found => {}
-            _ if has_capacity => self
-                .epochs
-                .push((found, batch.base_offset(), batch.next_offset())),
+            _ if has_capacity => {
+                self.epochs
+                    .push((found, batch.base_offset(), batch.next_offset()))
+            }
             _ => {}
         }
     }

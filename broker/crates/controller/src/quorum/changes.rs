@@ -130,7 +130,11 @@ impl Node {
         Ok(ProposalPermit { term, permit })
     }
 
-    async fn commit(&self, change_lock: ProposalPermit, kind: EntryKind) -> Result<(), ProposeError> {
+    async fn commit(
+        &self,
+        change_lock: ProposalPermit,
+        kind: EntryKind,
+    ) -> Result<(), ProposeError> {
         let ProposalPermit { term, permit } = change_lock;
         let node = self.number;
         let appending = append(self.raft.clone(), Leader { term, node }, kind);

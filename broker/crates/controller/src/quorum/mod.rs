@@ -16,12 +16,12 @@
 //!
 //! Out of scope: the meaning of records, node addresses, and how an empty node finds its cluster.
 
-mod handlers;
 mod api;
 mod calls;
 mod changes;
 mod disk;
 mod engine;
+mod handlers;
 mod links;
 mod log;
 mod machine;

@@ -15,8 +15,8 @@ use openraft::rt::WatchReceiver;
 use openraft::type_config::alias::WatchReceiverOf;
 use openraft::{Config, RaftMetrics, ServerState, SnapshotPolicy, StepDownPolicy};
 
-use super::handlers::Inbox;
 use super::disk::Disk;
+use super::handlers::Inbox;
 use super::links::Links;
 use super::log::{Log, Tail};
 use super::machine::Machine;

@@ -103,8 +103,7 @@ impl LogFile {
             let reader = &mut FieldReader::new(&bytes);
             while !reader.rest().is_empty() {
                 let item = Item::get(reader);
-                log_state
-                    .take(item.map_err(|_| self.unreadable("it holds something unknown"))?)?;
+                log_state.take(item.map_err(|_| self.unreadable("it holds something unknown"))?)?;
             }
             self.position += (HEADER_BYTES + bytes.len()).next_multiple_of(BLOCK) as u64;
         }

@@ -6,7 +6,7 @@ canaries! {
     /// Markers are sent before the Prepare record is durable.
     MarkersBeforePrepareIsDurable,
     /// A V1 EndTxn is accepted from a stale connection.
-    LateEndTaken,
+    StaleEndTxnAccepted,
     /// Markers from another broker are written even if their round is stale.
     LateMarkerTaken,
     /// Fencing and a V2 EndTxn do not bump the epoch.

@@ -2,13 +2,13 @@
 
 use corelog_protocol::{TransactionOutcome, TransactionState};
 use corelog_runtime::Instant;
-use corelog_types::{ProducerIdAndEpoch, Protocol, TopicPartition, TransactionalId};
+use corelog_types::{ProducerIdAndEpoch, TopicPartition, TransactionVersion, TransactionalId};
 use serde::{Deserialize, Serialize};
 
 /// A command for one transactional id.
 ///
 /// `connected` is when the request's connection was accepted. It is used to detect stale
-/// [`Protocol::V1`] requests; stale V2 requests are fenced by their epoch.
+/// [`TransactionVersion::V1`] requests; stale V2 requests are fenced by their epoch.
 #[derive(Clone, Debug)]
 pub enum Command {
     /// InitProducerId: takes over the id, or bumps its epoch (KIP-360). Returns
@@ -23,7 +23,7 @@ pub enum Command {
     AddPartitions {
         producer: ProducerIdAndEpoch,
         partitions: Vec<TopicPartition>,
-        protocol: Protocol,
+        protocol: TransactionVersion,
         connected: Instant,
     },
     /// Checks that the partition is in the producer's open transaction. Returns [`Response::Done`].
@@ -35,7 +35,7 @@ pub enum Command {
     End {
         producer: ProducerIdAndEpoch,
         outcome: TransactionOutcome,
-        protocol: Protocol,
+        protocol: TransactionVersion,
         connected: Instant,
     },
     /// An operator aborts the open transaction of exactly this producer id and epoch, as a timeout

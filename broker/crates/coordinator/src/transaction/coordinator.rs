@@ -138,7 +138,11 @@ impl<R> Coordinator<R> {
         partition: TopicPartition,
         context: RequestContext<'_>,
     ) {
-        if let Some(entry) = self.entries.get_mut(id).filter(|entry| entry.is_preparing()) {
+        if let Some(entry) = self
+            .entries
+            .get_mut(id)
+            .filter(|entry| entry.is_preparing())
+        {
             entry.partitions.remove(partition);
             self.complete_if_markers_written(id, context);
         }
@@ -447,7 +451,10 @@ impl<R> Coordinator<R> {
 
     /// Retries the delayed commands of an id.
     fn resume(&mut self, id: &TransactionalId, context: RequestContext<'_>) {
-        let is_preparing = self.entries.get(id).is_some_and(|entry| entry.is_preparing());
+        let is_preparing = self
+            .entries
+            .get(id)
+            .is_some_and(|entry| entry.is_preparing());
         for (waiter, wait) in self.purgatory.take_for(id) {
             match is_preparing && wait != DelayReason::ProducerId {
                 true => self.purgatory.add(waiter, wait),

@@ -5,7 +5,7 @@ use std::time::Duration;
 use corelog_metadata::MetadataImage;
 use corelog_protocol::{ProducerEpoch, ProducerId, TransactionOutcome, TransactionState};
 use corelog_runtime::Instant;
-use corelog_types::{ProducerIdAndEpoch, Protocol};
+use corelog_types::{ProducerIdAndEpoch, TransactionVersion};
 
 use super::TransactionConfig;
 use super::canary::{Canary, is_planted};
@@ -24,7 +24,7 @@ pub(super) struct TransactionMetadata {
     pub timeout_ms: i32,
     pub phase: Phase,
     /// The protocol of the open transaction. From Prepare on, V2 if ending it bumped the epoch.
-    pub protocol: Protocol,
+    pub protocol: TransactionVersion,
     /// The transaction's partitions; in Prepare, those still waiting for a marker.
     pub partitions: Partitions,
     pub started_ms: Option<i64>,
@@ -114,7 +114,7 @@ impl TransactionMetadata {
             last: None,
             timeout_ms,
             phase: Phase::Empty,
-            protocol: Protocol::V1,
+            protocol: TransactionVersion::V1,
             partitions: Partitions::default(),
             started_ms: None,
             updated_ms: transition.context.unix_millis,
@@ -165,7 +165,10 @@ impl TransactionMetadata {
 
     /// Bumps the epoch, or switches to a new producer id if epochs are exhausted. The old pair
     /// becomes `last`.
-    pub(super) fn bump_epoch(&mut self, transition: &mut Transition<'_>) -> Result<(), NoProducerIdAvailable> {
+    pub(super) fn bump_epoch(
+        &mut self,
+        transition: &mut Transition<'_>,
+    ) -> Result<(), NoProducerIdAvailable> {
         let successor = transition.successor_of(self.current)?;
         self.last = Some(std::mem::replace(&mut self.current, successor));
         // No request with the new epoch can be stale yet.
@@ -180,11 +183,11 @@ impl TransactionMetadata {
             "no transaction is open"
         );
         self.started_ms = None;
-        self.protocol = Protocol::V1;
+        self.protocol = TransactionVersion::V1;
         self.enter(Phase::Empty, transition);
     }
 
-    pub(super) fn begin(&mut self, protocol: Protocol, transition: &mut Transition<'_>) {
+    pub(super) fn begin(&mut self, protocol: TransactionVersion, transition: &mut Transition<'_>) {
         assert!(
             matches!(self.phase, Phase::Empty | Phase::Complete(_)),
             "no transaction is open"
@@ -198,17 +201,17 @@ impl TransactionMetadata {
     pub(super) fn end(
         &mut self,
         outcome: TransactionOutcome,
-        protocol: Protocol,
+        protocol: TransactionVersion,
         transition: &mut Transition<'_>,
     ) -> Result<(), NoProducerIdAvailable> {
         assert!(!self.is_preparing(), "the outcome in Prepare is final");
         let ended = self.current;
         self.protocol = match protocol {
-            Protocol::V2 if !is_planted(Canary::EpochNotRaised) => {
+            TransactionVersion::V2 if !is_planted(Canary::EpochNotRaised) => {
                 self.bump_epoch(transition)?;
-                Protocol::V2
+                TransactionVersion::V2
             }
-            _ => Protocol::V1,
+            _ => TransactionVersion::V1,
         };
         match outcome {
             TransactionOutcome::Commit => transition.stats.commits += 1,
@@ -223,12 +226,19 @@ impl TransactionMetadata {
 
     /// Aborts the transaction and bumps the epoch, which fences the producer's later batches and
     /// requests.
-    pub(super) fn fence(&mut self, transition: &mut Transition<'_>) -> Result<(), NoProducerIdAvailable> {
+    pub(super) fn fence(
+        &mut self,
+        transition: &mut Transition<'_>,
+    ) -> Result<(), NoProducerIdAvailable> {
         assert!(
             self.phase == Phase::Ongoing,
             "only an open transaction is fenced"
         );
-        self.end(TransactionOutcome::Abort, Protocol::V2, transition)
+        self.end(
+            TransactionOutcome::Abort,
+            TransactionVersion::V2,
+            transition,
+        )
     }
 
     pub(super) fn enter(&mut self, phase: Phase, transition: &mut Transition<'_>) {

@@ -77,7 +77,9 @@ impl<R> Purgatory<R> {
     }
 
     pub(super) fn due(&self) -> Option<Instant> {
-        self.waiters.first_key_value().map(|(arrival, _)| arrival.until)
+        self.waiters
+            .first_key_value()
+            .map(|(arrival, _)| arrival.until)
     }
 
     /// Removes a command whose deadline has passed.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use corelog_protocol::kafka::TransactionValue;
 use corelog_protocol::{ProducerEpoch, Timestamp, TransactionOutcome, TransactionState};
-use corelog_types::{ProducerIdAndEpoch, Protocol};
+use corelog_types::{ProducerIdAndEpoch, TransactionVersion};
 
 use super::TransactionConfig;
 use super::metadata::{LAST_EPOCH, Phase, RequestContext, TransactionMetadata};
@@ -30,8 +30,8 @@ impl TransactionMetadata {
             updated: Timestamp::new(self.updated_ms),
             started: self.started_ms.map(Timestamp::new),
             client_version: match self.protocol {
-                Protocol::V1 => 0,
-                Protocol::V2 => EPOCH_BUMP_VERSION,
+                TransactionVersion::V1 => 0,
+                TransactionVersion::V2 => EPOCH_BUMP_VERSION,
             },
         }
     }
@@ -58,8 +58,8 @@ impl TransactionMetadata {
             },
         });
         let (protocol, ended) = match value.client_version {
-            EPOCH_BUMP_VERSION.. => (Protocol::V2, previous_epoch(recorded_producer)),
-            _ => (Protocol::V1, recorded_producer),
+            EPOCH_BUMP_VERSION.. => (TransactionVersion::V2, previous_epoch(recorded_producer)),
+            _ => (TransactionVersion::V1, recorded_producer),
         };
         let prepare = |outcome| Phase::Prepare { outcome, ended };
         let phase = match value.state {

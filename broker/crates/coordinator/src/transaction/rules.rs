@@ -17,7 +17,7 @@
 
 use corelog_protocol::TransactionOutcome;
 use corelog_runtime::Instant;
-use corelog_types::{ProducerIdAndEpoch, Protocol, TopicPartition, TransactionalId};
+use corelog_types::{ProducerIdAndEpoch, TopicPartition, TransactionVersion, TransactionalId};
 
 use super::canary::{Canary, is_planted};
 use super::metadata::{NoProducerIdAvailable, Phase, TransactionMetadata, Transition};
@@ -117,7 +117,7 @@ impl TransactionMetadata {
                 producer,
                 partition,
             } => {
-                self.validate_producer_epoch(producer, Protocol::V1)?;
+                self.validate_producer_epoch(producer, TransactionVersion::V1)?;
                 match self.phase == Phase::Ongoing && self.partitions.contains(partition) {
                     true => Ok(Response::Done),
                     false => Err(TransactionError::PartitionNotAdded(producer).into()),
@@ -129,11 +129,11 @@ impl TransactionMetadata {
                 protocol,
                 connected,
             } => {
-                if protocol == Protocol::V2 && self.was_ended_with_epoch_bump(producer) {
+                if protocol == TransactionVersion::V2 && self.was_ended_with_epoch_bump(producer) {
                     return self.handle_retried_end(producer, outcome);
                 }
                 self.validate_producer_epoch(producer, protocol)?;
-                if !is_planted(Canary::LateEndTaken) {
+                if !is_planted(Canary::StaleEndTxnAccepted) {
                     self.check_connection(protocol, connected)?;
                 }
                 self.handle_end(outcome, protocol, transition)
@@ -163,10 +163,14 @@ impl TransactionMetadata {
     ) -> Result<Response, Blocked> {
         check_timeout(timeout_ms, transition.config)?;
         let is_retry = match expected_producer {
-            Some(expected_producer) if expected_producer != self.current && Some(expected_producer) != self.last => {
+            Some(expected_producer)
+                if expected_producer != self.current && Some(expected_producer) != self.last =>
+            {
                 return Err(TransactionError::Fenced(expected_producer).into());
             }
-            expected_producer => expected_producer.is_some_and(|expected_producer| expected_producer != self.current),
+            expected_producer => {
+                expected_producer.is_some_and(|expected_producer| expected_producer != self.current)
+            }
         };
         if self.is_preparing() {
             return Err(Blocked::Delayed(DelayReason::Markers));
@@ -203,7 +207,7 @@ impl TransactionMetadata {
     fn add_partitions(
         &mut self,
         partitions: &[TopicPartition],
-        protocol: Protocol,
+        protocol: TransactionVersion,
         transition: &mut Transition<'_>,
     ) -> Result<Response, Blocked> {
         if self.is_preparing() {
@@ -221,18 +225,18 @@ impl TransactionMetadata {
     fn handle_end(
         &mut self,
         outcome: TransactionOutcome,
-        protocol: Protocol,
+        protocol: TransactionVersion,
         transition: &mut Transition<'_>,
     ) -> Result<Response, Blocked> {
         match (self.phase, protocol) {
             (Phase::Ongoing, _) => self.end(outcome, protocol, transition)?,
-            (_, Protocol::V1) if self.outcome() == Some(outcome) => {}
-            (Phase::Prepare { .. }, Protocol::V2) => {
+            (_, TransactionVersion::V1) if self.outcome() == Some(outcome) => {}
+            (Phase::Prepare { .. }, TransactionVersion::V2) => {
                 return Err(Blocked::Delayed(DelayReason::Markers));
             }
             // A batch may be in flight to a partition that was not added yet. The epoch bump fences
             // it.
-            (_, Protocol::V2) if outcome == TransactionOutcome::Abort => {
+            (_, TransactionVersion::V2) if outcome == TransactionOutcome::Abort => {
                 self.end(outcome, protocol, transition)?;
                 self.started_ms = Some(transition.context.unix_millis);
             }
@@ -279,19 +283,21 @@ impl TransactionMetadata {
 
     /// Whether `producer` ran the latest transaction, and ending it bumped the epoch.
     fn was_ended_with_epoch_bump(&self, producer: ProducerIdAndEpoch) -> bool {
-        self.last == Some(producer) && self.outcome().is_some() && self.protocol == Protocol::V2
+        self.last == Some(producer)
+            && self.outcome().is_some()
+            && self.protocol == TransactionVersion::V2
     }
 
     fn validate_producer_epoch(
         &self,
         producer: ProducerIdAndEpoch,
-        protocol: Protocol,
+        protocol: TransactionVersion,
     ) -> Result<(), TransactionError> {
         if producer == self.current {
             return Ok(());
         }
         // Only in V2 can the producer learn its new epoch by aborting.
-        let can_continue = protocol == Protocol::V2
+        let can_continue = protocol == TransactionVersion::V2
             && self.was_ended_with_epoch_bump(producer)
             && self.outcome() == Some(TransactionOutcome::Abort);
         Err(match can_continue {
@@ -301,7 +307,11 @@ impl TransactionMetadata {
     }
 
     fn not_the_owner(&self, producer: ProducerIdAndEpoch) -> TransactionError {
-        let known = [Some(self.current), Some(self.recorded_producer()), self.last];
+        let known = [
+            Some(self.current),
+            Some(self.recorded_producer()),
+            self.last,
+        ];
         match known.into_iter().flatten().any(|it| it.id == producer.id) {
             true => TransactionError::Fenced(producer),
             false => TransactionError::InvalidProducerIdMapping(producer.id),
@@ -312,10 +322,10 @@ impl TransactionMetadata {
     /// epoch, so only the connection shows that a request belongs to an earlier transaction.
     fn check_connection(
         &mut self,
-        protocol: Protocol,
+        protocol: TransactionVersion,
         connected: Instant,
     ) -> Result<(), TransactionError> {
-        if protocol == Protocol::V1 {
+        if protocol == TransactionVersion::V1 {
             if Some(connected) < self.newest_connection {
                 return Err(TransactionError::StaleConnection);
             }

@@ -58,7 +58,8 @@ impl Call {
     /// The header is malformed, or the API or version is unsupported. As in Kafka, the connection
     /// is then closed.
     pub(super) fn new(connection: &Rc<Connection>, request: Bytes) -> Result<Self, CloseReason> {
-        let (header, body) = RequestHeader::decode(&request).map_err(CloseReason::BadRequestHeader)?;
+        let (header, body) =
+            RequestHeader::decode(&request).map_err(CloseReason::BadRequestHeader)?;
         let Some(api) = KafkaApi::from_key(header.api_key) else {
             return Err(CloseReason::UnknownApi {
                 key: header.api_key,

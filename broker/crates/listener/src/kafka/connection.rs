@@ -21,7 +21,7 @@ use super::framing::KafkaFraming;
 use super::request;
 use super::sender::{Requests, send_replies};
 use super::server::Server;
-use crate::close::{CloseReason, CloseMode};
+use crate::close::{CloseMode, CloseReason};
 use crate::flow::{FlowControl, InFlight};
 use crate::frame_buffer::FrameBuffer;
 use crate::kafka::fetch_session::FetchSessions;

@@ -102,7 +102,7 @@ async fn execute(router: &Router, request: &UpdateFeaturesRequest<'_>) -> Result
         level,
         validate_only: request.validate_only,
     };
-    match router.control(command).await {
+    match router.send_to_controller(command).await {
         Ok(Outcome::Finalize(result)) => result
             .map(drop)
             .map_err(|it| ApiError::new(it.code, it.message)),

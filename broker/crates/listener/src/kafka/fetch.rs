@@ -27,7 +27,10 @@ use crate::partition_reads::{FetchParams, PartitionReads};
 /// From this version on topics are named by their ids.
 const FIRST_WITH_IDS: i16 = 13;
 
-pub(super) async fn handle(mut call: Call, in_flight: &mut InFlight) -> Result<Response, CloseReason> {
+pub(super) async fn handle(
+    mut call: Call,
+    in_flight: &mut InFlight,
+) -> Result<Response, CloseReason> {
     let (fetch, isolation, mut fetch_params, reader) = {
         let request: FetchRequest<'_> = call.decode()?;
         let isolation = isolation_level(&call, request.isolation_level)?;

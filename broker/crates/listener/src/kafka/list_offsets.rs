@@ -79,7 +79,12 @@ async fn list(
     received_at: Instant,
 ) -> ListOffsetsPartitionResponse {
     let outcome = match command(call.version, topic, isolation, asked) {
-        Ok(Some(command)) => call.server().router.list_offsets(command, received_at).await,
+        Ok(Some(command)) => {
+            call.server()
+                .router
+                .list_offsets(command, received_at)
+                .await
+        }
         Ok(None) => return nothing(asked, ErrorCode::None.code()),
         Err(rejection) => ListOffsetsOutcome::rejected(rejection, None),
     };

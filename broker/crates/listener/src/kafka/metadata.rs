@@ -139,7 +139,7 @@ async fn create_missing(
         topics,
         validate_only: false,
     };
-    match router.control(command).await {
+    match router.send_to_controller(command).await {
         Ok(Outcome::CreateTopics(results)) => named
             .into_iter()
             .zip(results)

@@ -61,7 +61,10 @@ fn enqueue(call: &Call) -> Result<(Acks, Vec<Topic>), CloseReason> {
         deadlines: Deadlines::new(corelog_runtime::now(), request.timeout_ms),
         sender: sender(call, &request, acks),
     };
-    let topics = request.topic_data.iter().map(|topic| context.enqueue_topic(topic));
+    let topics = request
+        .topic_data
+        .iter()
+        .map(|topic| context.enqueue_topic(topic));
     Ok((context.acks, topics.collect()))
 }
 

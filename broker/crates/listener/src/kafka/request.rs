@@ -18,7 +18,10 @@ pub(super) fn start(call: Call, mut in_flight: InFlight) -> LocalBoxFuture<'stat
     if call.api == KafkaApi::Produce {
         let response = produce::start(call);
         return response
-            .map(|response| Finished { response, in_flight })
+            .map(|response| Finished {
+                response,
+                in_flight,
+            })
             .boxed_local();
     }
     let execute = async move {

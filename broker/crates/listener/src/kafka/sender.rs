@@ -16,7 +16,7 @@ use futures_util::stream::FuturesOrdered;
 
 use super::call::{Reply, Response};
 use super::connection::Connection;
-use crate::close::{CloseReason, CloseMode};
+use crate::close::{CloseMode, CloseReason};
 use crate::flow::InFlight;
 use crate::server::ProtocolConnection;
 use crate::vectored::{BATCH_BYTES, send_slices};

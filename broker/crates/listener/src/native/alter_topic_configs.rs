@@ -36,7 +36,7 @@ pub(super) async fn handle(
         topics,
         validate_only: request.validate_only,
     };
-    match router.control(command).await {
+    match router.send_to_controller(command).await {
         Ok(Outcome::AlterTopicConfigs(results)) => Ok(AlterTopicConfigsResponse {
             topics: results.into_iter().map(altered_topic).collect(),
         }),

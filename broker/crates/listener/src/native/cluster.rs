@@ -88,7 +88,7 @@ pub(super) async fn remove_broker(
         id: request.id,
         abandon_partitions: request.abandon_partitions,
     };
-    let (error, error_message, abandoned) = match router.control(command).await {
+    let (error, error_message, abandoned) = match router.send_to_controller(command).await {
         Ok(Outcome::UnregisterBroker(Ok(abandoned))) => (ErrorCode::None, None, abandoned),
         Ok(Outcome::UnregisterBroker(Err(error))) => (error.code, Some(error.message), 0),
         Err(ControllerError::Refused { code, message }) => (code, Some(message), 0),
@@ -111,7 +111,7 @@ pub(super) async fn finalize_upgrade(
         level: Some(request.level),
         validate_only: request.validate_only,
     };
-    let (error, error_message) = match router.control(command).await {
+    let (error, error_message) = match router.send_to_controller(command).await {
         Ok(Outcome::Finalize(result)) => code_and_message(result.err()),
         other => return Err(wrong_outcome(other)),
     };
@@ -148,8 +148,10 @@ pub(super) async fn alter_broker_configs(
         }],
         validate_only: false,
     };
-    let (error, error_message) = match router.control(command).await {
-        Ok(Outcome::AlterSettings(results)) => code_and_message(results.into_iter().find_map(Result::err)),
+    let (error, error_message) = match router.send_to_controller(command).await {
+        Ok(Outcome::AlterSettings(results)) => {
+            code_and_message(results.into_iter().find_map(Result::err))
+        }
         other => return Err(wrong_outcome(other)),
     };
     Ok(AlterBrokerConfigsResponse {

@@ -29,7 +29,7 @@ use super::request;
 use super::sender::{RequestSet, send_replies};
 use super::server::Server;
 use super::subscribe::Subscriptions;
-use crate::close::{CloseReason, CloseMode};
+use crate::close::{CloseMode, CloseReason};
 use crate::flow::FlowControl;
 use crate::frame_buffer::FrameBuffer;
 use crate::local_address::LocalAddress;
@@ -125,7 +125,10 @@ impl ProtocolConnection for Connection {
     fn close_if_timed_out(&self, memory_pressure: bool) {
         let is_used = !self.subscriptions.is_empty();
         let timeouts = &self.server.timeouts;
-        if let Some(close) = self.flow.expired_timeout(is_used, memory_pressure, timeouts) {
+        if let Some(close) = self
+            .flow
+            .expired_timeout(is_used, memory_pressure, timeouts)
+        {
             self.close(close);
         }
     }

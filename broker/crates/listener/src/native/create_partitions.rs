@@ -28,7 +28,7 @@ pub(super) async fn handle(
         topics,
         validate_only: request.validate_only,
     };
-    match router.control(command).await {
+    match router.send_to_controller(command).await {
         Ok(Outcome::CreatePartitions(results)) => Ok(CreatePartitionsResponse {
             topics: results.into_iter().map(altered_topic).collect(),
         }),

@@ -24,7 +24,10 @@ pub(super) async fn handle(
             messages::TopicSelector::Id(id) => TopicSelector::Id(id),
         })
         .collect();
-    match router.control(Command::DeleteTopics { topics }).await {
+    match router
+        .send_to_controller(Command::DeleteTopics { topics })
+        .await
+    {
         Ok(Outcome::DeleteTopics(results)) => Ok(DeleteTopicsResponse {
             topics: results.into_iter().map(deleted_topic).collect(),
         }),

@@ -32,12 +32,15 @@ pub(super) async fn receive(
         }
         let header = frames.framing().verified().filter(|_| !is_head_checked);
         is_head_checked |= header.is_some();
-        let partition_batches = header.and_then(|header| partitions_worth_reserving(header, frames));
+        let partition_batches =
+            header.and_then(|header| partitions_worth_reserving(header, frames));
         Ok(partition_batches.map(Arrived::Head))
     });
     let frame = match arrived.await? {
         Some(Arrived::Whole(frame)) => Some(frame),
-        Some(Arrived::Head(partition_batches)) => receive_in_parts(router, receiver, &partition_batches).await?,
+        Some(Arrived::Head(partition_batches)) => {
+            receive_in_parts(router, receiver, &partition_batches).await?
+        }
         None => None,
     };
     let was_large = frame.as_ref().is_some_and(|it| is_large_produce(it.header));
@@ -91,7 +94,7 @@ async fn receive_in_parts(
         let length = entry.length as usize;
         let batches = match router.reservation(topic_partition, length) {
             Some(mut reservation) => {
-                let filled = receiver.fill(reservation.room()).await?;
+                let filled = receiver.fill(reservation.spare_capacity()).await?;
                 filled.map(|()| Batches::Reserved(reservation))
             }
             None => receive_bytes(receiver, length)

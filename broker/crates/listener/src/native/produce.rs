@@ -65,7 +65,9 @@ pub(super) fn start(
         let partition_batches = produce.split_payload(&request.payload).map_err(reject)?;
         partition_batches.for_each(|(entry, batches)| enqueue(entry, batches.into()));
     } else {
-        let partition_batches = produce.partitions().zip(request.partition_batches.drain(..));
+        let partition_batches = produce
+            .partitions()
+            .zip(request.partition_batches.drain(..));
         partition_batches.for_each(|(entry, batches)| enqueue(entry, batches));
     }
     let server = Rc::clone(&connection.server);

@@ -33,7 +33,7 @@ pub(super) async fn elect_leaders(
         unclean: request.unclean,
         validate_only: request.validate_only,
     };
-    let results = match router.control(command).await {
+    let results = match router.send_to_controller(command).await {
         Ok(Outcome::ElectLeaders(results)) => results.into_iter(),
         other => return Err(wrong_outcome(other)),
     };
@@ -59,7 +59,7 @@ pub(super) async fn reassign(
         may_change_factor: true,
         validate_only: request.validate_only,
     };
-    let results = match router.control(command).await {
+    let results = match router.send_to_controller(command).await {
         Ok(Outcome::Reassign(results)) => results.into_iter(),
         other => return Err(wrong_outcome(other)),
     };
@@ -82,7 +82,7 @@ pub(super) async fn drain(
         },
         validate_only: request.validate_only,
     };
-    let result = match router.control(command).await {
+    let result = match router.send_to_controller(command).await {
         Ok(Outcome::Drain(result)) => result,
         other => return Err(wrong_outcome(other)),
     };

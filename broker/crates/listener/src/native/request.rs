@@ -158,9 +158,15 @@ fn begin(
             return Ok(Dispatched::InProgress(Either::Left(work)));
         }
         ApiKey::Fetch => fetch::start(connection, request)?.boxed_local(),
-        ApiKey::Subscribe => return subscribe::subscribe(connection, request).map(Dispatched::Done),
-        ApiKey::SubscribeCredit => return subscribe::credit(connection, request).map(Dispatched::Done),
-        ApiKey::Unsubscribe => return subscribe::unsubscribe(connection, request).map(Dispatched::Done),
+        ApiKey::Subscribe => {
+            return subscribe::subscribe(connection, request).map(Dispatched::Done);
+        }
+        ApiKey::SubscribeCredit => {
+            return subscribe::credit(connection, request).map(Dispatched::Done);
+        }
+        ApiKey::Unsubscribe => {
+            return subscribe::unsubscribe(connection, request).map(Dispatched::Done);
+        }
         ApiKey::ApiVersions => {
             decode::<ApiVersionsRequest>(request)?;
             return Ok(Dispatched::Done(Response::Reply(Reply::ApiVersions(

@@ -23,7 +23,7 @@ use futures_util::stream::FuturesUnordered;
 use super::connection::Connection;
 use super::outbox::{Outgoing, Reply};
 use super::request::Completion;
-use crate::close::{CloseReason, CloseMode};
+use crate::close::{CloseMode, CloseReason};
 use crate::server::ProtocolConnection;
 use crate::vectored::{BATCH_BYTES, MAX_SLICES, send_slices};
 

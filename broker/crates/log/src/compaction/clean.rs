@@ -10,13 +10,13 @@ use futures_util::future::LocalBoxFuture;
 
 use super::Compaction;
 use super::cleaned::Output;
+use super::error::CleanerError;
 use super::last_batches::LastBatches;
 use super::offset_map::OffsetMap;
 use super::plan::{ClosedSegment, GroupLimits, groups};
 use super::rewrite::{Outcome, Round};
 use super::scratch::ScratchMemory;
 use super::source::SegmentReader;
-use super::error::CleanerError;
 use super::swap::swap;
 use crate::canary::{Canary, is_planted};
 use crate::options::CompactionConfig;
@@ -151,7 +151,10 @@ impl<'a> Job<'a> {
             }
         };
         let hasher = self.compaction.hasher;
-        Ok((OffsetMap::new(bytes, options.map_load_factor, hasher), charge))
+        Ok((
+            OffsetMap::new(bytes, options.map_load_factor, hasher),
+            charge,
+        ))
     }
 
     /// The first pass: the newest offset of every key in the dirty section.
@@ -213,7 +216,8 @@ impl<'a> Job<'a> {
         let interval = self.log.state().config().index_interval_bytes;
         let mut output = Output::new(self.compaction, self.log, &sources[0], largest, interval);
         let finished = async {
-            self.fill(round, group, &mut output, scratch, yield_budget).await?;
+            self.fill(round, group, &mut output, scratch, yield_budget)
+                .await?;
             if let Some(crc) = output.first_crc() {
                 self.compaction
                     .persist_first_crc(self.log, &sources[0], crc)

@@ -10,8 +10,8 @@ use corelog_protocol::record::BatchView;
 use corelog_runtime::{AlignedBuffer, BLOCK, File, OpenMode, Storage, Task, spawn};
 
 use super::Compaction;
-use super::source::SegmentReader;
 use super::error::CleanerError;
+use super::source::SegmentReader;
 use crate::canary::{Canary, is_planted};
 use crate::partition::PartitionLog;
 use crate::segments::{Checksums, MAX_SEGMENT_BYTES, Segment, SegmentIndex, base_offset_of};

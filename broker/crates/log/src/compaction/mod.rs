@@ -20,13 +20,13 @@
 
 mod clean;
 mod cleaned;
+mod error;
 mod last_batches;
 mod offset_map;
 mod plan;
 mod rewrite;
 mod scratch;
 mod source;
-mod error;
 mod swap;
 mod throttler;
 mod transactions;
@@ -47,8 +47,8 @@ use super::partition::{OpenLogs, PartitionLog};
 use super::resources::Resources;
 use super::segments::{Segment, Segments};
 use clean::Job;
-use plan::{ClosedSegment, Dirtiness, is_too_young};
 use error::CleanerError;
+use plan::{ClosedSegment, Dirtiness, is_too_young};
 pub(crate) use swap::finish_interrupted;
 pub use throttler::Throttler;
 

@@ -6,8 +6,8 @@
 use corelog_protocol::record::{BatchView, CompressionError, FilterError, ReadBatchError};
 use corelog_runtime::Charge;
 
-use super::rewrite::Round;
 use super::error::CleanerError;
+use super::rewrite::Round;
 use crate::resources::Memory;
 
 /// The limit for a decompressed batch, further capped at an eighth of the memory budget. A larger

@@ -212,16 +212,7 @@ pub(crate) async fn finish_interrupted(
         }
     }
     for (base, size) in swaps {
-        complete(
-            storage,
-            id,
-            dir,
-            config,
-            entries,
-            closed_end,
-            (base, size),
-        )
-        .await?;
+        complete(storage, id, dir, config, entries, closed_end, (base, size)).await?;
     }
     Ok(true)
 }

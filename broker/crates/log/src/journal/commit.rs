@@ -350,7 +350,9 @@ impl GroupCommitter {
 
     fn notify_written(&self) {
         let groups = self.groups.borrow();
-        for group in groups_after(&groups, self.safe.get()).take_while(|it| it.survives_process_crash) {
+        for group in
+            groups_after(&groups, self.safe.get()).take_while(|it| it.survives_process_crash)
+        {
             self.safe.set(group.sequence);
             for member in &group.members {
                 member.log.group_written(&member.mark);

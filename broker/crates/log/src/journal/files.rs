@@ -104,9 +104,7 @@ impl JournalFiles {
             capacity_freed: Notify::new(),
             pace: AppendThrottle::default(),
         };
-        files
-            .allocate_files(storage, dir, shard, options)
-            .await?;
+        files.allocate_files(storage, dir, shard, options).await?;
         files.prepare(pool, 0).await?;
         Ok(files)
     }

@@ -1,6 +1,7 @@
 //! The commit journal, a write-ahead log shared by a shard's partitions: its format, group commit,
 //! and scanning for recovery.
 
+mod append_throttle;
 mod bypass;
 mod commit;
 mod early_copies;
@@ -9,7 +10,6 @@ mod files;
 pub(crate) mod format;
 mod forming;
 mod group;
-mod append_throttle;
 pub(crate) mod partial_blocks;
 mod scan;
 mod unflushed;

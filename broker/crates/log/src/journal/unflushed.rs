@@ -42,7 +42,8 @@ impl UnsyncedFiles {
         let on_their_own = self.sync_journals(|device| device.is_none());
         let (synced, flushed) = join(on_their_own, self.sync_segments(storage)).await;
         let flushed = synced.and(flushed)?;
-        let skips_fsync = is_planted(Canary::JournalFsyncSkipped) || is_planted(Canary::FlushedTooEarly);
+        let skips_fsync =
+            is_planted(Canary::JournalFsyncSkipped) || is_planted(Canary::FlushedTooEarly);
         if skips_fsync && !flushed.is_empty() {
             return Ok(());
         }

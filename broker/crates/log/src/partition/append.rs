@@ -105,9 +105,9 @@ impl PartitionLog {
         offset_assignment: OffsetAssignment,
     ) -> Result<Option<AppendReservation>, AppendError> {
         let bytes = reservation.len();
-        let (run, roll) = self
-            .state()
-            .run_for_one_segment(&reservation, offset_assignment, unix_millis())?;
+        let (run, roll) =
+            self.state()
+                .run_for_one_segment(&reservation, offset_assignment, unix_millis())?;
         if run == bytes && !roll {
             let segment = self.active_segment();
             self.remove_unused_segment(&segment).await?;
@@ -120,9 +120,9 @@ impl PartitionLog {
                 // Do not wait for the trailing block while holding the reservation's memory.
                 let small = self.resources.memory.tails.append_buffer(BLOCK);
                 let small = small.unwrap_or_else(|_| AppendBuffer::unpooled(BLOCK));
-                let appended = self
-                    .state_mut()
-                    .adopt(reservation, small, offset_assignment, unix_millis);
+                let appended =
+                    self.state_mut()
+                        .adopt(reservation, small, offset_assignment, unix_millis);
                 self.resources.count(|stats| stats.berths_adopted += 1);
                 self.submit_to_journal(&appended, bytes);
                 return Ok(None);
@@ -186,10 +186,10 @@ impl PartitionLog {
         batches: &[u8],
         offset_assignment: OffsetAssignment,
     ) -> Result<(usize, Timestamp), AppendError> {
-        let (run, roll) = self
-            .state()
-            .run_for_one_segment(batches, offset_assignment, unix_millis())?;
-        let limit = self.resources.memory.largest_batches();
+        let (run, roll) =
+            self.state()
+                .run_for_one_segment(batches, offset_assignment, unix_millis())?;
+        let limit = self.resources.memory.max_append_bytes();
         if run > limit {
             let (bytes, limit) = (run, limit as u64);
             return Err(AppendError::TooLarge { bytes, limit });

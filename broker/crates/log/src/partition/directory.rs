@@ -37,9 +37,7 @@ pub(crate) fn owner_in(dir: &Path, metadata: PartRead) -> Result<Option<String>,
             Ok(Some(owner_named_in(&text).to_owned()))
         }
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(LogError::io("read", &dir.join(PARTITION_METADATA))(
-            error,
-        )),
+        Err(error) => Err(LogError::io("read", &dir.join(PARTITION_METADATA))(error)),
     }
 }
 
@@ -178,9 +176,7 @@ pub(crate) async fn remove_unopened(
         }
         Some(_) => {}
         None => match storage.list(dir).await {
-            Ok(entries) if entries.is_empty() => {
-                remove_partition_dir(storage, dir, None).await?
-            }
+            Ok(entries) if entries.is_empty() => remove_partition_dir(storage, dir, None).await?,
             // The directory is missing, or holds files that are not ours.
             _ => {}
         },
@@ -203,10 +199,7 @@ pub(crate) async fn remove_partition_dir(
     dir: &Path,
     was_open: Option<&PartitionLog>,
 ) -> Result<(), LogError> {
-    let entries = storage
-        .list(dir)
-        .await
-        .map_err(LogError::io("list", dir))?;
+    let entries = storage.list(dir).await.map_err(LogError::io("list", dir))?;
     for entry in entries {
         let path = dir.join(&entry.name);
         match was_open {

@@ -55,9 +55,7 @@ pub(crate) async fn write(
     let (topic, partition) = name.rsplit_once('-').unwrap_or((&name, "0"));
     let version = u8::from(with_transactions);
     let text = format!("{version}\n1\n{topic} {partition} {offset}\n");
-    storage
-        .replace_if_room(&path(dir), text.as_bytes())
-        .await
+    storage.replace_if_room(&path(dir), text.as_bytes()).await
 }
 
 /// Durably removes the file, which makes the whole log dirty.
@@ -112,9 +110,7 @@ mod tests {
                 read(&storage, dir, start, end)
             };
             assert_eq!(between(0, 100).await, None, "missing");
-            write(&storage, dir, Offset::new(42), false)
-                .await
-                .unwrap();
+            write(&storage, dir, Offset::new(42), false).await.unwrap();
             let bytes = storage.read_file(&path(dir), 100).await.unwrap();
             assert_eq!(bytes, b"0\n1\nmy-topic 3 42\n");
             assert_eq!(between(0, 100).await, Some(Offset::new(42)));
@@ -125,9 +121,7 @@ mod tests {
             );
             assert_eq!(between(0, 41).await, None, "behind what is closed");
             assert!(leaves_transactions_out(&storage, dir).await);
-            write(&storage, dir, Offset::new(50), true)
-                .await
-                .unwrap();
+            write(&storage, dir, Offset::new(50), true).await.unwrap();
             assert_eq!(between(0, 100).await, Some(Offset::new(50)));
             assert!(!leaves_transactions_out(&storage, dir).await);
             for text in [

@@ -4,10 +4,10 @@
 //! partition's task appends; any number of tasks read.
 
 mod append;
-mod follower_append;
 mod compaction_state;
-pub(crate) mod first_dirty;
 pub(crate) mod directory;
+pub(crate) mod first_dirty;
+mod follower_append;
 mod group_flushed;
 mod log;
 mod manifest;
@@ -34,7 +34,8 @@ pub use reservation::AppendReservation;
 pub use retention::{LogExtent, Retained, RetentionRules};
 pub use start::PartitionStart;
 pub(crate) use state::{
-    JournalPosition, LoadedLog, LogSnapshot, LogState, TruncationPoint, TruncationLocation, WriteOutMode,
+    JournalPosition, LoadedLog, LogSnapshot, LogState, TruncationLocation, TruncationPoint,
+    WriteOutMode,
 };
 #[cfg(test)]
 pub(crate) use tail::BatchLocation;

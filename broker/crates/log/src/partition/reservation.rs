@@ -29,7 +29,7 @@ impl AppendReservation {
     pub const LENGTHS: RangeInclusive<usize> = LARGE_APPEND..=MAX_CHUNK_BYTES;
 
     /// The unfilled part of the buffer.
-    pub fn room(&mut self) -> impl BufMut {
+    pub fn spare_capacity(&mut self) -> impl BufMut {
         let missing = self.end - self.buffer.len();
         (&mut self.buffer).limit(missing)
     }

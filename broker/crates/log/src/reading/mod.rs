@@ -11,11 +11,11 @@ mod checks;
 mod committed;
 mod each_batch;
 mod from_segments;
-mod txn_indexes;
 mod nonblocking;
 mod search;
 mod span;
 mod timestamps;
+mod txn_indexes;
 
 use std::ops::Deref;
 

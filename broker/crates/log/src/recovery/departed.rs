@@ -126,7 +126,11 @@ impl Recovered {
 }
 
 /// Moves the partition's directory to `quarantine`, if it has one. The caller fsyncs `data`.
-async fn quarantine_partition(storage: &Storage, id: TopicPartition, name: &str) -> Result<(), LogError> {
+async fn quarantine_partition(
+    storage: &Storage,
+    id: TopicPartition,
+    name: &str,
+) -> Result<(), LogError> {
     let from = Path::new(DATA_FOLDER).join(name);
     if directory::owner_of(storage, &from).await? != Some(id.topic_id.to_string()) {
         return directory::remove_unopened(storage, id, &from).await;

@@ -337,7 +337,7 @@ impl PartitionReplay {
         for (base, rest) in segments {
             let trailing = match base == active {
                 true => TrailingBytes::Kept,
-                false => TrailingBytes::Truncate,
+                false => TrailingBytes::Cut,
             };
             write_end(disk, &dir, base, rest, trailing, &mut unsynced).await?;
         }

@@ -80,7 +80,7 @@ impl Unsynced {
     fn write(&mut self, path: PathBuf, bytes: Vec<u8>, trailing: TrailingBytes) {
         self.bytes += bytes.len();
         match trailing {
-            TrailingBytes::Truncate => self.files.push((path, bytes)),
+            TrailingBytes::Cut => self.files.push((path, bytes)),
             TrailingBytes::Kept => self.beginnings.push((path, bytes)),
         }
     }
@@ -109,7 +109,7 @@ impl Unsynced {
     pub(super) async fn persist(self, storage: &Storage) -> Result<(), RecoveryError> {
         let (mut paths, data) = (self.written, Path::new(DATA_FOLDER));
         for (files, trailing) in [
-            (self.files, TrailingBytes::Truncate),
+            (self.files, TrailingBytes::Cut),
             (self.beginnings, TrailingBytes::Kept),
         ] {
             paths.extend(files.iter().map(|(path, _)| path.clone()));
@@ -128,7 +128,7 @@ impl Unsynced {
             }
         }
         let caches: Vec<_> = self.caches.iter().map(|(path, _)| path.clone()).collect();
-        match storage.write_files(self.caches, TrailingBytes::Truncate).await {
+        match storage.write_files(self.caches, TrailingBytes::Cut).await {
             // Remove the possibly stale files. They are rebuilt on demand.
             Err(error) if error.kind() == io::ErrorKind::StorageFull => {
                 for path in caches {
@@ -244,7 +244,7 @@ pub(super) async fn write_end(
     }
     let file = open_for_writing(disk, dir, &path).await?;
     write_padded(disk, &file, &path, &rest.bytes, rest.at).await?;
-    if trailing == TrailingBytes::Truncate {
+    if trailing == TrailingBytes::Cut {
         let truncated = file.truncate(rest.end()).await;
         truncated.map_err(RecoveryError::io("truncate", &path))?;
     }

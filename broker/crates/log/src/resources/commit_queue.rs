@@ -282,7 +282,8 @@ impl CommitQueue {
             false => self.queued_bytes.get().saturating_sub(bytes),
         };
         self.queued_bytes.set(left);
-        self.has_written_durability.set(self.has_written_durability.get() && left > 0);
+        self.has_written_durability
+            .set(self.has_written_durability.get() && left > 0);
     }
 
     /// Records a drain that produced no entries.

@@ -103,7 +103,10 @@ mod tests {
         let mut large = pin!(fetch_memory.acquire_bytes(60));
         assert!(large.as_mut().now_or_never().is_none());
         assert!(fetch_memory.is_awaited());
-        assert!(fetch_memory.try_acquire_bytes(10).is_none(), "nobody overtakes");
+        assert!(
+            fetch_memory.try_acquire_bytes(10).is_none(),
+            "nobody overtakes"
+        );
         drop(first);
         assert_eq!(large.now_or_never().unwrap().bytes(), 60);
         assert!(!fetch_memory.is_awaited());
@@ -133,7 +136,13 @@ mod tests {
         );
         assert_eq!(fetch_memory.lent(), 70, "what does not fit is given up");
         drop(other);
-        assert_eq!(fetch_memory.fit(FetchPermit::default(), 40).unwrap().bytes(), 40);
+        assert_eq!(
+            fetch_memory
+                .fit(FetchPermit::default(), 40)
+                .unwrap()
+                .bytes(),
+            40
+        );
         assert_eq!(fetch_memory.lent(), 0);
     }
 }

@@ -103,7 +103,12 @@ impl FlushPace {
     }
 
     /// Records the start of a flush. `has_fsync_waiters` says whether an append waits for it.
-    pub(crate) fn begin_flush(&self, most: u64, has_fsync_waiters: bool, now: Instant) -> Flush<'_> {
+    pub(crate) fn begin_flush(
+        &self,
+        most: u64,
+        has_fsync_waiters: bool,
+        now: Instant,
+    ) -> Flush<'_> {
         let mut state = self.state();
         if has_fsync_waiters {
             state.last_wait = Some(now);

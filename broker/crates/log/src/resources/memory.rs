@@ -60,7 +60,7 @@ impl Memory {
     }
 
     /// The most bytes of one append. Its chunks take up to two blocks more.
-    pub(crate) fn largest_batches(&self) -> usize {
+    pub(crate) fn max_append_bytes(&self) -> usize {
         let budget = self.tails.budget();
         (budget - budget / RESERVATIONS_SHARE).saturating_sub(2 * BLOCK)
     }
@@ -98,7 +98,7 @@ impl Memory {
         match bytes <= SMALL_READ {
             true => self.reads.charge(bytes).ok(),
             false => {
-                self.charge(&self.reads, bytes.min(self.largest_batches()))
+                self.charge(&self.reads, bytes.min(self.max_append_bytes()))
                     .await
             }
         }

@@ -169,9 +169,7 @@ impl SegmentDeleter {
             .borrow_mut()
             .retain(|retired| retired.segment.path().parent() != Some(dir));
         let mut waiting = self.waiting.borrow_mut();
-        waiting
-            .files
-            .retain(|path, _| path.parent() != Some(dir));
+        waiting.files.retain(|path, _| path.parent() != Some(dir));
         waiting
             .by_time
             .retain(|(_, path)| path.parent() != Some(dir));

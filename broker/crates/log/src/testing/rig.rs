@@ -138,10 +138,7 @@ pub(crate) async fn start_if_recovered(
         }
         let start = recovered.partitions.get(&id).cloned();
         let dir = &topics.partitions[&id];
-        match shard
-            .open_partition(id, dir, config.clone(), start)
-            .await
-        {
+        match shard.open_partition(id, dir, config.clone(), start).await {
             Ok(log) => {
                 logs.insert(index, log);
             }

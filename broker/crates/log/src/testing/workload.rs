@@ -321,7 +321,10 @@ async fn read_for_ever(
         let truncations = model.borrow().truncations;
         let read = log.read(from, end, random.random_range(1..200_000)).await;
         let model = model.borrow();
-        if model.truncations != truncations || model.truncating_to.is_some() || log.log_start_offset() > from {
+        if model.truncations != truncations
+            || model.truncating_to.is_some()
+            || log.log_start_offset() > from
+        {
             continue; // it read what is no longer there
         }
         let bytes = match read {
@@ -429,7 +432,7 @@ pub(crate) async fn try_append_one(
     let ahead = [Some(0), Some(0), Some(bytes.len()), None][bytes.len() % 4];
     let appended = match ahead.and_then(|ahead| log.reservation(ahead, bytes.len())) {
         Some(mut reservation) => {
-            reservation.room().put_slice(&bytes);
+            reservation.spare_capacity().put_slice(&bytes);
             log.append_reservation(reservation, EPOCH).await
         }
         None => log

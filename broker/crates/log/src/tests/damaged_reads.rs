@@ -78,7 +78,8 @@ fn bits_that_pass() -> usize {
                 ] {
                     let (bytes, is_reported) = read_from(log, from).await;
                     let expected = &written[size * (from / RECORDS) as usize..];
-                    let is_right = expected.starts_with(&bytes) && (is_reported || bytes == expected);
+                    let is_right =
+                        expected.starts_with(&bytes) && (is_reported || bytes == expected);
                     passed += usize::from(!is_right);
                 }
                 flip().unwrap();

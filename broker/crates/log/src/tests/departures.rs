@@ -246,16 +246,11 @@ fn a_replica_that_is_quarantined_keeps_its_records_and_restarts_empty() {
         let files = simulator.disk();
         simulator.run(async {
             let size = rig.logs[&1].size_bytes() as usize;
-            let quarantined = rig
-                .shard
-                .set_aside(partition(1), DIR, why)
-                .await
-                .unwrap();
+            let quarantined = rig.shard.set_aside(partition(1), DIR, why).await.unwrap();
             let segment = quarantined.join("00000000000000000000.log");
             let kept = files.durable_contents(&segment).unwrap();
             assert_eq!(split_batches(&kept[..size]).flatten().count(), 2);
-            let opened =
-                (rig.shard).open_partition(partition(1), DIR, LogConfig::default(), None);
+            let opened = (rig.shard).open_partition(partition(1), DIR, LogConfig::default(), None);
             acknowledge(&opened.await.unwrap(), vec![3; 10]).await;
             rig.shard
                 .dispose_of_corrupt(|_| CorruptCopyAction::Wait)

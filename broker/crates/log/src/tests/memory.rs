@@ -377,7 +377,7 @@ fn the_largest_batches_are_appended_read_and_searched_side_by_side_and_larger_on
     simulator.run(async {
         let (configs, options) = (vec![LogConfig::default(); 3], options());
         let rig = start_with_pool(disk, options, &configs, BufferPool::new(MEMORY)).await;
-        let largest = rig.shard.largest_batches();
+        let largest = rig.shard.max_append_bytes();
         let loads = rig.logs.values().map(async |log| {
             for bytes in [largest - 100, 10, largest / 2] {
                 append_bytes(log, bytes).await.unwrap();

@@ -15,7 +15,7 @@ use corelog_protocol::Offset;
 use corelog_runtime::{AppendBuffer, BLOCK, now};
 use futures_util::future::LocalBoxFuture;
 
-use super::partition::{LogState, PartitionLog, TruncationPoint, TruncationLocation, first_dirty};
+use super::partition::{LogState, PartitionLog, TruncationLocation, TruncationPoint, first_dirty};
 use super::segments::{SIDECAR_EXTENSIONS, Segment};
 use super::transactions::Aborted;
 use super::{LogFailure, ReadError, RearrangeError};
@@ -104,7 +104,8 @@ impl PartitionLog {
         };
         let lists = self.lock_txn_indexes().await;
         self.remove_sidecars(&point.segment).await?;
-        self.compacted_only_below(point.segment.base_offset()).await?;
+        self.compacted_only_below(point.segment.base_offset())
+            .await?;
         // The point of no return: only a restart undoes the in-memory truncation.
         let truncated_segments = {
             let mut state = self.state_mut();
@@ -122,7 +123,9 @@ impl PartitionLog {
         resources.checkpoints.force().await?;
         drop(index_load_guard);
         // Durably free the file names before the log reaches those offsets again.
-        let removed = self.remove_truncated(&point.segment, truncated_segments).await;
+        let removed = self
+            .remove_truncated(&point.segment, truncated_segments)
+            .await;
         if let Err(failure) = removed {
             resources.fail(failure.clone());
             return Err(failure.into());
@@ -244,7 +247,10 @@ impl PartitionLog {
     }
 
     /// Finds a truncation point that is not in the tail.
-    async fn find_truncation_point_in_file(&self, to: Offset) -> Result<TruncationPoint, ReadError> {
+    async fn find_truncation_point_in_file(
+        &self,
+        to: Offset,
+    ) -> Result<TruncationPoint, ReadError> {
         let (segment, position, base_offset) = self.place_in_file(to).await?;
         let begun = usize::try_from(position % BLOCK as u64).expect("less than a block");
         let failed = |source| ReadError::Io {

@@ -119,7 +119,8 @@ fn read_partition(version: u8, body: &mut Reader<'_>) -> Result<PartitionImage, 
     partition.removing = body.brokers("replicas to be removed")?;
     partition.last_known_leader = BrokerId::from_sentinel(body.get::<i32>("last known leader")?);
     partition.successor = BrokerId::from_sentinel(body.get::<i32>("successor")?);
-    partition.recovering_since = LeaderEpoch::from_sentinel(body.get::<i32>("epoch of the recovery")?);
+    partition.recovering_since =
+        LeaderEpoch::from_sentinel(body.get::<i32>("epoch of the recovery")?);
     partition.is_leader_transferred = body.get("flag for a hand-over")?;
     if version == 2 {
         return Ok(partition);
@@ -127,7 +128,8 @@ fn read_partition(version: u8, body: &mut Reader<'_>) -> Result<PartitionImage, 
     partition.unverified = body.brokers("unverified replicas")?;
     partition.last_known_eligible = body.brokers("last known eligible replicas")?;
     partition.log_ends = read_reports(body)?;
-    partition.compared_since = LeaderEpoch::from_sentinel(body.get::<i32>("epoch of the comparison")?);
+    partition.compared_since =
+        LeaderEpoch::from_sentinel(body.get::<i32>("epoch of the comparison")?);
     Ok(partition)
 }
 
@@ -242,7 +244,10 @@ pub(super) fn read_changes(
 fn read_change(version: u8, body: &mut Reader<'_>) -> Result<PartitionChange, RecordError> {
     let partition = body.get("partition")?;
     let (fields, known) = match version {
-        1 => (body.get::<u8>("list of fields")?.into(), FIELDS_OF_VERSION_1),
+        1 => (
+            body.get::<u8>("list of fields")?.into(),
+            FIELDS_OF_VERSION_1,
+        ),
         2 => (body.get::<u16>("list of fields")?, FIELDS_OF_VERSION_2),
         _ => (body.get::<u16>("list of fields")?, FIELDS_OF_VERSION_3),
     };

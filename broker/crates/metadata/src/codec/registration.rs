@@ -35,7 +35,10 @@ pub(super) fn write_registration(broker: &BrokerRegistration, out: &mut Vec<u8>)
     broker.peer_port.put(out);
     broker.peer_host.put(out);
     broker.rack.put(out);
-    put_count(broker.kafka.as_ref().map_or(0, |kafka| kafka.ports.len()), out);
+    put_count(
+        broker.kafka.as_ref().map_or(0, |kafka| kafka.ports.len()),
+        out,
+    );
     if let Some(kafka) = broker.kafka.as_ref().filter(|it| !it.ports.is_empty()) {
         for port in &kafka.ports {
             port.put(out);

@@ -67,7 +67,8 @@ pub(super) async fn append(shared: &Rc<PartitionInner>, produce: QueuedProduce) 
         {
             return shared.reject_for_producer_state(reply, rejection);
         }
-        let check_sequences = |producers: &mut Producers| check_sequences(producers, &command.batches);
+        let check_sequences =
+            |producers: &mut Producers| check_sequences(producers, &command.batches);
         match shared.log.with_producers(check_sequences) {
             Ok(original) => original,
             Err(rejection) => return shared.reject_for_producer_state(reply, rejection),
@@ -77,7 +78,10 @@ pub(super) async fn append(shared: &Rc<PartitionInner>, produce: QueuedProduce) 
     };
     let (mut batches, first) = match original {
         Duplicates::Nothing => (command.batches, None),
-        Duplicates::Prefix { original, rest_from } => {
+        Duplicates::Prefix {
+            original,
+            rest_from,
+        } => {
             let rest = command.batches.into_bytes().slice(rest_from..);
             (rest.into(), Some(original))
         }

@@ -41,7 +41,7 @@ pub(crate) struct ChangeSubscription {
 }
 
 impl Partition {
-    /// Pushes `number` onto `list` on every change that [`Partition::news`] reports.
+    /// Pushes `number` onto `list` on every change that [`Partition::changed`] reports.
     pub(crate) fn watch(&self, list: &Rc<ChangeQueue>, number: u64) -> ChangeSubscription {
         let entry = Rc::new(Entry {
             number,

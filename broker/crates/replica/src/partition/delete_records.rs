@@ -27,7 +27,7 @@ impl Partition {
         let (checked, offsets, is_single_replica) = {
             let replica = self.shared.replica.borrow();
             let checked = replica.check_deletion(command.leader_epoch, command.until);
-            (checked, replica.marks(), replica.is_single_replica())
+            (checked, replica.offsets(), replica.is_single_replica())
         };
         let start = match checked {
             // Only a single replica can return early. A leader may be ahead of its followers
@@ -40,7 +40,7 @@ impl Partition {
         };
         let left = command.deadline.duration_since(now());
         match timeout(left, self.delete_before(start)).await {
-            Ok(Ok(())) => Outcome::ok((), self.marks()),
+            Ok(Ok(())) => Outcome::ok((), self.offsets()),
             Ok(Err(rejection)) => self.shared.rejected(rejection),
             Err(Elapsed) => self.shared.rejected(ApiError::new(
                 ErrorCode::RequestTimedOut,
@@ -83,7 +83,7 @@ impl PartitionInner {
         if replica.is_single_replica() {
             return wanted;
         }
-        let wanted = wanted.min(replica.marks().high_watermark);
+        let wanted = wanted.min(replica.offsets().high_watermark);
         // Until the leader's epoch has begun, a truncation may still be in progress.
         let has_begun = replica.epoch_start().is_some();
         let Some(in_sync) = replica.isr_mut().filter(|_| has_begun) else {

@@ -202,7 +202,9 @@ impl Follower {
     /// disk.
     pub(super) fn took<B>(&mut self, replica_batch: &ReplicaBatch<B>) {
         self.high_watermark = self.high_watermark.max(replica_batch.high_watermark);
-        self.leader_log_start = self.leader_log_start.max(replica_batch.settled_start_offset);
+        self.leader_log_start = self
+            .leader_log_start
+            .max(replica_batch.settled_start_offset);
     }
 }
 

@@ -36,8 +36,12 @@ impl Partition {
     ) -> impl Future<Output = Result<FollowerPosition, ApiError>> + use<> {
         let step = match step {
             FollowerCommand::Begin(leader_epoch) => FollowerCommand::Begin(leader_epoch),
-            FollowerCommand::Obey(divergence_check) => FollowerCommand::Obey(divergence_check),
-            FollowerCommand::Take(replica_batch) => FollowerCommand::Take(replica_batch.map(Batches::Received)),
+            FollowerCommand::ApplyDivergenceCheck(divergence_check) => {
+                FollowerCommand::ApplyDivergenceCheck(divergence_check)
+            }
+            FollowerCommand::Append(replica_batch) => {
+                FollowerCommand::Append(replica_batch.map(Batches::Received))
+            }
         };
         let response = self.step(step, None);
         async { response.await.unwrap_or_else(|_| Err(stopping())) }
@@ -112,8 +116,10 @@ impl PartitionInner {
     ) -> Result<(), ApiError> {
         let leader_epoch = match &step {
             FollowerCommand::Begin(leader_epoch) => *leader_epoch,
-            FollowerCommand::Obey(divergence_check) => divergence_check.leader_epoch,
-            FollowerCommand::Take(replica_batch) => replica_batch.leader_epoch,
+            FollowerCommand::ApplyDivergenceCheck(divergence_check) => {
+                divergence_check.leader_epoch
+            }
+            FollowerCommand::Append(replica_batch) => replica_batch.leader_epoch,
         };
         self.replica
             .borrow()
@@ -131,12 +137,20 @@ impl PartitionInner {
                 }
                 Ok(())
             }
-            FollowerCommand::Obey(divergence_check) => self.apply_divergence_check(&divergence_check).await,
-            FollowerCommand::Take(replica_batch) => self.append_replica_batch(replica_batch, role_generation).await,
+            FollowerCommand::ApplyDivergenceCheck(divergence_check) => {
+                self.apply_divergence_check(&divergence_check).await
+            }
+            FollowerCommand::Append(replica_batch) => {
+                self.append_replica_batch(replica_batch, role_generation)
+                    .await
+            }
         }
     }
 
-    async fn apply_divergence_check(&self, divergence_check: &DivergenceCheck) -> Result<(), ApiError> {
+    async fn apply_divergence_check(
+        &self,
+        divergence_check: &DivergenceCheck,
+    ) -> Result<(), ApiError> {
         let high_watermark = self.high_watermark();
         let action = self.as_follower(|follower, log| {
             follower.apply_divergence_check(divergence_check, log, high_watermark)
@@ -195,12 +209,14 @@ impl PartitionInner {
         replica_batch: ReplicaBatch<Batches>,
         role_generation: RoleGeneration,
     ) -> Result<(), ApiError> {
-        if let Some(start) = self.as_follower(|follower, log| follower.check(&replica_batch, log))? {
+        if let Some(start) =
+            self.as_follower(|follower, log| follower.check(&replica_batch, log))?
+        {
             self.repair(RepairAction::ResetTo(start)).await?;
         }
         self.log
             .note_dropped_tombstones(replica_batch.dropped_tombstones_end);
-        let (replica_batch, batches) = (replica_batch.marks(), replica_batch.batches);
+        let (replica_batch, batches) = (replica_batch.metadata(), replica_batch.batches);
         let was_behind = self.log.log_end_offset() < replica_batch.high_watermark;
         self.appending.set(batches.len());
         let appended = match batches {
@@ -214,11 +230,14 @@ impl PartitionInner {
             Err(error) => return Err(reject_append(&error)),
             Ok(()) => Ok(()),
         };
-        let inherited_end = replica_batch.epoch_start_offset.min(self.log.log_end_offset());
+        let inherited_end = replica_batch
+            .epoch_start_offset
+            .min(self.log.log_end_offset());
         // To join the ISR it must fsync past the last transaction, which it may never see because
         // of compaction.
         let has_caught_up = was_behind && self.log.log_end_offset() >= replica_batch.high_watermark;
-        let is_weaker = replica_batch.is_sync && self.replica.borrow().durability() != Durability::Sync;
+        let is_weaker =
+            replica_batch.is_sync && self.replica.borrow().durability() != Durability::Sync;
         if has_caught_up || is_weaker || self.log.end_offset_at(Durability::Sync) < inherited_end {
             self.log.request_fsync();
         }
@@ -227,7 +246,9 @@ impl PartitionInner {
             .check_role_generation(role_generation)?;
         self.replica.borrow_mut().follower()?.took(&replica_batch);
         self.advance();
-        let start = replica_batch.log_start_offset.min(replica_batch.high_watermark);
+        let start = replica_batch
+            .log_start_offset
+            .min(replica_batch.high_watermark);
         let start = start.min(match appended {
             Ok(()) => self.log.log_end_offset(),
             Err(_) => self.high_watermark(),
@@ -238,7 +259,9 @@ impl PartitionInner {
                 .await?;
             self.move_log_start(start).await?;
         }
-        let settled = replica_batch.settled_start_offset.min(self.log.log_start_offset());
+        let settled = replica_batch
+            .settled_start_offset
+            .min(self.log.log_start_offset());
         self.replica.borrow_mut().settle_start(settled);
         appended
     }
@@ -251,11 +274,11 @@ impl PartitionInner {
     }
 
     fn high_watermark(&self) -> Offset {
-        self.replica.borrow().marks().high_watermark
+        self.replica.borrow().offsets().high_watermark
     }
 
     fn position(&self) -> FollowerPosition {
-        let offsets = self.replica.borrow().marks();
+        let offsets = self.replica.borrow().offsets();
         let log = log_offsets(&self.log, offsets.durability);
         FollowerPosition {
             reached: FollowerOffsets {

@@ -167,8 +167,8 @@ impl IsrTracker {
             // Count the silence that ended the stream as lag. Otherwise each idle partition would
             // restart the timeout.
             let acknowledged = follower.echo.take().and_then(|it| it.get());
-            if let Some(acknowledged) =
-                acknowledged.filter(|at| follower.is_member && now.duration_since(*at) > LONG_SILENCE)
+            if let Some(acknowledged) = acknowledged
+                .filter(|at| follower.is_member && now.duration_since(*at) > LONG_SILENCE)
             {
                 let (_, since) = follower.round.get_or_insert((Offset::ZERO, acknowledged));
                 *since = acknowledged.min(*since);

@@ -53,7 +53,7 @@ pub struct LeaseInputs<'a> {
     pub partition_epoch: i32,
     /// The other replicas that could be elected.
     pub electable_replicas: Vec<BrokerId>,
-    pub beginning: LeadershipOrigin,
+    pub origin: LeadershipOrigin,
 }
 
 /// How the replica became leader, which determines whether the lease wait applies.
@@ -133,8 +133,8 @@ impl Partition {
         let mut leader_lease = self.shared.leader_lease.borrow_mut();
         let before = leader_lease.take();
         *leader_lease = lease_inputs.map(|lease_inputs| {
-            let before = before.filter(|_| lease_inputs.beginning == LeadershipOrigin::Continued);
-            let lease_wait_until = match lease_inputs.beginning {
+            let before = before.filter(|_| lease_inputs.origin == LeadershipOrigin::Continued);
+            let lease_wait_until = match lease_inputs.origin {
                 LeadershipOrigin::Elected if !is_planted(Canary::LeaseWaitSkipped) => {
                     Some(now() + LEASE_WAIT)
                 }
@@ -276,7 +276,11 @@ impl PartitionInner {
     /// OUT_OF_ORDER_SEQUENCE_NUMBER is fatal to a producer, and a new leader may have accepted the
     /// missing batches during this lease. That error is therefore sent only after a fresh
     /// leadership confirmation, from a separate task so that later produces are not delayed.
-    pub(super) fn reject_for_producer_state(self: &Rc<Self>, reply: ProduceReply, rejection: ApiError) {
+    pub(super) fn reject_for_producer_state(
+        self: &Rc<Self>,
+        reply: ProduceReply,
+        rejection: ApiError,
+    ) {
         let (rejection, asked) = (self.unless_lease_expired(rejection), now());
         if rejection.code != ErrorCode::OutOfOrderSequenceNumber || self.has_led_at(asked) {
             return self.reject(reply, rejection);
@@ -356,7 +360,8 @@ impl PartitionInner {
     }
 
     pub(super) fn lease_expired(&self) -> ApiError {
-        let is_offered = (self.leader_lease.borrow().as_ref()).is_some_and(|it| it.pending_transfers > 0);
+        let is_offered =
+            (self.leader_lease.borrow().as_ref()).is_some_and(|it| it.pending_transfers > 0);
         let message = match is_offered {
             true => "a leader transfer is in progress for the partition: try again",
             false => {

@@ -26,7 +26,7 @@ impl Partition {
     /// Checks a follower's log for divergence. Discards the offsets it reported earlier; the new
     /// position counts towards the high watermark only if its log is a prefix of this one.
     #[doc(hidden)]
-    pub fn judge(
+    pub fn check_divergence(
         &self,
         follower: BrokerId,
         broker_epoch: i64,
@@ -63,7 +63,7 @@ impl Partition {
     /// Reads whole batches from offset `from` for a follower that passed the divergence check: up
     /// to `max_bytes`, but at least one if there is any. After an error the check must be repeated.
     #[doc(hidden)]
-    pub async fn share(
+    pub async fn read_for_follower(
         &self,
         follower: BrokerId,
         leader_epoch: LeaderEpoch,
@@ -88,7 +88,7 @@ impl Partition {
         from: Offset,
     ) -> Result<ReplicaBatch<()>, ApiError> {
         let (shared, log) = (&self.shared, &self.shared.log);
-        let high_watermark = self.marks().high_watermark;
+        let high_watermark = self.offsets().high_watermark;
         let epoch_start = shared.replica.borrow().epoch_start();
         let settled_start_offset = shared.replica.borrow().settled_start();
         shared.with_followers(leader_epoch, |in_sync| {
@@ -241,7 +241,7 @@ impl Partition {
     /// Records a follower's offsets, advances the high watermark, and completes the requests
     /// waiting for it.
     #[doc(hidden)]
-    pub fn follower_reached(
+    pub fn update_follower_offsets(
         &self,
         follower: BrokerId,
         reached: FollowerOffsets,
@@ -258,7 +258,7 @@ impl Partition {
     }
 
     /// Returns the ISR change to propose to the controller, if any. The same change is returned
-    /// until an assignment or [`Partition::in_sync_change_refused`] clears it.
+    /// until an assignment or [`Partition::isr_change_rejected`] clears it.
     ///
     /// Call this when followers make progress, and several times per `lag_max`
     /// (`replica.lag.time.max.ms`). `is_live` tells whether a broker is unfenced at the given
@@ -274,7 +274,7 @@ impl Partition {
         let leader = LeaderOffsets {
             log_start: shared.log.log_start_offset(),
             epoch_start: replica.epoch_start()?,
-            high_watermark: replica.marks().high_watermark,
+            high_watermark: replica.offsets().high_watermark,
             transactions_end: replica.flushed_transactions_end(),
             log_end: shared.log.log_end_offset(),
         };
@@ -293,7 +293,7 @@ impl Partition {
     /// Clears a proposal that the controller rejected. No duplicate of the request may still be in
     /// flight. A proposal with a stale epoch is cleared by the newer assignment instead.
     #[doc(hidden)]
-    pub fn in_sync_change_refused(&self, change: &IsrChange) {
+    pub fn isr_change_rejected(&self, change: &IsrChange) {
         if let Some(in_sync) = self.shared.replica.borrow_mut().isr_mut() {
             in_sync.rejected(change);
         }

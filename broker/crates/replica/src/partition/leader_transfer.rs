@@ -115,7 +115,9 @@ impl TransferGuard {
 
 impl Drop for TransferGuard {
     fn drop(&mut self) {
-        self.shared.produce_pauses.set(self.shared.produce_pauses.get() - 1);
+        self.shared
+            .produce_pauses
+            .set(self.shared.produce_pauses.get() - 1);
         self.shared.waker.wake();
     }
 }

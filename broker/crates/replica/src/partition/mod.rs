@@ -29,6 +29,7 @@ mod assignment;
 mod batch_end;
 mod batches;
 pub mod canary;
+mod change_notifier;
 mod delayed_fetch;
 mod delete_records;
 mod echo;
@@ -41,7 +42,6 @@ mod leader_replication;
 mod leader_transfer;
 mod log_summary;
 mod mailbox;
-mod change_notifier;
 mod producers;
 mod reading;
 mod replica;
@@ -66,12 +66,12 @@ pub use assignment::{Assignment, Leader};
 pub(crate) use batch_end::batch_end_of;
 pub use batch_end::{batch_end, next_offset};
 pub use batches::Batches;
+pub(crate) use change_notifier::{ChangeQueue, ChangeSubscription};
 pub(crate) use echo::{Echo, StreamEcho};
 pub(crate) use following::{FollowerResponse, ReceivePermits};
 pub use leader_lease::{LeadershipOrigin, LeaseInputs};
 pub use leader_transfer::{TransferGuard, TransferOffer};
 pub use mailbox::Origin;
-pub(crate) use change_notifier::{ChangeQueue, ChangeSubscription};
 pub use reading::{ReadFrom, has_more};
 pub(crate) use replication::UrgentFields;
 #[doc(hidden)]
@@ -105,10 +105,10 @@ use corelog_runtime::{Event, Instant, Task, now, oneshot, spawn, unix_millis};
 use corelog_telemetry::metrics::{Counter, PartitionStats, Sent, ShardMetrics};
 use corelog_types::{ApiError, Marker};
 
+use change_notifier::ChangeNotifier;
 use leader_epochs::LeaderEpochs;
 use leader_lease::LeaderLease;
 use mailbox::{Mailbox, QueuedProduce};
-use change_notifier::ChangeNotifier;
 use replica::{Completions, LogOffsets, Replica, ReplicaConfig};
 use task::TaskWaker;
 use transactions::VerificationStates;
@@ -334,7 +334,7 @@ impl Partition {
             log_end_offset: self.shared.log.log_end_offset(),
             size_bytes: self.shared.log.size_bytes(),
         };
-        Outcome::ok(size, self.marks())
+        Outcome::ok(size, self.offsets())
     }
 
     /// Adds data sent to a consumer to the fetch metrics.
@@ -362,7 +362,7 @@ impl Partition {
         PartitionStats {
             partition,
             log_start_offset: log.log_start_offset(),
-            high_watermark: self.marks().high_watermark,
+            high_watermark: self.offsets().high_watermark,
             log_end_offset: log.log_end_offset(),
             size_bytes: log.size_bytes(),
             produce_bytes: traffic.produce_bytes.get(),
@@ -387,7 +387,7 @@ impl Partition {
             last_active_ms: producer.last_active_ms(),
         };
         let described = |producers: &mut Producers| producers.iter().map(describe).collect();
-        Outcome::ok(self.shared.log.with_producers(described), self.marks())
+        Outcome::ok(self.shared.log.with_producers(described), self.offsets())
     }
 
     /// Rejects new requests and waits for the accepted ones to complete.
@@ -431,8 +431,8 @@ impl Partition {
 
     #[doc(hidden)]
     #[inline]
-    pub fn marks(&self) -> PartitionOffsets {
-        self.shared.replica.borrow().marks()
+    pub fn offsets(&self) -> PartitionOffsets {
+        self.shared.replica.borrow().offsets()
     }
 
     /// Whether the partition's task is appending or truncating. A failed simulation prints it.
@@ -485,11 +485,12 @@ impl PartitionInner {
             self.waker.wake();
         }
         replica.advance(marks, completions);
-        self.log.set_high_watermark(replica.marks().high_watermark);
+        self.log
+            .set_high_watermark(replica.offsets().high_watermark);
         observer::emit(|| ObservedEvent::PartitionOffsets {
             log: Rc::clone(&self.log),
-            marks: replica.marks(),
-            told_start: replica.settled_start(),
+            marks: replica.offsets(),
+            reported_start: replica.settled_start(),
             leads: replica.epoch_start().is_some(),
         });
         self.change_notifier.notify_waiters();

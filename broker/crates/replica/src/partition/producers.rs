@@ -24,13 +24,19 @@ pub(crate) enum Duplicates {
     Nothing,
     /// The leading batches, from a partially appended attempt. New batches start at byte
     /// `rest_from`.
-    Prefix { original: Produced, rest_from: usize },
+    Prefix {
+        original: Produced,
+        rest_from: usize,
+    },
     /// All of them, at these offsets.
     All(Produced),
 }
 
 /// Checks the sequences and epochs of validated batches, and identifies duplicates.
-pub(crate) fn check_sequences(producers: &mut Producers, batches: &[u8]) -> Result<Duplicates, ApiError> {
+pub(crate) fn check_sequences(
+    producers: &mut Producers,
+    batches: &[u8],
+) -> Result<Duplicates, ApiError> {
     let mut original: Option<Produced> = None;
     let mut rest_from = None;
     let mut preceding = PrecedingBatches::default();
@@ -64,7 +70,10 @@ pub(crate) fn check_sequences(producers: &mut Producers, batches: &[u8]) -> Resu
     Ok(match (original, rest_from) {
         (None, _) => Duplicates::Nothing,
         (Some(original), None) => Duplicates::All(original),
-        (Some(original), Some(rest_from)) => Duplicates::Prefix { original, rest_from },
+        (Some(original), Some(rest_from)) => Duplicates::Prefix {
+            original,
+            rest_from,
+        },
     })
 }
 

@@ -57,7 +57,7 @@ impl Partition {
                     ReadFrom::Leader => replica.check_read(request, end_of),
                     ReadFrom::AnyReplica => replica.check_follower_read(request, end_of),
                 };
-                (decision, replica.marks(), replica.role_generation())
+                (decision, replica.offsets(), replica.role_generation())
             };
             let (until, more) = match shared.apply_lease(decision, command.fetch_offset) {
                 Err(rejection) => return shared.rejected(rejection),
@@ -109,7 +109,7 @@ impl Partition {
 
     pub(crate) async fn list_offsets(&self, command: ListOffsetsCommand) -> ListOffsetsOutcome {
         let shared = &self.shared;
-        let marks = self.marks();
+        let marks = self.offsets();
         let until = {
             let replica = shared.replica.borrow();
             let until = replica.check_query(command.leader_epoch, command.isolation);

@@ -100,7 +100,7 @@ pub(crate) type UrgentFields = (Offset, Offset, bool);
 
 impl<B> ReplicaBatch<B> {
     /// A copy without the payload.
-    pub fn marks(&self) -> ReplicaBatch<()> {
+    pub fn metadata(&self) -> ReplicaBatch<()> {
         ReplicaBatch {
             leader_epoch: self.leader_epoch,
             from: self.from,
@@ -148,16 +148,16 @@ pub enum FollowerCommand<B = Bytes> {
     /// Restarts replication in this leader epoch. Leaves the log unchanged and returns its
     /// position.
     Begin(LeaderEpoch),
-    Obey(DivergenceCheck),
-    Take(ReplicaBatch<B>),
+    ApplyDivergenceCheck(DivergenceCheck),
+    Append(ReplicaBatch<B>),
 }
 
 impl<B: Deref<Target = [u8]>> FollowerCommand<B> {
     /// The payload size.
     pub(super) fn bytes(&self) -> usize {
         match self {
-            Self::Take(replica_batch) => replica_batch.batches.len(),
-            Self::Begin(_) | Self::Obey(_) => 0,
+            Self::Append(replica_batch) => replica_batch.batches.len(),
+            Self::Begin(_) | Self::ApplyDivergenceCheck(_) => 0,
         }
     }
 }

@@ -48,7 +48,7 @@ impl Partition {
         // retention.
         let passes_transactions = log.first_unstable_offset().is_some() && log.is_disk_full().await;
         let segments = log.segments();
-        let offsets = self.marks();
+        let offsets = self.offsets();
         let extent = LogExtent {
             segments: &segments,
             log_start: log.log_start_offset(),
@@ -86,7 +86,7 @@ impl Partition {
             replica.decides_log_start() && replica.epoch_start().is_none()
         };
         let log_start = match under_disk_pressure && !is_beginning {
-            true => log_start.min(self.marks().high_watermark),
+            true => log_start.min(self.offsets().high_watermark),
             false => confirmed,
         };
         if log_start > extent.log_start {

@@ -56,7 +56,7 @@ impl Partition {
 
     /// The epoch in which this replica leads, if it does.
     #[doc(hidden)]
-    pub fn leads_in(&self) -> Option<LeaderEpoch> {
+    pub fn epoch_if_leader(&self) -> Option<LeaderEpoch> {
         let replica = self.shared.replica.borrow();
         replica.leads().then(|| replica.leader_epoch())
     }
@@ -81,7 +81,7 @@ impl Partition {
         let is_committed = || {
             let has_failed = replica().is_single_replica() && shared.shard_log.failure().is_some();
             let has_begun = replica().epoch_start().is_some();
-            let high_watermark = replica().marks().high_watermark;
+            let high_watermark = replica().offsets().high_watermark;
             has_failed
                 || has_begun && *end.get_or_insert(shared.log.log_end_offset()) <= high_watermark
         };
@@ -91,7 +91,7 @@ impl Partition {
     /// Resolves when the log grows, an offset moves or the role changes, and may wake spuriously.
     /// Covers changes from the time of the call, not from the first poll.
     #[doc(hidden)]
-    pub fn news(&self) -> impl Future<Output = ()> + '_ {
+    pub fn changed(&self) -> impl Future<Output = ()> + '_ {
         self.shared.change_notifier.notified()
     }
 }

@@ -33,7 +33,7 @@ pub struct FullMailbox(Rc<PartitionInner>);
 
 impl FullMailbox {
     /// Waits until the mailbox has capacity again.
-    pub async fn room(&self) {
+    pub async fn wait_for_capacity(&self) {
         self.0.mailbox.wait_for_capacity().await;
     }
 }

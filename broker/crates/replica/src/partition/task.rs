@@ -9,7 +9,7 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 
-use corelog_runtime::{Alarm, Instant, now, pend_once, yield_now};
+use corelog_runtime::{Alarm, Instant, now, yield_now, yield_to_ready_tasks};
 use corelog_types::ApiError;
 use futures_util::future::join;
 
@@ -48,7 +48,11 @@ impl TaskWaker {
 }
 
 pub(super) async fn run(shared: Rc<PartitionInner>) {
-    join(append_in_order(&shared), complete_delayed_operations(&shared)).await;
+    join(
+        append_in_order(&shared),
+        complete_delayed_operations(&shared),
+    )
+    .await;
     shared.finished.set();
 }
 
@@ -146,7 +150,7 @@ async fn complete_delayed_operations(shared: &PartitionInner) {
                     // Send records to consumers before the acknowledgements. Fetches need one more
                     // task hop, hence the yield.
                     wake_readers(&mut completions);
-                    pend_once().await;
+                    yield_to_ready_tasks().await;
                 }
                 send(&mut completions);
             }
@@ -183,7 +187,7 @@ impl PartitionInner {
         let offsets = {
             let mut replica = self.replica.borrow_mut();
             replica.expire(now, completions);
-            replica.marks()
+            replica.offsets()
         };
         send(completions);
         for produce in self.mailbox.take_expired(now) {

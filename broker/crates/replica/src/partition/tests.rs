@@ -85,7 +85,7 @@ impl Rig {
     }
 
     fn high_watermark(&self) -> i64 {
-        self.partition.marks().high_watermark.get()
+        self.partition.offsets().high_watermark.get()
     }
 
     /// Spawns a fetch for at least one byte, and runs it until it is waiting.
@@ -307,7 +307,7 @@ fn a_full_mailbox_applies_backpressure_until_it_drains() {
             "at its bound"
         );
         let one_more = rig.partition.produce(produce(1));
-        one_more.backpressure().unwrap().room().await;
+        one_more.backpressure().unwrap().wait_for_capacity().await;
         assert!(one_more.backpressure().is_none());
         assert_eq!(one_more.await.result.unwrap().base_offset.get(), 4);
     });
@@ -325,7 +325,7 @@ fn few_large_requests_fill_a_mailbox_too() {
         let huge = rig
             .partition
             .produce(produce_bytes(batch(1, MAILBOX_BYTES)));
-        huge.backpressure().unwrap().room().await;
+        huge.backpressure().unwrap().wait_for_capacity().await;
         assert!(first.await.result.is_ok());
         assert!(huge.await.result.is_ok());
     });

@@ -61,7 +61,11 @@ impl<W> VerificationStates<W> {
     }
 
     /// Starts a verification and returns its id, or joins the one in flight and returns `None`.
-    pub(super) fn request_verification(&mut self, producer: ProducerIdAndEpoch, waiter: Option<W>) -> Option<u64> {
+    pub(super) fn request_verification(
+        &mut self,
+        producer: ProducerIdAndEpoch,
+        waiter: Option<W>,
+    ) -> Option<u64> {
         if let Some(VerificationState::InFlight { waiting, .. }) = self.producers.get_mut(&producer)
         {
             waiting.extend(waiter);
@@ -79,7 +83,11 @@ impl<W> VerificationStates<W> {
     /// Records a batch from an unknown producer and returns the lowest sequence seen from it. The
     /// log accepts any first sequence, but if the first batch got a retriable error and the second
     /// were appended, the first never could be (KAFKA-14920).
-    pub(super) fn record_sequence(&mut self, producer: ProducerIdAndEpoch, sequence: Sequence) -> Sequence {
+    pub(super) fn record_sequence(
+        &mut self,
+        producer: ProducerIdAndEpoch,
+        sequence: Sequence,
+    ) -> Sequence {
         let before = self.forget_unknown_producer(producer);
         let lowest = before.map_or(sequence, |it| it.min(sequence));
         if self.unknown_producers.len() >= MAX_UNKNOWN_PRODUCERS {
@@ -188,7 +196,10 @@ mod tests {
         }
         for expected in [Err(fifth), Ok(())] {
             for id in [1, 2] {
-                assert_eq!(verifications.check_first_sequence(producer(id, 0), fifth), expected);
+                assert_eq!(
+                    verifications.check_first_sequence(producer(id, 0), fifth),
+                    expected
+                );
             }
         }
     }
@@ -196,8 +207,13 @@ mod tests {
     #[test]
     fn one_verification_serves_all_waiters() {
         let mut verifications = VerificationStates::default();
-        let request = verifications.request_verification(producer(1, 0), Some('a')).unwrap();
-        assert_eq!(verifications.request_verification(producer(1, 0), Some('b')), None);
+        let request = verifications
+            .request_verification(producer(1, 0), Some('a'))
+            .unwrap();
+        assert_eq!(
+            verifications.request_verification(producer(1, 0), Some('b')),
+            None
+        );
         assert!(!verifications.is_verified(producer(1, 0)));
         let waited = verifications.complete(producer(1, 0), request, true);
         assert_eq!(waited, Some(vec!['a', 'b']));
@@ -208,9 +224,13 @@ mod tests {
     #[test]
     fn a_response_from_before_the_marker_verifies_nobody() {
         let mut verifications = VerificationStates::<()>::default();
-        let before = verifications.request_verification(producer(1, 0), None).unwrap();
+        let before = verifications
+            .request_verification(producer(1, 0), None)
+            .unwrap();
         assert_eq!(verifications.on_marker(producer(1, 0)), [producer(1, 0)]);
-        let after = verifications.request_verification(producer(1, 0), None).unwrap();
+        let after = verifications
+            .request_verification(producer(1, 0), None)
+            .unwrap();
         assert_eq!(verifications.complete(producer(1, 0), before, true), None);
         assert!(verifications.is_in_flight(producer(1, 0)));
         assert!(

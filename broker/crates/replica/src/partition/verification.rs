@@ -12,7 +12,9 @@ use corelog_log::Producer;
 use corelog_protocol::record::{BatchView, split_batches};
 use corelog_protocol::{Acks, ErrorCode, Offset, Sequence};
 use corelog_runtime::{Notify, oneshot};
-use corelog_types::{ApiError, Marker, ProducerIdAndEpoch, Protocol, Sender, TopicPartition};
+use corelog_types::{
+    ApiError, Marker, ProducerIdAndEpoch, Sender, TopicPartition, TransactionVersion,
+};
 
 use super::canary::{Canary, is_planted};
 use super::mailbox::{Origin, QueuedProduce};
@@ -59,7 +61,7 @@ pub struct TransactionContext {
 
 impl Verification {
     /// Delivers the coordinator's response, which resumes or rejects the parked produces.
-    pub fn answer(self, response: &Result<(), ApiError>) {
+    pub fn respond(self, response: &Result<(), ApiError>) {
         let Some(shared) = self.partition.upgrade() else {
             return;
         };
@@ -76,7 +78,7 @@ impl Verification {
             Ok(()) => shared.mailbox.unpark(self.producer),
             Err(rejection) => {
                 let rejection = to_produce_error(rejection);
-                let offsets = Some(shared.replica.borrow().marks());
+                let offsets = Some(shared.replica.borrow().offsets());
                 for produce in shared.mailbox.take_parked(self.producer) {
                     produce
                         .reply
@@ -93,7 +95,8 @@ impl Partition {
     /// opened.
     #[doc(hidden)]
     pub fn is_verified(&self, producer: ProducerIdAndEpoch) -> bool {
-        self.shared.is_verified(producer) && self.shared.check_can_open_transaction(producer).is_ok()
+        self.shared.is_verified(producer)
+            && self.shared.check_can_open_transaction(producer).is_ok()
     }
 
     /// The open transactions whose producers have not written since `before_ms`, each with its
@@ -101,7 +104,7 @@ impl Partition {
     #[doc(hidden)]
     pub fn transactions_idle_since(&self, before_ms: i64) -> Vec<(ProducerIdAndEpoch, Offset)> {
         let log = &self.shared.log;
-        if log.first_unstable_offset().is_none() || self.leads_in().is_none() {
+        if log.first_unstable_offset().is_none() || self.epoch_if_leader().is_none() {
             return Vec::new();
         }
         log.with_producers(|producers| {
@@ -237,7 +240,10 @@ pub(super) fn check_unknown_producer(
         return Ok(());
     }
     let producer = ProducerIdAndEpoch { id, epoch };
-    let begun = shared.verifications.borrow_mut().check_first_sequence(producer, sequence);
+    let begun = shared
+        .verifications
+        .borrow_mut()
+        .check_first_sequence(producer, sequence);
     begun.map_err(|lowest| {
         let code = match lowest == sequence {
             // Clients retry this error without refreshing their metadata.
@@ -282,11 +288,11 @@ fn maybe_start_verification(
     }
     let first = match context.sender.protocol {
         _ if is_known => sequence,
-        Protocol::V1 => shared
+        TransactionVersion::V1 => shared
             .verifications
             .borrow_mut()
             .record_sequence(producer, sequence),
-        Protocol::V2 => Sequence::ZERO,
+        TransactionVersion::V2 => Sequence::ZERO,
     };
     if shared.is_verified(producer) || is_planted(Canary::VerificationSkipped) {
         // Checked after verification, so that a fenced producer whose state has expired gets the
@@ -315,7 +321,11 @@ fn request_verification(
     context: &TransactionContext,
     caller: Option<VerificationWaiter>,
 ) {
-    let Some(number) = shared.verifications.borrow_mut().request_verification(producer, caller) else {
+    let Some(number) = shared
+        .verifications
+        .borrow_mut()
+        .request_verification(producer, caller)
+    else {
         return;
     };
     context
@@ -348,8 +358,10 @@ fn transactional_producer(batch: &BatchView<'_>) -> Option<ProducerIdAndEpoch> {
 fn only_producer(batches: &[u8]) -> Result<(ProducerIdAndEpoch, Sequence), ApiError> {
     let mut batches = split_batches(batches).flatten();
     let first = batches.next();
-    let first = first.and_then(|batch| Some((transactional_producer(&batch)?, batch.base_sequence()?)));
-    let is_only_producer = |(producer, _): &_| batches.all(|batch| transactional_producer(&batch) == Some(*producer));
+    let first =
+        first.and_then(|batch| Some((transactional_producer(&batch)?, batch.base_sequence()?)));
+    let is_only_producer =
+        |(producer, _): &_| batches.all(|batch| transactional_producer(&batch) == Some(*producer));
     first.filter(is_only_producer).ok_or_else(|| {
         ApiError::new(
             ErrorCode::InvalidRecord,
@@ -359,7 +371,8 @@ fn only_producer(batches: &[u8]) -> Result<(ProducerIdAndEpoch, Sequence), ApiEr
 }
 
 fn check_all_verified(shared: &PartitionInner, batches: &[u8]) -> Result<(), ApiError> {
-    for producer in split_batches(batches).filter_map(|batch| transactional_producer(&batch.ok()?)) {
+    for producer in split_batches(batches).filter_map(|batch| transactional_producer(&batch.ok()?))
+    {
         if !shared.is_verified(producer) {
             return Err(ApiError::new(
                 ErrorCode::InvalidTxnState,

@@ -83,12 +83,19 @@ impl LeaderPartitions {
         priority: Priority,
         from: Offset,
     ) -> Result<ReplicaBatch<ReadBatches>, ApiError> {
-        let read_batch = |max_bytes| led.partition.share(follower, led.epoch, from, max_bytes);
+        let read_batch = |max_bytes| {
+            led.partition
+                .read_for_follower(follower, led.epoch, from, max_bytes)
+        };
         let read = match priority {
             Priority::InSync => read_batch(REPLICA_BATCH_BYTES).await,
             Priority::CatchUp | Priority::Throttled => {
-                let (parts, CatchUpReads { permits, throttler, .. }) =
-                    (&self.context.parts, &self.catch_up_reads);
+                let (
+                    parts,
+                    CatchUpReads {
+                        permits, throttler, ..
+                    },
+                ) = (&self.context.parts, &self.catch_up_reads);
                 let own_rate =
                     || ThrottleSide::Leader.rate_of(&self.context.image(), parts.broker, led.id);
                 let throttle = &parts.throttles.leader;
@@ -105,7 +112,8 @@ impl LeaderPartitions {
                 if let rate @ Some(_) = own_rate() {
                     throttle.spend(rate, bytes);
                 }
-                throttler.spend(bytes as u64, parts.log.appended_bytes(), || false)
+                throttler
+                    .spend(bytes as u64, parts.log.appended_bytes(), || false)
                     .await;
                 read
             }

@@ -152,7 +152,11 @@ impl FollowerSessions {
         session.partition.reserve_for_replica_batch(length)
     }
 
-    pub(super) fn apply_divergence_check(&mut self, number: u64, divergence_check: DivergenceCheck) {
+    pub(super) fn apply_divergence_check(
+        &mut self,
+        number: u64,
+        divergence_check: DivergenceCheck,
+    ) {
         if let Some(session) = self.sessions.get_mut(&number) {
             let pending = match divergence_check.finding {
                 Divergence::Agreed => PendingCommand::Agreement,
@@ -160,7 +164,11 @@ impl FollowerSessions {
                     PendingCommand::Handshake
                 }
             };
-            session.begin_step(pending, FollowerCommand::Obey(divergence_check), None);
+            session.begin_step(
+                pending,
+                FollowerCommand::ApplyDivergenceCheck(divergence_check),
+                None,
+            );
         }
     }
 
@@ -174,7 +182,7 @@ impl FollowerSessions {
         match self.sessions.get_mut(&number) {
             Some(session) => session.begin_step(
                 PendingCommand::ReplicaBatch { from, length },
-                FollowerCommand::Take(replica_batch),
+                FollowerCommand::Append(replica_batch),
                 charge,
             ),
             None => self.skipped(number, length, EndReason::Restarting),

@@ -180,9 +180,9 @@ impl LeaderSessions {
         };
         // The epoch may not have begun, or the follower may not be a known replica yet. A change
         // notification triggers a retry in both cases.
-        let Ok(divergence_check) = led
-            .partition
-            .judge(self.follower, feed.session.broker_epoch, &position)
+        let Ok(divergence_check) =
+            led.partition
+                .check_divergence(self.follower, feed.session.broker_epoch, &position)
         else {
             return;
         };
@@ -212,7 +212,7 @@ impl LeaderSessions {
             .filter(|_| matches!(feed.stage, SessionState::Sending(_)));
         let Some(led) = led.filter(|it| {
             it.partition
-                .follower_reached(self.follower, reached)
+                .update_follower_offsets(self.follower, reached)
                 .is_ok()
         }) else {
             return self.end_with(number, LeaderMessage::Retry);

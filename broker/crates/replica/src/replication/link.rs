@@ -225,7 +225,7 @@ impl LeaderLink {
         } = &*self.following;
         let (batches, charge) = match reservation {
             Some(mut reservation) => {
-                reader.fill(reservation.room()).await?;
+                reader.fill(reservation.spare_capacity()).await?;
                 (Batches::Reserved(reservation), None)
             }
             None if length == 0 => (Batches::Received(Bytes::new()), None),
@@ -235,7 +235,7 @@ impl LeaderLink {
                         .skip(number, length, EndReason::Restarting, reader)
                         .await;
                 };
-                let largest = context.parts.log.largest_batches();
+                let largest = context.parts.log.max_append_bytes();
                 if length > largest {
                     context.warn(format_args!(
                         "the replica of {} cannot follow: a batch has {length} bytes, and this core has memory for \

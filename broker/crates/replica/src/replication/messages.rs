@@ -198,7 +198,13 @@ impl LeaderMessage {
             Self::DivergenceCheck(divergence_check) => {
                 begin_item(1, session, bytes);
                 put_epoch(Some(divergence_check.leader_epoch), bytes);
-                put_offsets([divergence_check.asked_end_offset, divergence_check.log_start_offset], bytes);
+                put_offsets(
+                    [
+                        divergence_check.asked_end_offset,
+                        divergence_check.log_start_offset,
+                    ],
+                    bytes,
+                );
                 match divergence_check.finding {
                     Divergence::Agreed => bytes.push(0),
                     Divergence::Diverged { epoch, end } => {
@@ -294,7 +300,10 @@ fn put_follower_offsets(reached: &FollowerOffsets, bytes: &mut Vec<u8>) {
     put_offsets(offsets, bytes);
 }
 
-fn read_follower_offsets(fields: &mut FieldReader<'_>, is_at_memory: bool) -> Option<FollowerOffsets> {
+fn read_follower_offsets(
+    fields: &mut FieldReader<'_>,
+    is_at_memory: bool,
+) -> Option<FollowerOffsets> {
     let reached = FollowerOffsets {
         leader_epoch: LeaderEpoch::from_sentinel(fields.i32()?)?,
         log_start_offset: fields.offset()?,

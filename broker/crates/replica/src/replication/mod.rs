@@ -283,7 +283,7 @@ impl ReplicationContext {
     fn name_of(&self, id: TopicPartition) -> String {
         let image = self.image.borrow();
         let topic = image.topic_by_id(id.topic_id);
-        topic.map_or_else(|| id.to_string(), |it| it.partition_folder(id.partition))
+        topic.map_or_else(|| id.to_string(), |it| it.partition_dir_name(id.partition))
     }
 
     async fn until_closing<T>(&self, work: impl Future<Output = T>) -> Option<T> {

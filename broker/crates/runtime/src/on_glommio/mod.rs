@@ -21,7 +21,7 @@ pub(super) use interrupt::interrupt_until;
 pub(super) use socket::{Acceptor, Socket};
 
 use super::executor::ExecutorOptions;
-use super::task::pend_once;
+use super::task::yield_to_ready_tasks;
 
 /// Runs a future, and the tasks that it spawns, on this thread until it ends.
 pub(super) fn run<T>(options: &ExecutorOptions, root: impl Future<Output = T>) -> io::Result<T> {
@@ -45,7 +45,7 @@ pub(super) fn run<T>(options: &ExecutorOptions, root: impl Future<Output = T>) -
 pub(super) fn spawn<T: 'static>(future: impl Future<Output = T> + 'static) -> Task<T> {
     glommio::spawn_local(async move {
         // glommio polls a new task at once, which turns a `RefCell` borrowed by the caller into a panic.
-        pend_once().await;
+        yield_to_ready_tasks().await;
         future.await
     })
 }

@@ -168,10 +168,7 @@ impl Directory {
         blocking(move || list_directory(&path)).await
     }
 
-    pub(crate) async fn list_folders(
-        &self,
-        dirs: Vec<PathBuf>,
-    ) -> Vec<io::Result<Vec<DirEntry>>> {
+    pub(crate) async fn list_folders(&self, dirs: Vec<PathBuf>) -> Vec<io::Result<Vec<DirEntry>>> {
         self.map_blocking(dirs, |root, dir| {
             let dir = root.join(dir);
             list_directory(&dir).map_err(|error| at("list", &dir, &error))
@@ -179,11 +176,7 @@ impl Directory {
         .await
     }
 
-    pub(crate) async fn check_movable(
-        &self,
-        dirs: Vec<PathBuf>,
-        to: &Path,
-    ) -> Vec<io::Result<()>> {
+    pub(crate) async fn check_movable(&self, dirs: Vec<PathBuf>, to: &Path) -> Vec<io::Result<()>> {
         let to = self.path(to);
         self.map_blocking(dirs, move |root, dir| {
             let dir = root.join(dir);

@@ -15,8 +15,8 @@ use futures_util::future::join_all;
 
 use crate::testing::launch_for_test;
 use crate::{
-    BLOCK, BufferPool, Connection, ExecutorOptions, OpenMode, Storage, launch_shard, now,
-    pend_once, remote, sleep, spawn, timeout, yield_now,
+    BLOCK, BufferPool, Connection, ExecutorOptions, OpenMode, Storage, launch_shard, now, remote,
+    sleep, spawn, timeout, yield_now, yield_to_ready_tasks,
 };
 
 /// A connection of this executor, and its peer.
@@ -53,7 +53,7 @@ fn a_task_that_is_always_ready_holds_up_neither_timers_nor_sockets() {
     let shard = launch_for_test(|| async {
         let _busy = spawn(async {
             loop {
-                pend_once().await;
+                yield_to_ready_tasks().await;
             }
         });
         let (mut connection, peer) = pair().await;

@@ -23,7 +23,7 @@ use super::parked::{ParkedHeartbeat, ParkedHeartbeats};
 use super::request::{DeferredResponse, Reply, Request};
 use super::transactions::TransactionAppends;
 use crate::coordinator_log::{
-    CoordinatorWriter, EventReceiver, Rejectable, ServeExit, unavailable, encode_error,
+    CoordinatorWriter, EventReceiver, Rejectable, ServeExit, encode_error, unavailable,
 };
 
 #[allow(
@@ -220,7 +220,9 @@ impl EventLoop<'_> {
             return Ok(());
         }
         let (changes_membership, producer) = (command.changes_membership(), command.producer());
-        let decision = self.machine.handle(group_id, command, &request_context(topics));
+        let decision = self
+            .machine
+            .handle(group_id, command, &request_context(topics));
         if changes_membership && !decision.records.is_empty() {
             self.parked.mark_changed(group_id);
         }
@@ -231,9 +233,7 @@ impl EventLoop<'_> {
                 self.transactions.add_offsets(producer, offsets, reply)?;
             }
             (Ok(Response::Deferred(token)), _) => drop(self.waiting.insert(token, reply)),
-            (result, _) => self
-                .writer
-                .defer(DeferredResponse::Command(reply, result)),
+            (result, _) => self.writer.defer(DeferredResponse::Command(reply, result)),
         }
         self.hold_released();
         self.stage(&decision.records, Cause::Client)
@@ -243,8 +243,7 @@ impl EventLoop<'_> {
     fn hold_released(&mut self) {
         for (token, result) in self.machine.take_released() {
             if let Some(reply) = self.waiting.remove(&token) {
-                self.writer
-                    .defer(DeferredResponse::Command(reply, result));
+                self.writer.defer(DeferredResponse::Command(reply, result));
             }
         }
     }

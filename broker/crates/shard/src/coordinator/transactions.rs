@@ -15,11 +15,11 @@ use corelog_protocol::record::coordinator_batch;
 use corelog_protocol::{ErrorCode, ProducerId, TransactionOutcome};
 use corelog_replica::partition::SubmittedProduce;
 use corelog_runtime::now;
-use corelog_types::{ApiError, Marker, ProducerIdAndEpoch, Protocol, Sender};
+use corelog_types::{ApiError, Marker, ProducerIdAndEpoch, Sender, TransactionVersion};
 
 use super::CoordinatorContext;
 use super::request::Reply;
-use crate::coordinator_log::{Batch, append_of, not_recorded, encode_error};
+use crate::coordinator_log::{Batch, append_of, encode_error, not_recorded};
 
 /// The current iteration's transactional offsets and markers, in order.
 pub(super) struct TransactionAppends {
@@ -62,11 +62,11 @@ impl TransactionAppends {
             ));
         }
         match sender.protocol {
-            Protocol::V1 => {
+            TransactionVersion::V1 => {
                 let mut connections = context.connections.borrow_mut();
                 connections.admit(producer, sender.connected, now())
             }
-            Protocol::V2 => Ok(()),
+            TransactionVersion::V2 => Ok(()),
         }
     }
 

@@ -128,7 +128,7 @@ impl Router {
                 format!("topic {name} cannot be created: {reason}"),
             )
         };
-        match self.control(command).await {
+        match self.send_to_controller(command).await {
             Ok(command::Outcome::CreateTopics(created)) => match created.into_iter().next() {
                 // Another shard or broker was faster.
                 Some(Err(error)) if error.code == ErrorCode::TopicAlreadyExists => Ok(()),

@@ -116,7 +116,7 @@ impl<H: Deferred> CoordinatorWriter<H> {
     /// Fails the deferred responses, whose results may never become durable. Returns the error to
     /// use for all other pending requests.
     pub(super) fn fail_pending(self, cause: &ApiError) -> ApiError {
-        if self.partition.leads_in() == Some(self.epoch) {
+        if self.partition.epoch_if_leader() == Some(self.epoch) {
             tracing::warn!(
                 partition = %self.id,
                 "reloading the coordinator after a failed write: {}",

@@ -69,7 +69,7 @@ pub(crate) async fn replay<E: Display>(
             .map_err(|Elapsed| LoadError::Uncommitted)?
             .map_err(LoadError::Read)?;
     }
-    let marks = partition.marks();
+    let marks = partition.offsets();
     let (mut offset, mut entries) = (marks.log_start_offset, 0);
     while offset < marks.high_watermark {
         let outcome = partition.fetch(command(id, offset)).await;

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use corelog_replica::partition::Verification;
 use corelog_runtime::spawn;
 use corelog_types::{
-    ApiError, ProducerIdAndEpoch, Protocol, Sender, TopicPartition, TransactionalId,
+    ApiError, ProducerIdAndEpoch, Sender, TopicPartition, TransactionVersion, TransactionalId,
 };
 
 use super::calls::CoordinatorOperation;
@@ -22,8 +22,8 @@ pub(crate) async fn serve_verifications(router: Router) {
             BTreeMap::new();
         for request in router.shard.coordinators.verification_queue().take().await {
             match request.sender.protocol {
-                Protocol::V1 => spawn(verify(router.clone(), request)).detach(),
-                Protocol::V2 => {
+                TransactionVersion::V1 => spawn(verify(router.clone(), request)).detach(),
+                TransactionVersion::V2 => {
                     let id = request.sender.transactional_id.clone();
                     let requests = by_transaction.entry((id, request.producer)).or_default();
                     requests.push(request);
@@ -31,13 +31,7 @@ pub(crate) async fn serve_verifications(router: Router) {
             }
         }
         for ((id, producer), requests) in by_transaction {
-            spawn(add_to_transaction(
-                router.clone(),
-                id,
-                producer,
-                requests,
-            ))
-            .detach();
+            spawn(add_to_transaction(router.clone(), id, producer, requests)).detach();
         }
     }
 }
@@ -49,7 +43,7 @@ async fn verify(router: Router, request: Verification) {
     let response = router
         .call_coordinator(id, request.producer, operation)
         .await;
-    request.answer(&response);
+    request.respond(&response);
 }
 
 async fn add_to_transaction(
@@ -58,15 +52,11 @@ async fn add_to_transaction(
     producer: ProducerIdAndEpoch,
     requests: Vec<Verification>,
 ) {
-    let operation = CoordinatorOperation::AddPartitions(
-        requests
-            .iter()
-            .map(|it| it.topic_partition)
-            .collect(),
-    );
+    let operation =
+        CoordinatorOperation::AddPartitions(requests.iter().map(|it| it.topic_partition).collect());
     let response = router.call_coordinator(id, producer, operation).await;
     for request in requests {
-        request.answer(&response);
+        request.respond(&response);
     }
 }
 

@@ -18,7 +18,7 @@ use corelog_peer::{Call, LinkError, Reply, Request};
 use corelog_protocol::{ErrorCode, RouteHint};
 use corelog_runtime::now;
 use corelog_types::{
-    ApiError, Marker, ProducerIdAndEpoch, Protocol, TopicPartition, TransactionalId,
+    ApiError, Marker, ProducerIdAndEpoch, TopicPartition, TransactionVersion, TransactionalId,
 };
 use futures_util::future::{Either, select};
 use serde::{Deserialize, Serialize};
@@ -119,7 +119,7 @@ impl CoordinatorOperation {
             Self::AddPartitions(partitions) => Command::AddPartitions {
                 producer,
                 partitions,
-                protocol: Protocol::V2,
+                protocol: TransactionVersion::V2,
                 // Only V1 uses it.
                 connected: now(),
             },

@@ -102,7 +102,7 @@ impl Router {
         let image = self.image();
         let topic = image.topic_by_id(partition.topic_id);
         tracing::warn!(
-            partition = topic.map(|topic| topic.partition_folder(partition.partition)),
+            partition = topic.map(|topic| topic.partition_dir_name(partition.partition)),
             "the transaction of {producer}, open since offset {since}, was hanging and is aborted"
         );
         Ok(())

@@ -121,7 +121,13 @@ impl Router {
         scope: Scope,
         passes: impl Fn(&Description) -> bool,
     ) -> TransactionListing {
-        let _guard = self.shard.coordinators.transactions().listing.acquire(1).await;
+        let _guard = self
+            .shard
+            .coordinators
+            .transactions()
+            .listing
+            .acquire(1)
+            .await;
         let mut listing = TransactionListing::default();
         for shard in (0..self.shards()).map(ShardId::new) {
             let TransactionListing {

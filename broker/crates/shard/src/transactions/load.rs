@@ -20,10 +20,7 @@ pub(super) async fn load(
     let started = now();
     let id = context.id;
     let mut values = BTreeMap::new();
-    let records = replay(id, &context.partition, |entry| {
-        apply(entry, &mut values)
-    })
-    .await?;
+    let records = replay(id, &context.partition, |entry| apply(entry, &mut values)).await?;
 
     let gone = || ApiError::new(ErrorCode::NotCoordinator, "the partition is gone");
     let shard = context.shard.upgrade();
@@ -31,7 +28,11 @@ pub(super) async fn load(
     let image = shard.image();
     let coordinators = shard.max_transaction_coordinators(&image);
     let load = LoadedState {
-        config: shard.coordinators.transactions().config.per_coordinator(coordinators),
+        config: shard
+            .coordinators
+            .transactions()
+            .config
+            .per_coordinator(coordinators),
         epoch: context.epoch,
         values,
         is_reload: has_served || context.has_predecessor,

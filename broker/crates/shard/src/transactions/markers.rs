@@ -204,8 +204,19 @@ async fn attempt(
     let results = match to {
         Destination::Local(shard) => {
             let (id, epoch) = coordinator_log;
-            let is_replicated = partition_image(id, &router.image()).is_some_and(|it| it.replicas.len() > 1);
-            let round = is_replicated.then(|| (id, router.shard.coordinators.transactions().rounds.current(epoch)));
+            let is_replicated =
+                partition_image(id, &router.image()).is_some_and(|it| it.replicas.len() > 1);
+            let round = is_replicated.then(|| {
+                (
+                    id,
+                    router
+                        .shard
+                        .coordinators
+                        .transactions()
+                        .rounds
+                        .current(epoch),
+                )
+            });
             Ok(router.write_txn_markers_local(round, shard, markers).await)
         }
         Destination::Remote(broker, shard) => {

@@ -172,30 +172,34 @@ impl ShardState {
     pub(super) fn start_transaction_coordinators(self: &Rc<Self>) {
         let image = self.image();
         let topic = image.topic(TRANSACTIONS_TOPIC).filter(|it| it.internal);
-        self.coordinators.transactions()
+        self.coordinators
+            .transactions()
             .registry
             .set_topic_id(topic.map(|topic| topic.id));
         for id in self.transaction_log_partitions(&image) {
             let Some((partition, epoch)) = self.replicas.led(id) else {
                 continue;
             };
-            self.coordinators.transactions().registry.start_if_absent(id, || {
-                let stats = Rc::default();
-                let context = CoordinatorContext {
-                    shard: Rc::downgrade(self),
-                    id,
-                    epoch,
-                    has_predecessor: self.coordinators.transactions().has_stopped_any.get(),
-                    partition: Rc::clone(&partition),
-                    stats: Rc::clone(&stats),
-                };
-                let event_queue = EventQueue::start(|requests| serve::run(context, requests));
-                TransactionCoordinator {
-                    event_queue,
-                    partition,
-                    stats,
-                }
-            });
+            self.coordinators
+                .transactions()
+                .registry
+                .start_if_absent(id, || {
+                    let stats = Rc::default();
+                    let context = CoordinatorContext {
+                        shard: Rc::downgrade(self),
+                        id,
+                        epoch,
+                        has_predecessor: self.coordinators.transactions().has_stopped_any.get(),
+                        partition: Rc::clone(&partition),
+                        stats: Rc::clone(&stats),
+                    };
+                    let event_queue = EventQueue::start(|requests| serve::run(context, requests));
+                    TransactionCoordinator {
+                        event_queue,
+                        partition,
+                        stats,
+                    }
+                });
         }
     }
 
@@ -229,7 +233,9 @@ impl ShardState {
     /// ones.
     fn transaction_log_partitions(&self, image: &MetadataImage) -> Vec<TopicPartition> {
         let topic = image.topic(TRANSACTIONS_TOPIC).filter(|it| it.internal);
-        let owned = topic.into_iter().flat_map(|it| self.ownership().partitions(it));
+        let owned = topic
+            .into_iter()
+            .flat_map(|it| self.ownership().partitions(it));
         let here = owned.filter(|it| it.state().leader.is_none_or(|it| it == self.broker_id()));
         here.map(|owned| owned.id).collect()
     }
@@ -238,7 +244,11 @@ impl ShardState {
         &self,
         coordinator_log: TopicPartition,
     ) -> Result<Rc<TransactionCoordinator>, ApiError> {
-        let found = self.coordinators.transactions().registry.get(coordinator_log);
+        let found = self
+            .coordinators
+            .transactions()
+            .registry
+            .get(coordinator_log);
         found.ok_or_else(|| self.no_coordinator(coordinator_log))
     }
 }

@@ -110,7 +110,10 @@ impl MarkerRounds {
     }
 }
 
-pub(super) fn partition_image(id: TopicPartition, image: &MetadataImage) -> Option<&PartitionImage> {
+pub(super) fn partition_image(
+    id: TopicPartition,
+    image: &MetadataImage,
+) -> Option<&PartitionImage> {
     image.topic_by_id(id.topic_id)?.partition(id.partition)
 }
 

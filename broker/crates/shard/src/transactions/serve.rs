@@ -72,11 +72,9 @@ pub(super) async fn run(context: CoordinatorContext, requests: EventReceiver<Req
     let load = async || load(&context, has_served.get()).await;
     let serve = async |machine, requests: &mut EventReceiver<Request>| {
         has_served.set(true);
-        let (shard, partition_and_epoch) = (
-            context.shard.upgrade(),
-            (context.id, context.epoch),
-        );
-        let Some(markers) = shard.map(|shard| MarkerSender::new(partition_and_epoch, &shard)) else {
+        let (shard, partition_and_epoch) = (context.shard.upgrade(), (context.id, context.epoch));
+        let Some(markers) = shard.map(|shard| MarkerSender::new(partition_and_epoch, &shard))
+        else {
             return ServeExit::Closed;
         };
         let serving = EventLoop {
@@ -155,8 +153,7 @@ impl EventLoop<'_> {
     ) -> Result<(), ApiError> {
         self.decide(event, requests, &router.shard);
         for (reply, result) in self.machine.take_responses() {
-            self.writer
-                .defer(DeferredResponse::Command(reply, result));
+            self.writer.defer(DeferredResponse::Command(reply, result));
         }
         let records = self.machine.take_records(now());
         self.write(&records)?;
@@ -211,7 +208,9 @@ impl EventLoop<'_> {
 
     fn handle_request(&mut self, request: Request, context: RequestContext<'_>) {
         match request {
-            Request::Command(id, command, reply) => self.machine.handle(id, command, reply, context),
+            Request::Command(id, command, reply) => {
+                self.machine.handle(id, command, reply, context)
+            }
             Request::List(scope, reply) => self
                 .writer
                 .defer(DeferredResponse::List(reply, self.machine.list(scope))),
@@ -235,7 +234,8 @@ impl EventLoop<'_> {
             rejected_ids,
         } = self.machine.take_stats();
         shard
-            .coordinators.transactions()
+            .coordinators
+            .transactions()
             .id_limit_log
             .note(evicted_ids, rejected_ids);
         let metrics = &shard.metrics;
@@ -260,7 +260,11 @@ impl EventLoop<'_> {
     }
 
     /// Fails all pending requests, and delays the reload until no marker is in flight.
-    async fn fail_pending(self, cause: &ApiError, requests: &mut EventReceiver<Request>) -> ServeExit {
+    async fn fail_pending(
+        self,
+        cause: &ApiError,
+        requests: &mut EventReceiver<Request>,
+    ) -> ServeExit {
         let rejection = self.writer.fail_pending(cause);
         for reply in self.machine.into_replies() {
             let _ = reply.send(Err(rejection.clone()));

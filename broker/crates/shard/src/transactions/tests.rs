@@ -34,7 +34,7 @@ use corelog_runtime::{
     BufferPool, Mesh, Progress, SimulatedDisk, Simulator, Storage, now, sleep, unix_millis,
 };
 use corelog_types::{
-    ApiError, ProducerIdAndEpoch, Protocol, Sender, TopicPartition, TransactionalId,
+    ApiError, ProducerIdAndEpoch, Sender, TopicPartition, TransactionVersion, TransactionalId,
 };
 use futures_util::future::join_all;
 use rand::rngs::StdRng;
@@ -114,7 +114,7 @@ impl Broker {
                 };
                 known
                     .partitions
-                    .insert(id, topic.partition_folder(partition));
+                    .insert(id, topic.partition_dir_name(partition));
             }
         }
         let recovered = recover(&storage, &known).await.unwrap();
@@ -148,10 +148,14 @@ impl Broker {
             offsets_topic: OffsetsTopicOptions::from(&BrokerConfig::default()),
             transactions,
         });
-        shard.0.coordinators.producer_ids().set_block(ProducerIdBlock {
-            first: ProducerId::new(restarts * 1000),
-            left: 1000,
-        });
+        shard
+            .0
+            .coordinators
+            .producer_ids()
+            .set_block(ProducerIdBlock {
+                first: ProducerId::new(restarts * 1000),
+                left: 1000,
+            });
         let image = Arc::new(image);
         let progress = Progress::default();
         shard.open_partitions(image, &recovered, &progress).await;
@@ -193,7 +197,7 @@ impl Broker {
         let add_to_transaction = Command::AddPartitions {
             producer,
             partitions: BOTH.to_vec(),
-            protocol: Protocol::V2,
+            protocol: TransactionVersion::V2,
             connected: now(),
         };
         self.ask(id, add_to_transaction).await
@@ -204,7 +208,7 @@ impl Broker {
         let produces = BOTH.map(|partition| {
             let sender = Sender {
                 transactional_id: TransactionalId::try_from(id).unwrap(),
-                protocol: Protocol::V2,
+                protocol: TransactionVersion::V2,
                 connected: now(),
             };
             let command = append_of(partition, None, batch_of(key, Some(producer)));
@@ -224,7 +228,7 @@ impl Broker {
         let end = Command::End {
             producer,
             outcome,
-            protocol: Protocol::V2,
+            protocol: TransactionVersion::V2,
             connected: now(),
         };
         self.ask_for_producer(id, end).await
@@ -270,7 +274,7 @@ impl Broker {
 
     fn records_in_coordinator_log(&self) -> i64 {
         let coordinator_log = local(&self.shard.0, COORDINATOR_LOG).unwrap();
-        coordinator_log.marks().high_watermark.get()
+        coordinator_log.offsets().high_watermark.get()
     }
 
     fn gauge(&self, name: &str) -> u64 {

@@ -91,7 +91,8 @@ impl ShardState {
         markers: Vec<(TopicPartition, Marker)>,
     ) -> Vec<Result<(), ApiError>> {
         let admit = |(coordinator_log, round)| {
-            self.coordinators.transactions()
+            self.coordinators
+                .transactions()
                 .rounds
                 .admit(coordinator_log, round, &self.image())
         };
@@ -114,13 +115,15 @@ impl ShardState {
         let written = match local(self, id) {
             // Go through the group coordinator, which must see the marker in order with its offset
             // commits.
-            Ok(_) if self.coordinators.groups().is_offsets_topic(id.topic_id) => match self.coordinators.groups().get(id) {
-                Some(coordinator) => coordinator.end_transaction(marker).await,
-                None => Err(ApiError::new(
-                    ErrorCode::CoordinatorNotAvailable,
-                    "the coordinator of the partition's groups is starting",
-                )),
-            },
+            Ok(_) if self.coordinators.groups().is_offsets_topic(id.topic_id) => {
+                match self.coordinators.groups().get(id) {
+                    Some(coordinator) => coordinator.end_transaction(marker).await,
+                    None => Err(ApiError::new(
+                        ErrorCode::CoordinatorNotAvailable,
+                        "the coordinator of the partition's groups is starting",
+                    )),
+                }
+            }
             Ok(partition) => partition.end_transaction(marker).await.result.map(drop),
             Err(rejection) => Err(rejection),
         };

@@ -173,7 +173,9 @@ impl Cluster {
         let list = self.list_of(node);
         let mut config = self.plan.config(node, server.machine.address(), &list);
         let hooks = self.overrides.get().map(|it| it.apply(self, &mut config));
-        server.hooks.replace(hooks.as_ref().map_or_else(Weak::new, Rc::downgrade));
+        server
+            .hooks
+            .replace(hooks.as_ref().map_or_else(Weak::new, Rc::downgrade));
         let process = Process {
             machine: server.machine.clone(),
             config,

@@ -61,7 +61,8 @@ impl ShardHooks for Hooks {
     fn before_log(&self, recovered: &Recovered, options: &mut LogOptions, pool: &mut BufferPool) {
         // These workloads inject no corruption.
         if let Some(suspect) = recovered.suspects.first() {
-            self.cluster.fail(format!("a partition is suspect: {suspect:?}"));
+            self.cluster
+                .fail(format!("a partition is suspect: {suspect:?}"));
         }
         *options = log_options();
         *pool = BufferPool::new(8 << 20);

@@ -62,7 +62,9 @@ pub(super) fn run_scenario(
     plan: fn() -> Plan,
     scenario: Scenario,
 ) -> Result<RunReport, String> {
-    simulate(seed, plan, |cluster| Box::pin(run_and_verify(cluster, scenario)))
+    simulate(seed, plan, |cluster| {
+        Box::pin(run_and_verify(cluster, scenario))
+    })
 }
 
 /// Runs `test` on a cluster whose nodes have not started. An error describes the violation or

@@ -65,7 +65,10 @@ pub(super) async fn run_process(cluster: Rc<Cluster>, id: BrokerId) {
         runs_housekeeping: Cell::new(true),
         shard_log,
     });
-    cluster.broker(id).process.replace(Some(Rc::clone(&process)));
+    cluster
+        .broker(id)
+        .process
+        .replace(Some(Rc::clone(&process)));
     let (cluster, process) = (&cluster, &process);
     let feed = async {
         while let Some(wire) = dials.recv().await {
@@ -75,7 +78,7 @@ pub(super) async fn run_process(cluster: Rc<Cluster>, id: BrokerId) {
     let add_to_transaction = async {
         loop {
             for request in process.verification_queue.take().await {
-                request.answer(&Ok(()));
+                request.respond(&Ok(()));
             }
         }
     };
@@ -133,7 +136,9 @@ async fn open(
     .await?;
     let config = LogConfig::from(&cluster.plan.config);
     let start = recovered.partitions.get(&ID).cloned();
-    let log = shard_log.open_partition(ID, DIRECTORY, config, start).await?;
+    let log = shard_log
+        .open_partition(ID, DIRECTORY, config, start)
+        .await?;
     Ok((shard_log, log))
 }
 
@@ -164,7 +169,7 @@ async fn review(cluster: &Cluster, process: &BrokerProcess) {
         wait_up_to(10).await;
         let is_lost = cluster.broker(process.id).is_metadata_stalled.get() || one_in(4);
         if !is_lost && !cluster.control(|it| it.change(&change)) {
-            process.partition.in_sync_change_refused(&change);
+            process.partition.isr_change_rejected(&change);
         }
     }
 }
@@ -176,7 +181,7 @@ async fn run_housekeeping(cluster: &Cluster, process: &BrokerProcess) {
             cluster.fail(format!("retention on broker {}: {rejection:?}", process.id));
         }
         if cluster.plan.compacts && !cluster.is_healing.get() {
-            let readable = |_| Some(process.partition.marks().last_stable_offset);
+            let readable = |_| Some(process.partition.offsets().last_stable_offset);
             if let Err(error) = process.shard_log.compact_next(readable).await {
                 cluster.fail(format!("compaction on broker {}: {error}", process.id));
             }

@@ -14,7 +14,7 @@ use corelog_replica::partition::{
     Batches, DeleteRecordsCommand, Origin, ProduceCommand, ProduceOutcome, TransactionContext,
 };
 use corelog_runtime::{now, unix_millis};
-use corelog_types::{Marker, ProducerIdAndEpoch, Protocol, Sender};
+use corelog_types::{Marker, ProducerIdAndEpoch, Sender, TransactionVersion};
 
 use super::broker::BrokerProcess;
 use super::model::{Coverage, Record};
@@ -63,7 +63,8 @@ pub(super) async fn produce_in_transactions(cluster: &Cluster) {
             leader_epoch: None,
         };
         let end = move |process: Rc<BrokerProcess>| process.partition.end_transaction(marker);
-        while call(cluster, end).await.is_none_or(|it| it.result.is_err()) && !cluster.has_failed() {
+        while call(cluster, end).await.is_none_or(|it| it.result.is_err()) && !cluster.has_failed()
+        {
             wait_up_to(10).await;
         }
         wait_up_to(30).await;
@@ -73,7 +74,7 @@ pub(super) async fn produce_in_transactions(cluster: &Cluster) {
 pub(super) async fn delete_records(cluster: &Cluster) {
     while cluster.plan.deletes && !cluster.is_healing.get() {
         let delete = async |process: Rc<BrokerProcess>| {
-            let end = process.partition.marks().high_watermark.get();
+            let end = process.partition.offsets().high_watermark.get();
             let below = Offset::new((end - draw(0..30) as i64).max(0));
             let command = DeleteRecordsCommand {
                 topic_partition: ID,
@@ -149,7 +150,7 @@ async fn attempt(
         };
         let sender = Sender {
             transactional_id: "id".try_into().unwrap(),
-            protocol: Protocol::V1,
+            protocol: TransactionVersion::V1,
             connected: now(),
         };
         let verification_queue = Rc::clone(&process.verification_queue);
@@ -174,7 +175,7 @@ async fn call<F: Future<Output: 'static> + 'static>(
     let (any, leader) = (cluster.any_broker(), cluster.metadata.borrow().leader);
     let claims_to_lead = cluster
         .process(any)
-        .is_some_and(|it| it.partition.leads_in().is_some());
+        .is_some_and(|it| it.partition.epoch_if_leader().is_some());
     let target = leader
         .filter(|_| !claims_to_lead && !one_in(20))
         .unwrap_or(any);

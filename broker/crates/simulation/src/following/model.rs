@@ -189,12 +189,12 @@ impl Cluster {
     /// Checks a replica's offsets, and its newly committed records, on every change.
     pub(super) async fn watch(&self, process: &BrokerProcess) {
         let partition = &process.partition;
-        if partition.marks().high_watermark > process.log.log_start_offset() {
+        if partition.offsets().high_watermark > process.log.log_start_offset() {
             self.saw(Coverage::HighWatermarkKept);
         }
         let check_offsets = async {
             loop {
-                let changed = partition.news();
+                let changed = partition.changed();
                 self.check_marks(process);
                 changed.await;
             }
@@ -205,8 +205,8 @@ impl Cluster {
                 return;
             }
             loop {
-                let changed = partition.news();
-                let until = partition.marks().high_watermark;
+                let changed = partition.changed();
+                let until = partition.offsets().high_watermark;
                 let bytes = read(&process.log, from, until).await;
                 // The records may be gone if the log was reset meanwhile.
                 self.check_committed(&bytes.unwrap_or_default(), until);
@@ -218,10 +218,10 @@ impl Cluster {
     }
 
     pub(super) fn check_marks(&self, process: &BrokerProcess) {
-        let marks = process.partition.marks();
+        let marks = process.partition.offsets();
         self.check(|model| {
             let (start, end) = (marks.log_start_offset.get(), marks.high_watermark.get());
-            if process.partition.leads_in().is_some() {
+            if process.partition.epoch_if_leader().is_some() {
                 model.high_watermark = model.high_watermark.max(end);
             }
             model.log_start = model.log_start.max(start);
@@ -238,7 +238,10 @@ impl Cluster {
 
     pub(super) fn check_holders(&self) {
         let metadata = self.metadata.borrow();
-        for process in metadata.complete_replicas().filter_map(|id| self.process(id)) {
+        for process in metadata
+            .complete_replicas()
+            .filter_map(|id| self.process(id))
+        {
             let start = process.log.log_start_offset().get();
             let end = process.log.end_offset_at(self.plan.config.durability).get();
             self.check(|model| match start >= model.deleted_below && end >= model.high_watermark {

@@ -167,7 +167,7 @@ async fn converge(cluster: &Cluster) {
         let end = leader.log.log_end_offset();
         let is_there = |id: &BrokerId| {
             cluster.process(*id).is_some_and(|process| {
-                let marks = process.partition.marks();
+                let marks = process.partition.offsets();
                 // An unclean election may cost a transaction its marker.
                 let is_stable = marks.last_stable_offset == end || cluster.plan.is_unclean;
                 let is_busy = cluster.is_healing.get() && process.runs_housekeeping.get();
@@ -251,9 +251,12 @@ async fn whole_log(cluster: &Cluster, id: BrokerId, from: Offset) -> Vec<u8> {
 }
 
 fn describe(cluster: &Cluster) -> String {
-    let processes = cluster.brokers.iter().filter_map(|it| cluster.process(it.id));
+    let processes = cluster
+        .brokers
+        .iter()
+        .filter_map(|it| cluster.process(it.id));
     let replicas = processes.map(|process| {
-        let (marks, end) = (process.partition.marks(), process.log.log_end_offset());
+        let (marks, end) = (process.partition.offsets(), process.log.log_end_offset());
         let (reached, is_writing) = (process.partition.reached(), process.partition.is_writing());
         let epochs = process.log.with_epochs(<[_]>::to_vec);
         format!(

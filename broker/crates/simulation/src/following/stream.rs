@@ -73,7 +73,7 @@ async fn copy(
             .await
             .ok()?;
         let step = receive(cluster, &mut from_leader, [follower, leader]).await?;
-        if let FollowerCommand::Obey(divergence) = &step {
+        if let FollowerCommand::ApplyDivergenceCheck(divergence) = &step {
             cluster.saw(match divergence.finding {
                 Divergence::Agreed => Coverage::Agreement,
                 Divergence::Diverged { .. } if std::mem::replace(&mut has_cut, true) => {
@@ -99,7 +99,7 @@ async fn copy(
     let report = async {
         let mut last_sent = None;
         loop {
-            let changed = partition.news();
+            let changed = partition.changed();
             let reached = partition.reached().filter(|it| it.leader_epoch == epoch)?;
             if last_sent.replace(reached) != Some(reached) {
                 to_leader
@@ -150,8 +150,13 @@ pub(super) async fn feed(
         else {
             return None;
         };
-        let divergence = partition.judge(follower, broker_epoch, &position).ok()?;
-        steps.send(FollowerCommand::Obey(divergence)).await.ok()?;
+        let divergence = partition
+            .check_divergence(follower, broker_epoch, &position)
+            .ok()?;
+        steps
+            .send(FollowerCommand::ApplyDivergenceCheck(divergence))
+            .await
+            .ok()?;
         if divergence.finding == Divergence::Agreed {
             break position.reached;
         }
@@ -160,15 +165,15 @@ pub(super) async fn feed(
         while let FollowerMessage::FollowerOffsets(reached) =
             receive(&cluster, &mut from_follower, ends).await?
         {
-            partition.follower_reached(follower, reached).ok()?;
+            partition.update_follower_offsets(follower, reached).ok()?;
         }
         Some(())
     };
     let send = async {
         let (mut from, mut last_sent) = (agreed.log_end_offset, None);
         loop {
-            let changed = partition.news();
-            let replica_batch = partition.share(
+            let changed = partition.changed();
+            let replica_batch = partition.read_for_follower(
                 follower,
                 agreed.leader_epoch,
                 from,
@@ -176,7 +181,8 @@ pub(super) async fn feed(
             );
             let replica_batch = replica_batch.await.ok()?.map(|read| read.to_bytes());
             let marks = Some((replica_batch.high_watermark, replica_batch.urgent_fields()));
-            if std::mem::replace(&mut last_sent, marks) == marks && replica_batch.batches.is_empty() {
+            if std::mem::replace(&mut last_sent, marks) == marks && replica_batch.batches.is_empty()
+            {
                 changed.await;
                 continue;
             }
@@ -190,10 +196,16 @@ pub(super) async fn feed(
                     batches
                 }
             });
-            steps.send(FollowerCommand::Take(replica_batch)).await.ok()?;
+            steps
+                .send(FollowerCommand::Append(replica_batch))
+                .await
+                .ok()?;
         }
     };
-    select(pin!(receive_offsets), pin!(send)).await.factor_first().0
+    select(pin!(receive_offsets), pin!(send))
+        .await
+        .factor_first()
+        .0
 }
 
 async fn receive<T>(

@@ -136,5 +136,8 @@ fn the_level_rises_only_when_every_node_knows_it_and_never_falls() {
 #[test]
 fn a_broker_of_the_previous_version_does_not_register_at_level_2() {
     let rejection_of = register(&Fixture::of(1).image, started(2, 1), None);
-    assert_eq!(rejection_of, Err(RegistrationError::LevelUnknown { level: 2 }));
+    assert_eq!(
+        rejection_of,
+        Err(RegistrationError::LevelUnknown { level: 2 })
+    );
 }

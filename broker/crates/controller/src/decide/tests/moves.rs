@@ -395,7 +395,8 @@ fn a_partition_that_shrinks_lowers_no_minimum_but_its_own() {
 }
 
 #[test]
-fn a_demoted_leader_transfers_leadership_to_a_healthy_replica_or_is_replaced_and_gets_nothing_back() {
+fn a_demoted_leader_transfers_leadership_to_a_healthy_replica_or_is_replaced_and_gets_nothing_back()
+{
     let after = |avoided: &[i32], is_forced| {
         let mut fixture = Fixture::on(&[1, 2, 3], &[]);
         let demotion = Demotion {

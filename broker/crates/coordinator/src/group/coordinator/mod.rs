@@ -158,7 +158,13 @@ impl Coordinator {
     ) -> Decision {
         let (mut records, mut in_transaction) = (Vec::new(), Vec::new());
         let producer = command.producer();
-        let result = self.decide(group_id, command, context, &mut records, &mut in_transaction);
+        let result = self.decide(
+            group_id,
+            command,
+            context,
+            &mut records,
+            &mut in_transaction,
+        );
         assert!(
             producer.is_some() || in_transaction.is_empty(),
             "transactional records have a producer"

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use corelog_protocol::ErrorCode;
 use corelog_protocol::TransactionOutcome::Commit;
-use corelog_types::Protocol::V2;
+use corelog_types::TransactionVersion::V2;
 
 use super::fixture::{A0, Fixture, image_of, partition, the_id};
 use crate::transaction::TransactionConfig;

@@ -4,7 +4,7 @@ use corelog_protocol::ErrorCode::{InvalidTxnState, ProducerFenced, TransactionAb
 use corelog_protocol::TransactionOutcome::{Abort, Commit};
 use corelog_protocol::{ErrorCode, TransactionState};
 use corelog_types::Marker;
-use corelog_types::Protocol::{V1, V2};
+use corelog_types::TransactionVersion::{V1, V2};
 
 use super::fixture::{A0, A1, B0, COORDINATOR_EPOCH, Fixture, identity, partition, the_id};
 use crate::transaction::pending_records::COMPLETE_LINGER;

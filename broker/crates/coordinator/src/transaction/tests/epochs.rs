@@ -3,7 +3,7 @@
 use corelog_protocol::TransactionOutcome::{Abort, Commit};
 use corelog_protocol::{ErrorCode, ProducerEpoch, TransactionState};
 use corelog_types::ProducerIdAndEpoch;
-use corelog_types::Protocol::{V1, V2};
+use corelog_types::TransactionVersion::{V1, V2};
 
 use super::fixture::{A0, Fixture, TIMEOUT, identity};
 use crate::transaction::Response;

@@ -11,7 +11,7 @@ use corelog_protocol::{
     TransactionState,
 };
 use corelog_runtime::{Instant, now};
-use corelog_types::{ProducerIdAndEpoch, Protocol, TopicPartition, TransactionalId};
+use corelog_types::{ProducerIdAndEpoch, TopicPartition, TransactionVersion, TransactionalId};
 
 use crate::transaction::{
     Command, Coordinator, DecidedTransaction, Description, LoadedState, RequestContext, Response,
@@ -120,7 +120,7 @@ impl Fixture {
     }
 
     /// A fixture whose producer has added [`A0`] to its transaction.
-    pub(super) fn ongoing(protocol: Protocol) -> (Self, ProducerIdAndEpoch) {
+    pub(super) fn ongoing(protocol: TransactionVersion) -> (Self, ProducerIdAndEpoch) {
         let mut fixture = Self::new();
         let producer = fixture.init(None).unwrap();
         fixture.add_partitions(producer, &[A0], protocol).unwrap();
@@ -283,7 +283,7 @@ impl Fixture {
         &self,
         producer: ProducerIdAndEpoch,
         partitions: &[TopicPartition],
-        protocol: Protocol,
+        protocol: TransactionVersion,
     ) -> Command {
         Command::AddPartitions {
             producer,
@@ -297,7 +297,7 @@ impl Fixture {
         &self,
         producer: ProducerIdAndEpoch,
         outcome: TransactionOutcome,
-        protocol: Protocol,
+        protocol: TransactionVersion,
     ) -> Command {
         Command::End {
             producer,
@@ -320,7 +320,7 @@ impl Fixture {
         &mut self,
         producer: ProducerIdAndEpoch,
         partitions: &[TopicPartition],
-        protocol: Protocol,
+        protocol: TransactionVersion,
     ) -> Result<(), ErrorCode> {
         let result = self.ask(self.add_partitions_of(producer, partitions, protocol));
         result.map(|response| assert_eq!(response, Response::Done))
@@ -344,7 +344,7 @@ impl Fixture {
         &mut self,
         producer: ProducerIdAndEpoch,
         outcome: TransactionOutcome,
-        protocol: Protocol,
+        protocol: TransactionVersion,
     ) -> Result<ProducerIdAndEpoch, ErrorCode> {
         let result = self.ask(self.end_of(producer, outcome, protocol));
         result.map(producer_of)

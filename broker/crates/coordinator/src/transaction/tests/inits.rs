@@ -3,7 +3,7 @@
 use corelog_protocol::ErrorCode::{InvalidProducerIdMapping, ProducerFenced};
 use corelog_protocol::TransactionOutcome::{Abort, Commit};
 use corelog_protocol::{ErrorCode, TransactionState};
-use corelog_types::Protocol::{V1, V2};
+use corelog_types::TransactionVersion::{V1, V2};
 
 use super::fixture::{A0, Fixture, identity};
 use crate::transaction::{Command, Response};

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use corelog_protocol::TransactionOutcome::Commit;
 use corelog_protocol::{Timestamp, TransactionState};
-use corelog_types::Protocol::{V1, V2};
+use corelog_types::TransactionVersion::{V1, V2};
 
 use super::fixture::{A0, B0, Fixture, TIMEOUT, image_of, partition, the_id};
 use crate::transaction::Scope;

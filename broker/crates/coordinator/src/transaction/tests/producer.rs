@@ -3,7 +3,7 @@
 use corelog_protocol::ErrorCode;
 use corelog_protocol::TransactionOutcome::{self, Abort, Commit};
 use corelog_runtime::Instant;
-use corelog_types::{ProducerIdAndEpoch, Protocol, TopicPartition, TransactionalId};
+use corelog_types::{ProducerIdAndEpoch, TopicPartition, TransactionVersion, TransactionalId};
 use rand::Rng;
 use rand::rngs::StdRng;
 
@@ -14,7 +14,7 @@ pub(super) const TIMEOUT_MS: i32 = 20_000;
 
 pub(super) struct Producer {
     pub id: TransactionalId,
-    protocol: Protocol,
+    protocol: TransactionVersion,
     identity: Option<ProducerIdAndEpoch>,
     pub connected: Instant,
     pub next_request: NextRequest,
@@ -39,7 +39,11 @@ pub(super) enum NextRequest {
 }
 
 impl Producer {
-    pub(super) fn new(id: TransactionalId, protocol: Protocol, connected: Instant) -> Self {
+    pub(super) fn new(
+        id: TransactionalId,
+        protocol: TransactionVersion,
+        connected: Instant,
+    ) -> Self {
         Self {
             id,
             protocol,
@@ -66,7 +70,7 @@ impl Producer {
                 timeout_ms: TIMEOUT_MS,
                 connected,
             },
-            (NextRequest::Write(partition), Protocol::V1) => Command::Verify {
+            (NextRequest::Write(partition), TransactionVersion::V1) => Command::Verify {
                 producer: self.identity?,
                 partition,
             },
@@ -103,13 +107,18 @@ impl Producer {
         }
     }
 
-    pub(super) fn handle_response(&mut self, result: CommandResult, now: Instant, random: &mut StdRng) {
+    pub(super) fn handle_response(
+        &mut self,
+        result: CommandResult,
+        now: Instant,
+        random: &mut StdRng,
+    ) {
         self.request += 1;
         self.is_waiting = false;
         let partition = [A0, A1, B0][random.random_range(0..3)];
         let write = match self.protocol {
-            Protocol::V1 => NextRequest::Add(partition),
-            Protocol::V2 => NextRequest::Write(partition),
+            TransactionVersion::V1 => NextRequest::Add(partition),
+            TransactionVersion::V2 => NextRequest::Write(partition),
         };
         self.next_request = match (result, self.next_request) {
             (Ok(Response::Producer(identity)), next_request) => {
@@ -154,8 +163,8 @@ impl Producer {
     /// How the producer aborts a transaction whose state is uncertain.
     fn way_out(&self) -> NextRequest {
         match self.protocol {
-            Protocol::V1 => NextRequest::Init,
-            Protocol::V2 => NextRequest::End(Abort),
+            TransactionVersion::V1 => NextRequest::Init,
+            TransactionVersion::V2 => NextRequest::End(Abort),
         }
     }
 }

@@ -14,7 +14,9 @@ use corelog_protocol::TransactionOutcome::{self, Commit};
 use corelog_protocol::{ProducerEpoch, ProducerId};
 use corelog_runtime::Instant;
 use corelog_runtime::testing::seeds;
-use corelog_types::{Marker, ProducerIdAndEpoch, Protocol, TopicPartition, TransactionalId};
+use corelog_types::{
+    Marker, ProducerIdAndEpoch, TopicPartition, TransactionVersion, TransactionalId,
+};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
@@ -95,7 +97,8 @@ impl World {
     }
 
     fn start_producer(&mut self, id: &str) {
-        let protocol = [Protocol::V1, Protocol::V2][self.random.random_range(0..2)];
+        let protocol =
+            [TransactionVersion::V1, TransactionVersion::V2][self.random.random_range(0..2)];
         // A standby has connected long ago.
         let connected = self.fixture.now - TIMEOUT.mul_f64(self.random.random());
         let producer = Producer::new(id.try_into().unwrap(), protocol, connected);
@@ -207,7 +210,9 @@ impl World {
         }
         match (request.next_request, request.command) {
             _ if result.is_err() => {}
-            (NextRequest::End(outcome), _) if is_awaited => self.decide(request.transaction, outcome),
+            (NextRequest::End(outcome), _) if is_awaited => {
+                self.decide(request.transaction, outcome)
+            }
             (NextRequest::Write(partition), Command::AddPartitions { producer, .. }) => {
                 self.write(partition, producer, request.transaction);
             }
@@ -347,7 +352,7 @@ fn the_same_holds_where_the_epochs_end() {
 
 #[test]
 fn planted_bugs_are_caught() {
-    for canary in [Canary::LateEndTaken, Canary::EpochNotRaised] {
+    for canary in [Canary::StaleEndTxnAccepted, Canary::EpochNotRaised] {
         plant(Some(canary));
         let caught = (0..200).find(|&seed| catch_unwind(|| run(seed, 0)).is_err());
         plant(None);

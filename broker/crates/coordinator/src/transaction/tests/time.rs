@@ -5,7 +5,7 @@ use std::time::Duration;
 use corelog_protocol::ErrorCode::{InvalidProducerIdMapping, ProducerFenced, TransactionAbortable};
 use corelog_protocol::TransactionOutcome::{Abort, Commit};
 use corelog_protocol::{ErrorCode, TransactionState};
-use corelog_types::Protocol::{V1, V2};
+use corelog_types::TransactionVersion::{V1, V2};
 
 use super::fixture::{A0, B0, Fixture, TIMEOUT, identity};
 use crate::transaction::purgatory::MAX_DELAY;

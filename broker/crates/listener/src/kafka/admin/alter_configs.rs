@@ -172,17 +172,20 @@ async fn execute(
     positions: &[usize],
     results: &mut [Option<ApiError>],
 ) {
-    let errors: Vec<Option<TopicError>> = match call.server().router.control(command).await {
-        Ok(Outcome::AlterTopicConfigs(outcomes)) => outcomes.into_iter().map(Result::err).collect(),
-        Ok(Outcome::AlterSettings(outcomes)) => outcomes.into_iter().map(Result::err).collect(),
-        other => {
-            let rejection = wrong_outcome(other);
-            positions
-                .iter()
-                .for_each(|position| results[*position] = Some(rejection.clone()));
-            return;
-        }
-    };
+    let errors: Vec<Option<TopicError>> =
+        match call.server().router.send_to_controller(command).await {
+            Ok(Outcome::AlterTopicConfigs(outcomes)) => {
+                outcomes.into_iter().map(Result::err).collect()
+            }
+            Ok(Outcome::AlterSettings(outcomes)) => outcomes.into_iter().map(Result::err).collect(),
+            other => {
+                let rejection = wrong_outcome(other);
+                positions
+                    .iter()
+                    .for_each(|position| results[*position] = Some(rejection.clone()));
+                return;
+            }
+        };
     for (position, error) in positions.iter().zip(errors) {
         results[*position] = error.map(rejection);
     }

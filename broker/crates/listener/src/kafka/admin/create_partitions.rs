@@ -23,7 +23,7 @@ pub(in crate::kafka) async fn handle(call: &Call) -> Result<Response, CloseReaso
             topics,
             validate_only: request.validate_only,
         };
-        match router.control(command).await {
+        match router.send_to_controller(command).await {
             Ok(Outcome::CreatePartitions(results)) => Ok(results),
             other => Err(wrong_outcome(other)),
         }

@@ -21,7 +21,10 @@ pub(in crate::kafka) async fn handle(call: &Call) -> Result<Response, CloseReaso
     let items = asked.iter().map(selector).collect();
     let router = &call.server().router;
     let results = execute_valid(items, async |topics| {
-        match router.control(Command::DeleteTopics { topics }).await {
+        match router
+            .send_to_controller(Command::DeleteTopics { topics })
+            .await
+        {
             Ok(Outcome::DeleteTopics(results)) => Ok(results),
             other => Err(wrong_outcome(other)),
         }

@@ -136,7 +136,7 @@ async fn elect(
         unclean: kind == UNCLEAN,
         validate_only: false,
     };
-    match router.control(command).await {
+    match router.send_to_controller(command).await {
         Ok(Outcome::ElectLeaders(results)) => Ok(results),
         other => Err(wrong_outcome(other)),
     }

@@ -96,7 +96,7 @@ pub(in crate::kafka) async fn alter(call: &Call) -> Result<Response, CloseReason
             may_change_factor: request.allow_replication_factor_change,
             validate_only: false,
         };
-        match router.control(command).await {
+        match router.send_to_controller(command).await {
             Ok(Outcome::Reassign(results)) => Ok(results),
             other => Err(wrong_outcome(other)),
         }

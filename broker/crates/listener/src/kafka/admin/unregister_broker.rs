@@ -31,7 +31,7 @@ async fn unregister(call: &Call, node: i32) -> Result<(), ApiError> {
         id,
         abandon_partitions: false,
     };
-    match router.control(command).await {
+    match router.send_to_controller(command).await {
         Ok(Outcome::UnregisterBroker(outcome)) => outcome.map(drop).map_err(rejection),
         other => Err(wrong_outcome(other)),
     }

@@ -28,7 +28,9 @@ use crate::kafka::operations;
 pub(in crate::kafka) async fn heartbeat(call: &Call) -> Result<Response, CloseReason> {
     let request: ConsumerGroupHeartbeatRequest<'_> = call.decode()?;
     let result = match parse_request(call, &request) {
-        Ok((group, heartbeat)) => call_coordinator(call, group, Command::Heartbeat(heartbeat)).await,
+        Ok((group, heartbeat)) => {
+            call_coordinator(call, group, Command::Heartbeat(heartbeat)).await
+        }
         Err(rejection) => Err(rejection),
     };
     Ok(match &result {

@@ -29,7 +29,10 @@ pub(in crate::kafka) async fn handle(call: &Call) -> Result<Response, CloseReaso
     }
     let image = call.server().router.image();
     let nodes = call.nodes(&image);
-    let found: Vec<_> = found.into_iter().map(|location| node(nodes, location?)).collect();
+    let found: Vec<_> = found
+        .into_iter()
+        .map(|location| node(nodes, location?))
+        .collect();
     let mut coordinators = keys.iter().zip(&found).map(|(key, found)| match found {
         Ok(node) => Coordinator {
             key,

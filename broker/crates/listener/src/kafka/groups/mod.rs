@@ -30,7 +30,11 @@ use super::call::Call;
 const NO_EPOCH: i32 = -1;
 
 /// Sends a command to the group's coordinator.
-async fn call_coordinator(call: &Call, group: GroupId, command: Command) -> Result<Response, ApiError> {
+async fn call_coordinator(
+    call: &Call,
+    group: GroupId,
+    command: Command,
+) -> Result<Response, ApiError> {
     let router = &call.server().router;
     router.group(group, command, Duration::ZERO).await.result
 }

@@ -4,7 +4,10 @@
 use corelog_protocol::kafka::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 use corelog_types::ApiError;
 
-use super::{add_to_transaction, error_of, producer_id_and_epoch, error_code_for_version, reply_or_disconnect};
+use super::{
+    add_to_transaction, error_code_for_version, error_of, producer_id_and_epoch,
+    reply_or_disconnect,
+};
 use crate::close::CloseReason;
 use crate::groups::group_id_or_none;
 use crate::kafka::call::{Call, Response};

@@ -10,7 +10,10 @@ use corelog_protocol::kafka::messages::add_partitions_to_txn::{
 use corelog_protocol::kafka::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
 use corelog_types::{ApiError, TopicPartition};
 
-use super::{add_to_transaction, error_of, producer_id_and_epoch, error_code_for_version, partition, reply_or_disconnect};
+use super::{
+    add_to_transaction, error_code_for_version, error_of, partition, producer_id_and_epoch,
+    reply_or_disconnect,
+};
 use crate::close::CloseReason;
 use crate::kafka::call::{Call, Response};
 

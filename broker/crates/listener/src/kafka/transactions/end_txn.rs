@@ -6,7 +6,9 @@ use corelog_protocol::TransactionOutcome;
 use corelog_protocol::kafka::messages::{EndTxnRequest, EndTxnResponse};
 use corelog_types::{ApiError, ProducerIdAndEpoch};
 
-use super::{error_of, producer_id_and_epoch, error_code_for_version, protocol, reply_or_disconnect};
+use super::{
+    error_code_for_version, error_of, producer_id_and_epoch, protocol, reply_or_disconnect,
+};
 use crate::close::CloseReason;
 use crate::kafka::call::{Call, Response};
 use crate::transactions::{call_coordinator, producer_of};

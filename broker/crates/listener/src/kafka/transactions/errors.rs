@@ -76,7 +76,12 @@ mod tests {
             (KafkaApi::Produce, None),
         ] {
             let (error, instead) = (ErrorCode::ProducerFenced, ErrorCode::InvalidProducerEpoch);
-            assert_eq!(first_version_with(api, error, instead), first, "{}", api.name());
+            assert_eq!(
+                first_version_with(api, error, instead),
+                first,
+                "{}",
+                api.name()
+            );
         }
     }
 
@@ -99,7 +104,8 @@ mod tests {
 
     #[test]
     fn a_batch_whose_coordinator_is_busy_is_sent_again() {
-        let first = |error| first_version_with(KafkaApi::Produce, error, ErrorCode::NotEnoughReplicas);
+        let first =
+            |error| first_version_with(KafkaApi::Produce, error, ErrorCode::NotEnoughReplicas);
         assert_eq!(first(ErrorCode::ConcurrentTransactions), Some(12));
         assert_eq!(first(ErrorCode::CoordinatorLoadInProgress), None);
         assert_eq!(first(ErrorCode::NotCoordinator), None);

@@ -31,7 +31,8 @@ pub(in crate::kafka) async fn handle(call: &Call) -> Result<Response, CloseReaso
     });
     let mut unknown = request.state_filters;
     unknown.retain(|name| {
-        !TRANSIENT_STATES.contains(name) && !TransactionState::ALL.iter().any(|it| it.name() == *name)
+        !TRANSIENT_STATES.contains(name)
+            && !TransactionState::ALL.iter().any(|it| it.name() == *name)
     });
     Ok(call.reply(&ListTransactionsResponse {
         unknown_state_filters: unknown,

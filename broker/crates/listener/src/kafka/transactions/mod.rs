@@ -28,7 +28,7 @@ use corelog_metadata::MetadataImage;
 use corelog_protocol::kafka::{KafkaApi, KafkaMessage};
 use corelog_protocol::{ErrorCode, PartitionIndex, ProducerEpoch, ProducerId};
 use corelog_types::{
-    ApiError, ProducerIdAndEpoch, Protocol, Sender, TopicPartition, TransactionalId,
+    ApiError, ProducerIdAndEpoch, Sender, TopicPartition, TransactionVersion, TransactionalId,
 };
 
 use super::call::{Call, Response};
@@ -36,12 +36,12 @@ use crate::close::CloseReason;
 use crate::transactions::call_coordinator;
 
 /// The transaction protocol implied by the request's version.
-fn protocol(call: &Call) -> Protocol {
+fn protocol(call: &Call) -> TransactionVersion {
     match (call.api, call.version) {
         (KafkaApi::Produce, 12..) | (KafkaApi::EndTxn | KafkaApi::TxnOffsetCommit, 5..) => {
-            Protocol::V2
+            TransactionVersion::V2
         }
-        _ => Protocol::V1,
+        _ => TransactionVersion::V1,
     }
 }
 
@@ -115,8 +115,11 @@ fn reply_or_disconnect<'a>(
     response: &impl KafkaMessage<'a>,
 ) -> Response {
     match (call.reply(response), error, protocol(call)) {
-        (Response::Reply(reply), ErrorCode::NotCoordinator, Protocol::V1) => {
-            Response::Last(reply, Box::new(CloseReason::StaleConnection { api: call.api }))
+        (Response::Reply(reply), ErrorCode::NotCoordinator, TransactionVersion::V1) => {
+            Response::Last(
+                reply,
+                Box::new(CloseReason::StaleConnection { api: call.api }),
+            )
         }
         (response, ..) => response,
     }

@@ -10,7 +10,7 @@ use corelog_protocol::kafka::messages::txn_offset_commit::{
 };
 use corelog_protocol::kafka::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 
-use super::{error_of, producer_id_and_epoch, error_code_for_version, reply_or_disconnect, sender};
+use super::{error_code_for_version, error_of, producer_id_and_epoch, reply_or_disconnect, sender};
 use crate::close::CloseReason;
 use crate::kafka::call::{Call, Response};
 use crate::kafka::groups::{ValidatedOffsets, claim};

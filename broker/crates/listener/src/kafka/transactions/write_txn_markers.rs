@@ -10,7 +10,7 @@ use corelog_protocol::kafka::messages::write_txn_markers::{
 };
 use corelog_protocol::kafka::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 
-use super::{error_of, producer_id_and_epoch, partition};
+use super::{error_of, partition, producer_id_and_epoch};
 use crate::close::CloseReason;
 use crate::kafka::call::{Call, Response};
 

@@ -136,7 +136,11 @@ pub(in crate::native) async fn describe(
     DescribeGroupsResponse { groups }
 }
 
-async fn call_coordinator(server: &Server, group: &str, command: Command) -> Result<Response, ApiError> {
+async fn call_coordinator(
+    server: &Server,
+    group: &str,
+    command: Command,
+) -> Result<Response, ApiError> {
     let result = groups::call_coordinator(&server.router, group, command).await;
     if let Err(rejection) = &result {
         server.record_error(rejection.code);

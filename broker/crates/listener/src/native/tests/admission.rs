@@ -86,9 +86,12 @@ fn a_request_that_has_arrived_whole_does_not_wait_for_receive_memory() {
         let admitted = receiver.admit(frame.size()).now_or_never().flatten();
         let (charge, _in_flight) = admitted.expect("it is admitted at once");
         assert_eq!(charge.bytes(), length);
-        assert!(budget.is_spent(), "reads are short during the overdraft");
+        assert!(
+            budget.is_exhausted(),
+            "reads are short during the overdraft"
+        );
         drop(charge);
-        assert!(!budget.is_spent());
+        assert!(!budget.is_exhausted());
     });
 }
 

@@ -78,7 +78,10 @@ fn run_seed(seed: u64) -> (Simulator, SharedModel) {
             let _clients = spawn_clients(clients, &model, &Rc::default());
             loop {
                 sleep(Duration::from_millis(100)).await;
-                assert!(broker.fetch_memory_in_use() <= broker.fetch_memory_limit(), "{context}");
+                assert!(
+                    broker.fetch_memory_in_use() <= broker.fetch_memory_limit(),
+                    "{context}"
+                );
             }
         });
         match random.random_range(0..3) {

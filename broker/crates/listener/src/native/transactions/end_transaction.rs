@@ -7,7 +7,7 @@ use corelog_coordinator::transaction::Command;
 use corelog_protocol::native::messages::{EndTransactionRequest, EndTransactionResponse};
 use corelog_protocol::{ProducerEpoch, ProducerId};
 use corelog_runtime::Instant;
-use corelog_types::{ProducerIdAndEpoch, Protocol};
+use corelog_types::{ProducerIdAndEpoch, TransactionVersion};
 
 use super::{next_producer_epoch, parts};
 use crate::native::server::Server;
@@ -23,7 +23,7 @@ pub(in crate::native) async fn handle(
             epoch: request.producer_epoch,
         },
         outcome: request.outcome,
-        protocol: Protocol::V2,
+        protocol: TransactionVersion::V2,
         connected,
     };
     let (outcome, hint) = next_producer_epoch(&server, &request.transactional_id, command).await;

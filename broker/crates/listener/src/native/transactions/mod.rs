@@ -22,7 +22,7 @@ pub(super) use list_transactions::handle as list;
 use corelog_coordinator::transaction::Command;
 use corelog_protocol::{ErrorCode, RouteHint};
 use corelog_runtime::Instant;
-use corelog_types::{ApiError, ProducerIdAndEpoch, Protocol, Sender, TransactionalId};
+use corelog_types::{ApiError, ProducerIdAndEpoch, Sender, TransactionVersion, TransactionalId};
 
 use super::server::Server;
 use crate::transactions::producer_of;
@@ -32,7 +32,7 @@ use crate::transactions::producer_of;
 pub(super) fn sender(transactional_id: &str, connected: Instant) -> Result<Sender, ApiError> {
     Ok(Sender {
         transactional_id: TransactionalId::try_from(transactional_id)?,
-        protocol: Protocol::V2,
+        protocol: TransactionVersion::V2,
         connected,
     })
 }

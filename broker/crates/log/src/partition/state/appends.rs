@@ -227,8 +227,8 @@ impl LogState {
         let last_offset = Offset::new(next_offset.get() - 1);
         self.active()
             .note_batch(&header, size, last_offset, batch.max_timestamp().get());
-        let is_overlooked =
-            run.offset_assignment == OffsetAssignment::AsIs && is_planted(Canary::CopiedProducersNotNoted);
+        let is_overlooked = run.offset_assignment == OffsetAssignment::AsIs
+            && is_planted(Canary::CopiedProducersNotNoted);
         if batch.producer_id().is_some() && !is_overlooked {
             let now_ms = *run.now_ms.get_or_insert_with(clock);
             if !batch.is_transactional() {

@@ -32,7 +32,7 @@ use crate::{LogConfig, LogOptions};
 pub(crate) use appends::{Appended, OffsetAssignment};
 pub(crate) use positions::JournalPosition;
 use positions::LogPositions;
-pub(crate) use truncations::{TruncationPoint, TruncationLocation};
+pub(crate) use truncations::{TruncationLocation, TruncationPoint};
 pub(crate) use writes::{LogSnapshot, NextWrite, WHOLE_CHUNK_BYTES, Write, WriteOutMode};
 
 /// The state of one log.
@@ -342,6 +342,8 @@ impl LogState {
         let written = self.positions.written();
         let is_roll_unjournaled =
             written.segment.is_sealed() && written.segment.base_offset() != written.end_offset;
-        written.cursor.saturating_sub(u64::from(is_roll_unjournaled))
+        written
+            .cursor
+            .saturating_sub(u64::from(is_roll_unjournaled))
     }
 }

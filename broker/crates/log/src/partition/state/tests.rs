@@ -125,9 +125,9 @@ fn a_truncation_rewinds_all_positions_and_the_log_grows_again() {
     rig.state.group_flushed(&mark);
     let point = rig.state.find_truncation_point(Offset::new(1)).unwrap();
     let buffer = rig.pool.append_buffer(corelog_runtime::BLOCK).unwrap();
-    let truncated_segments = rig
-        .state
-        .truncate_to(&point, buffer, RebuiltProducers::default(), &[]);
+    let truncated_segments =
+        rig.state
+            .truncate_to(&point, buffer, RebuiltProducers::default(), &[]);
     assert!(truncated_segments.is_empty());
     assert_eq!(rig.ends(), [1, 1, 1]);
     assert!(rig.state.needs_checkpoint());

@@ -181,7 +181,8 @@ fn nothing_is_appended_if_one_batch_is_damaged_or_out_of_order() {
             (Vec::new(), "no batch"),
         ] {
             let rejected = log.append_as_is(&batches).await;
-            let has_message = matches!(&rejected, Err(AppendError::Malformed(it)) if it.contains(message));
+            let has_message =
+                matches!(&rejected, Err(AppendError::Malformed(it)) if it.contains(message));
             assert!(has_message, "{message}: {rejected:?}");
             assert_eq!(contents(log).await, three(10, 2));
             assert_eq!(epochs(log), [(2, 10)]);

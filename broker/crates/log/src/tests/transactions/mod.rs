@@ -8,9 +8,9 @@
 //! gone.
 
 mod history;
-mod txn_indexes;
-mod open;
 mod imported;
+mod open;
+mod txn_indexes;
 
 use std::cell::{Cell, RefCell};
 use std::time::Duration;

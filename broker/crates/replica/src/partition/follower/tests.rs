@@ -229,8 +229,11 @@ fn a_replica_batch_is_taken_only_behind_an_agreement_and_in_its_place() {
         start: 61,
         ..Log::new(&[], 61)
     };
-    let check =
-        |follower: &Follower, replica_batch| follower.check(&replica_batch, log.epochs()).map_err(|it| it.code);
+    let check = |follower: &Follower, replica_batch| {
+        follower
+            .check(&replica_batch, log.epochs())
+            .map_err(|it| it.code)
+    };
     let mut follower = follower(false);
     assert_eq!(
         check(&follower, replica_batch(61, 61, 4)),
@@ -246,9 +249,15 @@ fn a_replica_batch_is_taken_only_behind_an_agreement_and_in_its_place() {
         Ok(RepairAction::Nothing)
     );
     assert_eq!(check(&follower, replica_batch(61, 61, 4)), Ok(None));
-    assert_eq!(check(&follower, replica_batch(61, 65, 4)), Ok(None), "a gap");
+    assert_eq!(
+        check(&follower, replica_batch(61, 65, 4)),
+        Ok(None),
+        "a gap"
+    );
     let gapless = |bases: &[i64]| {
-        let batches = bases.iter().flat_map(|base| replica_batch(61, *base, 4).batches);
+        let batches = bases
+            .iter()
+            .flat_map(|base| replica_batch(61, *base, 4).batches);
         ReplicaBatch {
             batches: batches.collect::<bytes::Bytes>(),
             is_gapless: true,

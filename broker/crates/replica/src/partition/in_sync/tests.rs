@@ -146,7 +146,10 @@ fn the_mark_stands_still_below_the_minimum() {
     );
     fixture.agree(SECOND, 100);
     fixture.commit(2);
-    assert_eq!((fixture.limit(), fixture.in_sync.under_min_isr()), (100, None));
+    assert_eq!(
+        (fixture.limit(), fixture.in_sync.under_min_isr()),
+        (100, None)
+    );
 }
 
 #[test]
@@ -265,7 +268,10 @@ fn a_fenced_broker_does_not_join() {
     let mut fixture = Fixture::new(1, 1);
     fixture.agree(SECOND, 100);
     fixture.is_live = false;
-    assert_eq!((fixture.review(1, 100).0, fixture.limit()), (vec![], i64::MAX));
+    assert_eq!(
+        (fixture.review(1, 100).0, fixture.limit()),
+        (vec![], i64::MAX)
+    );
 }
 
 #[test]

@@ -82,10 +82,14 @@ impl Log {
     /// disk. Returns the base offset or the error.
     fn produce(&mut self, batches: &[Sent], only: usize) -> Result<i64, ErrorCode> {
         let bytes = encode(batches);
-        let original = check_sequences(&mut self.producers, &bytes).map_err(|rejection| rejection.code)?;
+        let original =
+            check_sequences(&mut self.producers, &bytes).map_err(|rejection| rejection.code)?;
         let (first, from) = match original {
             Duplicates::All(original) => return Ok(original.base_offset.get()),
-            Duplicates::Prefix { original, rest_from } => (Some(original.base_offset.get()), rest_from),
+            Duplicates::Prefix {
+                original,
+                rest_from,
+            } => (Some(original.base_offset.get()), rest_from),
             Duplicates::Nothing => (None, 0),
         };
         let base = first.unwrap_or(self.end);
@@ -124,7 +128,10 @@ impl Log {
                     true => before.next_sequence(),
                     false => 0,
                 };
-                let original = self.batches.iter().filter(|(original, _)| *original == batch);
+                let original = self
+                    .batches
+                    .iter()
+                    .filter(|(original, _)| *original == batch);
                 if original.count() > 1 {
                     return Err(Fault::Twice(batch));
                 }
@@ -200,7 +207,8 @@ fn run_seed(seed: u64) -> Result<(), Fault> {
 }
 
 fn step(log: &mut Log, client: &mut Client, random: &mut StdRng) -> Result<(), Fault> {
-    let wrong_response = |batches: &[Sent], response| Err(Fault::WrongResponse(batches.to_vec(), response));
+    let wrong_response =
+        |batches: &[Sent], response| Err(Fault::WrongResponse(batches.to_vec(), response));
     match random.random_range(0..100) {
         // One or more new batches. A full disk may take only some, and then the whole produce is
         // retried.

@@ -173,7 +173,7 @@ impl<P, F> Replica<P, F> {
         replica
     }
 
-    pub(crate) fn marks(&self) -> PartitionOffsets {
+    pub(crate) fn offsets(&self) -> PartitionOffsets {
         PartitionOffsets {
             log_start_offset: self.log_start_offset,
             high_watermark: self.high_watermark,
@@ -301,11 +301,11 @@ impl<P, F> Replica<P, F> {
     /// or, for OFFSET_OUT_OF_RANGE, the leader's log start offset.
     pub(crate) fn rejected<T>(&self, rejection: ApiError) -> Outcome<T> {
         match &self.role {
-            Role::Leader(_) => Outcome::rejected(rejection, Some(self.marks())),
+            Role::Leader(_) => Outcome::rejected(rejection, Some(self.offsets())),
             Role::Follower(follower) if rejection.code == ErrorCode::OffsetOutOfRange => {
                 let offsets = PartitionOffsets {
                     log_start_offset: follower.leader_log_start(),
-                    ..self.marks()
+                    ..self.offsets()
                 };
                 Outcome::rejected(rejection, Some(offsets))
             }

@@ -105,7 +105,7 @@ impl<P, F> Replica<P, F> {
         self.log_end_offset = next_offset(produced.last_offset);
         self.appended_bytes += append.bytes;
         let waiting = if let Some(closed) = &self.closed {
-            let rejected = Outcome::rejected(closed.clone(), Some(self.marks()));
+            let rejected = Outcome::rejected(closed.clone(), Some(self.offsets()));
             completions.produces.push((reply, rejected));
             None
         } else if append.is_transactional {
@@ -116,7 +116,7 @@ impl<P, F> Replica<P, F> {
         } else if acks == Acks::None {
             completions
                 .produces
-                .push((reply, Outcome::ok(produced, self.marks())));
+                .push((reply, Outcome::ok(produced, self.offsets())));
             None
         } else {
             self.note_deadline(deadline);
@@ -147,19 +147,26 @@ impl<P, F> Replica<P, F> {
     }
 
     /// Acknowledges a duplicate produce once the original has reached the topic's durability.
-    pub(crate) fn retried(&mut self, retry: DuplicateProduce, reply: P, completions: &mut Completions<P, F>) {
+    pub(crate) fn retried(
+        &mut self,
+        retry: DuplicateProduce,
+        reply: P,
+        completions: &mut Completions<P, F>,
+    ) {
         let DuplicateProduce {
             original,
             durable_end,
             acks,
             deadline,
         } = retry;
-        let offsets = self.marks();
+        let offsets = self.offsets();
         let durable_end = durable_end.min(self.log_end_offset);
         let is_durable = match acks {
             _ if is_planted(Canary::RetryNotAwaited) => true,
             // A single replica skips this, as its high watermark may lag the latest fsync.
-            Acks::All if !self.is_single_replica => original.last_offset < durable_end.min(self.high_watermark),
+            Acks::All if !self.is_single_replica => {
+                original.last_offset < durable_end.min(self.high_watermark)
+            }
             _ => original.last_offset < durable_end,
         };
         let outcome = if let Some(closed) = &self.closed {
@@ -189,7 +196,7 @@ impl<P, F> Replica<P, F> {
         reply: P,
         completions: &mut Completions<P, F>,
     ) {
-        let offsets = self.marks();
+        let offsets = self.offsets();
         let outcome = if let Some(closed) = &self.closed {
             Outcome::rejected(closed.clone(), Some(offsets))
         } else if original.last_offset < self.flushed_end_offset {
@@ -228,7 +235,7 @@ impl<P, F> Replica<P, F> {
         };
         completions
             .produces
-            .push((reply, Outcome::ok(nothing, self.marks())));
+            .push((reply, Outcome::ok(nothing, self.offsets())));
     }
 
     /// Whether followers lag so far that the task must stop taking produces from the mailbox.
@@ -253,7 +260,7 @@ impl<P, F> Replica<P, F> {
             self.readable_bytes <= self.appended_bytes,
             "only appended bytes are readable"
         );
-        let offsets = self.marks();
+        let offsets = self.offsets();
         let committed_end = durable_end.min(self.high_watermark);
         let is_committed = |it: &PendingAppend<P>| it.produced.last_offset < committed_end;
         while self.pending_appends.front().is_some_and(is_committed)
@@ -297,7 +304,7 @@ impl<P, F> Replica<P, F> {
         now: Instant,
         completions: &mut Completions<P, F>,
     ) -> Option<Instant> {
-        let (offsets, is_single_replica) = (self.marks(), self.is_single_replica);
+        let (offsets, is_single_replica) = (self.offsets(), self.is_single_replica);
         let late = |produced, durability, acks| {
             let on_whole_isr = !is_single_replica && acks == Acks::All;
             let rejection = not_durable_in_time(produced, durability, on_whole_isr);

@@ -88,7 +88,8 @@ impl<P, F> Replica<P, F> {
             self.leader_epoch.get().checked_add(1) == Some(assignment.leader_epoch.get());
         let stays_alone = self.is_single_replica && assignment.is_single_replica();
         let is_to_lead = assignment.leader == Leader::This;
-        (self.leader_epoch, self.is_single_replica) = (assignment.leader_epoch, assignment.is_single_replica());
+        (self.leader_epoch, self.is_single_replica) =
+            (assignment.leader_epoch, assignment.is_single_replica());
         match &mut self.role {
             Role::Leader(leadership) if is_to_lead && is_same_epoch => {
                 leadership.update(assignment);
@@ -252,7 +253,10 @@ impl<P, F> Replica<P, F> {
     pub(super) fn replicated_offsets(&self) -> ReplicatedOffsets {
         match &self.role {
             // A truncation may still be in progress.
-            Role::Leader(LeaderState { epoch_start_offset: None, .. }) => ReplicatedOffsets::NONE,
+            Role::Leader(LeaderState {
+                epoch_start_offset: None,
+                ..
+            }) => ReplicatedOffsets::NONE,
             _ if self.is_single_replica => ReplicatedOffsets::ALL,
             Role::Leader(leadership) => leadership
                 .in_sync

@@ -3,7 +3,7 @@
 use corelog_protocol::{
     BrokerId, DeleteUntil, ProducerEpoch, ProducerId, RouteHint, TransactionOutcome,
 };
-use corelog_types::{Marker, ProducerIdAndEpoch, Protocol, Sender};
+use corelog_types::{Marker, ProducerIdAndEpoch, Sender, TransactionVersion};
 
 use super::*;
 use crate::partition::{DeleteRecordsCommand, Leader, TransactionContext};
@@ -63,7 +63,7 @@ fn a_demoted_leader_sends_everybody_to_the_next() {
             };
             let sender = Sender {
                 transactional_id: "id".try_into().unwrap(),
-                protocol: Protocol::V2,
+                protocol: TransactionVersion::V2,
                 connected: now(),
             };
             partition

@@ -3,7 +3,9 @@
 use corelog_protocol::native::AbortedTransaction;
 use corelog_protocol::record::{ProducerStamp, coordinator_batch};
 use corelog_protocol::{ProducerEpoch, ProducerId, Sequence, TransactionOutcome};
-use corelog_types::{ApiError, Marker, ProducerIdAndEpoch, Protocol, Sender, TransactionalId};
+use corelog_types::{
+    ApiError, Marker, ProducerIdAndEpoch, Sender, TransactionVersion, TransactionalId,
+};
 
 use super::*;
 use crate::partition::{
@@ -40,10 +42,10 @@ struct TransactionFixture {
 
 impl TransactionFixture {
     fn submit(&self, command: ProduceCommand) -> SubmittedProduce {
-        self.submit_by(Protocol::V2, command)
+        self.submit_by(TransactionVersion::V2, command)
     }
 
-    fn submit_by(&self, protocol: Protocol, command: ProduceCommand) -> SubmittedProduce {
+    fn submit_by(&self, protocol: TransactionVersion, command: ProduceCommand) -> SubmittedProduce {
         let context = TransactionContext {
             sender: Sender {
                 transactional_id: TransactionalId::try_from("id").unwrap(),
@@ -69,7 +71,7 @@ impl TransactionFixture {
     /// Opens a transaction with one record, and returns its offset.
     async fn open(&self, producer: ProducerIdAndEpoch) -> i64 {
         let sent = self.send(producer, 0);
-        self.request().await.answer(&Ok(()));
+        self.request().await.respond(&Ok(()));
         offset(sent).await
     }
 
@@ -84,7 +86,7 @@ impl TransactionFixture {
     }
 
     fn last_stable_offset(&self) -> i64 {
-        self.rig.partition.marks().last_stable_offset.get()
+        self.rig.partition.offsets().last_stable_offset.get()
     }
 
     fn read_committed(&self, from: i64, wait: Duration) -> corelog_runtime::Task<FetchOutcome> {
@@ -120,7 +122,7 @@ fn batches_wait_for_their_verification_in_order_and_others_pass() {
         let waiting = [0, 1].map(|sequence| it.send(producer(1, 0), sequence));
         let request = it.request().await;
         assert_eq!(offset(it.rig.partition.produce(produce(1))).await, 0);
-        request.answer(&Ok(()));
+        request.respond(&Ok(()));
         let later = it.send(producer(1, 0), 2);
         for (sent, expected) in waiting.into_iter().chain([later]).zip(1..) {
             assert_eq!(offset(sent).await, expected);
@@ -144,7 +146,7 @@ fn batches_that_wait_count_for_the_mailbox_and_keep_their_deadlines() {
         for sent in waiting {
             assert_eq!(sent.await.error_code(), ErrorCode::RequestTimedOut);
         }
-        backpressure.room().await;
+        backpressure.wait_for_capacity().await;
         assert_eq!(it.rig.high_watermark(), 0);
     });
 }
@@ -161,7 +163,9 @@ fn a_coordinator_s_rejection_reaches_all_that_waited_as_clients_expect_it() {
             (ErrorCode::InvalidTxnState, ErrorCode::InvalidTxnState),
         ] {
             let waiting = [0, 1].map(|sequence| it.send(producer(1, 0), sequence));
-            it.request().await.answer(&Err(ApiError::new(coordinator_error, "no")));
+            it.request()
+                .await
+                .respond(&Err(ApiError::new(coordinator_error, "no")));
             for sent in waiting {
                 assert_eq!(sent.await.error_code(), expected);
             }
@@ -173,7 +177,7 @@ fn a_coordinator_s_rejection_reaches_all_that_waited_as_clients_expect_it() {
 #[test]
 fn a_second_batch_does_not_take_the_place_of_a_first_that_was_sent_away() {
     simulate_asking(|it| async move {
-        for (id, protocol) in [(1, Protocol::V1), (2, Protocol::V2)] {
+        for (id, protocol) in [(1, TransactionVersion::V1), (2, TransactionVersion::V2)] {
             let send = |sequence| {
                 it.submit_by(
                     protocol,
@@ -182,10 +186,10 @@ fn a_second_batch_does_not_take_the_place_of_a_first_that_was_sent_away() {
             };
             let first = send(0);
             let loading = ApiError::new(ErrorCode::CoordinatorNotAvailable, "loading");
-            it.request().await.answer(&Err(loading));
+            it.request().await.respond(&Err(loading));
             assert_eq!(first.await.error_code(), ErrorCode::NotEnoughReplicas);
             let second = send(1);
-            it.request().await.answer(&Ok(()));
+            it.request().await.respond(&Ok(()));
             assert_eq!(
                 second.await.error_code(),
                 ErrorCode::OutOfOrderSequenceNumber
@@ -206,9 +210,9 @@ fn a_response_from_before_the_marker_admits_no_batch() {
             .await
             .result
             .unwrap();
-        before.answer(&Ok(()));
+        before.respond(&Ok(()));
         let fenced = ApiError::new(ErrorCode::ProducerFenced, "over");
-        it.request().await.answer(&Err(fenced));
+        it.request().await.respond(&Err(fenced));
         assert_eq!(sent.await.error_code(), ErrorCode::InvalidProducerEpoch);
         assert_eq!(it.rig.high_watermark(), 0);
     });
@@ -253,7 +257,7 @@ fn what_belongs_to_a_transaction_is_acknowledged_when_it_is_flushed() {
         };
         let sent = it.send(producer(1, 0), 0);
         let retry = it.send(producer(1, 0), 0);
-        it.request().await.answer(&Ok(()));
+        it.request().await.respond(&Ok(()));
         assert_eq!((offset(retry).await, flushed()), (0, 1));
         assert_eq!(offset(sent).await, 0);
         let marker = it.end(producer(1, 0), TransactionOutcome::Commit);
@@ -318,7 +322,7 @@ fn batches_that_cannot_be_a_part_of_a_transaction_are_rejected() {
         assert_eq!(outside.await.error_code(), ErrorCode::InvalidTxnState);
         // The previous epoch's transaction never got a marker.
         let behind_a_hanging_one = it.send(producer(1, 1), 0);
-        it.request().await.answer(&Ok(()));
+        it.request().await.respond(&Ok(()));
         assert_eq!(
             behind_a_hanging_one.await.error_code(),
             ErrorCode::InvalidTxnState

@@ -60,7 +60,8 @@ impl Sending {
 impl LeaderSessions {
     /// When pending high watermarks must be sent even without batches.
     pub(in crate::replication) fn high_watermarks_due_at(&self) -> Option<Instant> {
-        self.high_watermarks_since.map(|since| since + HIGH_WATERMARK_LINGER)
+        self.high_watermarks_since
+            .map(|since| since + HIGH_WATERMARK_LINGER)
     }
 
     /// Adds pending messages to `frame`, up to its size limit and the available credit.
@@ -127,7 +128,9 @@ impl LeaderSessions {
         };
         match sending.last_sent {
             Some((high_watermark, urgent)) if urgent == batch_metadata.urgent_fields() => {
-                if high_watermark != batch_metadata.high_watermark && !sending.has_pending_high_watermark {
+                if high_watermark != batch_metadata.high_watermark
+                    && !sending.has_pending_high_watermark
+                {
                     sending.has_pending_high_watermark = true;
                     self.pending_high_watermarks.push(number);
                     self.high_watermarks_since.get_or_insert(now);
@@ -212,7 +215,13 @@ impl LeaderSessions {
         // batch.
         let end = batch_end_of(replica_batch.batches.slices.iter().map(|slice| &**slice));
         let end = end.map(|end| end.next_offset);
-        self.send(number, replica_batch.marks(), replica_batch.batches, end, frame);
+        self.send(
+            number,
+            replica_batch.metadata(),
+            replica_batch.batches,
+            end,
+            frame,
+        );
         // The leader's offsets may have moved during the read.
         self.queue(number);
     }
@@ -229,7 +238,10 @@ impl LeaderSessions {
         let Some((led, sending)) = self.sending(number) else {
             return;
         };
-        let last_sent = Some((batch_metadata.high_watermark, batch_metadata.urgent_fields()));
+        let last_sent = Some((
+            batch_metadata.high_watermark,
+            batch_metadata.urgent_fields(),
+        ));
         let is_new = std::mem::replace(&mut sending.last_sent, last_sent) != last_sent
             || !batches.is_empty();
         sending.next = end.unwrap_or(sending.next);
@@ -263,7 +275,8 @@ impl LeaderSessions {
             sending.read = Some(spawn(async move {
                 let log_end = led.partition.log_end_offset();
                 let replica_batch = leading.read(&led, follower, priority, from).await;
-                done.borrow_mut().push_back((number, log_end, replica_batch));
+                done.borrow_mut()
+                    .push_back((number, log_end, replica_batch));
                 changed.notify();
             }));
             self.reads += 1;

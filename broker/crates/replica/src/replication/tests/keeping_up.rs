@@ -137,7 +137,7 @@ fn concurrent_end_offset_requests_share_one_round_trip() {
                     read_index: &read_index,
                     partition_epoch: 0,
                     electable_replicas: vec![TWO],
-                    beginning: LeadershipOrigin::Uncontested,
+                    origin: LeadershipOrigin::Uncontested,
                 }));
                 let command = ListOffsetsCommand {
                     topic_partition: id(index),

@@ -203,7 +203,7 @@ impl Node {
     }
 
     pub(super) fn high_watermark(&self, index: usize) -> i64 {
-        self.shard.partitions[index].marks().high_watermark.get()
+        self.shard.partitions[index].offsets().high_watermark.get()
     }
 }
 

@@ -30,7 +30,10 @@ impl SimulatedDisk {
         self.0.borrow_mut().damage(path, |image| {
             let capacity = image.len().saturating_sub(position);
             if capacity > 0 {
-                image.write(position, &bytes[..capacity.min(bytes.len() as u64) as usize]);
+                image.write(
+                    position,
+                    &bytes[..capacity.min(bytes.len() as u64) as usize],
+                );
             }
         })
     }

@@ -177,7 +177,10 @@ fn files_go_with_the_replica_and_clients_to_the_leaders_shard() {
                     shard
                 })
             );
-            assert_eq!(storage.exists(Path::new(&directory)).await.unwrap(), has_files);
+            assert_eq!(
+                storage.exists(Path::new(&directory)).await.unwrap(),
+                has_files
+            );
         }
     });
 }

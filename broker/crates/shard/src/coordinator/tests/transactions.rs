@@ -2,7 +2,7 @@
 
 use corelog_protocol::{ProducerEpoch, ProducerId, TransactionOutcome};
 use corelog_runtime::{Instant, spawn};
-use corelog_types::{Marker, ProducerIdAndEpoch, Protocol, Sender};
+use corelog_types::{Marker, ProducerIdAndEpoch, Sender, TransactionVersion};
 use futures_util::future::join;
 
 use super::*;
@@ -14,7 +14,7 @@ async fn start(storage: Storage) -> Router {
     spawn(async move {
         loop {
             for verification in verification_queue.take().await {
-                verification.answer(&Ok(()));
+                verification.respond(&Ok(()));
             }
         }
     })
@@ -49,7 +49,7 @@ async fn send_over(
         producer: producer(id),
         sender: Sender {
             transactional_id: "job".try_into().unwrap(),
-            protocol: Protocol::V1,
+            protocol: TransactionVersion::V1,
             connected,
         },
     };

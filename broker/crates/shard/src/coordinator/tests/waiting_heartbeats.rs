@@ -156,7 +156,9 @@ fn a_new_heartbeat_completes_the_members_parked_one() {
         let waiting = a.wait(1, INTERVAL);
         sleep(SOON).await;
         let began = now();
-        a.send_heartbeat(HeartbeatEpoch::At(1), Some(both)).await.unwrap();
+        a.send_heartbeat(HeartbeatEpoch::At(1), Some(both))
+            .await
+            .unwrap();
         let (response, at) = waiting.await;
         assert_eq!(response.assignment, None);
         assert!(at - began < SOON);
@@ -170,7 +172,9 @@ fn a_dead_members_partitions_are_reassigned_when_its_session_expires() {
         let (b, _) = Member::join(&router, "b", 0).await;
         let response = a.send_heartbeat(HeartbeatEpoch::At(1), None).await.unwrap();
         let kept = response.assignment.unwrap();
-        a.send_heartbeat(HeartbeatEpoch::At(1), Some(kept)).await.unwrap();
+        a.send_heartbeat(HeartbeatEpoch::At(1), Some(kept))
+            .await
+            .unwrap();
         let died = now();
         // A's parked heartbeat is on a closed connection, and must not renew its session.
         let left_behind = a.wait(2, INTERVAL);
@@ -188,7 +192,10 @@ fn a_dead_members_partitions_are_reassigned_when_its_session_expires() {
         assert!(taken - died >= SESSION - SOON);
         assert!(taken - died < SESSION + SOON, "{:?}", taken - died);
         assert_eq!(both, [partition(0), partition(1)].into());
-        let gone = a.send_heartbeat(HeartbeatEpoch::At(2), None).await.unwrap_err();
+        let gone = a
+            .send_heartbeat(HeartbeatEpoch::At(2), None)
+            .await
+            .unwrap_err();
         assert_eq!(gone.code, ErrorCode::UnknownMemberId);
     });
 }
@@ -210,7 +217,10 @@ fn a_silent_member_expires_despite_continuous_commits() {
             })
             .collect();
         sleep_until(joined + SESSION + Duration::from_secs(1)).await;
-        let gone = a.send_heartbeat(HeartbeatEpoch::At(1), None).await.unwrap_err();
+        let gone = a
+            .send_heartbeat(HeartbeatEpoch::At(1), None)
+            .await
+            .unwrap_err();
         assert_eq!(gone.code, ErrorCode::UnknownMemberId);
         drop(busy);
     });

@@ -115,7 +115,10 @@ fn a_disconnected_member_is_awaited_no_longer_than_its_session() {
         let alone = joining.await.unwrap();
         let assignments = [(&alone.member_id, "all")];
         assert_eq!(
-            sync(&router, &alone, &assignments).await.unwrap().assignment,
+            sync(&router, &alone, &assignments)
+                .await
+                .unwrap()
+                .assignment,
             "all"
         );
         let gone = join(&router, None);
@@ -131,7 +134,10 @@ fn a_disconnected_member_is_awaited_no_longer_than_its_session() {
         let began = now();
         let assignments = [(&leader.member_id, "half")];
         assert_eq!(
-            sync(&router, &leader, &assignments).await.unwrap().assignment,
+            sync(&router, &leader, &assignments)
+                .await
+                .unwrap()
+                .assignment,
             "half"
         );
         while heartbeat(&router, &leader).await.is_ok() {

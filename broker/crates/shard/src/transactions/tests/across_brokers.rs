@@ -78,7 +78,7 @@ impl Node {
     async fn write(
         &self,
         to: TopicPartition,
-        (producer, protocol): (ProducerIdAndEpoch, Protocol),
+        (producer, protocol): (ProducerIdAndEpoch, TransactionVersion),
         number: i32,
     ) -> Result<(), ErrorCode> {
         let write = async move |broker: &Broker| {
@@ -103,7 +103,7 @@ impl Node {
             let add_to_transaction = Command::AddPartitions {
                 producer,
                 partitions: vec![FAR],
-                protocol: Protocol::V1,
+                protocol: TransactionVersion::V1,
                 connected: now(),
             };
             broker.ask("a", add_to_transaction).await.unwrap();
@@ -113,7 +113,7 @@ impl Node {
 
     async fn end(
         &self,
-        (producer, protocol): (ProducerIdAndEpoch, Protocol),
+        (producer, protocol): (ProducerIdAndEpoch, TransactionVersion),
         outcome: TransactionOutcome,
     ) {
         let end = async move |broker: &Broker| {
@@ -154,7 +154,7 @@ fn with_two_brokers(seed: u64, scenario: impl AsyncFnOnce(&World, Node, Node)) {
 #[test]
 fn a_transaction_spans_brokers_and_a_client_is_sent_to_its_coordinator() {
     with_two_brokers(1, async |_, near, far| {
-        let by = (near.init().await, Protocol::V2);
+        let by = (near.init().await, TransactionVersion::V2);
         near.write(NEAR, by, 0).await.unwrap();
         far.write(FAR, by, 0).await.unwrap();
         near.end(by, Commit).await;
@@ -176,7 +176,7 @@ fn a_transaction_spans_brokers_and_a_client_is_sent_to_its_coordinator() {
 #[test]
 fn a_batch_is_retried_while_its_coordinator_is_unavailable() {
     with_two_brokers(1, async |world, near, far| {
-        let by = (near.init().await, Protocol::V1);
+        let by = (near.init().await, TransactionVersion::V1);
         assert_eq!(
             far.write(FAR, by, 0).await,
             Err(ErrorCode::TransactionAbortable)
@@ -197,7 +197,7 @@ fn a_batch_is_retried_while_its_coordinator_is_unavailable() {
 #[test]
 fn a_commit_waits_for_a_broker_that_is_away() {
     with_two_brokers(1, async |_, near, far| {
-        let by = (near.init().await, Protocol::V2);
+        let by = (near.init().await, TransactionVersion::V2);
         near.write(NEAR, by, 0).await.unwrap();
         far.write(FAR, by, 0).await.unwrap();
         far.machine.cut_power();
@@ -216,7 +216,7 @@ fn a_commit_waits_for_a_broker_that_is_away() {
 /// and must stay invisible.
 fn delay_a_marker() {
     with_two_brokers(1, async |world, near, far| {
-        let by = (near.init().await, Protocol::V1);
+        let by = (near.init().await, TransactionVersion::V1);
         let begin = async |number| {
             near.add_to_transaction(by.0).await;
             far.write(FAR, by, number).await.unwrap();
@@ -253,7 +253,7 @@ fn a_marker_that_comes_late_does_not_end_the_next_transaction() {
 #[test]
 fn an_operator_aborts_through_the_coordinator_and_nothing_without_it() {
     with_two_brokers(1, async |world, near, far| {
-        let by = (near.init().await, Protocol::V2);
+        let by = (near.init().await, TransactionVersion::V2);
         near.write(NEAR, by, 0).await.unwrap();
         far.write(FAR, by, 0).await.unwrap();
         world.cut(&near.machine, &far.machine);
@@ -272,7 +272,7 @@ fn an_operator_aborts_through_the_coordinator_and_nothing_without_it() {
 #[test]
 fn a_transaction_whose_coordinator_has_lost_its_disk_is_aborted_as_hanging() {
     with_two_brokers(1, async |_, near, far| {
-        let by = (near.init().await, Protocol::V2);
+        let by = (near.init().await, TransactionVersion::V2);
         far.write(FAR, by, 0).await.unwrap();
         near.machine.kill();
         sleep(SECOND).await;

@@ -17,7 +17,7 @@ impl Broker {
         let claim = TransactionContext {
             sender: Sender {
                 transactional_id: "lost".try_into().unwrap(),
-                protocol: Protocol::V2,
+                protocol: TransactionVersion::V2,
                 connected: now(),
             },
             verification_queue: Rc::<VerificationQueue>::default(),
@@ -30,7 +30,7 @@ impl Broker {
                     .take()
                     .await
                     .remove(0)
-                    .answer(&Ok(()))
+                    .respond(&Ok(()))
             };
             let (added, ()) = join(partition.add_to_transaction(producer, &claim), agree).await;
             added.unwrap();
@@ -105,7 +105,13 @@ fn without_one_coordinator_those_of_the_others_are_aborted_and_none_is_called_ha
         };
         let broker = Broker::start_with(&disk, 0, &state, TransactionConfig::default()).await;
         // The id "a" belongs to the other coordinator.
-        broker.shard.0.coordinators.transactions().end(COORDINATOR_LOG).await;
+        broker
+            .shard
+            .0
+            .coordinators
+            .transactions()
+            .end(COORDINATOR_LOG)
+            .await;
         broker.shard.run_housekeeping(MINUTE);
         let known = broker.init("a").await.unwrap();
         broker.write("a", known, "never").await;

@@ -187,5 +187,7 @@ async fn delete(client: &mut Client, name: &str) {
 }
 
 fn record_response(client: &Client, topic: &str, change: Change) {
-    client.cluster.verify(|model| model.record_response(topic, change));
+    client
+        .cluster
+        .verify(|model| model.record_response(topic, change));
 }

@@ -101,7 +101,9 @@ impl Client {
             decoded = Some(message);
             error
         };
-        let response = self.retry(tries, target, request, payload, &mut decode).await?;
+        let response = self
+            .retry(tries, target, request, payload, &mut decode)
+            .await?;
         Some(Response {
             message: decoded?,
             payload: response.payload,
@@ -342,8 +344,7 @@ impl Client {
     /// `possible`.
     pub(super) fn expect(&self, what: &str, error: ErrorCode, possible: &[ErrorCode]) -> bool {
         if error != ErrorCode::None && !is_transient(error) && !possible.contains(&error) {
-            self.cluster
-                .fail(format!("{what} fails with {error:?}"));
+            self.cluster.fail(format!("{what} fails with {error:?}"));
         }
         error == ErrorCode::None
     }

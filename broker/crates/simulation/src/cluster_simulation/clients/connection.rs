@@ -62,11 +62,7 @@ impl ClientConnection {
     }
 
     /// Returns the request's correlation id.
-    pub(super) async fn send(
-        &mut self,
-        request: &dyn Request,
-        payload: &[u8],
-    ) -> Option<u32> {
+    pub(super) async fn send(&mut self, request: &dyn Request, payload: &[u8]) -> Option<u32> {
         self.last_id += 1;
         let head = request.encode_head(self.last_id, payload.len());
         let frame = [&head[..], payload].concat();

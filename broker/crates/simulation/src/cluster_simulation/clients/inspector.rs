@@ -61,7 +61,7 @@ pub(in super::super) async fn inspect(cluster: &Rc<Cluster>, waits_for: &RefCell
     cluster.nodes().for_each(|node| cluster.check_memory(node));
     for topic in image.topics() {
         for (index, _) in topic.indexed_partitions() {
-            let name = topic.partition_folder(index);
+            let name = topic.partition_dir_name(index);
             let compared = compare_replicas(cluster, (topic.id, index), &name, waits_for).await;
             cluster.check(compared);
         }
@@ -169,7 +169,8 @@ pub(in super::super) async fn read(
         let result = reader::fetch(client, source, &mut log, isolation, 200).await;
         let model = client.cluster.model();
         let is_stable = !log.has_open_transactions() || model.may_hang(partition_id);
-        if result.is_some() && log.end >= model.partitions.committed_end(partition_id) && is_stable {
+        if result.is_some() && log.end >= model.partitions.committed_end(partition_id) && is_stable
+        {
             break;
         }
     }

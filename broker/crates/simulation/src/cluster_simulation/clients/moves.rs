@@ -205,7 +205,12 @@ fn name_of(client: &Client, (topic, _): PartitionId) -> Option<String> {
 }
 
 /// Counts a success or logs the failure. Returns true on success.
-fn record_response(client: &Client, what: &str, counted: &'static str, error: Option<ErrorCode>) -> bool {
+fn record_response(
+    client: &Client,
+    what: &str,
+    counted: &'static str,
+    error: Option<ErrorCode>,
+) -> bool {
     let is_success = error == Some(ErrorCode::None);
     match is_success {
         true => client.cluster.model().count(counted),

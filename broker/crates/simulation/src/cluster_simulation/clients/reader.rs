@@ -66,7 +66,7 @@ pub(super) async fn fetch(
     let response = client.call(1, (target, &request, &[]), error_of).await?;
     let (result, cluster) = (&response.message.partitions[0], &client.cluster);
     if !client.expect("a fetch", result.error, &[ErrorCode::OffsetOutOfRange]) {
-        cluster.verify(|model| model.told_start(partition_id, result.log_start_offset));
+        cluster.verify(|model| model.reported_start(partition_id, result.log_start_offset));
         *log = Log::from(result.log_start_offset);
         return None;
     }

@@ -26,7 +26,7 @@ pub(super) async fn read_bad_disks(
     let mut client = Client::in_every_rack(cluster);
     for topic in image.topics() {
         for (index, state) in topic.indexed_partitions() {
-            let (partition_id, name) = ((topic.id, index), topic.partition_folder(index));
+            let (partition_id, name) = ((topic.id, index), topic.partition_dir_name(index));
             let nodes = state.replicas.iter().copied().map(node_of);
             for node in nodes.filter(|it| cluster.model().bad_disks.is_corrupted(*it)) {
                 let end = cluster.model().partitions.committed_end(partition_id);

@@ -61,7 +61,8 @@ async fn run_once(workload: &Rc<Workload>, number: u32) -> Result<(), ApiError> 
             }
             is_idle = false;
             let transaction = workload.model().begin();
-            let written = process(workload, &producer, &member, transaction, partition, &found).await;
+            let written =
+                process(workload, &producer, &member, transaction, partition, &found).await;
             // After an abort, the position is reloaded from the committed offset.
             if producer.end(transaction, written).await? {
                 positions.insert(partition, found.next);

@@ -90,7 +90,10 @@ impl Member {
         let input = self.workload.id((Topic::Input, 0)).topic_id;
         let (member_id, epoch) = match self.joined.clone() {
             Some((id, epoch)) => (id, HeartbeatEpoch::At(epoch)),
-            None => (MemberId::new(random_uuid().to_string()), HeartbeatEpoch::Join),
+            None => (
+                MemberId::new(random_uuid().to_string()),
+                HeartbeatEpoch::Join,
+            ),
         };
         let owned = self.owned.iter().map(|it| TopicPartition {
             topic_id: input,

@@ -67,7 +67,10 @@ fn the_same_holds_when_epochs_run_out() {
 
 fn run_seeds(first_epoch: i16) {
     let totals = run_seeds_with(SEEDS, &|seed| run_seed(seed, first_epoch), 1, COVERAGE);
-    assert_eq!(totals.contains_key("exhausted epochs"), first_epoch == LATE_EPOCH);
+    assert_eq!(
+        totals.contains_key("exhausted epochs"),
+        first_epoch == LATE_EPOCH
+    );
 }
 
 #[test]
@@ -93,7 +96,7 @@ caught! {
     a_transaction_index_lost_at_a_checkpoint_is_caught: corelog_log, TxnIndexLostAtCheckpoint;
     an_open_transaction_lost_at_a_replay_is_caught: corelog_log, OpenTransactionLostAtReplay;
     pending_offsets_that_are_shown_are_caught: group::coordinator, PendingOffsetsShown;
-    an_accepted_late_end_txn_is_caught: transaction, LateEndTaken;
+    an_accepted_late_end_txn_is_caught: transaction, StaleEndTxnAccepted;
     an_epoch_that_is_not_raised_is_caught: transaction, EpochNotRaised;
     a_marker_compacted_before_its_records_is_caught: corelog_log, MarkerCompactedBeforeItsRecords;
     a_stale_transaction_index_is_caught: corelog_log, StaleTxnIndexKept;
@@ -148,7 +151,9 @@ async fn run(cluster: &Rc<Cluster>, first_epoch: i16) -> Result<(), String> {
     crash(&workload)?;
     if !is_settled {
         let offsets = workload.model().describe_offsets();
-        return Err(format!("a transaction stays open, or the jobs make no progress: {offsets}"));
+        return Err(format!(
+            "a transaction stays open, or the jobs make no progress: {offsets}"
+        ));
     }
 
     start(None);
@@ -156,7 +161,9 @@ async fn run(cluster: &Rc<Cluster>, first_epoch: i16) -> Result<(), String> {
         readers::all_are_stable(&workload).await;
         readers::read_everything(&workload).await
     });
-    let read = read.await.map_err(|_| "a transaction that had ended is open again")?;
+    let read = read
+        .await
+        .map_err(|_| "a transaction that had ended is open again")?;
     let counts = workload.model().check_final_state(&read)?;
     cluster.model().counts.extend(counts);
     Ok(())
@@ -174,7 +181,9 @@ fn start_clients(workload: &Rc<Workload>) -> Vec<Task<()>> {
         clients.push(spawn(async move { job::run(&workload, number).await }));
     }
     let workload = Rc::clone(workload);
-    clients.push(spawn(async move { producer::run_without_transactions(&workload).await }));
+    clients.push(spawn(async move {
+        producer::run_without_transactions(&workload).await
+    }));
     clients
 }
 

@@ -13,7 +13,8 @@ use corelog_protocol::{Acks, Compression, ErrorCode, Sequence, TransactionOutcom
 use corelog_replica::partition::ProduceCommand;
 use corelog_runtime::{Instant, now};
 use corelog_types::{
-    ApiError, GroupId, ProducerIdAndEpoch, Protocol, Sender, TopicPartition, TransactionalId,
+    ApiError, GroupId, ProducerIdAndEpoch, Sender, TopicPartition, TransactionVersion,
+    TransactionalId,
 };
 use futures_util::future::join_all;
 
@@ -88,9 +89,7 @@ pub(super) async fn run_without_transactions(workload: &Rc<Workload>) {
     let partition_ids = Topic::Output.partition_ids().collect::<Vec<_>>();
     loop {
         let mut batch = BatchBuilder::new(Compression::None, 128);
-        batch
-            .append(workload.timestamp(), None, None, &[])
-            .unwrap();
+        batch.append(workload.timestamp(), None, None, &[]).unwrap();
         let (id, batch) = (workload.id(pick(&partition_ids)), batch.finish(None));
         let sent = connection.call(|router, _| {
             let command = produce(id, batch.clone());
@@ -105,7 +104,7 @@ pub(super) struct Producer {
     workload: Rc<Workload>,
     connection: DirectConnection,
     id: TransactionalId,
-    protocol: Protocol,
+    protocol: TransactionVersion,
     timeout_ms: i32,
     identity: ProducerIdAndEpoch,
     sequences: RefCell<BTreeMap<PartitionId, Sequence>>,
@@ -133,7 +132,7 @@ impl Producer {
             workload: Rc::clone(workload),
             connection,
             id,
-            protocol: pick(&[Protocol::V1, Protocol::V2]),
+            protocol: pick(&[TransactionVersion::V1, TransactionVersion::V2]),
             timeout_ms,
             identity: identity(response),
             sequences: RefCell::default(),
@@ -167,7 +166,9 @@ impl Producer {
         let mut values: Vec<Value> = Vec::new();
         for input in inputs {
             let key = draw(0..6) as u8;
-            let value = workload.model().write(transaction, partition_id, key, input);
+            let value = workload
+                .model()
+                .write(transaction, partition_id, key, input);
             let padding = pick(&[0, 0, 0, 0, 100, 1_000, 1_000, 9_000]);
             let time = workload.timestamp();
             let padding = padding / (values.len() + 1).pow(2);
@@ -207,7 +208,8 @@ impl Producer {
         by: MemberIdentity,
         commits: Vec<Commit>,
     ) -> Result<(), ApiError> {
-        self.add_partitions(vec![self.workload.offsets_partition]).await?;
+        self.add_partitions(vec![self.workload.offsets_partition])
+            .await?;
         let sent = self.connection.call(|router, connected| {
             let command = coordinator::Command::CommitInTransaction {
                 by: by.clone(),
@@ -249,7 +251,7 @@ impl Producer {
                 Err(error) => return Err(error),
             }
         }
-        if is_intact || self.protocol == Protocol::V2 {
+        if is_intact || self.protocol == TransactionVersion::V2 {
             self.send_end(TransactionOutcome::Abort).await?;
         } else {
             // The sequences may have gaps, so bump the epoch, which also aborts (KIP-360).
@@ -275,7 +277,7 @@ impl Producer {
             connected,
         };
         let response = call_coordinator(&self.workload, &self.connection, &self.id, &end).await?;
-        if self.protocol == Protocol::V2 {
+        if self.protocol == TransactionVersion::V2 {
             self.continue_as(identity(response));
         }
         Ok(())
@@ -291,13 +293,13 @@ impl Producer {
 
     /// AddPartitionsToTxn, which only V1 producers send.
     async fn add_partitions(&self, partitions: Vec<TopicPartition>) -> Result<(), ApiError> {
-        if self.protocol == Protocol::V2 || partitions.is_empty() {
+        if self.protocol == TransactionVersion::V2 || partitions.is_empty() {
             return Ok(());
         }
         let add_partitions = |connected| Command::AddPartitions {
             producer: self.identity,
             partitions: partitions.clone(),
-            protocol: Protocol::V1,
+            protocol: TransactionVersion::V1,
             connected,
         };
         call_coordinator(&self.workload, &self.connection, &self.id, &add_partitions)
@@ -327,12 +329,16 @@ async fn call_coordinator(
     expected(workload, "a command", response.await)
 }
 
-fn expected<T>(workload: &Workload, what: &str, response: Result<T, ApiError>) -> Result<T, ApiError> {
+fn expected<T>(
+    workload: &Workload,
+    what: &str,
+    response: Result<T, ApiError>,
+) -> Result<T, ApiError> {
     match &response {
         Err(error) if !EXPECTED.contains(&error.code) => {
-            workload.model().fail(format!(
-                "{what} is valid but rejected: {error:?}"
-            ));
+            workload
+                .model()
+                .fail(format!("{what} is valid but rejected: {error:?}"));
         }
         Err(error) => workload.cluster.model().count(event_of(error.code)),
         Ok(_) => {}

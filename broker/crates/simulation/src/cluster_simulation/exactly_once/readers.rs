@@ -95,13 +95,12 @@ async fn read_again(workload: Rc<Workload>, partition_id: PartitionId) {
 
 /// Fetches with a random size, isolation level and offset, up to just past the last stable offset.
 async fn read_randomly(workload: Rc<Workload>) {
-    let (connection, partition_ids) = (
-        workload.connect(),
-        all_partitions().collect::<Vec<_>>(),
-    );
+    let (connection, partition_ids) = (workload.connect(), all_partitions().collect::<Vec<_>>());
     loop {
         let partition_id = pick(&partition_ids);
-        let stable = workload.model().stable(partition_id, workload.process_run());
+        let stable = workload
+            .model()
+            .stable(partition_id, workload.process_run());
         let from = draw(0..stable as u64 + 4) as i64;
         let isolation = pick(&[ReadCommitted, ReadCommitted, ReadUncommitted]);
         let bytes = 1 << draw(0..15);
@@ -140,7 +139,9 @@ pub(super) async fn read(
 ) -> Result<Read, ApiError> {
     let (process_run, least) = (
         workload.process_run(),
-        workload.model().stable(partition_id, workload.process_run()),
+        workload
+            .model()
+            .stable(partition_id, workload.process_run()),
     );
     let response = connection.call(|router, _| {
         let command = FetchCommand {
@@ -296,10 +297,18 @@ pub(super) async fn all_are_stable(workload: &Rc<Workload>) {
     };
     for partition_id in all_partitions() {
         loop {
-            let marks = read(workload, &connection, partition_id, 0, ReadCommitted, 0, false)
-                .await
-                .unwrap()
-                .marks;
+            let marks = read(
+                workload,
+                &connection,
+                partition_id,
+                0,
+                ReadCommitted,
+                0,
+                false,
+            )
+            .await
+            .unwrap()
+            .marks;
             if marks.last_stable_offset == marks.high_watermark {
                 break;
             }

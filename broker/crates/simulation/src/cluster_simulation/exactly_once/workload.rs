@@ -153,7 +153,7 @@ async fn create_topics(router: &Router) -> [TopicId; 3] {
         topics: external.into_iter().chain(internal).collect(),
         validate_only: false,
     };
-    let created = router.control(command).await;
+    let created = router.send_to_controller(command).await;
     let image = router.image();
     assert_eq!(image.topics().count(), 5, "{created:?}");
     Topic::ALL.map(|it| image.topic(it.name()).unwrap().id)

@@ -43,7 +43,7 @@ impl Model {
     }
 
     /// Checks that a log start offset given to a consumer skips only deleted records.
-    pub(crate) fn told_start(
+    pub(crate) fn reported_start(
         &self,
         partition_id: PartitionId,
         start: Offset,

@@ -143,13 +143,13 @@ impl History {
         &mut self,
         epoch: LeaderEpoch,
         shown: LogRange,
-        told_start: Offset,
+        reported_start: Offset,
     ) -> Result<bool, String> {
         let leadership = self.leaderships.get_mut(&epoch).unwrap();
-        if told_start <= leadership.log_start && shown.end <= leadership.high_watermark {
+        if reported_start <= leadership.log_start && shown.end <= leadership.high_watermark {
             return Ok(false);
         }
-        leadership.log_start = leadership.log_start.max(told_start);
+        leadership.log_start = leadership.log_start.max(reported_start);
         leadership.high_watermark = leadership.high_watermark.max(shown.end);
         let agreed = self.committed.agrees_until(&shown);
         ensure!(

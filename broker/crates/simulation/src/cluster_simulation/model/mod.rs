@@ -92,10 +92,10 @@ impl Model {
             ObservedEvent::Replica(ReplicaEvent::PartitionOffsets {
                 log,
                 marks,
-                told_start,
+                reported_start,
                 leads,
             }) => {
-                let led = leads.then_some(told_start);
+                let led = leads.then_some(reported_start);
                 return self.offsets_changed(node, &log, marks, led).map(|()| false);
             }
             ObservedEvent::Log(LogEvent::Truncated) => (true, "logs truncated"),

@@ -122,7 +122,7 @@ impl Model {
                         .0
                         .entry(partition_id)
                         .or_insert_with(|| Partition {
-                            name: topic.partition_folder(index),
+                            name: topic.partition_dir_name(index),
                             ..Partition::default()
                         });
                 partition.learn(topic, state);

@@ -63,20 +63,20 @@ impl Model {
         Ok(())
     }
 
-    /// Checks a replica after its offsets may have changed. `told_start` is `Some` for a leader:
+    /// Checks a replica after its offsets may have changed. `reported_start` is `Some` for a leader:
     /// the log start offset that it reports.
     pub(super) fn offsets_changed(
         &mut self,
         node: Node,
         log: &Rc<PartitionLog>,
         marks: PartitionOffsets,
-        told_start: Option<Offset>,
+        reported_start: Option<Offset>,
     ) -> Result<(), String> {
         let partition_id = (log.id().topic_id, log.id().partition);
         self.replicas
             .logs
             .insert((partition_id, node), Rc::downgrade(log));
-        let checked = match told_start {
+        let checked = match reported_start {
             Some(start) => self.led(node, partition_id, log, marks, start),
             None => self
                 .check_follower(partition_id, log, marks)
@@ -84,7 +84,7 @@ impl Model {
         };
         let has_shown_more = checked.map_err(|why| {
             let (role, epoch) = (
-                told_start.map_or("follower", |_| "leader"),
+                reported_start.map_or("follower", |_| "leader"),
                 marks.leader_epoch,
             );
             let (broker, name) = (id_of(node), self.name_of(partition_id));
@@ -103,7 +103,7 @@ impl Model {
         partition_id: PartitionId,
         log: &PartitionLog,
         marks: PartitionOffsets,
-        told_start: Offset,
+        reported_start: Offset,
     ) -> Result<bool, String> {
         let (epoch, history) = (
             marks.leader_epoch,
@@ -121,7 +121,7 @@ impl Model {
             end: marks.high_watermark,
             ..log_range_of(log, partition, Durability::Memory)
         };
-        partition.history.show(epoch, shown, told_start)
+        partition.history.show(epoch, shown, reported_start)
     }
 
     fn take_over(

@@ -175,7 +175,9 @@ fn a_voter_notices_at_its_next_write_that_its_metadata_has_disappeared() {
 #[test]
 fn a_damaged_format_number_commits_nothing() {
     assert_passes(1, Plan::dedicated_controllers, |cluster| {
-        Box::pin(corrupt_disks::a_bit_flips_in_the_format_of_a_checkpoint(cluster))
+        Box::pin(corrupt_disks::a_bit_flips_in_the_format_of_a_checkpoint(
+            cluster,
+        ))
     });
 }
 

@@ -33,7 +33,10 @@ fn members_of_the_generation_commit() {
         (claim(member, Some(0)), ErrorCode::IllegalGeneration),
         (claim(member, Some(2)), ErrorCode::IllegalGeneration),
         (claim(member, None), ErrorCode::IllegalGeneration),
-        (claim(Some(&unknown_member), Some(1)), ErrorCode::UnknownMemberId),
+        (
+            claim(Some(&unknown_member), Some(1)),
+            ErrorCode::UnknownMemberId,
+        ),
         (claim(None, Some(1)), ErrorCode::UnknownMemberId),
         (claim(None, None), ErrorCode::UnknownMemberId),
     ] {

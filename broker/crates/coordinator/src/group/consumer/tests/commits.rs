@@ -3,7 +3,7 @@
 use corelog_protocol::ErrorCode;
 use corelog_types::MemberId;
 
-use super::fixture::{Fixture, as_instance, join, heartbeat_with};
+use super::fixture::{Fixture, as_instance, heartbeat_with, join};
 use crate::group::consumer::{GroupError, HeartbeatEpoch};
 
 fn code(checked: Result<(), GroupError>) -> Option<ErrorCode> {
@@ -36,7 +36,9 @@ fn consumers_without_a_group_commit_while_it_has_no_members() {
     fixture.join("a", &["orders"]);
     let rejected = code(fixture.group.check_commit(&nobody, -1));
     assert_eq!(rejected, Some(ErrorCode::UnknownMemberId));
-    fixture.send(&heartbeat_with("a", HeartbeatEpoch::Leave)).unwrap();
+    fixture
+        .send(&heartbeat_with("a", HeartbeatEpoch::Leave))
+        .unwrap();
     assert_eq!(fixture.group.check_commit(&nobody, -1), Ok(()));
     let rejected = code(fixture.group.check_commit(&nobody, 0));
     assert_eq!(rejected, Some(ErrorCode::UnknownMemberId));

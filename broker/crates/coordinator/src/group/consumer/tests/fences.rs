@@ -2,7 +2,7 @@
 
 use corelog_protocol::ErrorCode;
 
-use super::fixture::{Fixture, going_on, join, heartbeat_with};
+use super::fixture::{Fixture, going_on, heartbeat_with, join};
 use crate::group::consumer::{HeartbeatEpoch, Partitions};
 
 #[test]
@@ -90,7 +90,9 @@ fn a_group_is_deleted_only_when_its_members_are_gone() {
     fixture.send(&joining).unwrap();
     let rejected = fixture.group.delete().expect_err("it has a member");
     assert_eq!(rejected.code(), ErrorCode::NonEmptyGroup);
-    fixture.send(&heartbeat_with("a", HeartbeatEpoch::Leave)).unwrap();
+    fixture
+        .send(&heartbeat_with("a", HeartbeatEpoch::Leave))
+        .unwrap();
     assert!(!fixture.group.is_gone());
     assert_eq!(fixture.group.delete().unwrap().len(), 2);
     assert!(fixture.group.is_gone());

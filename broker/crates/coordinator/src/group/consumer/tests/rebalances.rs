@@ -55,7 +55,8 @@ fn when_one_leaves_the_idle_consumer_takes_over_at_once() {
     settle(&mut fixture, &members);
     let freed = fixture.current("b").assigned;
 
-    let leaving = super::fixture::heartbeat_with("b", crate::group::consumer::HeartbeatEpoch::Leave);
+    let leaving =
+        super::fixture::heartbeat_with("b", crate::group::consumer::HeartbeatEpoch::Leave);
     assert_eq!(fixture.send(&leaving).unwrap().member_epoch, -1);
     assert!(!fixture.is_member("b"));
     assert_eq!(fixture.group.group_state(), GroupState::Assigning);
@@ -82,10 +83,18 @@ fn a_partition_goes_to_another_member_only_when_it_was_reported_as_revoked() {
 
     let response = fixture.send_heartbeat("a");
     let kept = response.assignment.unwrap();
-    assert_eq!((response.member_epoch, kept.len()), (1, 1), "its epoch waits");
+    assert_eq!(
+        (response.member_epoch, kept.len()),
+        (1, 1),
+        "its epoch waits"
+    );
     assert_eq!(fixture.current("a").state, MemberState::UnrevokedPartitions);
     fixture.report("a", &all);
-    assert_eq!(fixture.send_heartbeat("b").assignment, None, "a still owns both");
+    assert_eq!(
+        fixture.send_heartbeat("b").assignment,
+        None,
+        "a still owns both"
+    );
 
     assert_eq!(fixture.report("a", &kept).member_epoch, 2);
     assert_eq!(fixture.send_heartbeat("b").assignment, Some(&all - &kept));

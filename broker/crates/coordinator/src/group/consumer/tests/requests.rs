@@ -2,7 +2,7 @@
 
 use corelog_protocol::ErrorCode;
 
-use super::fixture::{Fixture, going_on, join, names, heartbeat_with};
+use super::fixture::{Fixture, going_on, heartbeat_with, join, names};
 use crate::group::consumer::{Assignor, Assignors, ConsumerGroupConfig, Heartbeat, HeartbeatEpoch};
 
 #[test]
@@ -60,7 +60,10 @@ fn a_heartbeat_that_contradicts_itself_is_rejected_by_name() {
                 ..valid.clone()
             },
         ),
-        ("instance id", heartbeat_with("a", HeartbeatEpoch::LeaveTemporarily)),
+        (
+            "instance id",
+            heartbeat_with("a", HeartbeatEpoch::LeaveTemporarily),
+        ),
     ];
     for (word, heartbeat) in cases {
         let mut fixture = Fixture::new(&[("orders", 1)]);

@@ -2,11 +2,14 @@
 
 use corelog_protocol::ErrorCode;
 
-use super::fixture::{Fixture, as_instance, going_on, join, heartbeat_with};
+use super::fixture::{Fixture, as_instance, going_on, heartbeat_with, join};
 use crate::group::consumer::{HeartbeatEpoch, STATIC_MEMBER_AWAY};
 
 fn leave_temporarily(fixture: &mut Fixture, member: &str, instance: &str) {
-    let leaving = as_instance(instance, heartbeat_with(member, HeartbeatEpoch::LeaveTemporarily));
+    let leaving = as_instance(
+        instance,
+        heartbeat_with(member, HeartbeatEpoch::LeaveTemporarily),
+    );
     let reply = fixture.send(&leaving).unwrap();
     assert_eq!(reply.member_epoch, STATIC_MEMBER_AWAY);
 }
@@ -31,7 +34,11 @@ fn a_static_member_returns_under_another_id_without_a_rebalance() {
     let held = fixture.current("a").assigned;
     let epoch = fixture.group.describe().epoch;
     leave_temporarily(&mut fixture, "a", "one");
-    assert_eq!(fixture.send_heartbeat("b").assignment, None, "nobody takes over");
+    assert_eq!(
+        fixture.send_heartbeat("b").assignment,
+        None,
+        "nobody takes over"
+    );
 
     let returning = as_instance("one", join("a2", &["orders"]));
     let reply = fixture.send(&returning).unwrap();

@@ -2,7 +2,7 @@
 
 use corelog_protocol::ErrorCode;
 
-use super::fixture::{Fixture, going_on, join, names, heartbeat_with};
+use super::fixture::{Fixture, going_on, heartbeat_with, join, names};
 use crate::group::consumer::{HeartbeatEpoch, Partitions};
 
 fn subscribe_by(pattern: &str) -> crate::group::consumer::Heartbeat {
@@ -73,9 +73,13 @@ fn a_pattern_is_forgotten_with_its_last_member() {
     let mut second = subscribe_by("l.*");
     second.member_id = corelog_types::MemberId::new("b");
     fixture.send(&second).unwrap();
-    fixture.send(&heartbeat_with("a", HeartbeatEpoch::Leave)).unwrap();
+    fixture
+        .send(&heartbeat_with("a", HeartbeatEpoch::Leave))
+        .unwrap();
     assert!(fixture.group.state.patterns.contains_key("l.*"));
-    fixture.send(&heartbeat_with("b", HeartbeatEpoch::Leave)).unwrap();
+    fixture
+        .send(&heartbeat_with("b", HeartbeatEpoch::Leave))
+        .unwrap();
     assert!(fixture.group.state.patterns.is_empty());
 }
 

@@ -76,7 +76,10 @@ fn while_a_group_has_members_only_they_commit_and_at_their_epoch() {
 
     let unknown_member = fixture.commit("g", MemberIdentity::default(), &offset);
     let message = unknown_member.as_ref().unwrap_err().to_string();
-    assert!(message.contains("only they commit its offsets"), "{message}");
+    assert!(
+        message.contains("only they commit its offsets"),
+        "{message}"
+    );
     assert_eq!(rejected(unknown_member), ErrorCode::UnknownMemberId);
     let unknown = fixture.commit("g", member("b", joined.member_epoch), &offset);
     assert_eq!(rejected(unknown), ErrorCode::UnknownMemberId);

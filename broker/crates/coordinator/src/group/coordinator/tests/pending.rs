@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use corelog_protocol::TransactionOutcome::{self, Abort, Commit as Committed};
 use corelog_protocol::{ErrorCode, ProducerEpoch, ProducerId};
-use corelog_types::{Marker, ProducerIdAndEpoch, Protocol, Sender};
+use corelog_types::{Marker, ProducerIdAndEpoch, Sender, TransactionVersion};
 
 use super::classic_client::ClassicClient;
 use super::fixture::{Entry, Fixture, commit, join, member, partition};
@@ -44,7 +44,7 @@ impl Fixture {
             producer,
             sender: Sender {
                 transactional_id: "job".try_into().unwrap(),
-                protocol: Protocol::V2,
+                protocol: TransactionVersion::V2,
                 connected: self.now,
             },
         };

@@ -8,7 +8,11 @@ fn a_produce_gets_a_response_when_the_topics_durability_is_reached() {
     assert_eq!(completed(&fixture.append(1, 10, Acks::All)), []);
     fixture.written = 110;
     assert_eq!(completed(&fixture.advance()), [], "written is not synced");
-    assert_eq!(completed(&fixture.synced_to(109)), [], "one record is missing");
+    assert_eq!(
+        completed(&fixture.synced_to(109)),
+        [],
+        "one record is missing"
+    );
     let completions = fixture.synced_to(110);
     assert_eq!(completed(&completions), [(1, ErrorCode::None)]);
     let outcome = &completions.produces[0].1;
@@ -55,7 +59,11 @@ fn raising_the_durability_holds_back_responses_but_takes_nothing_from_readers() 
     fixture.append(2, 10, Acks::All);
     fixture.replica.configure(config(Durability::Sync));
     fixture.written = 120;
-    assert_eq!(completed(&fixture.advance()), [], "2 waits for the sync now");
+    assert_eq!(
+        completed(&fixture.advance()),
+        [],
+        "2 waits for the sync now"
+    );
     assert_eq!(fixture.readable_end(), 110, "what was shown stays readable");
     assert_eq!(
         completed(&fixture.synced_to(110)),
@@ -131,7 +139,10 @@ fn waits_end_at_their_deadlines() {
         .replica
         .wait_for(fixture.more().bytes(1), fixture.after(500), 7)
         .unwrap();
-    assert_eq!(fixture.replica.earliest_deadline(), Some(fixture.after(500)));
+    assert_eq!(
+        fixture.replica.earliest_deadline(),
+        Some(fixture.after(500))
+    );
     let expire = |fixture: &mut Fixture, milliseconds| {
         let mut completions = Completions::default();
         let time = fixture.after(milliseconds);
@@ -141,7 +152,10 @@ fn waits_end_at_their_deadlines() {
     let completions = expire(&mut fixture, 499);
     assert!(completions.fetches.is_empty() && completions.produces.is_empty());
     assert_eq!(expire(&mut fixture, 500).fetches, [7]);
-    assert_eq!(fixture.replica.earliest_deadline(), Some(fixture.after(1000)));
+    assert_eq!(
+        fixture.replica.earliest_deadline(),
+        Some(fixture.after(1000))
+    );
     assert_eq!(
         completed(&expire(&mut fixture, 1000)),
         [(1, ErrorCode::RequestTimedOut)]
@@ -190,9 +204,10 @@ fn deletion_rejects_pending_and_new_requests() {
         fixture.read(50).unwrap_err().code,
         ErrorCode::UnknownTopicOrPartition
     );
-    let produce = fixture
-        .replica
-        .check_append(None, AppendOrigin::Client, Acks::All, &batch(), NOW);
+    let produce =
+        fixture
+            .replica
+            .check_append(None, AppendOrigin::Client, Acks::All, &batch(), NOW);
     assert_eq!(
         produce.unwrap_err().code,
         ErrorCode::UnknownTopicOrPartition

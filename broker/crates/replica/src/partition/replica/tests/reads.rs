@@ -105,8 +105,16 @@ fn a_fetch_waits_for_its_bytes_to_become_readable() {
     wait(300, 2);
     let third = wait(300, 3);
     fixture.append(9, 2, Acks::All);
-    assert_eq!(fixture.advance().fetches, [0u32; 0], "appended, not readable");
-    assert_eq!(fixture.synced_to(102).fetches, [1], "200 bytes are readable");
+    assert_eq!(
+        fixture.advance().fetches,
+        [0u32; 0],
+        "appended, not readable"
+    );
+    assert_eq!(
+        fixture.synced_to(102).fetches,
+        [1],
+        "200 bytes are readable"
+    );
     fixture.append(9, 1, Acks::All);
     fixture.replica.forget_fetch(third);
     assert_eq!(fixture.synced_to(103).fetches, [2], "3 has gone away");

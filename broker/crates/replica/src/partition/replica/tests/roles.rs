@@ -55,7 +55,7 @@ impl Fixture {
     }
 
     fn high_watermark(&self) -> i64 {
-        self.replica.marks().high_watermark.get()
+        self.replica.offsets().high_watermark.get()
     }
 
     fn wait_at(&mut self, offset: i64, waiter: u32) {
@@ -106,7 +106,10 @@ fn acks_1_waits_for_this_disk_and_acks_all_for_both() {
         (completed(&completions), fixture.readable_end()),
         (vec![(12, DONE)], 100)
     );
-    assert_eq!(completed(&fixture.follower_has(105)), [(1, DONE), (11, DONE)]);
+    assert_eq!(
+        completed(&fixture.follower_has(105)),
+        [(1, DONE), (11, DONE)]
+    );
     fixture.append(3, 5, Acks::All);
     assert_eq!(
         completed(&fixture.follower_has(115)),
@@ -153,7 +156,9 @@ fn a_change_of_role_first_rejects_all_waiters() {
         let mut fixture = Fixture::replicated();
         fixture.append(1, 5, Acks::All);
         let retry = retry_of(100, 104, 100, Acks::All, fixture.after(1000));
-        fixture.replica.retried(retry, 2, &mut Completions::default());
+        fixture
+            .replica
+            .retried(retry, 2, &mut Completions::default());
         fixture.wait_at(100, 7);
         let role_generation = fixture.replica.role_generation();
         let completions = fixture.assign(&of_two(leader, 8));
@@ -255,7 +260,7 @@ fn a_new_leader_reports_no_end_before_it_knows_what_is_committed() {
 #[test]
 fn a_transaction_is_stable_when_its_marker_is_committed() {
     let mut fixture = Fixture::replicated();
-    let stable = |fixture: &Fixture| fixture.replica.marks().last_stable_offset.get();
+    let stable = |fixture: &Fixture| fixture.replica.offsets().last_stable_offset.get();
     fixture.append(1, 5, Acks::All);
     fixture.first_unstable = Some(100);
     fixture.synced_to(105);

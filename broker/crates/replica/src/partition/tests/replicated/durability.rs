@@ -10,7 +10,7 @@ fn a_follower_that_has_caught_up_flushes_though_it_got_no_transaction() {
         follow_at(&rig, "written").await;
         for replica_batch in [batch_of_three(0, 0), batch_of_three(3, 10)] {
             rig.partition
-                .follow(FollowerCommand::Take(replica_batch))
+                .follow(FollowerCommand::Append(replica_batch))
                 .await
                 .unwrap();
             sleep(10 * MOMENT).await;
@@ -29,8 +29,9 @@ fn a_leader_at_sync_waits_for_the_flush_of_a_follower_with_a_weaker_setting() {
             ..reached(fixture.log_end())
         };
         fixture.has(FIRST, fixture.log_end());
-        fixture.partition()
-            .follower_reached(SECOND, unflushed)
+        fixture
+            .partition()
+            .update_follower_offsets(SECOND, unflushed)
             .unwrap();
         assert_eq!(fixture.rig.high_watermark(), 0);
         fixture.has(SECOND, fixture.log_end());
@@ -48,7 +49,7 @@ fn a_follower_with_a_weaker_setting_flushes_for_a_leader_at_sync() {
                 ..batch_of_three(0, 0)
             };
             rig.partition
-                .follow(FollowerCommand::Take(replica_batch))
+                .follow(FollowerCommand::Append(replica_batch))
                 .await
                 .unwrap();
             sleep(10 * MOMENT).await;
@@ -67,7 +68,7 @@ fn a_follower_that_is_lowered_still_flushes_what_it_took_at_sync() {
             ..batch_of_three(0, 0)
         };
         rig.partition
-            .follow(FollowerCommand::Take(replica_batch))
+            .follow(FollowerCommand::Append(replica_batch))
             .await
             .unwrap();
         let flushed = || rig.partition.reached().unwrap().flushed_end_offset.get();
@@ -75,7 +76,7 @@ fn a_follower_that_is_lowered_still_flushes_what_it_took_at_sync() {
         assign_to_follow(&rig, "written");
         let notified = async {
             while flushed() < 3 {
-                rig.partition.news().await;
+                rig.partition.changed().await;
             }
         };
         timeout(10 * MOMENT, notified).await.unwrap();
@@ -101,10 +102,14 @@ fn a_leader_at_written_has_a_follower_at_memory_flush_and_counts_only_that() {
                 is_at_memory,
                 ..reached(1)
             };
-            fixture.partition().follower_reached(follower, report).unwrap();
-            let batch_metadata = fixture
+            fixture
                 .partition()
-                .batch_metadata(follower, EPOCH, Offset::new(1));
+                .update_follower_offsets(follower, report)
+                .unwrap();
+            let batch_metadata =
+                fixture
+                    .partition()
+                    .batch_metadata(follower, EPOCH, Offset::new(1));
             batch_metadata.unwrap().is_sync
         };
         assert!(!report(FIRST, false, 0));

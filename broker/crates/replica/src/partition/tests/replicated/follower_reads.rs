@@ -26,14 +26,14 @@ fn a_follower_shows_what_it_knows_to_be_committed_and_redirects_fetches_beyond_i
         };
         let unagreed = read(0, Duration::ZERO).await;
         assert_eq!(unagreed.error_code(), NOT_LEADER);
-        let agreed = FollowerCommand::Obey(DivergenceCheck {
+        let agreed = FollowerCommand::ApplyDivergenceCheck(DivergenceCheck {
             leader_epoch: EPOCH,
             asked_end_offset: Offset::ZERO,
             log_start_offset: Offset::ZERO,
             finding: Divergence::Agreed,
         });
         let replica_batch = |from, batches, high_watermark| {
-            FollowerCommand::Take(ReplicaBatch {
+            FollowerCommand::Append(ReplicaBatch {
                 leader_epoch: EPOCH,
                 from: Offset::new(from),
                 batches,
@@ -51,7 +51,8 @@ fn a_follower_shows_what_it_knows_to_be_committed_and_redirects_fetches_beyond_i
         }
         let mut waiting = read(0, Duration::from_secs(60));
         assert!(timeout(MOMENT, &mut waiting).await.is_err());
-        fixture.partition()
+        fixture
+            .partition()
             .follow(replica_batch(3, Bytes::new(), 3))
             .await
             .unwrap();
@@ -76,7 +77,7 @@ fn a_follower_returns_out_of_range_only_below_the_log_start_of_its_leader() {
         for from in [0, 3, 6] {
             let replica_batch = batch_of_three(from, from);
             rig.partition
-                .follow(FollowerCommand::Take(replica_batch))
+                .follow(FollowerCommand::Append(replica_batch))
                 .await
                 .unwrap();
         }
@@ -95,7 +96,7 @@ fn a_follower_returns_out_of_range_only_below_the_log_start_of_its_leader() {
                 ..batch_of_three(9, 9)
             };
             rig.partition
-                .follow(FollowerCommand::Take(replica_batch))
+                .follow(FollowerCommand::Append(replica_batch))
                 .await
                 .unwrap();
             let command = fetch(offset, Duration::ZERO);

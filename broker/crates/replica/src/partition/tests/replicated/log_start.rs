@@ -8,7 +8,12 @@ fn a_log_start_is_reported_only_when_all_electable_replicas_have_it() {
     lead(LeadershipOrigin::Uncontested, |fixture| async move {
         fixture.commit(produce(1)).await;
         let start = Offset::new(1);
-        fixture.partition().shared.move_log_start(start).await.unwrap();
+        fixture
+            .partition()
+            .shared
+            .move_log_start(start)
+            .await
+            .unwrap();
         for follower in [FIRST, SECOND] {
             fixture.voters_confirm();
             let listed = fixture.list(OffsetQuery::Earliest).await;
@@ -18,11 +23,17 @@ fn a_log_start_is_reported_only_when_all_electable_replicas_have_it() {
                 log_start_offset: start,
                 ..reached(1)
             };
-            fixture.partition().follower_reached(follower, deleted).unwrap();
+            fixture
+                .partition()
+                .update_follower_offsets(follower, deleted)
+                .unwrap();
         }
         assert_eq!(fixture.list(OffsetQuery::Earliest).await, ErrorCode::None);
         assert_eq!(fixture.read(0).await, ErrorCode::OffsetOutOfRange);
-        let replica_batch = fixture.partition().batch_metadata(FIRST, EPOCH, start).unwrap();
+        let replica_batch = fixture
+            .partition()
+            .batch_metadata(FIRST, EPOCH, start)
+            .unwrap();
         assert_eq!(replica_batch.settled_start_offset, start);
     });
 }

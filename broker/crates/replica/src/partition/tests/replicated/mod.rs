@@ -15,10 +15,10 @@ use crate::partition::{
     SubmittedProduce,
 };
 
-mod hung_disk;
 mod appends;
 mod durability;
 mod follower_reads;
+mod hung_disk;
 mod lease;
 mod log_start;
 mod transfers;
@@ -39,22 +39,27 @@ struct LeaderFixture {
 
 impl LeaderFixture {
     /// Both followers have passed the divergence check on the empty log, and have echoed nothing.
-    fn new(rig: Rig, beginning: LeadershipOrigin) -> Self {
+    fn new(rig: Rig, origin: LeadershipOrigin) -> Self {
         let fixture = Self {
             rig,
             read_index: Rc::default(),
             echoes: Default::default(),
         };
         fixture.read_index.borrow_mut().reach(0);
-        fixture.assign(Leader::This, &ALL, 1, beginning);
+        fixture.assign(Leader::This, &ALL, 1, origin);
         for (follower, echo) in [FIRST, SECOND].into_iter().zip(&fixture.echoes) {
             let position = FollowerPosition {
                 reached: reached(0),
                 last_epoch: None,
                 dropped_tombstones_end: Offset::ZERO,
             };
-            fixture.partition().judge(follower, 0, &position).unwrap();
-            fixture.partition().follower_connected(follower, EPOCH, echo);
+            fixture
+                .partition()
+                .check_divergence(follower, 0, &position)
+                .unwrap();
+            fixture
+                .partition()
+                .follower_connected(follower, EPOCH, echo);
         }
         fixture
     }
@@ -63,13 +68,7 @@ impl LeaderFixture {
         &self.rig.partition
     }
 
-    fn assign(
-        &self,
-        leader: Leader,
-        in_sync: &[BrokerId],
-        epoch: i32,
-        beginning: LeadershipOrigin,
-    ) {
+    fn assign(&self, leader: Leader, in_sync: &[BrokerId], epoch: i32, origin: LeadershipOrigin) {
         let assignment = Assignment {
             leader,
             partition_epoch: epoch,
@@ -83,7 +82,7 @@ impl LeaderFixture {
             read_index: &self.read_index,
             partition_epoch: epoch,
             electable_replicas: vec![FIRST, SECOND],
-            beginning,
+            origin,
         }));
     }
 
@@ -96,7 +95,9 @@ impl LeaderFixture {
     }
 
     fn has(&self, follower: BrokerId, end: i64) {
-        let reached = self.partition().follower_reached(follower, reached(end));
+        let reached = self
+            .partition()
+            .update_follower_offsets(follower, reached(end));
         reached.unwrap();
     }
 
@@ -168,11 +169,8 @@ fn numbered(sequence: i32) -> ProduceCommand {
     })))
 }
 
-fn lead<Fut: Future<Output = ()>>(
-    beginning: LeadershipOrigin,
-    test: impl Fn(LeaderFixture) -> Fut,
-) {
-    simulate("sync", |rig| test(LeaderFixture::new(rig, beginning)));
+fn lead<Fut: Future<Output = ()>>(origin: LeadershipOrigin, test: impl Fn(LeaderFixture) -> Fut) {
+    simulate("sync", |rig| test(LeaderFixture::new(rig, origin)));
 }
 
 fn assign_to_follow(rig: &Rig, durability: &str) {
@@ -191,7 +189,7 @@ fn assign_to_follow(rig: &Rig, durability: &str) {
 
 async fn follow_at(rig: &Rig, durability: &str) {
     assign_to_follow(rig, durability);
-    let agreed = FollowerCommand::Obey(DivergenceCheck {
+    let agreed = FollowerCommand::ApplyDivergenceCheck(DivergenceCheck {
         leader_epoch: EPOCH,
         asked_end_offset: Offset::ZERO,
         log_start_offset: Offset::ZERO,

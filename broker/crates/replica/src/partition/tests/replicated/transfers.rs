@@ -40,7 +40,11 @@ fn a_transfer_without_a_response_suspends_the_lease_until_the_partition_has_chan
         };
         let offer = async || {
             fixture.followers_confirm();
-            fixture.partition().begin_transfer(FIRST).await?.offer(FIRST)
+            fixture
+                .partition()
+                .begin_transfer(FIRST)
+                .await?
+                .offer(FIRST)
         };
         fixture.partition().offer_rejected(offer().await.unwrap());
         assert!(has_lease());
@@ -63,8 +67,9 @@ fn a_leader_at_sync_offers_leadership_only_to_a_successor_that_has_flushed() {
             flushed_end_offset: Offset::ZERO,
             ..reached(fixture.log_end())
         };
-        fixture.partition()
-            .follower_reached(FIRST, unflushed)
+        fixture
+            .partition()
+            .update_follower_offsets(FIRST, unflushed)
             .unwrap();
         let hold = fixture.partition().begin_transfer(FIRST).await.unwrap();
         assert_eq!(hold.offer(FIRST), None);

@@ -11,12 +11,12 @@ async fn truncate_for_next_leader(rig: &Rig, unproven_before: Option<LeaderEpoch
             ..batch_of_three(from, from)
         };
         rig.partition
-            .follow(FollowerCommand::Take(replica_batch))
+            .follow(FollowerCommand::Append(replica_batch))
             .await
             .unwrap();
     }
     rig.partition.set_unproven_before(unproven_before);
-    let divergence_check = FollowerCommand::Obey(DivergenceCheck {
+    let divergence_check = FollowerCommand::ApplyDivergenceCheck(DivergenceCheck {
         leader_epoch: EPOCH,
         asked_end_offset: Offset::new(6),
         log_start_offset: Offset::ZERO,

@@ -350,7 +350,11 @@ impl Process {
     }
 
     /// Handles a Heartbeat response.
-    pub(super) fn take_heartbeat(&mut self, response: &Response, random: &mut StdRng) -> NextAction {
+    pub(super) fn take_heartbeat(
+        &mut self,
+        response: &Response,
+        random: &mut StdRng,
+    ) -> NextAction {
         self.pending_heartbeat = None;
         let Response::Reply(Reply::Heartbeat(Err(error))) = response else {
             return NextAction::Nothing;
