@@ -12,6 +12,7 @@ use std::task::Poll;
 use corelog_runtime::Instant;
 use corelog_shard::Backpressure;
 use corelog_telemetry::metrics::{RequestKind, ShardMetrics};
+use futures_util::future::select;
 
 use super::close::{CloseMode, CloseReason};
 use super::options::ListenerOptions;
@@ -130,13 +131,9 @@ impl FlowControl {
     /// One request may overshoot the byte limit, so that any request can be served.
     pub(super) async fn admit(self: &Rc<Self>, bytes: usize, received: Instant) -> InFlight {
         for backpressure in self.backpressure.take() {
-            // Each connection may have one request in a full queue. If this one has none, waiting for
-            // the others' would only delay its request past the timeout.
-            if self.requests_in_flight.get() == 0 {
-                break;
-            }
-            self.enter(Phase::Muted);
-            backpressure.wait_for_capacity().await;
+            // Each connection may have one request in a full queue. Once this one has none, waiting
+            // for the others' would only delay its request past the timeout.
+            select(pin!(self.idle()), pin!(backpressure.wait_for_capacity())).await;
         }
         poll_fn(|context| {
             if self.requests_in_flight.get() < self.max_requests

@@ -192,16 +192,19 @@ impl PartitionReads {
         let mut outcomes = Vec::with_capacity(self.partitions.len());
         let mut remaining = self.max_bytes;
         let mut is_first = true;
+        let give_up_at = corelog_runtime::now() + partition::SLOW_IO_INTERVAL;
         for partition in &self.partitions {
             let fetched_bytes = self.max_bytes - remaining;
+            let command = self.command(partition, remaining);
             let command = FetchCommand {
                 min_bytes: self.min_bytes.saturating_sub(fetched_bytes),
                 may_exceed: is_first || !self.only_first_exceeds,
-                room: match is_first {
+                // The partitions' waits for memory must not add up.
+                room: match is_first && command.deadline < give_up_at {
                     true => MemoryWait::Awaited,
                     false => MemoryWait::IfFree,
                 },
-                ..self.command(partition, remaining)
+                ..command
             };
             let outcome = self.fetch(command).await;
             remaining = remaining.saturating_sub(data_length(&outcome));

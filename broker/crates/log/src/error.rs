@@ -159,6 +159,9 @@ pub enum AppendError {
         /// How much was asked for.
         bytes: u64,
     },
+    /// The caller took the batches back while the append waited.
+    #[error("the append was abandoned while it waited for the disk or for memory")]
+    Revoked,
     /// A batch does not fit a segment.
     #[error("a batch of {bytes} bytes does not fit segment.bytes={limit}")]
     TooLarge {

@@ -56,7 +56,8 @@ pub use options::{CompactionConfig, CompactionOptions, JournalOptions, LogConfig
 pub use partition::AppendReservation;
 pub use partition::directory::{PARTITION_METADATA, owner_named_in, remove_deleted_topics};
 pub use partition::{
-    AppendInfo, LogExtent, PartitionLog, PartitionStart, Retained, RetentionRules, SegmentOverview,
+    AppendInfo, LogExtent, PartitionLog, PartitionStart, Retained, RetentionRules,
+    RevocableBatches, SegmentOverview,
 };
 pub use paths::{DATA_FOLDER, ShardFile};
 pub use producers::{Producer, Producers, Run};

@@ -319,6 +319,12 @@ impl ShardLog {
         &self.resources().fetch_memory
     }
 
+    /// Whether any read or append is waiting for memory.
+    #[doc(hidden)]
+    pub fn is_out_of_memory(&self) -> bool {
+        self.lending().is_awaited() || self.resources().memory.has_waiters()
+    }
+
     /// Acquires memory for a copy of fetched bytes. Returns `None` if the logs have stopped or the
     /// reader does not wait; then only its fetch permit bounds the copy.
     #[doc(hidden)]

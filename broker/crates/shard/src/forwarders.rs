@@ -1,4 +1,4 @@
-//! A shard's forwarders: four to each shard, so that one kind of request cannot starve another,
+//! A shard's forwarders: five to each shard, so that one kind of request cannot starve another,
 //! and one to the metadata thread.
 
 use std::rc::Rc;
@@ -17,6 +17,7 @@ const FETCHES_PER_REQUEST: usize = 4;
 
 pub(super) struct Forwarders {
     request: Vec<Rc<Forwarder>>,
+    group: Vec<Rc<Forwarder>>,
     query: Vec<Rc<Forwarder>>,
     fetch: Vec<Rc<Forwarder>>,
     unbounded: Vec<Rc<Forwarder>>,
@@ -40,6 +41,7 @@ impl Forwarders {
         };
         Self {
             request: per_shard(mesh_messages),
+            group: per_shard(mesh_messages),
             query: per_shard(mesh_messages),
             fetch: per_shard(mesh_messages * FETCHES_PER_REQUEST),
             unbounded: per_shard(usize::MAX),
@@ -49,6 +51,11 @@ impl Forwarders {
 
     pub(super) fn request(&self, to: ShardId) -> &Rc<Forwarder> {
         &self.request[usize::from(to.get())]
+    }
+
+    /// For heartbeats and offset commits: behind slow produces, a member's session could expire.
+    pub(super) fn group(&self, to: ShardId) -> &Rc<Forwarder> {
+        &self.group[usize::from(to.get())]
     }
 
     /// For ListOffsets and descriptions, which must not wait behind produces that wait for the ISR.
@@ -74,7 +81,7 @@ impl Forwarders {
     /// Called last, when the shard must spawn no more tasks.
     pub(super) fn close(&self) {
         let bounded = self.request.iter().chain(&self.query).chain(&self.fetch);
-        for forwarder in bounded.chain(&self.unbounded) {
+        for forwarder in bounded.chain(&self.group).chain(&self.unbounded) {
             forwarder.close();
         }
         self.metadata.close();

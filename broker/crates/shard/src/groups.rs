@@ -229,7 +229,7 @@ impl Router {
         }
         let forwarder = match command.waits_for_others() {
             true => self.shard.mesh.forwarders().unbounded(location.shard),
-            false => self.shard.mesh.forwarders().request(location.shard),
+            false => self.shard.mesh.forwarders().group(location.shard),
         };
         forwarder.wait_for_capacity().await;
         let response = self.forward(forwarder, |reply| ShardMessage::Group {
@@ -270,7 +270,7 @@ impl Router {
                     groups.extend(self.shard.list_groups().await?);
                     continue;
                 }
-                let forwarder = self.shard.mesh.forwarders().request(shard);
+                let forwarder = self.shard.mesh.forwarders().query(shard);
                 forwarder.wait_for_capacity().await;
                 let response = forwarder.send(|reply| ShardMessage::ListGroups { reply });
                 groups.extend(response.await.unwrap_or_else(|| Err(stopping()))?);

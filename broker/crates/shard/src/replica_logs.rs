@@ -83,7 +83,7 @@ impl Router {
                 if owner == shard.id() {
                     return shard.replica_logs(&topics).await;
                 }
-                let forwarder = shard.mesh.forwarders().request(owner);
+                let forwarder = shard.mesh.forwarders().query(owner);
                 forwarder.wait_for_capacity().await;
                 let topics = Arc::clone(&topics);
                 let response = forwarder.send(|reply| ShardMessage::ReplicaLogs { topics, reply });

@@ -13,9 +13,9 @@ use corelog_replica::partition::{
     Batches, CopiedData, DeleteRecordsCommand, DeleteRecordsOutcome, DescribeOutcome,
     DescribeProducersOutcome, FetchCommand, FetchOutcome, Fetched, FetchedData, Leader,
     ListOffsetsCommand, ListOffsetsOutcome, Outcome, Partition, ProduceCommand, ReadFrom,
-    not_leader,
+    SLOW_IO_INTERVAL, not_leader,
 };
-use corelog_runtime::{FreeSpace, Instant, now};
+use corelog_runtime::{FreeSpace, Instant, now, timeout};
 use corelog_telemetry::metrics::ShardMetrics;
 use corelog_types::{ApiError, Sender, TopicPartition};
 use futures_util::future::LocalBoxFuture;
@@ -141,7 +141,9 @@ impl Router {
     /// ends the wait.
     pub async fn fetch(&self, command: FetchCommand) -> FetchOutcome {
         match self.find(command.topic_partition) {
-            PartitionLocation::Local(partition) => partition.fetch(command).await,
+            PartitionLocation::Local(partition) => {
+                partition.fetch_from(ReadFrom::Leader, command).await
+            }
             PartitionLocation::OtherShard(owner) => {
                 self.fetch_from_shard(ReadFrom::Leader, command, owner)
                     .await
@@ -152,7 +154,8 @@ impl Router {
     }
 
     /// Fetches from another shard. The copy is charged to this shard's fetch memory. If that is
-    /// exhausted, the copy is dropped and fetched again once there is capacity.
+    /// exhausted, the copy is dropped and fetched again once there is capacity, or the fetch returns
+    /// no records after its deadline.
     pub(super) async fn fetch_from_shard(
         &self,
         source: ReadFrom,
@@ -161,23 +164,31 @@ impl Router {
     ) -> FetchOutcome {
         let log = self.shard.storage.log();
         let mut fetch_permit = FetchPermit::default();
+        let give_up_at = command.deadline.max(now() + SLOW_IO_INTERVAL);
         loop {
             let outcome = self.fetch_copy(source, command.clone(), owner).await;
             let bytes = outcome.result.as_ref().map_or(0, |it| it.data.len());
+            let time_left = give_up_at.duration_since(now());
             if let Some(fetch_permit) = log.lending().fit(fetch_permit, bytes) {
                 let charge = match bytes {
                     0 => None,
-                    bytes => log.charge(bytes, command.room).await,
+                    // Without a charge, the permit still bounds the copy.
+                    bytes => timeout(time_left, log.charge(bytes, command.room))
+                        .await
+                        .unwrap_or(None),
                 };
                 let counted =
                     |bytes| FetchedData::Forwarded(CopiedData::new(bytes, fetch_permit, charge));
                 return outcome.map(|fetched| fetched.map(counted));
             }
+            let empty = outcome.map(|_| Fetched::default());
             if command.room == MemoryWait::IfFree {
-                return outcome.map(|_| Fetched::default());
+                return empty;
             }
-            drop(outcome);
-            fetch_permit = log.lending().acquire_bytes(bytes).await;
+            match timeout(time_left, log.lending().acquire_bytes(bytes)).await {
+                Ok(acquired) => fetch_permit = acquired,
+                Err(_) => return empty,
+            }
             // The data is already there. Never wait for records while holding a fetch permit.
             command.deadline = now();
         }

@@ -7,6 +7,7 @@ use corelog_protocol::record::{BatchView, patch_log_append_time};
 use corelog_protocol::{Durability, LeaderEpoch, Offset, Timestamp};
 use corelog_runtime::{AppendBuffer, BLOCK, Charge, now, unix_millis};
 
+use super::revocable::{AppendInput, RevocableBatches};
 use super::state::{Appended, OffsetAssignment};
 use super::tail::Plan;
 use super::{AppendReservation, PartitionLog};
@@ -62,7 +63,10 @@ impl PartitionLog {
         };
         self.state_mut().set_appending(true);
         let appended = match self.check_sizes(batches) {
-            Ok(()) => self.append_runs(batches, leader_epoch).await,
+            Ok(()) => {
+                self.append_runs(AppendInput::Borrowed(batches), leader_epoch)
+                    .await
+            }
             Err(error) => Err(error),
         };
         self.state_mut().set_appending(false);
@@ -73,6 +77,28 @@ impl PartitionLog {
             max_timestamp,
             bytes: batches.len(),
         })
+    }
+
+    /// Like [`PartitionLog::append`], at the log end offset.
+    #[doc(hidden)]
+    pub async fn append_revocable(
+        &self,
+        batches: &RevocableBatches,
+        leader_epoch: LeaderEpoch,
+        append_time: Option<Timestamp>,
+    ) -> Result<(), AppendError> {
+        let input = AppendInput::Revocable(batches, 0);
+        input.read(|it| {
+            self.check_writable(it.len())
+                .and_then(|()| self.check_sizes(it))
+        })?;
+        if let Some(time) = append_time {
+            batches.set(input.read(|it| stamp_append_time(it, time))?.into());
+        }
+        self.state_mut().set_appending(true);
+        let appended = self.append_runs(input, leader_epoch).await;
+        self.state_mut().set_appending(false);
+        appended.map(drop)
     }
 
     /// Like [`PartitionLog::append`], but without a copy if the reservation is aligned with the log
@@ -90,7 +116,10 @@ impl PartitionLog {
             .adopt(reservation, OffsetAssignment::Next(leader_epoch))
             .await
         {
-            Ok(Some(reservation)) => self.append_runs(&reservation, leader_epoch).await.map(drop),
+            Ok(Some(reservation)) => self
+                .append_runs(AppendInput::Borrowed(&reservation), leader_epoch)
+                .await
+                .map(drop),
             adopted => adopted.map(drop),
         };
         self.state_mut().set_appending(false);
@@ -164,17 +193,16 @@ impl PartitionLog {
     /// Appends the batches in runs, one run per segment.
     async fn append_runs(
         &self,
-        batches: &[u8],
+        mut rest: AppendInput<'_>,
         leader_epoch: LeaderEpoch,
     ) -> Result<Timestamp, AppendError> {
-        let mut rest = batches;
         let mut max_timestamp = None;
-        while !rest.is_empty() {
+        while rest.len()? > 0 {
             let (run, timestamp) = self
                 .append_run(rest, OffsetAssignment::Next(leader_epoch))
                 .await?;
             max_timestamp = max_timestamp.max(Some(timestamp));
-            rest = &rest[run..];
+            rest = rest.skip(run);
         }
         max_timestamp.ok_or_else(|| AppendError::Malformed("no batch".to_owned()))
     }
@@ -183,12 +211,13 @@ impl PartitionLog {
     /// timestamp.
     pub(super) async fn append_run(
         &self,
-        batches: &[u8],
+        batches: AppendInput<'_>,
         offset_assignment: OffsetAssignment,
     ) -> Result<(usize, Timestamp), AppendError> {
-        let (run, roll) =
+        let (run, roll) = batches.read(|it| {
             self.state()
-                .run_for_one_segment(batches, offset_assignment, unix_millis())?;
+                .run_for_one_segment(it, offset_assignment, unix_millis())
+        })?;
         let limit = self.resources.memory.max_append_bytes();
         if run > limit {
             let (bytes, limit) = (run, limit as u64);
@@ -209,10 +238,11 @@ impl PartitionLog {
             }
         }
         reserved?;
-        self.take_memory(run).await?;
-        let appended = self
-            .state_mut()
-            .append(&batches[..run], offset_assignment, unix_millis)?;
+        self.take_memory(run, batches).await?;
+        let appended = batches.read(|it| {
+            self.state_mut()
+                .append(&it[..run], offset_assignment, unix_millis)
+        })?;
         self.submit_to_journal(&appended, run);
         Ok((run, appended.max_timestamp))
     }
@@ -269,8 +299,8 @@ impl PartitionLog {
         Err(failure.into())
     }
 
-    /// Acquires all tail memory for `bytes` more in one step.
-    async fn take_memory(&self, bytes: usize) -> Result<(), AppendError> {
+    /// Acquires all tail memory for `bytes` more in one step, unless `batches` are revoked first.
+    async fn take_memory(&self, bytes: usize, batches: AppendInput<'_>) -> Result<(), AppendError> {
         self.resources.check()?;
         let tails = &self.resources.memory.tails;
         let largest_chunk = self.resources.options.largest_chunk();
@@ -287,6 +317,7 @@ impl PartitionLog {
                 plan.sizes.iter().map(take).collect()
             }
         };
+        batches.len()?;
         let mut state = self.state_mut();
         if state.is_deleted() {
             return Err(AppendError::Deleted);

@@ -6,6 +6,7 @@
 use corelog_protocol::record::{BatchView, split_batches};
 use corelog_protocol::{LeaderEpoch, Offset, Timestamp};
 
+use super::revocable::AppendInput;
 use super::state::OffsetAssignment;
 use super::{AppendInfo, AppendReservation, PartitionLog};
 use crate::AppendError;
@@ -74,7 +75,9 @@ impl PartitionLog {
                 // Boxed, so that this rare path does not enlarge every append's future.
                 Box::pin(self.skip_to_offset(first.base_offset(), |_| ())).await?;
             }
-            let (run, timestamp) = self.append_run(rest, OffsetAssignment::AsIs).await?;
+            let (run, timestamp) = self
+                .append_run(AppendInput::Borrowed(rest), OffsetAssignment::AsIs)
+                .await?;
             max_timestamp = max_timestamp.max(timestamp);
             rest = &rest[run..];
         }

@@ -17,6 +17,7 @@ mod rearrange;
 mod replicated;
 mod reservation;
 mod retention;
+mod revocable;
 mod skip;
 mod start;
 mod state;
@@ -32,6 +33,7 @@ pub(crate) use producer_bound::active_since;
 pub use rearrange::SegmentOverview;
 pub use reservation::AppendReservation;
 pub use retention::{LogExtent, Retained, RetentionRules};
+pub use revocable::RevocableBatches;
 pub use start::PartitionStart;
 pub(crate) use state::{
     JournalPosition, LoadedLog, LogSnapshot, LogState, TruncationLocation, TruncationPoint,

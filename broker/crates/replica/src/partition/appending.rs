@@ -6,7 +6,7 @@ use std::pin::pin;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use corelog_log::{AppendError, Producers};
+use corelog_log::{AppendError, Producers, RevocableBatches};
 use corelog_protocol::{Acks, ErrorCode, LeaderEpoch, Offset, Timestamp};
 use corelog_runtime::{Elapsed, Instant, Permit, beside, now, timeout, unix_millis};
 use corelog_types::{ApiError, Marker};
@@ -21,7 +21,7 @@ use super::reply::ProduceReply;
 use super::request::{ProduceCommand, Produced};
 use super::rewriting::{Rewriting, rewritten};
 use super::verification::{admit, check_unknown_producer};
-use super::{PartitionCompletions, PartitionInner, reject_failed, send};
+use super::{PartitionCompletions, PartitionInner, SLOW_IO_INTERVAL, reject_failed, send};
 
 pub(super) async fn append(shared: &Rc<PartitionInner>, produce: QueuedProduce) {
     let command = &produce.command;
@@ -104,36 +104,44 @@ pub(super) async fn append(shared: &Rc<PartitionInner>, produce: QueuedProduce) 
     }
     let bytes = batches.len() as u64;
     let base_offset = shared.log.log_end_offset();
+    let received = RevocableBatches::default();
     let mut appending = pin!(async {
+        let log = &shared.log;
         match (batches, checked.append_time) {
             (Batches::Reserved(reservation), None) => {
-                shared
-                    .log
-                    .append_reservation(reservation, leader_epoch)
-                    .await
+                log.append_reservation(reservation, leader_epoch).await
             }
             (batches, time) => {
-                let append = shared.log.append(&batches, base_offset, leader_epoch, time);
-                append.await.map(drop)
+                received.set(batches.into_bytes());
+                log.append_revocable(&received, leader_epoch, time).await
             }
         }
     });
     // Coordinator appends never time out. A coordinator reloads its log after an error, and would
     // miss an append that completed later.
     let has_deadline = matches!(origin, AppendOrigin::Client) && command.acks != Acks::None;
-    let in_time = match appending.as_mut().now_or_never() {
-        Some(appended) => Ok(appended),
-        None if has_deadline => {
-            timeout(command.deadline.duration_since(now()), &mut appending).await
-        }
-        None => Ok(appending.as_mut().await),
-    };
-    let (appended, reply) = match in_time {
-        Ok(appended) => (appended, Some(reply)),
-        Err(Elapsed) => {
-            shared.reject(reply, still_appending());
-            (appending.await, None)
-        }
+    let mut reply = Some(reply);
+    let appended = match appending.as_mut().now_or_never() {
+        Some(appended) => appended,
+        None => loop {
+            let mut wait = SLOW_IO_INTERVAL;
+            if has_deadline && reply.is_some() {
+                wait = wait.min(command.deadline.duration_since(now()));
+            }
+            if let Ok(appended) = timeout(wait, &mut appending).await {
+                break appended;
+            }
+            shared.reject_waiting_if_replaced();
+            let rejection = (shared.deposed_since(role_generation))
+                .or_else(|| shared.check_not_deposed().err())
+                .or_else(|| (command.deadline <= now()).then(still_appending));
+            if let Some(rejection) = rejection
+                && let Some(reply) = reply.take_if(|_| has_deadline)
+            {
+                received.revoke();
+                shared.reject(reply, rejection);
+            }
+        },
     };
     let reject = |reply: Option<ProduceReply>, rejection| {
         if let Some(reply) = reply {
@@ -353,6 +361,7 @@ pub(super) fn reject_append(error: &AppendError) -> ApiError {
         AppendError::TooLarge { .. } => ErrorCode::RecordListTooLarge,
         AppendError::Stopped(_) | AppendError::DiskFull { .. } => ErrorCode::KafkaStorageError,
         AppendError::Malformed(_) => ErrorCode::CorruptMessage,
+        AppendError::Revoked => ErrorCode::RequestTimedOut,
         AppendError::Deleted => ErrorCode::UnknownTopicOrPartition,
         _ => ErrorCode::UnknownServerError,
     };

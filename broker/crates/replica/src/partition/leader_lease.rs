@@ -191,21 +191,8 @@ impl Partition {
         })
     }
 
-    /// Fails pending produces if this leader has probably been replaced. On an isolated leader,
-    /// acks=all produces would otherwise wait for their full timeout.
     pub(crate) fn reject_waiting_if_replaced(&self) {
-        if let Err(rejection) = self.shared.check_not_deposed() {
-            let mut completions = PartitionCompletions::default();
-            (self.shared.replica.borrow_mut())
-                .reject_waiting_produces(&rejection, &mut completions);
-            send(&mut completions);
-            if self.shared.is_writing.get() {
-                // An append that hangs on the disk would hold these until their timeout.
-                for produce in self.shared.mailbox.take_all() {
-                    self.shared.reject(produce.reply, rejection.clone());
-                }
-            }
-        }
+        self.shared.reject_waiting_if_replaced();
     }
 
     /// Waits until the previous leader's lease has expired.
@@ -246,6 +233,22 @@ impl PartitionInner {
         match is_outdated {
             true => self.check_lease(),
             false => Ok(()),
+        }
+    }
+
+    /// Fails pending produces if this leader has probably been replaced. On an isolated leader,
+    /// acks=all produces would otherwise wait for their full timeout.
+    pub(super) fn reject_waiting_if_replaced(&self) {
+        if let Err(rejection) = self.check_not_deposed() {
+            let mut completions = PartitionCompletions::default();
+            (self.replica.borrow_mut()).reject_waiting_produces(&rejection, &mut completions);
+            send(&mut completions);
+            if self.is_writing.get() {
+                // An append that hangs on the disk would hold these until their timeout.
+                for produce in self.mailbox.take_all() {
+                    self.reject(produce.reply, rejection.clone());
+                }
+            }
         }
     }
 

@@ -118,6 +118,10 @@ use crate::observer::{self, ObservedEvent};
 type PartitionReplica = Replica<ProduceReply, oneshot::Sender<()>>;
 type PartitionCompletions = Completions<ProduceReply, oneshot::Sender<()>>;
 
+/// How often a read or an append that waits for the disk or for memory checks whether its request
+/// should end.
+pub const SLOW_IO_INTERVAL: Duration = Duration::from_secs(1);
+
 /// This broker's replica of a partition, on the shard that owns it.
 pub struct Partition {
     shared: Rc<PartitionInner>,

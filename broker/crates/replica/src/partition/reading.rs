@@ -11,19 +11,16 @@ use corelog_runtime::{now, timeout};
 use corelog_types::ApiError;
 
 use super::leader_lease::LeaseState;
-use super::replica::{ReadDecision, ReadRequest};
+use super::replica::{ReadDecision, ReadRequest, RoleGeneration};
 use super::request::{
     FetchCommand, FetchOutcome, Fetched, FetchedData, ListOffsetsCommand, ListOffsetsOutcome,
     ListedOffset, OffsetSpec, Outcome,
 };
-use super::{Partition, PartitionInner, delayed_fetch, next_offset};
+use super::{Partition, PartitionInner, SLOW_IO_INTERVAL, delayed_fetch, next_offset};
 
 /// Minimum interval between a partition's logged read errors, since consumers retry without
 /// backoff.
 const READ_ERROR_INTERVAL: Duration = Duration::from_secs(60);
-
-/// How often a read that waits for the disk or for memory checks that this replica still serves.
-const SLOW_READ_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Which replicas may serve a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,11 +32,27 @@ pub enum ReadFrom {
 impl Partition {
     /// Reads whole batches, waiting for `min_bytes` until the deadline.
     pub async fn fetch(&self, command: FetchCommand) -> FetchOutcome {
-        self.fetch_from(ReadFrom::Leader, command).await
+        self.read_until_deadline(ReadFrom::Leader, command, false)
+            .await
     }
 
+    /// A consumer's fetch. Unlike [`Partition::fetch`], it returns no records if it still waits for
+    /// memory after its deadline.
     #[doc(hidden)]
-    pub async fn fetch_from(&self, source: ReadFrom, command: FetchCommand) -> FetchOutcome {
+    pub fn fetch_from(
+        &self,
+        source: ReadFrom,
+        command: FetchCommand,
+    ) -> impl Future<Output = FetchOutcome> {
+        self.read_until_deadline(source, command, true)
+    }
+
+    async fn read_until_deadline(
+        &self,
+        source: ReadFrom,
+        command: FetchCommand,
+        is_consumer: bool,
+    ) -> FetchOutcome {
         let shared = &self.shared;
         shared.metrics.fetch_requests.add(1);
         let mut waited = false;
@@ -70,10 +83,23 @@ impl Partition {
                 }
                 Ok(ReadDecision::Read { until, more }) => (until, more),
             };
-            let read = shared
-                .unless_deposed(pin!(shared.read(&command, until)))
-                .await
-                .flatten();
+            let read = {
+                let mut read = pin!(shared.read(&command, until));
+                loop {
+                    if let Ok(read) = timeout(SLOW_IO_INTERVAL, read.as_mut()).await {
+                        break read;
+                    }
+                    if let Err(rejection) = shared.check_still_serves(role_generation) {
+                        break Err(rejection);
+                    }
+                    if is_consumer
+                        && now() >= command.deadline
+                        && shared.shard_log.is_out_of_memory()
+                    {
+                        break Ok((None, Vec::new()));
+                    }
+                }
+            };
             // If the role changed, the log may have been truncated during the read.
             let still_leads = shared
                 .replica
@@ -182,23 +208,26 @@ impl Partition {
 }
 
 impl PartitionInner {
-    /// Abandons a slow read once the role has changed or the lease has expired. Otherwise a hung
-    /// disk would keep the consumer from the new leader.
     async fn unless_deposed<T>(
         &self,
         mut read: Pin<&mut impl Future<Output = T>>,
     ) -> Result<T, ApiError> {
         let role_generation = self.replica.borrow().role_generation();
         loop {
-            if let Ok(output) = timeout(SLOW_READ_INTERVAL, read.as_mut()).await {
+            if let Ok(output) = timeout(SLOW_IO_INTERVAL, read.as_mut()).await {
                 return Ok(output);
             }
-            self.replica
-                .borrow()
-                .check_role_generation(role_generation)?;
-            if self.lease_state() == LeaseState::Expired {
-                return Err(self.lease_expired());
-            }
+            self.check_still_serves(role_generation)?;
+        }
+    }
+
+    /// Fails a slow read once the role has changed or the lease has expired. Otherwise a hung disk
+    /// would keep the consumer from the new leader.
+    fn check_still_serves(&self, since: RoleGeneration) -> Result<(), ApiError> {
+        self.replica.borrow().check_role_generation(since)?;
+        match self.lease_state() {
+            LeaseState::Expired => Err(self.lease_expired()),
+            _ => Ok(()),
         }
     }
 

@@ -27,6 +27,8 @@ use super::links::{End, Link, Packet, Pipe, Routes, State};
 use super::ports::Ports;
 
 const PACKET_BYTES_MAX: u64 = 32 << 10;
+/// Below this window, a connection takes many steps for few bytes.
+const TINY_WINDOW: usize = 256;
 
 /// The faults to inject into new connections.
 #[derive(Debug, Clone, Copy)]
@@ -71,6 +73,7 @@ pub(super) struct Network {
     /// Connections that currently belong to no executor.
     accepted: RefCell<BTreeMap<u64, SimulatedStream>>,
     next_id: Cell<u64>,
+    pub(super) tiny_window_writes: Cell<u64>,
 }
 
 impl Network {
@@ -80,6 +83,7 @@ impl Network {
             routes: Routes::new(first),
             ports: Ports::default(),
             accepted: RefCell::default(),
+            tiny_window_writes: Cell::new(0),
             next_id: Cell::new(1),
         }
     }
@@ -240,6 +244,9 @@ impl SimulatedStream {
             return Poll::Pending;
         }
         let offered: usize = parts.iter().map(|part| part.len()).sum();
+        if offered > capacity && self.link.window < TINY_WINDOW {
+            self.core.network().tiny_window_writes.update(|it| it + 1);
+        }
         let count = self.part_of(capacity.min(offered));
         let mut bytes: Vec<u8> = Vec::with_capacity(count);
         for part in parts {

@@ -105,6 +105,12 @@ impl World {
         self.core.steps()
     }
 
+    /// The writes that were cut short because their connection drew a window of a few bytes.
+    #[doc(hidden)]
+    pub fn tiny_window_writes(&self) -> u64 {
+        self.core.network().tiny_window_writes.get()
+    }
+
     /// Sets the faults for connections made from now on.
     pub fn set_weather(&self, faults: NetworkFaults) {
         SimulatedNetwork(Rc::clone(&self.core)).set_weather(faults);

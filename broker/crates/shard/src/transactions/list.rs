@@ -153,7 +153,7 @@ impl Router {
         if shard == self.shard_id() {
             return self.shard.list_transactions(scope).await;
         }
-        let forwarder = self.shard.mesh.forwarders().request(shard);
+        let forwarder = self.shard.mesh.forwarders().query(shard);
         forwarder.wait_for_capacity().await;
         let response = forwarder.send(|reply| ShardMessage::ListTransactions { scope, reply });
         response.await.unwrap_or_else(|| TransactionListing {

@@ -1,8 +1,9 @@
-//! A leader whose disk hangs redirects its clients once it may have been replaced.
+//! Requests end although the leader's disk hangs or its memory is exhausted.
 
 use futures_util::FutureExt;
 
 use super::*;
+use crate::partition::{ReadFrom, SLOW_IO_INTERVAL};
 
 /// Longer than a lease, its grace period and two checks of a slow read.
 const LONG: Duration = Duration::from_secs(5);
@@ -38,18 +39,64 @@ fn produces_behind_a_hung_append_are_redirected_once_the_broker_is_fenced() {
     lead(LeadershipOrigin::Uncontested, |led| async move {
         // A log's first append waits for the disk to allocate its segment.
         led.rig.disk.stall();
-        let _hung = led.send(Acks::All);
+        let mut hung = led.send(Acks::All);
         sleep(MOMENT).await;
         assert!(led.partition().is_writing());
         let mut queued = led.send(Acks::All);
-        led.partition().reject_waiting_if_replaced();
+        sleep(SLOW_IO_INTERVAL).await;
         assert_eq!(error_of(&mut queued), None, "not fenced yet");
 
         led.read_index.borrow_mut().outdated_until = Some(now() + LONG);
         assert_eq!(error_of(&mut led.send(Acks::All)), Some(NOT_LEADER));
-        led.partition().reject_waiting_if_replaced();
+        sleep(SLOW_IO_INTERVAL).await;
+        assert_eq!(error_of(&mut hung), Some(NOT_LEADER));
         assert_eq!(error_of(&mut queued), Some(NOT_LEADER));
         led.rig.disk.resume();
+    });
+}
+
+#[test]
+fn a_produce_that_times_out_on_a_hung_disk_frees_its_bytes() {
+    lead(LeadershipOrigin::Uncontested, |led| async move {
+        led.rig.disk.stall();
+        let mut command = produce_bytes(batch(1, 1000));
+        command.deadline = now() + MOMENT;
+        let bytes = command.batches.clone();
+        let outcome = led.partition().produce(command).await;
+        assert_eq!(outcome.error_code(), ErrorCode::RequestTimedOut);
+        assert!(bytes.is_unique());
+
+        led.rig.disk.resume();
+        led.commit(produce_bytes(batch(2, 1000))).await;
+        assert_eq!(led.log_end(), 2);
+    });
+}
+
+#[test]
+fn without_memory_a_consumers_fetch_ends_empty_and_a_coordinators_waits() {
+    lead(LeadershipOrigin::Uncontested, |led| async move {
+        led.commit(produce_bytes(batch(1, 1000))).await;
+        let (partition, command) = (led.partition(), fetch(0, Duration::ZERO));
+        let all = partition
+            .shared
+            .shard_log
+            .lending()
+            .acquire_bytes(usize::MAX)
+            .await;
+        let consumers = Box::pin(async {
+            let outcome = partition.fetch_from(ReadFrom::Leader, command).await;
+            assert!(outcome.result.as_ref().unwrap().data.is_empty());
+            outcome.error_code()
+        });
+        assert_eq!(
+            with_renewed_lease(&led, consumers).await,
+            Some(ErrorCode::None)
+        );
+
+        let mut coordinators = Box::pin(led.read(0));
+        assert_eq!(with_renewed_lease(&led, &mut coordinators).await, None);
+        drop(all);
+        assert_eq!(coordinators.await, ErrorCode::None);
     });
 }
 
