@@ -90,8 +90,11 @@ impl PartitionLog {
             let point = self.find_truncation_point(to).await?;
             (point.segment.base_offset(), point.next_offset)
         };
+        // These read whole batches, and may need the memory of this log's own tail.
+        self.state_mut().set_waits_for_memory(true);
         let producers = self.producers_after_truncation(end).await?;
         let aborted = self.aborted_after_truncation(base, end).await?;
+        self.state_mut().set_waits_for_memory(false);
         let buffer = AppendBuffer::unpooled(BLOCK);
         // A running checkpoint has a snapshot from before the truncation.
         let no_checkpoint = resources.checkpoints.lock().await;

@@ -227,7 +227,7 @@ impl LogState {
         (self.appending, self.waits_for_memory) = (appending, false);
     }
 
-    pub(super) fn set_waits_for_memory(&mut self, waits: bool) {
+    pub(crate) fn set_waits_for_memory(&mut self, waits: bool) {
         self.waits_for_memory = waits;
     }
 
