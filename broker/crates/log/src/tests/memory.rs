@@ -4,7 +4,8 @@
 use std::future::Future;
 use std::time::Duration;
 
-use corelog_protocol::{Durability, Offset, Timestamp};
+use corelog_protocol::record::{ProducerStamp, patch_producer};
+use corelog_protocol::{Durability, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
 use corelog_runtime::sim::{Fault, Operation};
 use corelog_runtime::{AppendBuffer, BLOCK, BufferPool, Charge, Simulator, spawn, timeout};
 use futures_util::future::join_all;
@@ -97,6 +98,34 @@ fn appends_to_more_partitions_than_memory_holds_go_on() {
             assert!(read.bytes > VALUE_BYTES);
         }
         in_time("a clean stop", rig.shard.close()).await.unwrap();
+    });
+}
+
+/// The truncation removes a producer's only batch, and scans the earlier batch for that producer.
+/// The two batches do not fit in memory together.
+#[test]
+fn a_truncation_gets_memory_from_its_own_tail() {
+    let mut simulator = Simulator::new(1);
+    let disk = storage(&simulator);
+    simulator.run(async {
+        let configs = [LogConfig::default()];
+        let pool = BufferPool::new(MEMORY);
+        let rig = start_with_pool(disk, options(), &configs, pool).await;
+        let log = &rig.logs[&0];
+        for id in 0..2 {
+            let mut bytes = batch(&[vec![7; MEMORY * 2 / 3]], 1).to_vec();
+            let stamp = ProducerStamp {
+                id: ProducerId::new(id),
+                epoch: ProducerEpoch::ZERO,
+                base_sequence: Sequence::new(0),
+                transactional: false,
+            };
+            patch_producer(&mut bytes, stamp);
+            let appended = log.append(&bytes, Offset::new(id), EPOCH, None);
+            in_time("an append", appended).await.unwrap();
+        }
+        let end = in_time("a truncation", log.truncate(Offset::new(1))).await;
+        assert_eq!(end.unwrap(), Offset::new(1));
     });
 }
 
