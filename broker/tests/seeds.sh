@@ -1,7 +1,6 @@
 #!/usr/bin/env bash
-# Runs SEEDS seeds of simulations, from FIRST on (default 0): those whose name holds one of TESTS, by
-# default the power cuts and deaths of the process. Each core takes a share, if it is worth it. A failing
-# seed is named, with what replays it.
+# Runs SEEDS seeds, from FIRST on (default 0), of the tests whose name contains one of TESTS: by default
+# power cuts and crashes. The seeds are divided among the cores. A failure prints how to replay its seed.
 # The tests are those of broker/crates/simulation, or of the crate that --crate names, such as `shard`.
 # usage: seeds.sh [--crate NAME] SEEDS [FIRST [TESTS...]]
 set -euo pipefail
@@ -13,13 +12,13 @@ if [ "$1" = --crate ]; then
 fi
 seeds=$1 first=${2:-0} tests=("${@:3}")
 tests=("${tests[@]:-power_cuts::no_}")
-# A seed takes the memory that the last one has freed.
+# Keeps freed memory for the next seed.
 export MIMALLOC_PURGE_DELAY=-1
-if [ "$seeds" -ge "${CORELOG_TEST_OPTIMISE_FROM:-500}" ]; then
-    # Optimised code is worth its compilation, which takes five minutes or more.
+if [ "$crate" != simulation ] && [ "$seeds" -ge "${CORELOG_TEST_OPTIMISE_FROM:-500}" ]; then
+    # Unit tests are normally unoptimised. This many seeds repay a second build.
     selection=(--profile seeds --package "corelog-$crate")
 else
-    # That of .ci/run: nothing is compiled once more.
+    # The same selection as in .ci/run, so that nothing is recompiled.
     selection=(--workspace ${CORELOG_TEST_FEATURES:+--features "$CORELOG_TEST_FEATURES"})
 fi
 binary=$(cargo test "${selection[@]}" --locked --lib --no-run --message-format json-render-diagnostics |
@@ -27,12 +26,12 @@ binary=$(cargo test "${selection[@]}" --locked --lib --no-run --message-format j
 cd "broker/crates/$crate"
 for test in "${tests[@]}"; do
     if [ -z "$("$binary" --list --format terse "$test")" ]; then
-        echo "corelog-$crate has no test whose name holds $test: see --crate" >&2
+        echo "corelog-$crate has no test whose name contains $test: see --crate" >&2
         exit 2
     fi
 done
 
-# Some simulations want to see this and that in all their seeds together.
+# Some simulations assert that rare events occur, so each process needs enough seeds.
 least=100
 cores=$(nproc)
 cores=$((cores * least > seeds ? (seeds + least - 1) / least : cores))
